@@ -40,7 +40,7 @@ test('every section of a page that a file names exists', () => {
 });
 
 test('the audit event reference lists exactly the event kinds that exist', () => {
-  const kinds = read('libs/trust/src/audit/types.ts').matchAll(/^ {2}\| '([a-z.-]+)'/gm);
+  const kinds = read('libs/audit/src/types.ts').matchAll(/^ {2}\| '([a-z.-]+)'/gm);
   const page = read('docs/reference/audit-events.md');
   const table = /\n## Events\n(.*?)\n## /s.exec(page)?.[1] ?? '';
   const explained = [...table.matchAll(/^\| (`[^|]*`) \|/gm)].flatMap(([, cell = '']) =>

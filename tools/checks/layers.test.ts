@@ -22,3 +22,15 @@ test('reports a type import from a later layer and an undeclared layer, but not 
     { file: 'apps/gateway/src/stray.ts', message: 'add "stray.ts" to "layers" in apps/gateway/package.json' },
   ]);
 });
+
+test('a pattern takes its files out of the layer of their directory', (t) => {
+  const root = makeFixture(t, {
+    'apps/gateway/package.json': JSON.stringify({ name: '@xylem/gateway', layers: ['net', 'http', '*/routes.ts'] }),
+    'apps/gateway/src/net/routes.ts': "import '../http/server.ts';\n",
+    'apps/gateway/src/http/server.ts': "import '../net/routes.ts';\n",
+  });
+  assert.deepEqual(
+    layerProblems(readWorkspace(root)).map(({ file }) => file),
+    ['apps/gateway/src/http/server.ts'],
+  );
+});

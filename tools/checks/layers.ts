@@ -1,8 +1,13 @@
+import { matchesGlob } from 'node:path';
+
 import type { Problem } from './check.ts';
 import { readImports } from './imports.ts';
 import { isCode, isTestCode, listFiles, type Project, type Workspace } from './workspace.ts';
 
-/** Inside a project that declares `layers` in its package.json, a layer imports only itself and the layers before it. */
+/**
+ * Inside a project that declares `layers` in its package.json, a layer imports only itself and the layers before it. A
+ * layer is a directory or file in `src`, or a pattern that takes its files out of their directories' layers.
+ */
 export function layerProblems({ root, projects }: Workspace): readonly Problem[] {
   const sources = listFiles(root).filter((file) => isCode(file) && !isTestCode(file));
   return projects
@@ -15,7 +20,10 @@ export function layerProblems({ root, projects }: Workspace): readonly Problem[]
 }
 
 function fileProblems(root: string, { directory, layers }: Project, file: string): readonly Problem[] {
-  const layerOf = (path: string): string => path.slice(`${directory}/src/`.length).split('/')[0] ?? '';
+  const layerOf = (path: string): string => {
+    const inside = path.slice(`${directory}/src/`.length);
+    return layers.find((layer) => matchesGlob(inside, layer)) ?? inside.split('/')[0] ?? '';
+  };
   const own = layerOf(file);
   if (!layers.includes(own)) return [{ file, message: `add "${own}" to "layers" in ${directory}/package.json` }];
   return readImports(root, file).flatMap(({ target, line }) => {

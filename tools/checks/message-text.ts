@@ -7,14 +7,14 @@ import { isCode, isTestCode } from './workspace.ts';
 /** The files that may match text, each with the author of that text: another program or an earlier release. */
 const TEXT_MATCHERS: ReadonlyMap<string, string> = new Map([
   ['apps/cli/src/client/legacy-reasons.ts', 'earlier releases'],
-  ['apps/registry/src/state/legacy-reasons.ts', 'earlier releases'],
-  ['apps/registry/src/state/user-state-record.ts', 'earlier releases'],
+  ['apps/registry/src/store/legacy-reasons.ts', 'earlier releases'],
+  ['apps/registry/src/users/user-state-record.ts', 'earlier releases'],
   ['apps/web/src/session.ts', 'earlier releases'],
-  ['libs/trust/src/policy/denial.ts', 'earlier releases'],
+  ['libs/policy/src/rules/denial.ts', 'earlier releases'],
   ['apps/cli/src/host/sshd-config.ts', 'OpenSSH'],
   ['apps/registry/src/backup/encryption.ts', 'age'],
   ['apps/registry/src/ca/acme/order.ts', "Let's Encrypt"],
-  ['apps/registry/src/state/store-remedy.ts', 'Node and OpenSSL'],
+  ['apps/registry/src/store/store-remedy.ts', 'Node and OpenSSL'],
   ['apps/root-proxy/src/ssh/node-ssh.ts', 'ssh2'],
   ['libs/service/src/telemetry/telemetry.ts', 'Linux'],
   ['libs/store/src/etcd/maintenance.ts', 'etcd'],

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { GrpcChannel } from '@xylem/grpc';
-import { fileTlsSource } from '@xylem/trust/pki';
+import { fileTlsSource } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
 import { DOMAIN, ECHO_PORT } from '@xylem/harness';
 import type { Rig, Service } from '@xylem/harness';

@@ -2,7 +2,8 @@
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { DOMAIN } from '@xylem/harness';
-import { joinFleet, parseJoinToken } from '@xylem/trust/pki';
+import { joinFleet } from '@xylem/api';
+import { parseJoinToken } from '@xylem/pki';
 import { portOfAddress, xylemVersion } from './run.ts';
 import type { BenchRun } from './run.ts';
 

@@ -1,7 +1,7 @@
 /** Measures policy decisions with many label rules. */
-import { decodeSiteLabels } from '@xylem/trust/labels';
-import type { SiteLabelMap } from '@xylem/trust/labels';
-import { evaluatePolicy, readNewPolicy } from '@xylem/trust/policy';
+import { decodeSiteLabels } from '@xylem/policy/labels';
+import type { SiteLabelMap } from '@xylem/policy/labels';
+import { evaluatePolicy, readNewPolicy } from '@xylem/policy';
 import type { BenchRun } from './run.ts';
 
 const RULES = 2_000;

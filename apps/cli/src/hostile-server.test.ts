@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { StatusError, GrpcServer, handleUnary } from '@xylem/grpc';
-import { memoryTlsSource } from '@xylem/trust/pki';
+import { memoryTlsSource } from '@xylem/pki';
 import { tunnel } from '@xylem/wire';
 import { AccessService, access } from '@xylem/wire/access';
 import { AdminService, admin } from '@xylem/wire/admin';

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { avoidingDefaultServerPorts, freeAddress, putRecords, startEtcd } from '@xylem/testkit';
-import { userKey } from '@xylem/trust/pki';
+import { userKey } from '@xylem/pki';
 import { runCommand, startXylem } from './testing/run.ts';
 
 const LIMIT = { timeout: 240_000 };

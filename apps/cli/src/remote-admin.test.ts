@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { GrpcChannel } from '@xylem/grpc';
 import { freeAddress } from '@xylem/testkit';
-import { fileTlsSource } from '@xylem/trust/pki';
+import { fileTlsSource } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
 import { identityFiles } from './client/root-proxy-client.ts';
 import { runCommand, runXylem, startXylem } from './testing/run.ts';

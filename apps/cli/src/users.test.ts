@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { after, before, describe, it } from 'node:test';
-import { StatementVerifier } from '@xylem/trust/tokens';
+import { StatementVerifier } from '@xylem/pki/statements';
 import { simulateBrowserLogin, freeAddress, LocalOidcProvider } from '@xylem/testkit';
 import { runCommand, runXylem, startXylem } from './testing/run.ts';
 import type { CliResult } from './testing/run.ts';

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, relative, resolve } from 'node:path';
 import { EXIT, OperatingError } from '@xylem/service';
-import { makePrivateDirectory } from '@xylem/trust/pki';
+import { makePrivateDirectory } from '@xylem/pki';
 import { findHostTools, Deployment, USER, REPOSITORY } from '@xylem/harness';
 import type { HostTools } from '@xylem/harness';
 import { runCheck } from './check/run.ts';

@@ -9,7 +9,7 @@ import { DOMAIN, openConnect, REPOSITORY, xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { ownExecutablePlatform } from '@xylem/service/executables';
 import { VERSION } from '@xylem/service/version';
-import { fileTlsSource } from '@xylem/trust/pki';
+import { fileTlsSource } from '@xylem/pki';
 import { UpgradeSigningService } from '@xylem/wire/upgrade';
 import { openBrowser } from './screens/browser.ts';
 import { assertAccessible, openPage } from './support/browser.ts';

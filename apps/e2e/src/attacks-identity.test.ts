@@ -8,7 +8,7 @@ import { connect as connectTls } from 'node:tls';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { StatusError, GrpcChannel } from '@xylem/grpc';
-import { readIdentityDirectory } from '@xylem/trust/pki';
+import { readIdentityDirectory } from '@xylem/pki';
 import { EVENT } from '@xylem/service';
 import { readRootCa } from '@xylem/testkit';
 import { TunnelService } from '@xylem/wire';

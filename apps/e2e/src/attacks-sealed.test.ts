@@ -18,9 +18,9 @@ import { DOMAIN, ECHO_PORT, EchoConnection, childEnvironment } from '@xylem/harn
 import type { Service } from '@xylem/harness';
 import { peek, peekClientHello } from '@xylem/net';
 import { EVENT } from '@xylem/service';
-import { memoryTlsSource, readIdentityDirectory } from '@xylem/trust/pki';
-import type { TlsSource } from '@xylem/trust/pki';
-import { VerifiedCertificateCache, createSignedDialRequest } from '@xylem/trust/tokens';
+import { memoryTlsSource, readIdentityDirectory } from '@xylem/pki';
+import type { TlsSource } from '@xylem/pki';
+import { VerifiedCertificateCache, createSignedDialRequest } from '@xylem/pki/statements';
 import { carry } from '@xylem/wire';
 import { JoinedDeployment } from './support/joined-deployment.ts';
 import type { JoinedProxy, XylemResult } from './support/joined-deployment.ts';

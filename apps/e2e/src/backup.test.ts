@@ -14,7 +14,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { GrpcChannel } from '@xylem/grpc';
 import { startEtcd } from '@xylem/testkit';
-import { memoryTlsSource, readIdentityMetadata, readIdentityDirectory } from '@xylem/trust/pki';
+import { memoryTlsSource, readIdentityMetadata, readIdentityDirectory } from '@xylem/pki';
 import { admin, AdminService } from '@xylem/wire/admin';
 import { parseDocument } from 'yaml';
 import { etcdStoreConfig, pollUntilMatch, Machine, setConfigKeys } from './support/machine.ts';

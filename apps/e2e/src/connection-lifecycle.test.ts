@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
-import { ACCESS_TOKEN_FILE } from '@xylem/trust/tokens';
+import { ACCESS_TOKEN_FILE } from '@xylem/api';
 import { EVENT } from '@xylem/service';
 import { openConnect, childEnvironment, CLOSED_PORT, ECHO_PORT, INITIAL_PROXIES, HTTP_PORT } from '@xylem/harness';
 import type { Service } from '@xylem/harness';

@@ -8,7 +8,7 @@ import { ECHO_PORT, openConnect } from '@xylem/harness';
 import { start } from '@xylem/leaf-agent';
 import type { RunningAgent } from '@xylem/leaf-agent';
 import { loadAgentConfig } from '@xylem/leaf-agent/config';
-import { readIdentityMetadata } from '@xylem/trust/pki';
+import { readIdentityMetadata } from '@xylem/pki';
 import { stringify } from 'yaml';
 import { openBrowser } from './screens/browser.ts';
 import { assertAccessible, openPage } from './support/browser.ts';

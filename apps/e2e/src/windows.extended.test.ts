@@ -18,7 +18,7 @@ import { promisify } from 'node:util';
 import { REPOSITORY } from '@xylem/harness';
 import { WinePrefix, startSshd } from '@xylem/testkit';
 import type { SshdProcess, WineProcess } from '@xylem/testkit';
-import { readIdentityMetadata } from '@xylem/trust/pki';
+import { readIdentityMetadata } from '@xylem/pki';
 import { Machine, pollUntilMatch } from './support/machine.ts';
 
 const XYLEM = 'C:\\Program Files\\Xylem\\xylem.exe';

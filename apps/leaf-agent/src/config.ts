@@ -11,9 +11,9 @@ import {
 } from '@xylem/service';
 import type { ConfigInput, ConfigResult } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
-import { isCaPin } from '@xylem/trust/tokens';
-import { fileIdTokenSource, githubIdTokenSource } from '@xylem/trust/workloads';
-import type { IdTokenSource } from '@xylem/trust/workloads';
+import { isCaPin } from '@xylem/api';
+import { fileIdTokenSource, githubIdTokenSource } from '@xylem/api/workloads';
+import type { IdTokenSource } from '@xylem/api/workloads';
 import * as z from 'zod';
 import { findInClusterServer, kubernetesSchema } from './kubernetes/schema.ts';
 import { findKubectlProblem, withKubernetesNode } from './kubectl/node.ts';

@@ -7,20 +7,22 @@ import type { Log } from '@xylem/service';
 import {
   CredentialError,
   EnrolmentError,
+  isFleetSecret,
+  joinFleet,
+  readHardwareHashes,
+  renewIdentity,
+} from '@xylem/api';
+import {
   deviceFilePath,
   expandHome,
   hasIdentity,
   isClonedDevice,
-  isFleetSecret,
-  joinFleet,
   parseJoinToken,
   readDeviceFile,
-  readHardwareHashes,
   readIdentityMetadata,
   readSecret,
-  renewIdentity,
-} from '@xylem/trust/pki';
-import type { EnrolmentAddress, JoinToken } from '@xylem/trust/pki';
+} from '@xylem/pki';
+import type { EnrolmentAddress, JoinToken } from '@xylem/pki';
 import type { AgentConfig } from './config.ts';
 
 export interface FleetIdentityDeps {

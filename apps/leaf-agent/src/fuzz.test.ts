@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import type { Duplex } from 'node:stream';
 import { after, afterEach, before, beforeEach, describe, test } from 'node:test';
 import { handleDuplex } from '@xylem/grpc';
-import { memoryTlsSource } from '@xylem/trust/pki';
+import { memoryTlsSource } from '@xylem/pki';
 import { HOSTILE_MESSAGES, mutateMessage, retainedHeapBytes, LaneServer } from '@xylem/testkit';
 import { carry, TunnelService, tunnel } from '@xylem/wire';
 import { startTestAgent } from './testing/agent.ts';

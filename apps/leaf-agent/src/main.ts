@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 import { watchFile } from 'node:fs';
 import { isSea } from 'node:sea';
-import { isCredentialProblem } from '@xylem/trust/pki';
+import { isCredentialProblem } from '@xylem/api';
 import { runService } from '@xylem/service';
 import type { ConfigResult, RunningService } from '@xylem/service';
 import { start } from './app.ts';

@@ -6,7 +6,7 @@ import type { Duplex } from 'node:stream';
 import { after, afterEach, before, beforeEach, describe, test } from 'node:test';
 import { Connection, parseResumeResponse, SocketEndpoint, ResumableClientEndpoint } from '@xylem/connection';
 import type { Lane } from '@xylem/connection';
-import type { SignedDialFields } from '@xylem/trust/tokens';
+import type { SignedDialFields } from '@xylem/pki/statements';
 import { carry } from '@xylem/wire';
 import { startTestAgent, startTestNode } from './testing/agent.ts';
 import type { TestAgent, TestNode } from './testing/agent.ts';

@@ -2,9 +2,7 @@
  * The registry is the control plane of a Xylem cluster. It runs the CA, stores users and the access policy, handles
  * enrolment and login, and tracks which root proxy holds each leaf cluster's tunnel. Replicas share one store.
  *
- * This file wires the layers together, lowest first: `state` (stored records), `migration`, `ca`, `access` (users,
- * policy and grants), `membership` (root proxy leases and claims), `fleet` (fleet tokens and their devices),
- * `backup`, `health`, `login`, `http` and `grpc`.
+ * This file wires the features together. `layers` in package.json gives their order.
  */
 import { createHash } from 'node:crypto';
 import { errorMessage, parsePort } from '@xylem/base';
@@ -17,18 +15,19 @@ import { EVENT, OperatingError, auditHooks, openBucketStorage, serveOps, startTe
 import type { RunningService, Telemetry } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import type { RecordStore } from '@xylem/store';
-import { openAudit } from '@xylem/trust/audit';
-import type { AuditLog, AuditSettings } from '@xylem/trust/audit';
-import { BACKDATE_MS } from '@xylem/trust/pki';
-import type { TlsSource } from '@xylem/trust/pki';
-import { formatCaPin, StatementSigner, StatementVerifier } from '@xylem/trust/tokens';
-import { CallerChecker } from './access/callers.ts';
-import { GrantIssuer } from './access/grant-issuer.ts';
-import { LeafPolicySigner } from './access/leaf-policies.ts';
+import { openAudit } from '@xylem/audit';
+import type { AuditLog, AuditSettings } from '@xylem/audit';
+import { BACKDATE_MS } from '@xylem/pki';
+import type { TlsSource } from '@xylem/pki';
+import { formatCaPin } from '@xylem/api';
+import { StatementSigner, StatementVerifier } from '@xylem/pki/statements';
+import { CallerChecker } from './users/callers.ts';
+import { GrantIssuer } from './grants/grant-issuer.ts';
+import { LeafPolicySigner } from './grants/leaf-policies.ts';
 import { openAccess } from './access/open-access.ts';
 import type { AccessServices } from './access/open-access.ts';
-import type { PasswordCost } from './access/passwords.ts';
-import { SshCertificateIssuer } from './access/ssh-certificates.ts';
+import type { PasswordCost } from './users/passwords.ts';
+import { SshCertificateIssuer } from './grants/ssh-certificates.ts';
 import { AcmeManager } from './ca/acme/renewal.ts';
 import { encodeAcmeStatus, observeAcme } from './ca/acme/status.ts';
 import { BrowserKeys } from './ca/browser-keys.ts';
@@ -41,37 +40,37 @@ import { getWebUiHostNames } from './config.ts';
 import type { RegistrySettings } from './config.ts';
 import { openFleet } from './fleet/open-fleet.ts';
 import type { FleetServices } from './fleet/open-fleet.ts';
-import { adminMethods } from './grpc/admin/admin-methods.ts';
-import { signUpgradeMethod } from './grpc/admin/upgrades.ts';
-import { workloadMethods } from './grpc/admin/workloads.ts';
-import { administerMethod } from './grpc/administer.ts';
-import { RegistryAuthorizer } from './grpc/authorizer.ts';
-import { backupMethod } from './grpc/backup-method.ts';
-import { restrictMethods } from './grpc/restrictions.ts';
+import { adminMethods } from './ca/operations.ts';
+import { signUpgradeMethod } from './fleet/upgrade-operations.ts';
+import { workloadMethods } from './workloads/operations.ts';
+import { administerMethod } from './api/administer.ts';
+import { RegistryAuthorizer } from './api/authorizer.ts';
+import { backupMethod } from './backup/operations.ts';
+import { restrictMethods } from './api/restrictions.ts';
 import {
   auditMethod,
   enrolmentMethods,
   grantMethods,
   inventoryMethods,
   sshGatewayMethods,
-} from './grpc/root-proxy-methods.ts';
-import { AppPinStore } from './access/app-pins.ts';
-import { appPinMethod } from './grpc/app-pin-method.ts';
-import { SecurityBroadcaster } from './grpc/security-broadcaster.ts';
-import type { SecurityPolicyFields } from './grpc/security-broadcaster.ts';
-import { sessionHandler } from './grpc/session.ts';
+} from './membership/operations.ts';
+import { AppPinStore } from './publish/app-pins.ts';
+import { appPinMethod } from './publish/operations.ts';
+import { SecurityBroadcaster } from './membership/security-broadcaster.ts';
+import type { SecurityPolicyFields } from './membership/security-broadcaster.ts';
+import { sessionHandler } from './membership/session-operations.ts';
 import { AuditHealth } from './health/audit-health.ts';
-import { RegistryMaintenance } from './health/operations.ts';
-import { accessRequestRoute } from './http/access-request-routes.ts';
-import { mfaRoute } from './http/mfa-routes.ts';
-import { accountRoutes } from './http/account-routes.ts';
-import { RemoteAdminServer } from './http/admin-listener.ts';
-import { deviceLoginRoutes } from './http/device-login-routes.ts';
-import { fleetJoinRoute } from './http/fleet-routes.ts';
-import { loginRoutes, sealingRoute } from './http/login-routes.ts';
-import { openEnrolment } from './http/open-enrolment.ts';
-import type { EnrolmentApi } from './http/open-enrolment.ts';
-import { workloadRoutes } from './http/workload-routes.ts';
+import { RegistryMaintenance } from './health/maintenance.ts';
+import { accessRequestRoute } from './access-requests/operations.ts';
+import { mfaRoute } from './mfa/operations.ts';
+import { accountRoutes } from './users/account-operations.ts';
+import { RemoteAdminServer } from './server/admin-listener.ts';
+import { deviceLoginRoutes } from './login/device-operations.ts';
+import { fleetJoinRoute } from './fleet/join-operations.ts';
+import { loginRoutes, sealingRoute } from './login/operations.ts';
+import { openEnrolment } from './server/open-enrolment.ts';
+import type { EnrolmentApi } from './server/open-enrolment.ts';
+import { workloadRoutes } from './workloads/login-operations.ts';
 import { openLogins } from './login/logins.ts';
 import type { LoginService } from './login/logins.ts';
 import { MembershipSigner, startReattesting } from './membership/attestor.ts';
@@ -79,9 +78,9 @@ import { RegistryInventory } from './membership/inventory.ts';
 import { ReplicaObserver } from './membership/observer.ts';
 import { startReplica } from './membership/replica.ts';
 import { scanClaimsAfterRestore } from './membership/unknown-agents.ts';
-import { openStore } from './state/open-store.ts';
-import { openRegistryStore } from './state/registry-store.ts';
-import type { RegistryStore } from './state/registry-store.ts';
+import { openStore } from './store/open-store.ts';
+import { openRegistryStore } from './store/registry-store.ts';
+import type { RegistryStore } from './store/registry-store.ts';
 
 /** Dependencies that tests can replace. */
 export interface RegistryOverrides {

@@ -3,20 +3,18 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { connect } from 'node:net';
 import { before, test } from 'node:test';
+import { EnrolmentError, RENEW_PATH, renewIdentity } from '@xylem/api';
 import {
-  EnrolmentError,
-  RENEW_PATH,
   CertificateIssuer,
   createRootCa,
   joinTokenHash,
   generatePrivateKey,
   memoryTlsSource,
   readIdentityDirectory,
-  renewIdentity,
   createCsr,
   signRequest,
-} from '@xylem/trust/pki';
-import type { JoinToken, TlsMaterial } from '@xylem/trust/pki';
+} from '@xylem/pki';
+import type { JoinToken, TlsMaterial } from '@xylem/pki';
 import { GrpcChannel } from '@xylem/grpc';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { DOMAIN, getEnrolmentAddresses, adminChannel, enrol, makeToken } from './testing/enrolment.ts';

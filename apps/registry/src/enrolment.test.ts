@@ -2,18 +2,9 @@ import assert from 'node:assert/strict';
 import { existsSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
-import {
-  EnrolmentError,
-  RENEW_PATH,
-  joinByToken,
-  generatePrivateKey,
-  memoryTlsSource,
-  renewIdentity,
-  createCsr,
-  signRequest,
-  writeKeyFile,
-} from '@xylem/trust/pki';
-import type { StoredIdentity } from '@xylem/trust/pki';
+import { EnrolmentError, RENEW_PATH, joinByToken, renewIdentity } from '@xylem/api';
+import { generatePrivateKey, memoryTlsSource, createCsr, signRequest, writeKeyFile } from '@xylem/pki';
+import type { StoredIdentity } from '@xylem/pki';
 import { GrpcChannel } from '@xylem/grpc';
 import { startEtcd } from '@xylem/testkit';
 import { RenewalService } from '@xylem/wire';

@@ -6,16 +6,9 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { RecordStore } from '@xylem/store';
-import {
-  EnrolmentError,
-  TOKENS_PREFIX,
-  joinFleet,
-  parseJoinToken,
-  readDeviceFile,
-  readIdentityDirectory,
-  renewIdentity,
-} from '@xylem/trust/pki';
-import type { JoinToken } from '@xylem/trust/pki';
+import { EnrolmentError, joinFleet, renewIdentity } from '@xylem/api';
+import { TOKENS_PREFIX, parseJoinToken, readDeviceFile, readIdentityDirectory } from '@xylem/pki';
+import type { JoinToken } from '@xylem/pki';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { expandSiteTemplate } from './fleet/names.ts';
 import { DOMAIN, adminChannel, enrol, getEnrolmentAddresses, makeToken } from './testing/enrolment.ts';

@@ -1,6 +1,6 @@
 #!/usr/bin/env node
 import { logVerbosity, setLogVerbosity } from '@grpc/grpc-js';
-import { isCredentialProblem } from '@xylem/trust/pki';
+import { isCredentialProblem } from '@xylem/api';
 import { runService } from '@xylem/service';
 import { start } from './app.ts';
 import { loadRegistryConfig } from './config.ts';

@@ -11,17 +11,17 @@ import {
   encodeRecord,
   generatePrivateKey,
   identityKey,
-  renewIdentity,
   revocationKey,
   userKey,
-} from '@xylem/trust/pki';
-import type { IdentityRecord } from '@xylem/trust/pki';
-import { CLOCK_TOLERANCE_MS, LOGIN_PATH, LOGOUT_PATH } from '@xylem/trust/tokens';
+} from '@xylem/pki';
+import { renewIdentity, LOGIN_PATH, LOGOUT_PATH } from '@xylem/api';
+import type { IdentityRecord } from '@xylem/pki';
+import { CLOCK_TOLERANCE_MS } from '@xylem/pki/statements';
 import { AdminService, WorkloadService } from '@xylem/wire/admin';
 import { MAX_AGENT_REVOCATIONS, selectAgentRevocations } from './ca/agent-revocations.ts';
 import { pruneExpiredIdentities } from './ca/prune-identities.ts';
 import { RevocationKeeper } from './ca/revocation-keeper.ts';
-import { openRegistryStore } from './state/registry-store.ts';
+import { openRegistryStore } from './store/registry-store.ts';
 import { adminChannel, enrol, getEnrolmentAddresses, makeToken } from './testing/enrolment.ts';
 import { post, sendRaw } from './testing/raw-enrolment.ts';
 import { writeRawRecords } from './testing/records.ts';

@@ -4,15 +4,8 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
 import { GrpcChannel } from '@xylem/grpc';
-import { LOGIN_PATH } from '@xylem/trust/tokens';
-import {
-  pemToDer,
-  fileTlsSource,
-  generatePrivateKey,
-  renewIdentity,
-  createCsr,
-  memoryTlsSource,
-} from '@xylem/trust/pki';
+import { LOGIN_PATH, renewIdentity } from '@xylem/api';
+import { pemToDer, fileTlsSource, generatePrivateKey, createCsr, memoryTlsSource } from '@xylem/pki';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { DOMAIN, getEnrolmentAddresses, enrol, makeToken } from './testing/enrolment.ts';
 import { ProxyClient } from './testing/proxy-client.ts';

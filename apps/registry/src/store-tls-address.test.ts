@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { openEtcdStore } from '@xylem/store';
 import { startEtcd } from '@xylem/testkit';
-import { storeRemedy } from './state/store-remedy.ts';
+import { storeRemedy } from './store/store-remedy.ts';
 import { createTempDir, startRegistryWithCa } from './testing/world.ts';
 
 const LIMIT = { timeout: 60_000 };

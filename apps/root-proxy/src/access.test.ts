@@ -3,7 +3,7 @@ import { after, before, test } from 'node:test';
 import { status as Status } from '@grpc/grpc-js';
 import type { Lane } from '@xylem/connection';
 import { GrpcChannel } from '@xylem/grpc';
-import type { Identity, TlsMaterial } from '@xylem/trust/pki';
+import type { Identity, TlsMaterial } from '@xylem/pki';
 import { carry, tunnel, TunnelService } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
 import { PeerService } from '@xylem/wire/peer';

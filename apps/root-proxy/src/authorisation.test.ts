@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, before, describe, test } from 'node:test';
 import { GrpcChannel } from '@xylem/grpc';
-import type { Identity } from '@xylem/trust/pki';
+import type { Identity } from '@xylem/pki';
 import { AccessService } from '@xylem/wire/access';
 import { AdminService } from '@xylem/wire/admin';
 import { alwaysFirstBackend } from './testing/balancer.ts';

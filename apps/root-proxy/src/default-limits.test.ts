@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { tmpdir } from 'node:os';
 import { test } from 'node:test';
-import { publicationLoginId } from '@xylem/trust/tokens';
+import { publicationLoginId } from '@xylem/api';
 import { readConfig } from './config.ts';
 import { DialQuotas } from './routing/quotas.ts';
 import type { RouterDialRequest } from './routing/types.ts';

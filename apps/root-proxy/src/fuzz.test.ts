@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { after, before, test } from 'node:test';
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { GrpcChannel } from '@xylem/grpc';
-import type { Identity } from '@xylem/trust/pki';
+import type { Identity } from '@xylem/pki';
 import { HOSTILE_MESSAGES, mutateMessage, retainedHeapBytes } from '@xylem/testkit';
 import type { HostileMessage } from '@xylem/testkit';
 import { TunnelService, tunnel } from '@xylem/wire';

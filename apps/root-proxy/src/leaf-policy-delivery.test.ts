@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { GrpcChannel } from '@xylem/grpc';
-import { StatementSigner } from '@xylem/trust/tokens';
+import { StatementSigner } from '@xylem/pki/statements';
 import { AdminService } from '@xylem/wire/admin';
 import { DOMAIN } from './testing/credentials.ts';
 import { ScriptedAgent } from './testing/scripted-agent.ts';

@@ -1,4 +1,4 @@
-import { isCredentialProblem } from '@xylem/trust/pki';
+import { isCredentialProblem } from '@xylem/api';
 import { runService } from '@xylem/service';
 import { start } from './app.ts';
 import { readConfig } from './config.ts';

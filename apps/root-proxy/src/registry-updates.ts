@@ -1,8 +1,9 @@
 import type { Incarnation } from '@xylem/base';
 import { isClaimResponse } from '@xylem/control';
 import type { RegistryHello, ProxyRunner, ProxySession, SessionHost, ViewDelta } from '@xylem/control';
-import type { AuditLog } from '@xylem/trust/audit';
-import type { ServiceCredentials, RevocationRecord } from '@xylem/trust/pki';
+import type { AuditLog } from '@xylem/audit';
+import type { ServiceCredentials } from '@xylem/api';
+import type { RevocationRecord } from '@xylem/pki';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { DialRouter } from './routing/router.ts';
 import type { MtlsAcceptor } from './listener/mtls-acceptor.ts';

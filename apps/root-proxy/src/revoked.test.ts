@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { afterEach, beforeEach, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { TlsMaterial } from '@xylem/trust/pki';
+import type { TlsMaterial } from '@xylem/pki';
 import { carry } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
 import { Administrator } from './testing/administrator.ts';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import type { GrpcChannel } from '@xylem/grpc';
-import type { TlsMaterial } from '@xylem/trust/pki';
+import type { TlsMaterial } from '@xylem/pki';
 import { carry } from '@xylem/wire';
 import { ScriptedAgent } from './testing/scripted-agent.ts';
 import { alwaysFirstBackend } from './testing/balancer.ts';

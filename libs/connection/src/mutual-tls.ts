@@ -5,7 +5,7 @@ import { checkServerIdentity, connect, createSecureContext, createServer } from 
 import type { SecureContext, SecureContextOptions, Server, TLSSocket } from 'node:tls';
 import { connectionKey, formatRemoteAddress, openTls } from '@xylem/net';
 import type { TlsDialOptions } from '@xylem/net';
-import type { TlsMaterial, TlsSource } from '@xylem/trust/pki';
+import type { TlsMaterial, TlsSource } from '@xylem/pki';
 import { Lane } from './lane.ts';
 import { SessionPeer } from './session-peer.ts';
 

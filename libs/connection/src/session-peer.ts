@@ -1,5 +1,5 @@
 import type { TLSSocket } from 'node:tls';
-import { readUriSans } from '@xylem/trust/pki';
+import { readUriSans } from '@xylem/pki';
 
 /** The peer of a connection, as identified by its verified certificate. There is one object per connection. */
 export interface StreamPeer {
@@ -7,7 +7,7 @@ export interface StreamPeer {
   readonly address: string;
   /**
    * URI SANs of the verified client certificate, or an empty list if there is none. A valid identity has exactly one
-   * (see @xylem/trust).
+   * (see @xylem/pki).
    */
   readonly uris: readonly string[];
   /** Expiry of the peer certificate in Unix milliseconds, or undefined without a verified certificate. */

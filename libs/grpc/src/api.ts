@@ -1,6 +1,6 @@
 import type { StreamPeer, MutualTlsOptions } from '@xylem/connection';
 import type { Server } from '@grpc/grpc-js';
-import type { TlsSource } from '@xylem/trust/pki';
+import type { TlsSource } from '@xylem/pki';
 
 export interface SessionLifetimeOptions {
   /** How long a connection may outlive its peer's certificate, if `endsWithCertificate` applies. Default 30 s. */

@@ -5,7 +5,7 @@ import type { TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from 'node:tls';
 import type { StreamPeer } from '@xylem/connection';
-import type { TlsMaterial } from '@xylem/trust/pki';
+import type { TlsMaterial } from '@xylem/pki';
 import { handleStream, handleUnary } from './handlers.ts';
 import { StatusError } from './errors.ts';
 import type { SessionLifetimeOptions } from './api.ts';

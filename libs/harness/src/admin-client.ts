@@ -1,8 +1,9 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { GrpcChannel } from '@xylem/grpc';
-import { fileTlsSource, parseFullJoinToken } from '@xylem/trust/pki';
-import type { FileTlsSource, JoinIdentity, JoinToken, Secret } from '@xylem/trust/pki';
+import { fileTlsSource, parseFullJoinToken } from '@xylem/pki';
+import type { FileTlsSource, JoinToken, Secret } from '@xylem/pki';
+import type { JoinIdentity } from '@xylem/api';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { DOMAIN } from './layout.ts';

@@ -1,9 +1,10 @@
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { parseHostPort } from '@xylem/net';
-import { ACCESS_TOKEN_FILE, StatementSigner } from '@xylem/trust/tokens';
-import { CertificateIssuer, createRootCa, installIssuedCertificate, writeKeyFile } from '@xylem/trust/pki';
-import type { Identity } from '@xylem/trust/pki';
+import { ACCESS_TOKEN_FILE } from '@xylem/api';
+import { StatementSigner } from '@xylem/pki/statements';
+import { CertificateIssuer, createRootCa, installIssuedCertificate, writeKeyFile } from '@xylem/pki';
+import type { Identity } from '@xylem/pki';
 import { seedRootCa } from '@xylem/testkit';
 import { DeploymentFiles } from './files.ts';
 import type { ComponentFiles } from './files.ts';

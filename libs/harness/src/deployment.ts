@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto';
 import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { ACCESS_TOKEN_FILE, logIn } from '@xylem/trust/tokens';
-import { Secret, requestSshCertificate, joinByToken, writeKeyFile } from '@xylem/trust/pki';
-import type { JoinIdentity } from '@xylem/trust/pki';
+import { ACCESS_TOKEN_FILE, logIn, requestSshCertificate, joinByToken } from '@xylem/api';
+import { Secret, writeKeyFile } from '@xylem/pki';
+import type { JoinIdentity } from '@xylem/api';
 import { parseHostPort } from '@xylem/net';
 import { seedRootCa, readRootCa } from '@xylem/testkit';
 import { AdminClient } from './admin-client.ts';

@@ -1,6 +1,6 @@
 import { chmodSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { deleteIdentity, makePrivateDirectory } from '@xylem/trust/pki';
+import { deleteIdentity, makePrivateDirectory } from '@xylem/pki';
 import { stringify } from 'yaml';
 
 /** A component's files: a directory with config.yaml, ca.pem, cert.pem and key.pem, and a log file next to it. */

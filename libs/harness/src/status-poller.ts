@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { GrpcChannel } from '@xylem/grpc';
-import { memoryTlsSource } from '@xylem/trust/pki';
+import { memoryTlsSource } from '@xylem/pki';
 import { buildMatrix } from '@xylem/status';
 import type { StatusMatrix } from '@xylem/status';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';

@@ -1,5 +1,5 @@
-import { TRUST_KEY, activeRoot, decodeTrust, encodeRecord, createInitialTrust } from '@xylem/trust/pki';
-import type { NewRoot } from '@xylem/trust/pki';
+import { TRUST_KEY, activeRoot, decodeTrust, encodeRecord, createInitialTrust } from '@xylem/pki';
+import type { NewRoot } from '@xylem/pki';
 import { openEmbeddedStore, openEtcdStore } from '@xylem/store';
 import type { RecordStore } from '@xylem/store';
 

@@ -12,7 +12,7 @@ import { createInterface } from 'node:readline';
 import { setImmediate } from 'node:timers/promises';
 import { connect as connectTls, createSecureContext } from 'node:tls';
 import type { SecureContext } from 'node:tls';
-import type { TlsMaterial } from '@xylem/trust/pki';
+import type { TlsMaterial } from '@xylem/pki';
 import { TunnelService } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
 

@@ -6,7 +6,7 @@ import { TRANSPORT_MODES } from '@xylem/net';
 import type { TransportMode } from '@xylem/net';
 import { address, domainName, durationMs, loadConfig } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
-import { expandHome } from '@xylem/trust/pki';
+import { expandHome } from '@xylem/pki';
 import { parseDocument } from 'yaml';
 import * as z from 'zod';
 import { CommandError, STATUS } from '../terminal/exit.ts';

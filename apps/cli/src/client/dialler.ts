@@ -19,12 +19,13 @@ import {
 import type { DialOutcome, Lane, LaneMessage, ResetReason, ResumeFunction, Endpoint } from '@xylem/connection';
 import { clientTransport } from '@xylem/net';
 import type { TlsDialOptions } from '@xylem/net';
-import { parseIdentity, verifyHostKey } from '@xylem/trust/pki';
-import type { FileTlsSource } from '@xylem/trust/pki';
-import { readDenialReason } from '@xylem/trust/policy';
-import type { DenialReason } from '@xylem/trust/policy';
-import { createSignedDialRequest, readMfaProof, unsignedDial } from '@xylem/trust/tokens';
-import type { SignedDialFields } from '@xylem/trust/tokens';
+import { parseIdentity, verifyHostKey } from '@xylem/pki';
+import type { FileTlsSource } from '@xylem/pki';
+import { readDenialReason } from '@xylem/policy';
+import type { DenialReason } from '@xylem/policy';
+import { createSignedDialRequest, unsignedDial } from '@xylem/pki/statements';
+import { readMfaProof } from '@xylem/api';
+import type { SignedDialFields } from '@xylem/pki/statements';
 import type { carry } from '@xylem/wire';
 import {
   assertLoggedIn,

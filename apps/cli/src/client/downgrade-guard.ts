@@ -2,8 +2,8 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { errorMessage, formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import { readIdentityMetadata } from '@xylem/trust/pki';
-import { fetchSealRule } from '@xylem/trust/tokens';
+import { readIdentityMetadata } from '@xylem/pki';
+import { fetchSealRule } from '@xylem/api';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { proxyTo } from './root-proxy-client.ts';
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { FileTlsSource } from '@xylem/trust/pki';
+import type { FileTlsSource } from '@xylem/pki';
 import { warnBeforeLoginExpiry } from './login-expiry.ts';
 
 const MINUTE_MS = 60_000;

@@ -1,4 +1,4 @@
-import type { FileTlsSource } from '@xylem/trust/pki';
+import type { FileTlsSource } from '@xylem/pki';
 
 const WARNING_MS = 600_000;
 /** Minimum delay before the warning, so that short commands never print it. */

@@ -1,7 +1,7 @@
 /** Selects nodes by label, for `xylem ls` and `xylem exec`. */
 import { isName } from '@xylem/base';
-import { NO_LABELS, decodeSiteLabels, getNodeLabels, matchesLabelSelector, parseLabels } from '@xylem/trust/labels';
-import type { LabelSelector, Labels } from '@xylem/trust/labels';
+import { NO_LABELS, decodeSiteLabels, getNodeLabels, matchesLabelSelector, parseLabels } from '@xylem/policy/labels';
+import type { LabelSelector, Labels } from '@xylem/policy/labels';
 import type { tunnel } from '@xylem/wire';
 import type { access } from '@xylem/wire/access';
 import { CommandError, STATUS } from '../terminal/exit.ts';

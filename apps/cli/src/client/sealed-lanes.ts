@@ -3,8 +3,8 @@ import type { Target } from '@xylem/base';
 import { ControlLane, IdleLanePool, TICKET_TTL_MS, isTicket, openSealedLane } from '@xylem/connection';
 import type { Lane, ResetReason } from '@xylem/connection';
 import type { TlsDialOptions } from '@xylem/net';
-import type { TlsMaterial, TlsSource } from '@xylem/trust/pki';
-import { VerifiedCertificateCache } from '@xylem/trust/tokens';
+import type { TlsMaterial, TlsSource } from '@xylem/pki';
+import { VerifiedCertificateCache } from '@xylem/pki/statements';
 
 /** The root proxy refused or lost a sealed lane before it was established. */
 export class SealedLaneLostError extends Error {

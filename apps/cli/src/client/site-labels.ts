@@ -1,5 +1,5 @@
-import { decodeSiteLabels } from '@xylem/trust/labels';
-import type { SiteLabelMap } from '@xylem/trust/labels';
+import { decodeSiteLabels } from '@xylem/policy/labels';
+import type { SiteLabelMap } from '@xylem/policy/labels';
 import { AdminService, fetchAllPages } from '@xylem/wire/admin';
 import type { Registry } from './admin-client.ts';
 

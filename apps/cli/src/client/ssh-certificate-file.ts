@@ -2,7 +2,8 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { sshFileName } from '@xylem/platform';
-import { portBoundSchema, writeKeyFile } from '@xylem/trust/pki';
+import { portBoundSchema } from '@xylem/api';
+import { writeKeyFile } from '@xylem/pki';
 import * as z from 'zod';
 
 const cachedSshLogin = z.object({

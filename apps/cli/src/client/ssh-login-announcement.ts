@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { sshFileName } from '@xylem/platform';
-import { writeKeyFile } from '@xylem/trust/pki';
+import { writeKeyFile } from '@xylem/pki';
 import type { carry } from '@xylem/wire';
 import { findPortBound, readCachedSshLogin } from './ssh-certificate-file.ts';
 

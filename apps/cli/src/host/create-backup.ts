@@ -4,7 +4,7 @@ import { escapeUnprintable } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import { backupFileName, decodeBackup, encryptBackup, writeBackupFile } from '@xylem/registry/backup';
 import type { Backup } from '@xylem/registry/backup';
-import type { Secret } from '@xylem/trust/pki';
+import type { Secret } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
 import { withRegistry } from '../client/admin-client.ts';
 import type { AdminFlags, Registry } from '../client/admin-client.ts';

@@ -1,12 +1,6 @@
-import {
-  EnrolmentError,
-  isClonedDevice,
-  joinFleet,
-  readDeviceFile,
-  readHardwareHashes,
-  renewIdentity,
-} from '@xylem/trust/pki';
-import type { EnrolmentAddress, JoinToken, StoredIdentity } from '@xylem/trust/pki';
+import { EnrolmentError, joinFleet, readHardwareHashes, renewIdentity } from '@xylem/api';
+import { isClonedDevice, readDeviceFile } from '@xylem/pki';
+import type { EnrolmentAddress, JoinToken, StoredIdentity } from '@xylem/pki';
 
 export interface FleetDeviceJoin {
   readonly directory: string;

@@ -5,7 +5,7 @@
  */
 import { existsSync } from 'node:fs';
 import { errorMessage } from '@xylem/base';
-import { requestSshCertificate } from '@xylem/trust/pki';
+import { requestSshCertificate } from '@xylem/api';
 import { proxyTo } from '../client/root-proxy-client.ts';
 import type { NodeEntry } from './nodes.ts';
 import { withDirectoryOwnership } from './service-directory.ts';

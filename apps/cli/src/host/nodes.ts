@@ -2,7 +2,7 @@ import { hostname } from 'node:os';
 import { foldCase, formatPortRange, isName, portNumber, parsePortRange, formatPort } from '@xylem/base';
 import { formatHostPort, parseAddress } from '@xylem/net';
 import { parseServiceAddress } from '@xylem/service';
-import { expandHome } from '@xylem/trust/pki';
+import { expandHome } from '@xylem/pki';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 
 /** A node in the format of the agent's configuration file. */

@@ -7,9 +7,9 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { createHash } from 'node:crypto';
-import { openAudit } from '@xylem/trust/audit';
-import type { AuditEntry } from '@xylem/trust/audit';
-import { TRUST_KEY, createInitialTrust, createRootCa, userKey } from '@xylem/trust/pki';
+import { openAudit } from '@xylem/audit';
+import type { AuditEntry } from '@xylem/audit';
+import { TRUST_KEY, createInitialTrust, createRootCa, userKey } from '@xylem/pki';
 import { runCommand } from '../testing/run.ts';
 import { formatRepeatedRestore } from './restore-command.ts';
 

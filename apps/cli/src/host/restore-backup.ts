@@ -13,8 +13,8 @@ import {
 import type { Backup, PreparedBackup } from '@xylem/registry/backup';
 import { getRegistryDataDir, loadRegistryConfig } from '@xylem/registry/config';
 import type { RegistrySettings } from '@xylem/registry/config';
-import { AuditError, findAuditLogs } from '@xylem/trust/audit';
-import type { Secret } from '@xylem/trust/pki';
+import { AuditError, findAuditLogs } from '@xylem/audit';
+import type { Secret } from '@xylem/pki';
 import { serviceEnvironment, stateDirectory } from '../client/config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { withDirectoryOwnership } from './service-directory.ts';

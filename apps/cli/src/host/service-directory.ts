@@ -3,7 +3,7 @@ import { chownSync, mkdirSync, realpathSync, statSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { basename } from 'node:path';
 import { promisify } from 'node:util';
-import { writeKeyFile } from '@xylem/trust/pki';
+import { writeKeyFile } from '@xylem/pki';
 import { stringify } from 'yaml';
 
 const ROOT = 0;

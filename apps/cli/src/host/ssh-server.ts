@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { promisify } from 'node:util';
 import { errorMessage, foldCase } from '@xylem/base';
-import { requestSshCertificate } from '@xylem/trust/pki';
+import { requestSshCertificate } from '@xylem/api';
 import { promptYesNo, canPrompt } from '../terminal/prompt.ts';
 import { installAccountHelper, removeAccountHelper } from './account-creation-units.ts';
 import type { NodeEntry } from './nodes.ts';

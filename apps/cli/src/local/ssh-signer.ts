@@ -9,7 +9,7 @@ import { connect, createServer } from 'node:net';
 import type { Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { sshString } from '@xylem/trust/pki';
+import { sshString } from '@xylem/pki';
 
 export interface SshSignerOptions {
   /** From `createSignerPath`. */

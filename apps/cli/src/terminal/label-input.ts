@@ -1,4 +1,4 @@
-import { LabelError } from '@xylem/trust/labels';
+import { LabelError } from '@xylem/policy/labels';
 import { CommandError, STATUS } from './exit.ts';
 
 /** Runs a function that parses labels or a selector, and reports invalid input as a usage error. */

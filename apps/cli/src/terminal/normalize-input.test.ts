@@ -3,7 +3,7 @@ import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { Command } from 'commander';
-import { readForward } from '../commands/forward.ts';
+import { readForward } from '../commands/connect/forward.ts';
 import { createProgram } from '../commands/program.ts';
 
 /** Parses a command line with the real program, and returns what its action would get. */

@@ -2,7 +2,7 @@ import { closeSync, constants, openSync, readSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { terminalDevice } from '@xylem/platform';
-import { KeyFileError, Secret, readSecret } from '@xylem/trust/pki';
+import { KeyFileError, Secret, readSecret } from '@xylem/pki';
 import { CommandError, STATUS } from './exit.ts';
 
 const MAX_CHARACTERS = 4_096;

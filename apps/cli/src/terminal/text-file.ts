@@ -1,4 +1,4 @@
-import { readTextFile as read, TextFileError } from '@xylem/trust/pki';
+import { readTextFile as read, TextFileError } from '@xylem/pki';
 import { CommandError, STATUS } from './exit.ts';
 
 /** Reads a text file named on the command line; `-` is standard input. Throws a CommandError that names the file. */

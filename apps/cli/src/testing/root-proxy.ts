@@ -8,8 +8,8 @@ import { Connection, ResumableConnections, outcomeToWire, SocketEndpoint } from 
 import type { DialOutcome, Lane } from '@xylem/connection';
 import { SessionLifetime, handleUnary } from '@xylem/grpc';
 import type { SessionLifetimeOptions, StatusError } from '@xylem/grpc';
-import { CertificateIssuer, createRootCa, memoryTlsSource, writeCertificateFile, writeKeyFile } from '@xylem/trust/pki';
-import type { Identity, TlsMaterial } from '@xylem/trust/pki';
+import { CertificateIssuer, createRootCa, memoryTlsSource, writeCertificateFile, writeKeyFile } from '@xylem/pki';
+import type { Identity, TlsMaterial } from '@xylem/pki';
 import { AccessService, access } from '@xylem/wire/access';
 
 const DOMAIN = 'xylem.internal';

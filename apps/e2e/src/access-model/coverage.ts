@@ -2,8 +2,8 @@
  * Ties the model to the product's own types. When the product gains an access path, a policy key, an administrative
  * method or an audit event, this file fails to compile until the model has it, or says why it needs no model.
  */
-import type { AuditEntry } from '@xylem/trust/audit';
-import type { AccessPath, PolicyKey, RuleKey } from '@xylem/trust/policy';
+import type { AuditEntry } from '@xylem/audit';
+import type { AccessPath, PolicyKey, RuleKey } from '@xylem/policy';
 import type { AdminService, WorkloadService } from '@xylem/wire/admin';
 import type { Policy, Rule } from './oracle/state.ts';
 import type { Actions, Checks } from './oracle/steps.ts';

@@ -4,7 +4,8 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { DOMAIN, xylemCommand } from '@xylem/harness';
 import { findRelease, releaseCommand } from '@xylem/testkit';
-import { hasIdentity, joinFleet, parseJoinToken } from '@xylem/trust/pki';
+import { hasIdentity, parseJoinToken } from '@xylem/pki';
+import { joinFleet } from '@xylem/api';
 import { JoinedDeployment } from '../support/joined-deployment.ts';
 
 const release = findRelease('format 2');

@@ -4,8 +4,9 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { DOMAIN, xylemCommand } from '@xylem/harness';
 import { LocalWorkloadIssuer, findRelease, releaseCommand } from '@xylem/testkit';
-import { Secret, renewIdentity } from '@xylem/trust/pki';
-import { joinByIdToken } from '@xylem/trust/workloads';
+import { Secret } from '@xylem/pki';
+import { renewIdentity } from '@xylem/api';
+import { joinByIdToken } from '@xylem/api/workloads';
 import { JoinedDeployment } from '../support/joined-deployment.ts';
 
 const release = findRelease('format 2');

@@ -4,7 +4,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import type { Duplex } from 'node:stream';
-import { createLoopbackCertificate } from '@xylem/trust/pki';
+import { createLoopbackCertificate } from '@xylem/pki';
 
 export interface StandInKubelet {
   readonly port: number;

@@ -1,5 +1,5 @@
 /** Renews the identity in a directory at an enrolment address, and prints whether the registry agreed. */
-import { EnrolmentError, renewIdentity } from '@xylem/trust/pki';
+import { EnrolmentError, renewIdentity } from '@xylem/api';
 
 const [directory = '', address = ''] = process.argv.slice(2);
 const [host = '', port] = address.split(':');

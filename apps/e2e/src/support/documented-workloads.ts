@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { DOMAIN, childEnvironment } from '@xylem/harness';
 import { freeAddress } from '@xylem/testkit';
-import { fetchUnverifiedRoot, formatCaPin } from '@xylem/trust/tokens';
+import { fetchUnverifiedRoot, formatCaPin } from '@xylem/api';
 import { JoinedDeployment } from './joined-deployment.ts';
 import type { XylemResult } from './joined-deployment.ts';
 

@@ -3,7 +3,7 @@ import { createHash, generateKeyPairSync, sign } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import type { Server } from 'node:net';
-import { sshString } from '@xylem/trust/pki';
+import { sshString } from '@xylem/pki';
 
 const APPLICATION = 'ssh:';
 const MESSAGE = { failure: 5, list: 11, identities: 12, sign: 13, signature: 14 } as const;

@@ -5,7 +5,7 @@ import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { DOMAIN, childEnvironment, xylemCommand } from '@xylem/harness';
-import { fetchUnverifiedRoot, formatCaPin } from '@xylem/trust/tokens';
+import { fetchUnverifiedRoot, formatCaPin } from '@xylem/api';
 import type { JoinedDeployment } from './joined-deployment.ts';
 
 /** A running `xylem login --oidc --no-browser`. */

@@ -1,7 +1,7 @@
 /** Decides each dial, once and with everything that the agent knows, and returns the decision as a grant. */
 import { formatTarget } from '@xylem/base';
-import { evaluateGrant, findMfaDenial, KUBERNETES_NODE, listPrivileges } from '@xylem/trust/policy';
-import type { Denial, Grant, GrantRequest, Policy, Privilege } from '@xylem/trust/policy';
+import { evaluateGrant, findMfaDenial, KUBERNETES_NODE, listPrivileges } from '@xylem/policy';
+import type { Denial, Grant, GrantRequest, Policy, Privilege } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
 import type { DialledHost } from '../networks/address-checker.ts';
 import type { NetworkGate, TargetLookup } from '../networks/gate.ts';

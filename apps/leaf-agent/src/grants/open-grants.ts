@@ -1,6 +1,6 @@
 import { formatTarget } from '@xylem/base';
-import { evaluateGrant, findPrivilegeExpiry, formatExpiry } from '@xylem/trust/policy';
-import type { Policy, Privilege } from '@xylem/trust/policy';
+import { evaluateGrant, findPrivilegeExpiry, formatExpiry } from '@xylem/policy';
+import type { Policy, Privilege } from '@xylem/policy';
 import type { NetworkGate } from '../networks/gate.ts';
 import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
 import type { IssuedGrant } from './issuer.ts';

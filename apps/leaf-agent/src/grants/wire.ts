@@ -1,5 +1,5 @@
-import { listGrantRequests } from '@xylem/trust/policy';
-import type { Privilege } from '@xylem/trust/policy';
+import { listGrantRequests } from '@xylem/policy';
+import type { Privilege } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
 import type { IssuedGrant } from './issuer.ts';
 

@@ -19,8 +19,8 @@ import {
   MAX_HEAD_BYTES,
 } from '@xylem/http-proxy';
 import type { HttpExchange } from '@xylem/http-proxy';
-import type { AuditLog } from '@xylem/trust/audit';
-import { evaluateGrant, findPrivilegeExpiry, isKubernetesSystemName } from '@xylem/trust/policy';
+import type { AuditLog } from '@xylem/audit';
+import { evaluateGrant, findPrivilegeExpiry, isKubernetesSystemName } from '@xylem/policy';
 import type { IssuedGrant } from '../grants/issuer.ts';
 import { KubernetesApiClient } from '../kubernetes/api-client.ts';
 import type { KubernetesApiOptions } from '../kubernetes/api-client.ts';

@@ -1,4 +1,4 @@
-import { isKubernetesSystemName } from '@xylem/trust/policy';
+import { isKubernetesSystemName } from '@xylem/policy';
 import * as z from 'zod';
 
 /** The agent's `kubernetes` section: how it reaches the API server of the cluster that it runs in. */

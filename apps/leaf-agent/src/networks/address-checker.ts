@@ -2,7 +2,7 @@
 import { isIP } from 'node:net';
 import { containsSubnet, foldCase, formatSubnetAddress, isUdp, parseSubnet, udpPort } from '@xylem/base';
 import type { Subnet } from '@xylem/base';
-import type { GrantRequest, Policy, TargetAlias } from '@xylem/trust/policy';
+import type { GrantRequest, Policy, TargetAlias } from '@xylem/policy';
 import { findSpecialPrefix, nodeDialFailure, resolveChecked } from '../nodes/connect.ts';
 import type { NodeDialFailure } from '../nodes/connect.ts';
 import type { NodeAddress, NodeList } from '../nodes/list.ts';

@@ -2,8 +2,8 @@
 import { networkInterfaces } from 'node:os';
 import { BoundedMap, formatAddressLabel, isUdp, parseSubnet, portNumber } from '@xylem/base';
 import type { Subnet } from '@xylem/base';
-import { findMfaRequirement, findRestrictingRule, listRestrictingRules } from '@xylem/trust/policy';
-import type { Policy, PolicyQuery, TargetAlias } from '@xylem/trust/policy';
+import { findMfaRequirement, findRestrictingRule, listRestrictingRules } from '@xylem/policy';
+import type { Policy, PolicyQuery, TargetAlias } from '@xylem/policy';
 import type { NodeList } from '../nodes/list.ts';
 import type { Resolver } from '../nodes/resolve.ts';
 

@@ -8,8 +8,8 @@ import {
   parseAddressLabel,
   portNumber,
 } from '@xylem/base';
-import { isRestrictingRule } from '@xylem/trust/policy';
-import type { Policy } from '@xylem/trust/policy';
+import { isRestrictingRule } from '@xylem/policy';
+import type { Policy } from '@xylem/policy';
 import type { tunnel } from '@xylem/wire';
 import type { NodeDialFailure } from '../nodes/connect.ts';
 import type { NodeLookup } from '../nodes/list.ts';

@@ -3,7 +3,7 @@ import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { errorMessage } from '@xylem/base';
 import { peek } from '@xylem/net';
-import { writeCertificateFile, sshKeyLine } from '@xylem/trust/pki';
+import { writeCertificateFile, sshKeyLine } from '@xylem/pki';
 import { connectNode, nodeDialFailure } from './connect.ts';
 import type { NodeDialFailure } from './connect.ts';
 import type { NodeAddress } from './list.ts';

@@ -2,9 +2,9 @@ import { isUdp, formatPort } from '@xylem/base';
 import type { ProxyProtocolVersion } from '@xylem/net';
 import { parseServiceAddress } from '@xylem/service';
 import type { ServiceAddress } from '@xylem/service';
-import { formatLabels } from '@xylem/trust/labels';
-import type { Labels } from '@xylem/trust/labels';
-import { KUBERNETES_NODE } from '@xylem/trust/policy';
+import { formatLabels } from '@xylem/policy/labels';
+import type { Labels } from '@xylem/policy/labels';
+import { KUBERNETES_NODE } from '@xylem/policy';
 import type { tunnel } from '@xylem/wire';
 
 /** A node in the agent's configuration. */

@@ -1,6 +1,6 @@
 /** The labels in an agent's configuration. Users see them as self-reported, and the policy never uses them. */
-import { LabelError, parseLabels } from '@xylem/trust/labels';
-import type { Labels } from '@xylem/trust/labels';
+import { LabelError, parseLabels } from '@xylem/policy/labels';
+import type { Labels } from '@xylem/policy/labels';
 import * as z from 'zod';
 import type { ListedNode } from './list.ts';
 

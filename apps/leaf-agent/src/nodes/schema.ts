@@ -12,8 +12,8 @@ import {
 import type { PortRange } from '@xylem/base';
 import { formatHostPort, parseAddress, quoteAddress } from '@xylem/net';
 import { parseServiceAddress } from '@xylem/service';
-import { LABEL_LIMITS } from '@xylem/trust/labels';
-import { expandHome } from '@xylem/trust/pki';
+import { LABEL_LIMITS } from '@xylem/policy/labels';
+import { expandHome } from '@xylem/pki';
 import { tunnel } from '@xylem/wire';
 import * as z from 'zod';
 import { NodeList } from './list.ts';

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { after, test } from 'node:test';
-import { SshNodeAuthority } from '@xylem/trust/pki';
+import { SshNodeAuthority } from '@xylem/pki';
 import { SshAccountGuard, sshAccountsSchema } from './ssh-accounts.ts';
 import type { AnnouncedSshLogin } from './ssh-accounts.ts';
 import { readHelperMessage, serveAccountCreation } from './unix-accounts.ts';

@@ -4,7 +4,7 @@ import { existsSync, globSync, readFileSync } from 'node:fs';
 import type { Readable } from 'node:stream';
 import { promisify } from 'node:util';
 import { errorMessage } from '@xylem/base';
-import { verifySshCertificate } from '@xylem/trust/pki';
+import { verifySshCertificate } from '@xylem/pki';
 import * as z from 'zod';
 
 const run = promisify(execFile);

@@ -2,7 +2,7 @@
 import { MAX_PORTS_PER_NODE, foldCase, isName, parseAddressLabel, parsePortRange, portNumber } from '@xylem/base';
 import type { PortRange } from '@xylem/base';
 import { formatHostPort } from '@xylem/net';
-import { KUBERNETES_NODE } from '@xylem/trust/policy';
+import { KUBERNETES_NODE } from '@xylem/policy';
 import type { ListedNode } from '../nodes/list.ts';
 
 /** A service that has opted in: its node, or the reason why it cannot be offered. */

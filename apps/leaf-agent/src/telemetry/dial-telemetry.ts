@@ -1,5 +1,5 @@
-import { describeGrant } from '@xylem/trust/audit';
-import type { AuditLog } from '@xylem/trust/audit';
+import { describeGrant } from '@xylem/audit';
+import type { AuditLog } from '@xylem/audit';
 import { ATTRIBUTE, EVENT, METRIC, SPAN } from '@xylem/service';
 import type { CounterBy, Metrics, SpanHandle, Telemetry, LogFields } from '@xylem/service';
 import { DIAL_OUTCOMES, RESET_REASONS, USER_ERROR_OUTCOMES } from '@xylem/connection';

@@ -28,7 +28,7 @@
  */
 import type { LeafEffect, LeafEvent, LeafStatus, PoolEntryStatus, DialFailure } from '@xylem/control';
 import type { ProxyId, TunnelId } from '@xylem/base';
-import type { AuditLog } from '@xylem/trust/audit';
+import type { AuditLog } from '@xylem/audit';
 import { EVENT } from '@xylem/service';
 import type { LogFields, Telemetry, Log } from '@xylem/service';
 import { traceFields } from './dial-telemetry.ts';

@@ -1,9 +1,9 @@
 /** An agent's grant issuer and open grants, over a policy and a clock that the test sets. */
 import assert from 'node:assert/strict';
-import { CertificateIssuer, createRootCa } from '@xylem/trust/pki';
-import { readPolicy, slicePolicyForLeaf } from '@xylem/trust/policy';
-import { StatementSigner, StatementVerifier } from '@xylem/trust/tokens';
-import type { LeafPolicyForm } from '@xylem/trust/tokens';
+import { CertificateIssuer, createRootCa } from '@xylem/pki';
+import { readPolicy, slicePolicyForLeaf } from '@xylem/policy';
+import { StatementSigner, StatementVerifier } from '@xylem/pki/statements';
+import type { LeafPolicyForm } from '@xylem/pki/statements';
 import { carry } from '@xylem/wire';
 import { GrantIssuer } from '../grants/issuer.ts';
 import type { IssuedGrant } from '../grants/issuer.ts';

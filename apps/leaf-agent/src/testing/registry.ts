@@ -1,10 +1,10 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { serializeProxyRecords, normaliseProxyRecords } from '@xylem/control';
 import type { ProxyRecord } from '@xylem/control';
-import { membershipDigest, signDial, StatementSigner, unsignedDial } from '@xylem/trust/tokens';
-import type { LeafPolicy, SessionStatement, SignedDialFields } from '@xylem/trust/tokens';
-import type { CertificateIssuer } from '@xylem/trust/pki';
-import type { Policy } from '@xylem/trust/policy';
+import { membershipDigest, signDial, StatementSigner, unsignedDial } from '@xylem/pki/statements';
+import type { LeafPolicy, SessionStatement, SignedDialFields } from '@xylem/pki/statements';
+import type { CertificateIssuer } from '@xylem/pki';
+import type { Policy } from '@xylem/policy';
 import { tunnel } from '@xylem/wire';
 import type { carry } from '@xylem/wire';
 import { isIncarnation, isProxyId } from '@xylem/base';

@@ -8,7 +8,7 @@ import { Connection, ResumableEndpoint, SocketEndpoint } from '@xylem/connection
 import type { Lane } from '@xylem/connection';
 import { handleStream } from '@xylem/grpc';
 import type { MessageStream } from '@xylem/grpc';
-import { CertificateIssuer, createRootCa, installIssuedCertificate, memoryTlsSource } from '@xylem/trust/pki';
+import { CertificateIssuer, createRootCa, installIssuedCertificate, memoryTlsSource } from '@xylem/pki';
 import { TunnelService, carry } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
 import { buildSessionProof, SigningRegistry } from './registry.ts';

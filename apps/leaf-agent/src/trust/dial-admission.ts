@@ -7,10 +7,10 @@ import {
   isUnsigned,
   VerifiedCertificateCache,
   DIAL_SIGNATURE_TTL_MS,
-} from '@xylem/trust/tokens';
-import type { StatementVerifier, SignedDialFields } from '@xylem/trust/tokens';
-import { describeIdentity, keyFingerprint, loginId } from '@xylem/trust/pki';
-import type { DenialReason } from '@xylem/trust/policy';
+} from '@xylem/pki/statements';
+import type { StatementVerifier, SignedDialFields } from '@xylem/pki/statements';
+import { describeIdentity, keyFingerprint, loginId } from '@xylem/pki';
+import type { DenialReason } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
 import type { LeafPolicyCache } from './leaf-policy.ts';
 

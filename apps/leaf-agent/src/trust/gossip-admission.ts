@@ -1,7 +1,7 @@
 import { serializeProxyRecords, normaliseProxyRecords } from '@xylem/control';
 import type { ProxyRecord, MembershipSnapshot } from '@xylem/control';
-import { membershipDigest } from '@xylem/trust/tokens';
-import type { StatementVerifier } from '@xylem/trust/tokens';
+import { membershipDigest } from '@xylem/pki/statements';
+import type { StatementVerifier } from '@xylem/pki/statements';
 import { tunnel } from '@xylem/wire';
 import { isIncarnation, isProxyId } from '@xylem/base';
 

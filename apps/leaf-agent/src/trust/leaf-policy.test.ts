@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { before, describe, it } from 'node:test';
-import { BACKDATE_MS, CertificateIssuer, createRootCa } from '@xylem/trust/pki';
-import { StatementVerifier } from '@xylem/trust/tokens';
+import { BACKDATE_MS, CertificateIssuer, createRootCa } from '@xylem/pki';
+import { StatementVerifier } from '@xylem/pki/statements';
 import { SigningRegistry } from '../testing/registry.ts';
 import { DOMAIN } from '../testing/root.ts';
 import { LeafPolicyCache } from './leaf-policy.ts';

@@ -1,6 +1,6 @@
-import { BACKDATE_MS, loginRevocationName, parseIdentity } from '@xylem/trust/pki';
-import { CLOCK_TOLERANCE_MS } from '@xylem/trust/tokens';
-import type { LeafPolicy, StatementVerifier, VerifiedStatement } from '@xylem/trust/tokens';
+import { BACKDATE_MS, loginRevocationName, parseIdentity } from '@xylem/pki';
+import { CLOCK_TOLERANCE_MS } from '@xylem/pki/statements';
+import type { LeafPolicy, StatementVerifier, VerifiedStatement } from '@xylem/pki/statements';
 import type { StreamPeer } from '@xylem/connection';
 
 export type PolicyUpdateResult =

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { GrpcServer, handleStream } from '@xylem/grpc';
-import { CertificateIssuer, createRootCa, memoryTlsSource } from '@xylem/trust/pki';
-import type { Identity, TlsSource } from '@xylem/trust/pki';
+import { CertificateIssuer, createRootCa, memoryTlsSource } from '@xylem/pki';
+import type { Identity, TlsSource } from '@xylem/pki';
 import { TunnelService, tunnel } from '@xylem/wire';
 import { DOMAIN } from '../testing/root.ts';
 import { attach } from './attach.ts';

@@ -1,9 +1,9 @@
 import { Connection, outcomeToWire } from '@xylem/connection';
 import type { DialOutcome, Lane, ResumableConnections, ResumableEndpoint, Endpoint } from '@xylem/connection';
 import type { FenceMark, PingRunner } from '@xylem/control';
-import { signHostKey } from '@xylem/trust/pki';
-import type { TlsMaterial } from '@xylem/trust/pki';
-import type { DenialReason } from '@xylem/trust/policy';
+import { signHostKey } from '@xylem/pki';
+import type { TlsMaterial } from '@xylem/pki';
+import type { DenialReason } from '@xylem/policy';
 import { assert, formatAddressLabel, isPort, isUdp, parseAddressLabel } from '@xylem/base';
 import type { carry } from '@xylem/wire';
 import type { GrantIssuer, IssuedGrant } from '../grants/issuer.ts';

@@ -3,8 +3,8 @@ import { setImmediate as yieldToEventLoop, setTimeout as pause } from 'node:time
 import { LANE_PROTOCOL, TICKET_TTL_MS, TlsServer, acceptSealedLane, outcomeToWire, openLane } from '@xylem/connection';
 import type { Lane, StreamPeer } from '@xylem/connection';
 import type { HttpProxy, TransportSelector } from '@xylem/net';
-import { parseIdentity } from '@xylem/trust/pki';
-import type { TlsSource } from '@xylem/trust/pki';
+import { parseIdentity } from '@xylem/pki';
+import type { TlsSource } from '@xylem/pki';
 import type { carry } from '@xylem/wire';
 import { systemResolver } from '../nodes/resolve.ts';
 

@@ -8,7 +8,7 @@ import { createGunzip } from 'node:zlib';
 import { errorMessage } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import { replaceFile } from '@xylem/platform';
-import type { UpgradeOrderStatement } from '@xylem/trust/tokens';
+import type { UpgradeOrderStatement } from '@xylem/pki/statements';
 import type { upgrade } from '@xylem/wire/upgrade';
 import type { StoredBuild, UpgradeDirectory } from './state.ts';
 

@@ -7,7 +7,7 @@ import { EVENT } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import { ownExecutablePlatform } from '@xylem/service/executables';
 import { VERSION } from '@xylem/service/version';
-import type { StatementVerifier, UpgradeOrderStatement } from '@xylem/trust/tokens';
+import type { StatementVerifier, UpgradeOrderStatement } from '@xylem/pki/statements';
 import type { tunnel } from '@xylem/wire';
 import { ACTIVE_UPGRADE_PHASES, ReleaseFileService } from '@xylem/wire/upgrade';
 import { VerificationBackoff } from '../trust/gossip-admission.ts';

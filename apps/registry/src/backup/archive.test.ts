@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { test } from 'node:test';
 import { gunzipSync, gzipSync } from 'node:zlib';
 import { STORE_FORMAT } from '@xylem/store';
-import { Secret } from '@xylem/trust/pki';
+import { Secret } from '@xylem/pki';
 import { BackupError, decodeBackup, encodeBackup } from './archive.ts';
 import type { Backup } from './archive.ts';
 import { decryptBackup, encryptBackup, isEncrypted } from './encryption.ts';

@@ -2,7 +2,7 @@ import { createCipheriv, randomBytes, scrypt } from 'node:crypto';
 import { buffer } from 'node:stream/consumers';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { errorMessage } from '@xylem/base';
-import type { Secret } from '@xylem/trust/pki';
+import type { Secret } from '@xylem/pki';
 import { BackupError, corruptBackupError } from './archive.ts';
 
 /** Encrypted backups are age files (https://age-encryption.org/v1) with a passphrase. */

@@ -1,8 +1,8 @@
 import type { SnapshotRecord } from '@xylem/store';
-import { compareUnchanged } from '@xylem/trust/pki';
-import type { AuditLog } from '@xylem/trust/audit';
+import { compareUnchanged } from '@xylem/pki';
+import type { AuditLog } from '@xylem/audit';
 import * as z from 'zod';
-import type { RegistryStore } from '../state/registry-store.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
 import type { PreparedBackup } from './replay/replay.ts';
 
 /**

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { TRUST_KEY } from '@xylem/trust/pki';
+import { TRUST_KEY } from '@xylem/pki';
 import { waitForLog, ops } from '../testing/observe.ts';
 import { startRegistryWithCa, embedded, createTempDir } from '../testing/world.ts';
 import { decodeBackup } from './archive.ts';

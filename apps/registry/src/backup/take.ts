@@ -4,7 +4,7 @@ import { errorMessage } from '@xylem/base';
 import { VERSION } from '@xylem/service/version';
 import { checkStoreFormat, FORMAT_KEY, readSnapshot, STORE_FORMAT } from '@xylem/store';
 import type { RecordStore, Snapshot } from '@xylem/store';
-import { TRUST_KEY } from '@xylem/trust/pki';
+import { TRUST_KEY } from '@xylem/pki';
 import { getRegistryDataDir } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
 import { BackupError } from './archive.ts';

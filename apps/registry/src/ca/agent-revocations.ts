@@ -1,5 +1,5 @@
-import { decodeRevocation } from '@xylem/trust/pki';
-import type { RevocationRecord } from '@xylem/trust/pki';
+import { decodeRevocation } from '@xylem/pki';
+import type { RevocationRecord } from '@xylem/pki';
 
 /** The most revocations that a leaf policy lists. Registries and root proxies always hold all of them. */
 export const MAX_AGENT_REVOCATIONS = 1_000;

@@ -1,15 +1,8 @@
-import {
-  TRUST_KEY,
-  decodeTrust,
-  encodeRecord,
-  createInitialTrust,
-  compareUnchanged,
-  createRootCa,
-} from '@xylem/trust/pki';
-import type { TrustRecord } from '@xylem/trust/pki';
-import { awaitStore } from '../state/await-store.ts';
-import type { RegistryStore } from '../state/registry-store.ts';
-import { assertNoEarlierCa } from '../state/ca-marker.ts';
+import { TRUST_KEY, decodeTrust, encodeRecord, createInitialTrust, compareUnchanged, createRootCa } from '@xylem/pki';
+import type { TrustRecord } from '@xylem/pki';
+import { awaitStore } from '../store/await-store.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
+import { assertNoEarlierCa } from '../store/ca-marker.ts';
 
 /**
  * Loads or creates the CA record. Rejects with an OperatingError if the store is unreachable for a minute.

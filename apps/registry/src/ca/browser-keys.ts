@@ -1,7 +1,6 @@
 import { createPublicKey } from 'node:crypto';
 import { SignJWT } from 'jose';
-import { CookieCipher } from '@xylem/trust/tokens';
-import { deriveP256Key, deriveSecret, keyFingerprint } from '@xylem/trust/pki';
+import { CookieCipher, deriveP256Key, deriveSecret, keyFingerprint } from '@xylem/pki';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { Keyring } from './keyring.ts';
 

@@ -1,8 +1,8 @@
 import { dirname } from 'node:path';
 import { errorMessage } from '@xylem/base';
-import type { AuditLog } from '@xylem/trust/audit';
-import { TRUST_KEY, decodeTrust, trustPem } from '@xylem/trust/pki';
-import type { JoinRole, EnrolmentAddress, TlsSource } from '@xylem/trust/pki';
+import type { AuditLog } from '@xylem/audit';
+import { TRUST_KEY, decodeTrust, trustPem } from '@xylem/pki';
+import type { JoinRole, EnrolmentAddress, TlsSource } from '@xylem/pki';
 import { awaitTrust } from './bootstrap.ts';
 import { EnrolmentService } from './enrolments.ts';
 import type { DuplicateIdentity } from './enrolments.ts';
@@ -11,7 +11,7 @@ import { OwnIdentity } from './own-identity.ts';
 import { JoinTokenStore } from './join-tokens.ts';
 import { pruneExpiredIdentities } from './prune-identities.ts';
 import { RevocationKeeper } from './revocation-keeper.ts';
-import type { RegistryStore } from '../state/registry-store.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
 
 export interface CaServiceOptions {
   readonly domain: string;

@@ -1,7 +1,7 @@
 import { timingSafeEqual } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { AuditLog } from '@xylem/trust/audit';
-import { formatLabels } from '@xylem/trust/labels';
+import type { AuditLog } from '@xylem/audit';
+import { formatLabels } from '@xylem/policy/labels';
 import {
   decideJoin,
   decideRenewal,
@@ -20,7 +20,7 @@ import {
   joinTokenHash,
   parseIdentity,
   csrKeyFingerprint,
-} from '@xylem/trust/pki';
+} from '@xylem/pki';
 import type {
   CertificateGrant,
   IdentityRecord,
@@ -32,11 +32,11 @@ import type {
   Identity,
   PresentedCertificate,
   SignedCertificate,
-} from '@xylem/trust/pki';
+} from '@xylem/pki';
 import type { Keyring } from './keyring.ts';
 import { readPruningCutoff } from './prune-identities.ts';
-import { RegistryRequestError } from '../state/request-error.ts';
-import type { RegistryStore } from '../state/registry-store.ts';
+import { RegistryRequestError } from '../errors.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
 import { combinePlans, planTokenLabels } from './token-labels.ts';
 import { checkTokenSource } from './token-sources.ts';
 import type { JoinOrigin } from './token-sources.ts';

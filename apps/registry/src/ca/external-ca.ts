@@ -1,9 +1,9 @@
 import { observeFileCredentials } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
-import { CredentialError, openFileCredentials } from '@xylem/trust/pki';
-import type { ServiceCredentials } from '@xylem/trust/pki';
-import { loadRegistrySigningKey } from '@xylem/trust/tokens';
-import type { StatementKey } from '@xylem/trust/tokens';
+import { CredentialError, openFileCredentials } from '@xylem/api';
+import type { ServiceCredentials } from '@xylem/api';
+import { loadRegistrySigningKey } from '@xylem/pki/statements';
+import type { StatementKey } from '@xylem/pki/statements';
 import type { RegistrySettings } from '../config.ts';
 
 /**

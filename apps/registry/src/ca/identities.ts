@@ -1,9 +1,9 @@
-import type { AuditLog } from '@xylem/trust/audit';
-import { IDENTITIES_PREFIX, decodeIdentity, identityKey, planRevocation, parseIdentity } from '@xylem/trust/pki';
-import type { IdentityRecord } from '@xylem/trust/pki';
-import { runAudited } from '../state/audited-change.ts';
-import { RegistryRequestError } from '../state/request-error.ts';
-import type { RegistryStore } from '../state/registry-store.ts';
+import type { AuditLog } from '@xylem/audit';
+import { IDENTITIES_PREFIX, decodeIdentity, identityKey, planRevocation, parseIdentity } from '@xylem/pki';
+import type { IdentityRecord } from '@xylem/pki';
+import { runAudited } from '../store/audited-change.ts';
+import { RegistryRequestError } from '../errors.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
 
 export interface IdentityStoreDeps {
   readonly domain: string;

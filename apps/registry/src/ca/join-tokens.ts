@@ -1,6 +1,6 @@
-import type { AuditLog } from '@xylem/trust/audit';
-import { formatLabels, parseLabels } from '@xylem/trust/labels';
-import type { Labels } from '@xylem/trust/labels';
+import type { AuditLog } from '@xylem/audit';
+import { formatLabels, parseLabels } from '@xylem/policy/labels';
+import type { Labels } from '@xylem/policy/labels';
 import {
   TOKENS_PREFIX,
   decodeToken,
@@ -13,13 +13,13 @@ import {
   joinTokenHash,
   generateJoinToken,
   computeRootPin,
-} from '@xylem/trust/pki';
-import type { JoinRole, TokenRecord, EnrolmentAddress, Secret } from '@xylem/trust/pki';
+} from '@xylem/pki';
+import type { JoinRole, TokenRecord, EnrolmentAddress, Secret } from '@xylem/pki';
 import { isName, isProxyName } from '@xylem/base';
-import { runAudited } from '../state/audited-change.ts';
+import { runAudited } from '../store/audited-change.ts';
 import type { Keyring } from './keyring.ts';
-import { RegistryRequestError } from '../state/request-error.ts';
-import type { RegistryStore } from '../state/registry-store.ts';
+import { RegistryRequestError } from '../errors.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
 import { checkTokenLabels, rejectInvalidLabels } from './token-labels.ts';
 import { parseSourceRanges } from './token-sources.ts';
 

@@ -1,6 +1,6 @@
 import { createPrivateKey } from 'node:crypto';
-import { activeRoot, trustPem, CertificateIssuer, deriveSecret } from '@xylem/trust/pki';
-import type { TrustRecord, TrustRoot } from '@xylem/trust/pki';
+import { activeRoot, trustPem, CertificateIssuer, deriveSecret } from '@xylem/pki';
+import type { TrustRecord, TrustRoot } from '@xylem/pki';
 
 /** Holds the CA's root keys, which all registries load from the store. */
 export class Keyring {

@@ -1,6 +1,6 @@
 import { join } from 'node:path';
-import type { AuditLog } from '@xylem/trust/audit';
-import type { EnrolmentAddress } from '@xylem/trust/pki';
+import type { AuditLog } from '@xylem/audit';
+import type { EnrolmentAddress } from '@xylem/pki';
 import { localHostFor, parseHostPort, readHostPort } from '@xylem/net';
 import { reachableHost, EVENT, METRIC } from '@xylem/service';
 import type { Counter, Log, Telemetry } from '@xylem/service';
@@ -9,12 +9,12 @@ import { getRegistryDataDir } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
 import { migrateStore } from '../migration/migrate.ts';
 import { writeStamp } from '../migration/stamp.ts';
-import { awaitStore } from '../state/await-store.ts';
+import { awaitStore } from '../store/await-store.ts';
 import { getAdminDirectory } from './own-identity.ts';
 import { MAX_AGENT_REVOCATIONS } from './agent-revocations.ts';
 import { CaService } from './ca-service.ts';
 import type { CaEvent, CaServiceOptions } from './ca-service.ts';
-import { storeRemedy } from '../state/store-remedy.ts';
+import { storeRemedy } from '../store/store-remedy.ts';
 
 const MS_PER_SECOND = 1_000;
 const DUPLICATE_IDENTITY_REMEDY =

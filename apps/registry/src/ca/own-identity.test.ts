@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { createInitialTrust, createRootCa } from '@xylem/trust/pki';
+import { createInitialTrust, createRootCa } from '@xylem/pki';
 import { createTempDir } from '../testing/world.ts';
 import { Keyring } from './keyring.ts';
 import { OwnIdentity } from './own-identity.ts';

@@ -1,6 +1,6 @@
 import { join } from 'node:path';
-import { installIssuedCertificate, memoryTlsSource } from '@xylem/trust/pki';
-import type { Identity, IssuedCertificate, TlsSource } from '@xylem/trust/pki';
+import { installIssuedCertificate, memoryTlsSource } from '@xylem/pki';
+import type { Identity, IssuedCertificate, TlsSource } from '@xylem/pki';
 import type { Keyring } from './keyring.ts';
 
 /** User name prefix of each registry's local administrator. */

@@ -1,12 +1,6 @@
-import {
-  AUTHORITY_PREFIX,
-  IDENTITIES_PREFIX,
-  compareUnchanged,
-  decodeIdentity,
-  getLatestExpiry,
-} from '@xylem/trust/pki';
-import type { IdentityRecord, VersionedRecord } from '@xylem/trust/pki';
-import type { RegistryStore } from '../state/registry-store.ts';
+import { AUTHORITY_PREFIX, IDENTITIES_PREFIX, compareUnchanged, decodeIdentity, getLatestExpiry } from '@xylem/pki';
+import type { IdentityRecord, VersionedRecord } from '@xylem/pki';
+import type { RegistryStore } from '../store/registry-store.ts';
 
 /** Holds the result of `readPruningCutoff`, in decimal. */
 const CUTOFF_KEY = `${AUTHORITY_PREFIX}pruned-before`;

@@ -1,8 +1,8 @@
-import { REVOCATIONS_PREFIX, RevocationSet, decodeRevocation, BACKDATE_MS, parseIdentity } from '@xylem/trust/pki';
+import { REVOCATIONS_PREFIX, RevocationSet, decodeRevocation, BACKDATE_MS, parseIdentity } from '@xylem/pki';
 import type { GrpcServer } from '@xylem/grpc';
 import type { StreamPeer } from '@xylem/connection';
 import { formatIdentityPath } from './enrolments.ts';
-import type { StoreMirror } from '../state/mirror.ts';
+import type { StoreMirror } from '../store/mirror.ts';
 
 /** Tracks revocations, disconnects revoked clients immediately, and rejects their later requests. */
 export class RegistryRevocationChecker {

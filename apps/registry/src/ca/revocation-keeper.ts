@@ -12,10 +12,10 @@ import {
   putRevocation,
   revocationKey,
   userKey,
-} from '@xylem/trust/pki';
-import type { RevocationRecord, TransactionPlan, TransactionStep } from '@xylem/trust/pki';
-import type { RegistryStore } from '../state/registry-store.ts';
-import { decodeUser } from '../state/user-record.ts';
+} from '@xylem/pki';
+import type { RevocationRecord, TransactionPlan, TransactionStep } from '@xylem/pki';
+import type { RegistryStore } from '../store/registry-store.ts';
+import { decodeUser } from '../users/user-record.ts';
 import { selectAgentRevocations } from './agent-revocations.ts';
 
 export interface RevocationKeeperDeps {

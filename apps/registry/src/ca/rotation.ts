@@ -1,4 +1,4 @@
-import type { AuditLog } from '@xylem/trust/audit';
+import type { AuditLog } from '@xylem/audit';
 import {
   TRUST_KEY,
   findRotationBlockers,
@@ -9,13 +9,13 @@ import {
   advanceRotation,
   compareUnchanged,
   createRootCa,
-} from '@xylem/trust/pki';
-import type { RotationBlockers, TrustRecord } from '@xylem/trust/pki';
-import { runAudited } from '../state/audited-change.ts';
-import { LoginStore } from '../state/login-records.ts';
+} from '@xylem/pki';
+import type { RotationBlockers, TrustRecord } from '@xylem/pki';
+import { runAudited } from '../store/audited-change.ts';
+import { LoginStore } from '../login/login-records.ts';
 import type { IdentityStore } from './identities.ts';
-import { RegistryRequestError } from '../state/request-error.ts';
-import type { RegistryStore } from '../state/registry-store.ts';
+import { RegistryRequestError } from '../errors.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
 
 export interface CaRotationDeps {
   readonly store: RegistryStore;

@@ -1,17 +1,17 @@
 /** Applies the labels of a join token to the leaf cluster that an agent joins. */
-import { LabelError, changeSiteLabels, emptySiteLabels, getLabel } from '@xylem/trust/labels';
-import type { Labels } from '@xylem/trust/labels';
-import { compareUnchanged } from '@xylem/trust/pki';
-import type { TransactionPlan } from '@xylem/trust/pki';
+import { LabelError, changeSiteLabels, emptySiteLabels, getLabel } from '@xylem/policy/labels';
+import type { Labels } from '@xylem/policy/labels';
+import { compareUnchanged } from '@xylem/pki';
+import type { TransactionPlan } from '@xylem/pki';
 import {
   decodeLabelRecord,
   decodeLabelRemovals,
   labelRemovalsKey,
   labelsKey,
   planLabelWrite,
-} from '../state/label-record.ts';
-import type { RegistryStore } from '../state/registry-store.ts';
-import { RegistryRequestError } from '../state/request-error.ts';
+} from '../labels/label-record.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
+import { RegistryRequestError } from '../errors.ts';
 
 const NO_WRITES: TransactionPlan = { compares: [], steps: [] };
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { generatePrivateKey, createCsr } from '@xylem/trust/pki';
-import type { JoinToken } from '@xylem/trust/pki';
+import { generatePrivateKey, createCsr } from '@xylem/pki';
+import type { JoinToken } from '@xylem/pki';
 import { makeToken } from '../testing/enrolment.ts';
 import { readErrorCode, post, sendRaw } from '../testing/raw-enrolment.ts';
 import type { RawOptions } from '../testing/raw-enrolment.ts';

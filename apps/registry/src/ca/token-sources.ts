@@ -1,7 +1,7 @@
 import { BlockList, isIP } from 'node:net';
 import { unmapIpv4Address } from '@xylem/service';
-import type { TokenRecord } from '@xylem/trust/pki';
-import { RegistryRequestError } from '../state/request-error.ts';
+import type { TokenRecord } from '@xylem/pki';
+import { RegistryRequestError } from '../errors.ts';
 
 /** Where a join request comes from. */
 export interface JoinOrigin {

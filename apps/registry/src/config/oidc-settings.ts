@@ -1,5 +1,5 @@
 import { durationMs, readableFile } from '@xylem/service';
-import { SIGN_ON_CALLBACK_PATH } from '@xylem/trust/tokens';
+import { SIGN_ON_CALLBACK_PATH } from '@xylem/api';
 import * as z from 'zod';
 
 export const GOOGLE_ISSUER = 'https://accounts.google.com';

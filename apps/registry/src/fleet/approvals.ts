@@ -1,7 +1,7 @@
-import type { AuditLog } from '@xylem/trust/audit';
-import { runAudited } from '../state/audited-change.ts';
-import type { RegistryStore } from '../state/registry-store.ts';
-import { RegistryRequestError } from '../state/request-error.ts';
+import type { AuditLog } from '@xylem/audit';
+import { runAudited } from '../store/audited-change.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
+import { RegistryRequestError } from '../errors.ts';
 import { decodeFleetDevice, decodeFleetToken, fleetDeviceKey, fleetTokenKey, planFleetWrite } from './records.ts';
 import type { FleetDeviceRecord } from './records.ts';
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { decodeIdentity, identityKey, planRevocation } from '@xylem/trust/pki';
+import { decodeIdentity, identityKey, planRevocation } from '@xylem/pki';
 import { isRemovedEphemeralDevice } from './sweeper.ts';
 
 const NAME = 'leaf/ci/agent/a1';

@@ -4,8 +4,8 @@
  * Devices are identified by token and key, so a repeated request never spends a second use.
  */
 import { createHash } from 'node:crypto';
-import type { AuditLog } from '@xylem/trust/audit';
-import { parseLabels } from '@xylem/trust/labels';
+import type { AuditLog } from '@xylem/audit';
+import { parseLabels } from '@xylem/policy/labels';
 import {
   IDENTITIES_PREFIX,
   compareUnchanged,
@@ -13,15 +13,15 @@ import {
   identityKey,
   isClonedDevice,
   joinTokenHash,
-} from '@xylem/trust/pki';
-import type { IdentityRecord, TransactionPlan } from '@xylem/trust/pki';
+} from '@xylem/pki';
+import type { IdentityRecord, TransactionPlan } from '@xylem/pki';
 import type { CaService } from '../ca/ca-service.ts';
 import type { EnrolmentResult } from '../ca/enrolments.ts';
 import type { IdentityStore } from '../ca/identities.ts';
 import { combinePlans, planTokenLabels } from '../ca/token-labels.ts';
 import { checkTokenSource } from '../ca/token-sources.ts';
 import type { JoinOrigin } from '../ca/token-sources.ts';
-import { RegistryRequestError } from '../state/request-error.ts';
+import { RegistryRequestError } from '../errors.ts';
 import { expandSiteTemplate, listCandidateNames } from './names.ts';
 import type { FleetNameChecker } from './names.ts';
 import {

@@ -1,11 +1,11 @@
 /** Chooses the names that devices receive. A device never receives a name that is in use or reserved. */
 import { isName } from '@xylem/base';
-import { IDENTITIES_PREFIX, TOKENS_PREFIX, decodeToken, identityKey } from '@xylem/trust/pki';
-import type { ActivePolicy } from '../access/active-policy.ts';
-import { labelsKey } from '../state/label-record.ts';
-import { StoreDownError } from '../state/registry-store.ts';
-import type { RegistryStore } from '../state/registry-store.ts';
-import { WORKLOAD_RULES_PREFIX, decodeWorkloadRule } from '../state/workload-records.ts';
+import { IDENTITIES_PREFIX, TOKENS_PREFIX, decodeToken, identityKey } from '@xylem/pki';
+import type { ActivePolicy } from '../policy/active-policy.ts';
+import { labelsKey } from '../labels/label-record.ts';
+import { StoreDownError } from '../store/registry-store.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
+import { WORKLOAD_RULES_PREFIX, decodeWorkloadRule } from '../workloads/workload-records.ts';
 import { FLEET_TOKENS_PREFIX, decodeFleetToken, fleetOwnerKey, formatDeviceIdentity } from './records.ts';
 import type { FleetDeviceRecord, FleetName } from './records.ts';
 

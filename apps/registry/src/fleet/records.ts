@@ -2,8 +2,8 @@
  * The stored records of fleet tokens and of the devices that use them. They have key prefixes of their own, so a
  * registry that predates fleet tokens treats such a token as unknown instead of reading it as a single-use token.
  */
-import { AUTHORITY_PREFIX, compareUnchanged } from '@xylem/trust/pki';
-import type { TransactionPlan, VersionedRecord } from '@xylem/trust/pki';
+import { AUTHORITY_PREFIX, compareUnchanged } from '@xylem/pki';
+import type { TransactionPlan, VersionedRecord } from '@xylem/pki';
 import * as z from 'zod';
 
 export const FLEET_TOKENS_PREFIX = `${AUTHORITY_PREFIX}fleet/tokens/`;

@@ -1,13 +1,13 @@
 /** Removes ephemeral devices that are offline, expired fleet tokens, and device records that are no longer needed. */
 import type { RegistryRunner } from '@xylem/control';
-import type { AuditLog } from '@xylem/trust/audit';
-import { IDENTITIES_PREFIX, compareUnchanged, decodeIdentity, identityKey, planRevocation } from '@xylem/trust/pki';
-import type { IdentityRecord, TransactionStep } from '@xylem/trust/pki';
+import type { AuditLog } from '@xylem/audit';
+import { IDENTITIES_PREFIX, compareUnchanged, decodeIdentity, identityKey, planRevocation } from '@xylem/pki';
+import type { IdentityRecord, TransactionStep } from '@xylem/pki';
 import { combinePlans } from '../ca/token-labels.ts';
 import { describeKnownAgent } from '../membership/inventory.ts';
-import { labelRemovalsKey, labelsKey } from '../state/label-record.ts';
-import { isLegacyEphemeralRemoval } from '../state/legacy-reasons.ts';
-import type { RegistryStore } from '../state/registry-store.ts';
+import { labelRemovalsKey, labelsKey } from '../labels/label-record.ts';
+import { isLegacyEphemeralRemoval } from '../store/legacy-reasons.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
 import {
   FLEET_DEVICES_PREFIX,
   FLEET_TOKENS_PREFIX,

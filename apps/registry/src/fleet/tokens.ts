@@ -1,13 +1,14 @@
 import { isName } from '@xylem/base';
-import type { AuditLog } from '@xylem/trust/audit';
-import { formatLabels, parseLabels } from '@xylem/trust/labels';
-import { generateFleetSecret, joinTokenHash } from '@xylem/trust/pki';
-import type { Secret } from '@xylem/trust/pki';
+import type { AuditLog } from '@xylem/audit';
+import { formatLabels, parseLabels } from '@xylem/policy/labels';
+import { generateFleetSecret } from '@xylem/api';
+import { joinTokenHash } from '@xylem/pki';
+import type { Secret } from '@xylem/pki';
 import type { CaService } from '../ca/ca-service.ts';
 import { checkTokenLabels, combinePlans, rejectInvalidLabels } from '../ca/token-labels.ts';
 import { parseSourceRanges } from '../ca/token-sources.ts';
-import { runAudited } from '../state/audited-change.ts';
-import { RegistryRequestError } from '../state/request-error.ts';
+import { runAudited } from '../store/audited-change.ts';
+import { RegistryRequestError } from '../errors.ts';
 import { isSiteTemplate } from './names.ts';
 import {
   FLEET_TOKENS_PREFIX,

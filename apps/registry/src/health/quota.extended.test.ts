@@ -1,14 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { etcdctl, startEtcd } from '@xylem/testkit';
-import {
-  generatePrivateKey,
-  readIdentityDirectory,
-  RENEW_PATH,
-  createCsr,
-  signRequest,
-  verifySignedRequest,
-} from '@xylem/trust/pki';
+import { generatePrivateKey, readIdentityDirectory, createCsr, signRequest, verifySignedRequest } from '@xylem/pki';
+import { RENEW_PATH } from '@xylem/api';
 import { DOMAIN, enrol, makeToken } from '../testing/enrolment.ts';
 import { ops } from '../testing/observe.ts';
 import { startRegistryWithCa, connectToEtcd } from '../testing/world.ts';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { etcdctl, raiseNoSpaceAlarm, startEtcd } from '@xylem/testkit';
-import { renewIdentity } from '@xylem/trust/pki';
+import { renewIdentity } from '@xylem/api';
 import { getEnrolmentAddresses, enrol, makeToken } from '../testing/enrolment.ts';
 import { waitForLog, ops } from '../testing/observe.ts';
 import { startRegistryWithCa, connectToEtcd } from '../testing/world.ts';

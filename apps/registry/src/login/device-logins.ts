@@ -1,17 +1,17 @@
 import { RateQuota } from '@xylem/base';
 import { addressLimitKey } from '@xylem/service';
-import type { AuditLog } from '@xylem/trust/audit';
-import { CsrError, csrKeyFingerprint, keyFingerprint, loginId, pemToDer, verifyCertificate } from '@xylem/trust/pki';
-import type { StatementSigner } from '@xylem/trust/tokens';
-import type { LoginRefusal } from '../access/callers.ts';
+import type { AuditLog } from '@xylem/audit';
+import { CsrError, csrKeyFingerprint, keyFingerprint, loginId, pemToDer, verifyCertificate } from '@xylem/pki';
+import type { StatementSigner } from '@xylem/pki/statements';
+import type { LoginRefusal } from '../users/callers.ts';
 import type { CaService } from '../ca/ca-service.ts';
-import { runAudited } from '../state/audited-change.ts';
-import { DeviceLoginStore, hashDeviceCode } from '../state/device-login-records.ts';
-import type { DeviceLoginRecord, StoredDeviceLogin } from '../state/device-login-records.ts';
-import { hashAccessToken } from '../state/mfa-sessions.ts';
-import { EnrolmentHttpError } from './http-error.ts';
+import { runAudited } from '../store/audited-change.ts';
+import { DeviceLoginStore, hashDeviceCode } from './device-login-records.ts';
+import type { DeviceLoginRecord, StoredDeviceLogin } from './device-login-records.ts';
+import { hashAccessToken } from '../mfa/mfa-sessions.ts';
+import { EnrolmentHttpError } from '../http-error.ts';
 import type { LoginService } from './logins.ts';
-import type { PresentedToken } from './mfa.ts';
+import type { PresentedToken } from '../mfa/mfa.ts';
 
 export interface DeviceLoginDeps {
   readonly domain: string;

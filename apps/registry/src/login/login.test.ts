@@ -9,25 +9,24 @@ import {
   REVOCATIONS_PREFIX,
   decodeRevocation,
   loginRevocationName,
-  EnrolmentError,
   memoryTlsSource,
   signRequest,
   Secret,
-  requestSshCertificate,
   fileTlsSource,
   generatePrivateKey,
   createCsr,
   csrKeyFingerprint,
-} from '@xylem/trust/pki';
+  CookieCipher,
+} from '@xylem/pki';
 import {
+  EnrolmentError,
+  requestSshCertificate,
   APPROVE_PASSKEY_PATH,
   PASSKEYS_PATH,
   approvePasskey,
   ID_TOKEN_LOGIN_PATH,
   LOGINS_PATH,
   LOGIN_PATH,
-  CookieCipher,
-  StatementVerifier,
   logIn,
   logOut,
   fetchUnverifiedRoot,
@@ -35,8 +34,9 @@ import {
   formatCaPin,
   fetchLoginMethods,
   signOnSecrets,
-} from '@xylem/trust/tokens';
-import type { LoginProof, StoredLogin } from '@xylem/trust/tokens';
+} from '@xylem/api';
+import { StatementVerifier } from '@xylem/pki/statements';
+import type { LoginProof, StoredLogin } from '@xylem/api';
 import { GrpcChannel } from '@xylem/grpc';
 import { AdminService } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
@@ -48,8 +48,8 @@ import { post, sendRaw } from '../testing/raw-enrolment.ts';
 import type { RawResponse } from '../testing/raw-enrolment.ts';
 import { startRegistryWithCa, embedded, createTempDir } from '../testing/world.ts';
 import type { TestRegistry } from '../testing/world.ts';
-import { PasskeyService } from './passkeys.ts';
-import type { PasskeyServiceDeps } from './passkeys.ts';
+import { PasskeyService } from '../mfa/passkeys.ts';
+import type { PasskeyServiceDeps } from '../mfa/passkeys.ts';
 
 const DOMAIN = 'xylem.internal';
 const CHEAP = { N: 1_024, r: 8, p: 1 } as const;

@@ -1,24 +1,24 @@
 import { isDeepStrictEqual } from 'node:util';
 import { RateQuota, toPrintableAscii } from '@xylem/base';
 import { addressLimitKey } from '@xylem/service';
-import type { AuditLog } from '@xylem/trust/audit';
-import { parseLabels } from '@xylem/trust/labels';
-import { Secret, compareUnchanged, loginId } from '@xylem/trust/pki';
-import type { IdentityRecord, TransactionPlan } from '@xylem/trust/pki';
-import { MAX_ACCESS_LIFETIME_MS } from '@xylem/trust/tokens';
-import type { StatementSigner } from '@xylem/trust/tokens';
+import type { AuditLog } from '@xylem/audit';
+import { parseLabels } from '@xylem/policy/labels';
+import { Secret, compareUnchanged, loginId } from '@xylem/pki';
+import type { IdentityRecord, TransactionPlan } from '@xylem/pki';
+import { MAX_ACCESS_LIFETIME_MS } from '@xylem/pki/statements';
+import type { StatementSigner } from '@xylem/pki/statements';
 import type { AccessServices } from '../access/open-access.ts';
 import type { CaService } from '../ca/ca-service.ts';
 import type { EnrolmentResult, WorkloadIssuance } from '../ca/enrolments.ts';
 import { combinePlans, planTokenLabels } from '../ca/token-labels.ts';
 import { formatWorkloadOwner } from '../ca/workload-owner.ts';
-import { LoginTimeAllocator } from '../state/login-times.ts';
-import { USED_ID_TOKENS_PREFIX, getServiceAccountId } from '../state/workload-records.ts';
-import type { WorkloadRuleRecord } from '../state/workload-records.ts';
-import { EnrolmentHttpError } from './http-error.ts';
+import { LoginTimeAllocator } from '../users/login-times.ts';
+import { USED_ID_TOKENS_PREFIX, getServiceAccountId } from '../workloads/workload-records.ts';
+import type { WorkloadRuleRecord } from '../workloads/workload-records.ts';
+import { EnrolmentHttpError } from '../http-error.ts';
 import type { UserLoginResult } from './logins.ts';
-import { WorkloadTokenVerifier } from './workload-tokens.ts';
-import type { MatchedIdToken } from './workload-tokens.ts';
+import { WorkloadTokenVerifier } from '../workloads/workload-tokens.ts';
+import type { MatchedIdToken } from '../workloads/workload-tokens.ts';
 
 export interface WorkloadLoginDeps {
   readonly domain: string;

@@ -3,8 +3,8 @@ import { readFileSync } from 'node:fs';
 import { before, describe, it } from 'node:test';
 import type { Incarnation, InstanceNonce, ProxyId } from '@xylem/base';
 import type { Member } from '@xylem/control';
-import { CertificateIssuer, createRootCa } from '@xylem/trust/pki';
-import { StatementSigner, StatementVerifier } from '@xylem/trust/tokens';
+import { CertificateIssuer, createRootCa } from '@xylem/pki';
+import { StatementSigner, StatementVerifier } from '@xylem/pki/statements';
 import { MembershipSigner } from './attestor.ts';
 
 const DOMAIN = 'xylem.internal';

@@ -1,9 +1,9 @@
 import { errorMessage } from '@xylem/base';
 import { serializeProxyRecords, normaliseProxyRecords } from '@xylem/control';
 import type { Member, RegistryRunner } from '@xylem/control';
-import { membershipDigest } from '@xylem/trust/tokens';
-import type { StatementSigner } from '@xylem/trust/tokens';
-import type { TlsSource } from '@xylem/trust/pki';
+import { membershipDigest } from '@xylem/pki/statements';
+import type { StatementSigner } from '@xylem/pki/statements';
+import type { TlsSource } from '@xylem/pki';
 
 /** Signs member lists for agents. Each revision is signed once and shared by all root proxies. */
 export class MembershipSigner {

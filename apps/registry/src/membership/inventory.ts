@@ -1,9 +1,9 @@
-import { IDENTITIES_PREFIX, INVENTORY_PREFIX, decodeIdentity, identityKey, inventoryKey } from '@xylem/trust/pki';
-import type { IdentityRecord } from '@xylem/trust/pki';
+import { IDENTITIES_PREFIX, INVENTORY_PREFIX, decodeIdentity, identityKey, inventoryKey } from '@xylem/pki';
+import type { IdentityRecord } from '@xylem/pki';
 import { isName, parseAddressLabel } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 import * as z from 'zod';
-import type { RegistryStore } from '../state/registry-store.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
 import { ASSUMED_CERTIFICATE_TTL_MS, MAX_AGENTS, recordUnknownAgent } from './unknown-agents.ts';
 
 const record = z.object({

@@ -1,7 +1,7 @@
 import type { RegistryReport, RegistryRunner } from '@xylem/control';
 import { EVENT, METRIC } from '@xylem/service';
 import type { Metrics, Telemetry } from '@xylem/service';
-import { storeRemedy } from '../state/store-remedy.ts';
+import { storeRemedy } from '../store/store-remedy.ts';
 import type { RegistryInventory } from './inventory.ts';
 
 /** Turns the replica's events into logs and metrics. */

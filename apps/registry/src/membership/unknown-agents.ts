@@ -10,8 +10,8 @@ import {
   createUnknownIdentity,
   encodeRecord,
   identityKey,
-} from '@xylem/trust/pki';
-import type { RegistryStore } from '../state/registry-store.ts';
+} from '@xylem/pki';
+import type { RegistryStore } from '../store/registry-store.ts';
 
 /** Exists for as long as a certificate from before the last restore can be valid. */
 export const RECENT_RESTORE_KEY = `${AUTHORITY_PREFIX}recent-restore`;

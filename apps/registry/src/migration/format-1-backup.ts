@@ -3,7 +3,8 @@ import { basename, join, resolve } from 'node:path';
 import { errorMessage } from '@xylem/base';
 import { OperatingError } from '@xylem/service';
 import type { RecordStore } from '@xylem/store';
-import { syncDirectory, writeKeyFile } from '@xylem/trust/pki';
+import { syncDirectory } from '@xylem/platform';
+import { writeKeyFile } from '@xylem/pki';
 import type { StoredRecord } from './format-1-records.ts';
 
 const PARTIAL = '.partial-';

@@ -3,7 +3,7 @@ import { X509Certificate } from 'node:crypto';
 import { test } from 'node:test';
 import { carry, format1TokenSources, isFormat1Open } from '@xylem/wire';
 import { admin } from '@xylem/wire/admin';
-import { RegistryAuthorizer } from '../grpc/authorizer.ts';
+import { RegistryAuthorizer } from '../api/authorizer.ts';
 import fixture from './fixtures/format-1.json' with { type: 'json' };
 
 test('a root proxy with a format 1 certificate is refused with the upgrade step', () => {

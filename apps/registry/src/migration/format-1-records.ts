@@ -10,10 +10,10 @@ import {
   REVOCATIONS_PREFIX,
   TOKENS_PREFIX,
   USERS_PREFIX,
-} from '@xylem/trust/pki';
-import type { TransactionStep } from '@xylem/trust/pki';
-import { decodePolicyRecord } from '../state/policy-record.ts';
-import { decodeUser } from '../state/user-record.ts';
+} from '@xylem/pki';
+import type { TransactionStep } from '@xylem/pki';
+import { decodePolicyRecord } from '../policy/policy-record.ts';
+import { decodeUser } from '../users/user-record.ts';
 
 export type StoredRecord = Omit<KeyValue, 'createRevision'>;
 

@@ -3,8 +3,8 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { errorMessage } from '@xylem/base';
 import { OperatingError } from '@xylem/service';
-import { decodeTrust } from '@xylem/trust/pki';
-import type { TrustRecord, TrustRoot } from '@xylem/trust/pki';
+import { decodeTrust } from '@xylem/pki';
+import type { TrustRecord, TrustRoot } from '@xylem/pki';
 import * as z from 'zod';
 
 const format1Root = z.object({

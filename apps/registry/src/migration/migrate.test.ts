@@ -10,12 +10,11 @@ import {
   decodeTrust,
   identityKey,
   isFormat1Certificate,
-  openCredentials,
   parseJoinToken,
-  renewIdentity,
   TRUST_KEY,
   userKey,
-} from '@xylem/trust/pki';
+} from '@xylem/pki';
+import { openCredentials, renewIdentity } from '@xylem/api';
 import { getEnrolmentAddresses, DOMAIN, enrol } from '../testing/enrolment.ts';
 import { readErrorCode, post, sendRaw } from '../testing/raw-enrolment.ts';
 import { readAllRecords, writeRawRecords } from '../testing/records.ts';

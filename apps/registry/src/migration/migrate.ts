@@ -2,16 +2,9 @@ import { EVENT, OperatingError } from '@xylem/service';
 import type { Log } from '@xylem/service';
 import { STORE_FORMAT } from '@xylem/store';
 import type { RecordStore } from '@xylem/store';
-import {
-  AUTHORITY_PREFIX,
-  decodeIdentity,
-  decodeTrust,
-  encodeRecord,
-  TRUST_KEY,
-  compareUnchanged,
-} from '@xylem/trust/pki';
-import type { TransactionStep } from '@xylem/trust/pki';
-import type { RegistryStore } from '../state/registry-store.ts';
+import { AUTHORITY_PREFIX, decodeIdentity, decodeTrust, encodeRecord, TRUST_KEY, compareUnchanged } from '@xylem/pki';
+import type { TransactionStep } from '@xylem/pki';
+import type { RegistryStore } from '../store/registry-store.ts';
 import { backUpFormat1 } from './format-1-backup.ts';
 import { addRevoked, isUnreadable, REGISTRY_IDENTITIES_PREFIX, retireFormat1 } from './format-1-records.ts';
 import type { RecordConversion, StoredRecord } from './format-1-records.ts';

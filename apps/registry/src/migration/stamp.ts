@@ -1,8 +1,8 @@
 import { OperatingError } from '@xylem/service';
 import { checkStoreFormat, FORMAT_KEY, STORE_FORMAT, StoreFormatError } from '@xylem/store';
-import { compareUnchanged } from '@xylem/trust/pki';
-import type { VersionedRecord } from '@xylem/trust/pki';
-import type { RegistryStore } from '../state/registry-store.ts';
+import { compareUnchanged } from '@xylem/pki';
+import type { VersionedRecord } from '@xylem/pki';
+import type { RegistryStore } from '../store/registry-store.ts';
 
 /**
  * Reads the store's format stamp, if it has one. Rejects with an OperatingError if this release cannot use the store.

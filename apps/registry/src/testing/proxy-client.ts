@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { GrpcChannel } from '@xylem/grpc';
 import type { MessageStream, StreamEnd } from '@xylem/grpc';
-import type { TlsSource } from '@xylem/trust/pki';
+import type { TlsSource } from '@xylem/pki';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import type { RecordStore } from '@xylem/store';
-import { openRegistryStore } from '../state/registry-store.ts';
+import { openRegistryStore } from '../store/registry-store.ts';
 
 /** Returns every durable record in the store, by key. */
 export async function readAllRecords(store: RecordStore): Promise<Map<string, string>> {

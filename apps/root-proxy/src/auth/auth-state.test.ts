@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { canonicalPolicy, readPolicy } from '@xylem/trust/policy';
+import { canonicalPolicy, readPolicy } from '@xylem/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 import { OPEN_POLICY } from '../testing/policies.ts';
 import { eventually } from '../testing/world.ts';

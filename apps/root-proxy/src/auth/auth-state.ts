@@ -1,7 +1,7 @@
 import { EVENT } from '@xylem/service';
 import type { Log } from '@xylem/service';
-import type { AuditLog } from '@xylem/trust/audit';
-import type { TlsSource } from '@xylem/trust/pki';
+import type { AuditLog } from '@xylem/audit';
+import type { TlsSource } from '@xylem/pki';
 import { RegistryService } from '@xylem/wire/registry';
 import type { ProxyConfig } from '../config.ts';
 import { WebCertificateSource } from './web-certificate.ts';

@@ -1,6 +1,6 @@
 import { isNetworkPattern, matchesNetworkPattern, parsePort, unescapeUserName } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import type { SiteLabelMap } from '@xylem/trust/labels';
+import type { SiteLabelMap } from '@xylem/policy/labels';
 import {
   decodeAppsWithOptions,
   evaluatePolicy,
@@ -17,8 +17,8 @@ import {
   permitsConnection,
   mayPublish,
   toDenial,
-} from '@xylem/trust/policy';
-import type { Denial, NetworkPorts, PolicyDecision, PolicyQuery, Policy, Rule, WebApp } from '@xylem/trust/policy';
+} from '@xylem/policy';
+import type { Denial, NetworkPorts, PolicyDecision, PolicyQuery, Policy, Rule, WebApp } from '@xylem/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 import { EMPTY_POLICY, hasSameTexts, readReceivedPolicy } from './received-policy.ts';
 import type { PolicyTexts } from './received-policy.ts';

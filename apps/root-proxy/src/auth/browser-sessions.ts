@@ -1,7 +1,7 @@
 import { createPublicKey, randomBytes, verify } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import type { registry as wire } from '@xylem/wire/registry';
-import { CookieCipher } from '@xylem/trust/tokens';
+import { CookieCipher } from '@xylem/pki';
 import { readBearerToken, splitCookies } from './cookies.ts';
 
 /** Proof from a browser that it has signed in on another root proxy. */

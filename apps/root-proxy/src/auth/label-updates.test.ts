@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { canonicalPolicy, readPolicy } from '@xylem/trust/policy';
+import { canonicalPolicy, readPolicy } from '@xylem/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 import { LabelUpdateAssembler } from './label-updates.ts';
 import { LeafPolicyTracker } from './leaf-policy-changes.ts';

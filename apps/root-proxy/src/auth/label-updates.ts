@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
-import { LabelError, decodeSiteLabels, hasNoLabels } from '@xylem/trust/labels';
-import type { SiteLabelMap, SiteLabels } from '@xylem/trust/labels';
+import { LabelError, decodeSiteLabels, hasNoLabels } from '@xylem/policy/labels';
+import type { SiteLabelMap, SiteLabels } from '@xylem/policy/labels';
 import type { registry as wire } from '@xylem/wire/registry';
 
 /** Assembles the trusted labels from the updates of registry sessions. */

@@ -1,9 +1,9 @@
 /** Determines which leaf policies a change invalidates, so that registries do not have to sign all of them again. */
 import { isDeepStrictEqual } from 'node:util';
 import { unescapeUserName } from '@xylem/base';
-import type { SiteLabelMap } from '@xylem/trust/labels';
-import { mergeGroupMembers, slicePolicyForLeaf } from '@xylem/trust/policy';
-import type { Policy, Rule } from '@xylem/trust/policy';
+import type { SiteLabelMap } from '@xylem/policy/labels';
+import { mergeGroupMembers, slicePolicyForLeaf } from '@xylem/policy';
+import type { Policy, Rule } from '@xylem/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 import { readReceivedPolicy } from './received-policy.ts';
 import type { PolicyTexts } from './received-policy.ts';

@@ -1,5 +1,5 @@
 import type { Target } from '@xylem/base';
-import { findMfaDenial } from '@xylem/trust/policy';
+import { findMfaDenial } from '@xylem/policy';
 import type { DialAuthorizer } from './authorizer.ts';
 import type { AuthenticatedUser } from './token-sessions.ts';
 

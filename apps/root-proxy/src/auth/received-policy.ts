@@ -1,6 +1,6 @@
 /** Parses the policy in a registry's update. */
-import { decodeDistributedPolicy, decodeMfaRules, readCanonicalPolicy, restoreLabelRules } from '@xylem/trust/policy';
-import type { Policy } from '@xylem/trust/policy';
+import { decodeDistributedPolicy, decodeMfaRules, readCanonicalPolicy, restoreLabelRules } from '@xylem/policy';
+import type { Policy } from '@xylem/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 
 export type PolicyTexts = Pick<wire.Security, 'policy' | 'rules' | 'temporaryRules' | 'labelRules'>;

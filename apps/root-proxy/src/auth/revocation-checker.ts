@@ -1,7 +1,7 @@
 import { toPrintableAscii, escapeUnprintable } from '@xylem/base';
-import type { AuditLog } from '@xylem/trust/audit';
-import { RevocationSet, BACKDATE_MS } from '@xylem/trust/pki';
-import type { RevocationRecord } from '@xylem/trust/pki';
+import type { AuditLog } from '@xylem/audit';
+import { RevocationSet, BACKDATE_MS } from '@xylem/pki';
+import type { RevocationRecord } from '@xylem/pki';
 import type { StreamPeer } from '@xylem/connection';
 import type { registry as wire } from '@xylem/wire/registry';
 

@@ -1,8 +1,8 @@
 import { status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
 import type { StreamPeer } from '@xylem/connection';
-import { describeIdentity, identityUri, parseIdentity } from '@xylem/trust/pki';
-import type { Identity } from '@xylem/trust/pki';
+import { describeIdentity, identityUri, parseIdentity } from '@xylem/pki';
+import type { Identity } from '@xylem/pki';
 import type { DeniedRequest } from '../telemetry/events.ts';
 
 /**

@@ -12,9 +12,9 @@ import {
   SingleSignOnError,
   SingleSignOnFlow,
   signOnStartedSchema,
-} from '@xylem/trust/tokens';
-import { generatePrivateKey, createCsr } from '@xylem/trust/pki';
-import type { LoginMethods } from '@xylem/trust/pki';
+} from '@xylem/api';
+import { generatePrivateKey, createCsr } from '@xylem/pki';
+import type { LoginMethods } from '@xylem/api';
 import type { registry as wire } from '@xylem/wire/registry';
 import * as z from 'zod';
 import { now } from '../clock.ts';

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { duplexPair } from 'node:stream';
 import { test } from 'node:test';
 import { Connection, SocketEndpoint } from '@xylem/connection';
-import { SshNodeAuthority, CertificateIssuer, createRootCa, signHostKey } from '@xylem/trust/pki';
+import { SshNodeAuthority, CertificateIssuer, createRootCa, signHostKey } from '@xylem/pki';
 import { SshCredentialProvider } from './ssh-credentials.ts';
 
 const DOMAIN = 'xylem.internal';

@@ -3,7 +3,7 @@ import type { KeyObject } from 'node:crypto';
 import type { Target } from '@xylem/base';
 import { PreambleEndpoint } from '@xylem/connection';
 import type { Endpoint } from '@xylem/connection';
-import { verifyHostKey } from '@xylem/trust/pki';
+import { verifyHostKey } from '@xylem/pki';
 import type { carry } from '@xylem/wire';
 import type { registry as wire } from '@xylem/wire/registry';
 

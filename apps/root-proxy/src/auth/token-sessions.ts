@@ -1,8 +1,9 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { status as Status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
-import { isUnsigned, publicationLoginId, signDial, StatementVerifier, unsignedDial } from '@xylem/trust/tokens';
-import type { VerifierOptions, SignedDialFields } from '@xylem/trust/tokens';
+import { isUnsigned, signDial, StatementVerifier, unsignedDial } from '@xylem/pki/statements';
+import { publicationLoginId } from '@xylem/api';
+import type { VerifierOptions, SignedDialFields } from '@xylem/pki/statements';
 import { BoundedMap, formatTarget } from '@xylem/base';
 import type { carry } from '@xylem/wire';
 import type { registry as wire } from '@xylem/wire/registry';

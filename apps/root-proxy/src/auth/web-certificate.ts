@@ -1,8 +1,8 @@
 import { X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
 import type { SecureContext } from 'node:tls';
-import { fileTlsSource } from '@xylem/trust/pki';
-import type { FileTlsSource } from '@xylem/trust/pki';
+import { fileTlsSource } from '@xylem/pki';
+import type { FileTlsSource } from '@xylem/pki';
 import type { registry as wire } from '@xylem/wire/registry';
 
 export interface WebCertificateSourceOptions {

@@ -9,7 +9,7 @@ import type { Target } from '@xylem/base';
 import { FairScheduler, START_BUDGET } from '@xylem/connection';
 import { Http1Exchange, Http1UpgradeExchange, isUpgradeForwardable, MAX_HEAD_BYTES } from '@xylem/http-proxy';
 import type { HttpExchange } from '@xylem/http-proxy';
-import type { TlsSource } from '@xylem/trust/pki';
+import type { TlsSource } from '@xylem/pki';
 import { connectionKey, formatRemoteAddress, peek, WebSocketStream } from '@xylem/net';
 import type { PeekLimits } from '@xylem/net';
 import type { ForwardedForResolver } from '../net/forwarded-for.ts';

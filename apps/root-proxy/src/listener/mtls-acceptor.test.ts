@@ -4,7 +4,7 @@ import { afterEach, beforeEach, test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { connect } from 'node:tls';
 import { Lane, LANE_PROTOCOL } from '@xylem/connection';
-import type { Identity } from '@xylem/trust/pki';
+import type { Identity } from '@xylem/pki';
 import { carry } from '@xylem/wire';
 import { alwaysFirstBackend } from '../testing/balancer.ts';
 import { DOMAIN } from '../testing/credentials.ts';

@@ -6,7 +6,7 @@ import { Lane, HTTP2_PROTOCOL, LANE_PROTOCOL, TlsServer, findTicket } from '@xyl
 import type { SecuredConnection, StreamPeer } from '@xylem/connection';
 import type { GrpcServer } from '@xylem/grpc';
 import { MAX_CLIENT_HELLO_BYTES, peek, peekClientHello } from '@xylem/net';
-import type { TlsSource } from '@xylem/trust/pki';
+import type { TlsSource } from '@xylem/pki';
 import type { ProxyHttpServer } from '../http/server.ts';
 import { isAgent } from '../auth/roles.ts';
 import type { ProxyRecorder } from '../telemetry/recorder.ts';

@@ -3,7 +3,7 @@ import { errorMessage } from '@xylem/base';
 import { IdleLanePool, openLane } from '@xylem/connection';
 import type { Lane } from '@xylem/connection';
 import { GrpcChannel } from '@xylem/grpc';
-import type { TlsSource } from '@xylem/trust/pki';
+import type { TlsSource } from '@xylem/pki';
 import { health, MAX_ANSWER_BYTES } from '@xylem/wire';
 import { PeerService } from '@xylem/wire/peer';
 import type { access } from '@xylem/wire/access';

@@ -9,7 +9,7 @@ import type { TestContext } from 'node:test';
 import { Connection, Lane, ResumableEndpoint } from '@xylem/connection';
 import type { Endpoint, EndpointListener } from '@xylem/connection';
 import { freeAddress } from '@xylem/testkit';
-import { publicationLoginId } from '@xylem/trust/tokens';
+import { publicationLoginId } from '@xylem/api';
 import type { RouterDialRequest } from '../routing/types.ts';
 import { PublishedPorts } from './ports.ts';
 import type { OpenConnection } from '../routing/open-connection.ts';

@@ -4,7 +4,7 @@ import { DatagramPort, SocketEndpoint } from '@xylem/connection';
 import type { Endpoint } from '@xylem/connection';
 import { formatHostPort } from '@xylem/net';
 import { addressLimitKey } from '@xylem/service';
-import { publicationLoginId } from '@xylem/trust/tokens';
+import { publicationLoginId } from '@xylem/api';
 import type { DialRouter } from '../routing/router.ts';
 import { NotConnectedError, dialInProcess } from '../routing/in-process.ts';
 import type { PublishedDial } from '../auth/authorizer.ts';

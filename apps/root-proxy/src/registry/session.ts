@@ -3,10 +3,10 @@ import type { RegistryHello, ProxySession, SessionRequest } from '@xylem/control
 import { errorMessage } from '@xylem/base';
 import { GrpcChannel } from '@xylem/grpc';
 import type { MessageStream } from '@xylem/grpc';
-import type { TlsSource } from '@xylem/trust/pki';
+import type { TlsSource } from '@xylem/pki';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry as wire } from '@xylem/wire/registry';
-import { CAPABILITIES } from '@xylem/trust/policy';
+import { CAPABILITIES } from '@xylem/policy';
 import type { ProxyRecorder } from '../telemetry/recorder.ts';
 
 /** Maximum message size, which must fit the full view of a large deployment. */

@@ -3,7 +3,7 @@
  * of its own, because only the agent knows the addresses to which rules apply.
  */
 import type { Target } from '@xylem/base';
-import type { AccessPath } from '@xylem/trust/policy';
+import type { AccessPath } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
 import { scheduleLoginExpiry } from '../auth/cookies.ts';
 import type { UserPrincipal } from '../auth/principal.ts';

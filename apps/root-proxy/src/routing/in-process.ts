@@ -2,7 +2,7 @@ import { duplexPair } from 'node:stream';
 import type { Duplex } from 'node:stream';
 import { SocketEndpoint } from '@xylem/connection';
 import type { DialOutcome, Endpoint, ResetReason } from '@xylem/connection';
-import type { DenialReason } from '@xylem/trust/policy';
+import type { DenialReason } from '@xylem/policy';
 import type { OpenConnection } from './open-connection.ts';
 import type { DialRouter } from './router.ts';
 import type { RouterDialRequest } from './types.ts';

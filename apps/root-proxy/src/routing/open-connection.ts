@@ -9,7 +9,7 @@ import type {
   ResumeRequest,
   ResumeResult,
 } from '@xylem/connection';
-import type { DenialReason } from '@xylem/trust/policy';
+import type { DenialReason } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
 import { now } from '../clock.ts';
 import type { Tunnel } from '../tunnels/tunnel.ts';

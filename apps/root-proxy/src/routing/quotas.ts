@@ -1,4 +1,4 @@
-import { publicationLoginId } from '@xylem/trust/tokens';
+import { publicationLoginId } from '@xylem/api';
 import { CountQuota, RateQuota } from '@xylem/base';
 import { ByteRates } from './byte-rates.ts';
 import type { ByteLimit } from './byte-rates.ts';

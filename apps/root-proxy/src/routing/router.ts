@@ -1,14 +1,14 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { AuditLog } from '@xylem/trust/audit';
+import type { AuditLog } from '@xylem/audit';
 import type { ProxyRunner } from '@xylem/control';
 import { outcomeFromWire, FairScheduler, READ_BUDGET, START_BUDGET } from '@xylem/connection';
 import type { ConnectionResult, DialOutcome, Lane, ReadThrottleFactory } from '@xylem/connection';
 import { toPrintableAscii, isName, assert } from '@xylem/base';
 import { ATTRIBUTE } from '@xylem/service';
 import type { SpanHandle, Tracing } from '@xylem/service';
-import { readDenialReason } from '@xylem/trust/policy';
-import type { DenialReason } from '@xylem/trust/policy';
+import { readDenialReason } from '@xylem/policy';
+import type { DenialReason } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
 import { now } from '../clock.ts';
 import type { ProxyRecorder } from '../telemetry/recorder.ts';

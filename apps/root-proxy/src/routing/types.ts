@@ -1,5 +1,5 @@
 import type { Target } from '@xylem/base';
-import type { AccessPath } from '@xylem/trust/policy';
+import type { AccessPath } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
 import type { ReauthorizeDial } from '../auth/token-sessions.ts';
 

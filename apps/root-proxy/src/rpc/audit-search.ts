@@ -1,6 +1,6 @@
 import { errorMessage } from '@xylem/base';
 import type { Bucket } from '@xylem/net/s3';
-import { mergeAuditResults, searchAudit, searchAuditBucket } from '@xylem/trust/audit';
+import { mergeAuditResults, searchAudit, searchAuditBucket } from '@xylem/audit';
 import { PeerService } from '@xylem/wire/peer';
 import type { access } from '@xylem/wire/access';
 import { RegistryService } from '@xylem/wire/registry';

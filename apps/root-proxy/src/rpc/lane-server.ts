@@ -6,9 +6,9 @@ import type { DialOutcome, LaneMessage, DialTransport, SecuredConnection, Stream
 import { isName, isPort, isTargetHost } from '@xylem/base';
 import { SessionLifetime } from '@xylem/grpc';
 import type { SessionLifetimeOptions } from '@xylem/grpc';
-import { isUnsigned } from '@xylem/trust/tokens';
-import { derToPem, readUriSansFromPem } from '@xylem/trust/pki';
-import type { Identity } from '@xylem/trust/pki';
+import { isUnsigned } from '@xylem/pki/statements';
+import { derToPem, readUriSansFromPem } from '@xylem/pki';
+import type { Identity } from '@xylem/pki';
 import { carry } from '@xylem/wire';
 import type { RoutedDialResult } from '../routing/open-connection.ts';
 import type { DialRouter, DialHandle } from '../routing/router.ts';

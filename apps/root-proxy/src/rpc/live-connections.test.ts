@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import type { TestContext } from 'node:test';
-import type { TlsMaterial } from '@xylem/trust/pki';
+import type { TlsMaterial } from '@xylem/pki';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
 import { alwaysFirstBackend } from '../testing/balancer.ts';

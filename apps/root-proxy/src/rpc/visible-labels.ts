@@ -1,8 +1,8 @@
 /** Adds trusted labels to listings. A user sees only the labels of the leaf clusters and nodes that are listed. */
 import { status as Status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
-import { encodeSiteLabels } from '@xylem/trust/labels';
-import type { SiteLabelMap } from '@xylem/trust/labels';
+import { encodeSiteLabels } from '@xylem/policy/labels';
+import type { SiteLabelMap } from '@xylem/policy/labels';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { access } from '@xylem/wire/access';
 

@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import { after, before, beforeEach, test } from 'node:test';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
-import { sshString } from '@xylem/trust/pki';
+import { sshString } from '@xylem/pki';
 import type { FilesLogin } from '@xylem/web';
 import { answerInBrowser, answerWithSsh } from '../testing/login-dialogue.ts';
 import { startPromptingNode } from '../testing/prompting-node.ts';

@@ -1,6 +1,6 @@
 import { sign } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
-import { sshString } from '@xylem/trust/pki';
+import { sshString } from '@xylem/pki';
 import type { Client, ParsedKey } from 'ssh2';
 
 /** Private ssh2 internals, as of version 2.0. */

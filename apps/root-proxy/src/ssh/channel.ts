@@ -1,4 +1,4 @@
-import { sshString } from '@xylem/trust/pki';
+import { sshString } from '@xylem/pki';
 import { checkPacketSize, OpenFailure, SshMessage, SshMessageReader } from './messages.ts';
 import type { ChannelOpen } from './messages.ts';
 import type { SshTransport } from './transport.ts';

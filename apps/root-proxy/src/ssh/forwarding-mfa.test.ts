@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { canonicalPolicy, encodeMfaRules, readPolicy } from '@xylem/trust/policy';
+import { canonicalPolicy, encodeMfaRules, readPolicy } from '@xylem/policy';
 import { DialAuthorizer } from '../auth/authorizer.ts';
 import { ForwardAuthorizer } from './forwarding.ts';
 

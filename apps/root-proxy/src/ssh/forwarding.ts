@@ -2,8 +2,8 @@
 import { isIPv4 } from 'node:net';
 import { formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import type { AuditLog } from '@xylem/trust/audit';
-import { formatAccessDuration } from '@xylem/trust/policy';
+import type { AuditLog } from '@xylem/audit';
+import { formatAccessDuration } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
 import type { DialAccessRequest, DialAuthorizer } from '../auth/authorizer.ts';
 import type { AuthenticatedUser } from '../auth/token-sessions.ts';

@@ -1,5 +1,5 @@
 import { formatLocalAddress } from '@xylem/net';
-import { sshString } from '@xylem/trust/pki';
+import { sshString } from '@xylem/pki';
 import { errorMessage, PreAuthLimiter } from '@xylem/base';
 import { RegistryService } from '@xylem/wire/registry';
 import type { Algorithms } from 'ssh2';

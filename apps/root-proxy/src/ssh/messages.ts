@@ -1,5 +1,5 @@
 /** Encoding of the SSH messages that the gateway reads and writes itself (RFC 4251, 5 and RFC 4250, 4.1). */
-import { sshString } from '@xylem/trust/pki';
+import { sshString } from '@xylem/pki';
 
 export const SshMessage = {
   DEBUG: 4,

@@ -1,8 +1,8 @@
 import type { Duplex } from 'node:stream';
 import { errorMessage, formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import { sshKeyLine } from '@xylem/trust/pki';
-import type { AccessPath } from '@xylem/trust/policy';
+import { sshKeyLine } from '@xylem/pki';
+import type { AccessPath } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
 import type { Client, NextAuthHandler, ParsedKey, ServerHostKeyAlgorithm } from 'ssh2';
 import type { OpenConnection } from '../routing/open-connection.ts';

@@ -1,7 +1,7 @@
 /** Asks a client of the SSH gateway for a second factor, by keyboard-interactive authentication. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { mfaAnswerSchema, mfaChallengeSchema } from '@xylem/trust/tokens';
-import type { MfaAnswer, MfaChallenge } from '@xylem/trust/tokens';
+import { mfaAnswerSchema, mfaChallengeSchema } from '@xylem/api';
+import type { MfaAnswer, MfaChallenge } from '@xylem/api';
 import * as z from 'zod';
 import type { LoginDialogue } from './node-authentication.ts';
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { AuditEntry } from '@xylem/trust/audit';
+import type { AuditEntry } from '@xylem/audit';
 import { startTelemetry } from '@xylem/service';
 import { ProxyRecorder } from './recorder.ts';
 

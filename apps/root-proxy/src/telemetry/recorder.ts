@@ -1,12 +1,12 @@
 import { errorMessage, formatTarget, formatPort } from '@xylem/base';
 import type { ClaimResponse, RecordRequest, ReleaseRequest } from '@xylem/control';
-import type { AuditLog } from '@xylem/trust/audit';
+import type { AuditLog } from '@xylem/audit';
 import type { ServerFault } from '@xylem/grpc';
 import { ATTRIBUTE, EVENT, SPAN } from '@xylem/service';
 import type { SpanHandle, Telemetry, Tracing } from '@xylem/service';
 import type { ConnectionResult, DialOutcome } from '@xylem/connection';
 import type { RecordingMetadata } from '@xylem/web';
-import { describeGrant } from '@xylem/trust/audit';
+import { describeGrant } from '@xylem/audit';
 import { now } from '../clock.ts';
 import { createProxyCounters, PLANE_OF_PORT } from './counters.ts';
 import type { ProxyCounters } from './counters.ts';

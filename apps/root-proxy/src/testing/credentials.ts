@@ -6,8 +6,8 @@ import {
   describeIdentity,
   installIssuedCertificate,
   memoryTlsSource,
-} from '@xylem/trust/pki';
-import type { Identity, RootKey, TlsMaterial, TlsSource } from '@xylem/trust/pki';
+} from '@xylem/pki';
+import type { Identity, RootKey, TlsMaterial, TlsSource } from '@xylem/pki';
 
 const HOUR_MS = 3_600_000;
 export const DOMAIN = 'xylem.internal';

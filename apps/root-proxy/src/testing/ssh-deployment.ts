@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { GrpcChannel } from '@xylem/grpc';
 import type { SshdProcess } from '@xylem/testkit';
-import { sshString } from '@xylem/trust/pki';
+import { sshString } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import { DOMAIN } from './credentials.ts';

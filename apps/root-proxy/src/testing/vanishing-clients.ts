@@ -8,7 +8,7 @@ import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import { openLane } from '@xylem/connection';
-import { memoryTlsSource } from '@xylem/trust/pki';
+import { memoryTlsSource } from '@xylem/pki';
 import { DOMAIN } from './credentials.ts';
 import { LaneEnd } from './lane-end.ts';
 import { buildOpenMessage, dialForOutcome, signed } from './user-channel.ts';

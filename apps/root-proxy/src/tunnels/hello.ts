@@ -8,10 +8,10 @@ import {
   upgradeRequiredMessage,
 } from '@xylem/base';
 import type { AgentId, InstanceNonce, LeafId, TunnelId } from '@xylem/base';
-import { LabelError, formatLabels, parseLabels } from '@xylem/trust/labels';
-import type { Identity } from '@xylem/trust/pki';
-import { CAPABILITIES, KUBERNETES_NODE } from '@xylem/trust/policy';
-import type { NetworkPorts } from '@xylem/trust/policy';
+import { LabelError, formatLabels, parseLabels } from '@xylem/policy/labels';
+import type { Identity } from '@xylem/pki';
+import { CAPABILITIES, KUBERNETES_NODE } from '@xylem/policy';
+import type { NetworkPorts } from '@xylem/policy';
 import { carry } from '@xylem/wire';
 import type { tunnel as wire } from '@xylem/wire';
 import { parseOfferedNetworks } from './offered-networks.ts';

@@ -1,4 +1,4 @@
-import { readsRuleRequirements, RULE_REQUIREMENTS } from '@xylem/trust/policy';
+import { readsRuleRequirements, RULE_REQUIREMENTS } from '@xylem/policy';
 import { RegistryService } from '@xylem/wire/registry';
 import type { LeafFilter } from '../auth/leaf-policy-changes.ts';
 import { StatementCache } from '../auth/statement-cache.ts';

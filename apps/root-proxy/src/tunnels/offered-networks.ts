@@ -6,7 +6,7 @@ import {
   parseNetworkPattern,
   parsePortRange,
 } from '@xylem/base';
-import type { NetworkPorts } from '@xylem/trust/policy';
+import type { NetworkPorts } from '@xylem/policy';
 import type { tunnel as wire } from '@xylem/wire';
 
 /** Returns the networks that an agent offers, or a one-line error message if they are invalid. */

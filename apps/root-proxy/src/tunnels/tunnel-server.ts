@@ -12,7 +12,7 @@ import { unreachable } from '@xylem/base';
 import type { ProxyId } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import type { StreamPeer } from '@xylem/connection';
-import type { Identity } from '@xylem/trust/pki';
+import type { Identity } from '@xylem/pki';
 import { carry } from '@xylem/wire';
 import type { tunnel as wire } from '@xylem/wire';
 import { now } from '../clock.ts';

@@ -1,8 +1,8 @@
 import { useSignal } from '@preact/signals';
 import type { Signal } from '@preact/signals';
 import { errorMessage } from '@xylem/base';
-import { describeAuditDetail, parseAuditLine, describeAuditEvent } from '@xylem/trust/audit-view';
-import type { AuditLine } from '@xylem/trust/audit-view';
+import { describeAuditDetail, parseAuditLine, describeAuditEvent } from '@xylem/audit/view';
+import type { AuditLine } from '@xylem/audit/view';
 import type { access } from '@xylem/wire/access';
 import { useEffect } from 'preact/hooks';
 import { Empty, Screen, LoadingIndicator } from '../ui/screen.tsx';

@@ -1,6 +1,6 @@
 import { signal } from '@preact/signals';
 import type { Signal } from '@preact/signals';
-import { AUDIT_TIME_FORMS, parseAuditTime } from '@xylem/trust/audit-view';
+import { AUDIT_TIME_FORMS, parseAuditTime } from '@xylem/audit/view';
 import type { AuditQuery } from './lines.ts';
 import './filters.css';
 

@@ -1,4 +1,4 @@
-import { AUDIT_CSV_HEADER, createAuditMatcher, formatAuditCsvRow, parseAuditLine } from '@xylem/trust/audit-view';
+import { AUDIT_CSV_HEADER, createAuditMatcher, formatAuditCsvRow, parseAuditLine } from '@xylem/audit/view';
 import type { access } from '@xylem/wire/access';
 import { AccessService } from '@xylem/wire/access';
 import { call } from '../calls.ts';

@@ -1,6 +1,6 @@
 import { useSignal } from '@preact/signals';
 import { errorMessage } from '@xylem/base';
-import { formatLabels, parseLabels } from '@xylem/trust/labels';
+import { formatLabels, parseLabels } from '@xylem/policy/labels';
 import type { access } from '@xylem/wire/access';
 import { AdminService } from '@xylem/wire/admin';
 import { call } from '../calls.ts';

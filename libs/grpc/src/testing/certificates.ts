@@ -1,9 +1,9 @@
 import { webcrypto } from 'node:crypto';
 import 'reflect-metadata';
 import * as x509 from '@peculiar/x509';
-import type { TlsMaterial, TlsSource } from '@xylem/trust/pki';
+import type { TlsMaterial, TlsSource } from '@xylem/pki';
 
-/** Certificates for this package's tests. Production certificates come from @xylem/trust. */
+/** Certificates for this package's tests. Production certificates come from @xylem/pki. */
 
 const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' } as const;
 const DAY_MS = 86_400_000;

@@ -1,6 +1,6 @@
 import { json } from 'node:stream/consumers';
-import { memoryTlsSource } from '@xylem/trust/pki';
-import type { TlsMaterial } from '@xylem/trust/pki';
+import { memoryTlsSource } from '@xylem/pki';
+import type { TlsMaterial } from '@xylem/pki';
 import { GrpcChannel } from '../channel.ts';
 import { handleStream } from '../handlers.ts';
 import { GrpcServer } from '../server.ts';

@@ -1,4 +1,4 @@
-import { expandHome, readTextFile, TextFileError } from '@xylem/trust/pki';
+import { expandHome, readTextFile, TextFileError } from '@xylem/pki';
 import type { z } from 'zod';
 import { helpText } from './help.ts';
 import { configKeys } from './key.ts';

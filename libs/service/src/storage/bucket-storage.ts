@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { errorMessage } from '@xylem/base';
 import { Bucket } from '@xylem/net/s3';
-import { AuditUploader } from '@xylem/trust/audit';
+import { AuditUploader } from '@xylem/audit';
 import { OperatingError } from '../run.ts';
 import type { CounterBy } from '../telemetry/metrics.ts';
 import { EVENT, METRIC } from '../telemetry/names.ts';

@@ -3,7 +3,7 @@ import type { EventName } from './names.ts';
 import type { LogLevel } from './log.ts';
 import type { Telemetry } from './telemetry.ts';
 
-/** A credential lifecycle event. It has the same shape as the events that @xylem/trust emits. */
+/** A credential lifecycle event. It has the same shape as the events that @xylem/api emits. */
 export interface CredentialReport {
   readonly kind: keyof typeof LINES;
   readonly detail?: string;

@@ -1,7 +1,7 @@
 import { EVENT, METRIC } from './names.ts';
 import type { Telemetry } from './telemetry.ts';
 
-/** The shape of @xylem/trust's FileCredentialEvent. */
+/** The shape of @xylem/api's FileCredentialEvent. */
 type FileCredentialReport =
   | { readonly kind: 'reloaded'; readonly notAfterMs: number }
   | { readonly kind: 'reload-failed' | 'untrusted'; readonly detail: string };

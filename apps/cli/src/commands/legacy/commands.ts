@@ -2,7 +2,7 @@ import { VERSION } from '@xylem/service/version';
 import { CommanderError, Option } from 'commander';
 import type { Command } from 'commander';
 import { withRegistry } from '../../client/admin-client.ts';
-import { parseIdentityArgument } from '../identities.ts';
+import { parseIdentityArgument } from '../admin/identities.ts';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
 import { adminFlags, append, withAdminOptions } from '../options.ts';
 import type { Terminal } from '../../terminal/terminal.ts';

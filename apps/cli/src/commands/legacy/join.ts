@@ -2,15 +2,9 @@ import { join, resolve } from 'node:path';
 import { text as readAll } from 'node:stream/consumers';
 import { isName, isProxyName } from '@xylem/base';
 import { parseHostPort } from '@xylem/net';
-import {
-  EnrolmentError,
-  KeyFileError,
-  joinByToken,
-  parseFullJoinToken,
-  parseJoinToken,
-  readIdentityMetadata,
-} from '@xylem/trust/pki';
-import type { EnrolmentAddress, StoredIdentity } from '@xylem/trust/pki';
+import { EnrolmentError, joinByToken } from '@xylem/api';
+import { KeyFileError, parseFullJoinToken, parseJoinToken, readIdentityMetadata } from '@xylem/pki';
+import type { EnrolmentAddress, StoredIdentity } from '@xylem/pki';
 import { proxyTo } from '../../client/root-proxy-client.ts';
 import { SYSTEM_STATE } from '../../client/config.ts';
 import { CommandError, STATUS } from '../../terminal/exit.ts';

@@ -1,4 +1,5 @@
-import { hasIdentity, joinByToken, parseFullJoinToken } from '@xylem/trust/pki';
+import { hasIdentity, parseFullJoinToken } from '@xylem/pki';
+import { joinByToken } from '@xylem/api';
 import { start as startRegistry } from '@xylem/registry';
 import { loadRegistryConfig } from '@xylem/registry/config';
 import type { RegistrySettings } from '@xylem/registry/config';

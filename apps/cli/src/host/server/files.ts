@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { isIP, isIPv4 } from 'node:net';
 import { join } from 'node:path';
-import { writeKeyFile } from '@xylem/trust/pki';
+import { writeKeyFile } from '@xylem/pki';
 import { formatHostPort, parseAddress, parseHostPort } from '@xylem/net';
 import { parsePort, isUdp } from '@xylem/base';
 import { reachableHost } from '@xylem/service';

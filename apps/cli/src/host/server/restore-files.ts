@@ -1,7 +1,7 @@
 import { existsSync, readFileSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Backup } from '@xylem/registry/backup';
-import { writeKeyFile } from '@xylem/trust/pki';
+import { writeKeyFile } from '@xylem/pki';
 import { parseDocument, visit } from 'yaml';
 import type { Document } from 'yaml';
 import { loadServer } from './cluster.ts';

@@ -6,7 +6,7 @@ import { createServer } from 'node:net';
 import { dirname, join } from 'node:path';
 import { connect } from 'node:tls';
 import { replaceFile } from '@xylem/platform';
-import { createLoopbackCertificate } from '@xylem/trust/pki';
+import { createLoopbackCertificate } from '@xylem/pki';
 import * as z from 'zod';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
 import { LOOPBACK } from '../local-port.ts';

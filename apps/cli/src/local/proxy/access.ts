@@ -1,6 +1,6 @@
 import { createHash, timingSafeEqual } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
-import type { Secret } from '@xylem/trust/pki';
+import type { Secret } from '@xylem/pki';
 import type { LocalUsers } from '../local-users.ts';
 import type { SiteCache } from './site-cache.ts';
 

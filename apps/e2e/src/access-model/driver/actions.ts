@@ -2,8 +2,7 @@
 import { cpSync, mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { EnrolmentError } from '@xylem/trust/pki';
-import { logOut, sendAccessCommand, sendAccountRequest, sendPublishRequest } from '@xylem/trust/tokens';
+import { EnrolmentError, logOut, sendAccessCommand, sendAccountRequest, sendPublishRequest } from '@xylem/api';
 import { AdminService, WorkloadService, admin, workload } from '@xylem/wire/admin';
 import * as z from 'zod';
 import { createState, userNameOf } from '../oracle/state.ts';

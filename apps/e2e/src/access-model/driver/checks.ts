@@ -5,7 +5,7 @@ import { request } from 'node:https';
 import { text as readText } from 'node:stream/consumers';
 import { StatusError } from '@xylem/grpc';
 import { DOMAIN } from '@xylem/harness';
-import { PASSKEYS_PATH } from '@xylem/trust/tokens';
+import { PASSKEYS_PATH } from '@xylem/api';
 import { AdminService, admin } from '@xylem/wire/admin';
 import * as z from 'zod';
 import type { State } from '../oracle/state.ts';

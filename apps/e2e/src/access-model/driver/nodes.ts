@@ -13,7 +13,7 @@ import { join } from 'node:path';
 import type { Duplex } from 'node:stream';
 import { freeAddress, programPath, startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
-import { createLoopbackCertificate } from '@xylem/trust/pki';
+import { createLoopbackCertificate } from '@xylem/pki';
 import { ACCOUNTS, HOSTS, hostOf, serviceOf } from '../oracle/world.ts';
 import type { Host, Service, Target } from '../oracle/world.ts';
 

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DOMAIN } from '@xylem/harness';
 import { simulateBrowserLogin } from '@xylem/testkit';
-import { Secret } from '@xylem/trust/pki';
+import { Secret } from '@xylem/pki';
 import {
   ACCESS_TOKEN_FILE,
   SingleSignOnFlow,
@@ -15,9 +15,9 @@ import {
   logIn,
   sendAccountRequest,
   startMfaChallenge,
-} from '@xylem/trust/tokens';
-import type { LoginProof, MfaPrompt } from '@xylem/trust/tokens';
-import { apiKeyLoginProof } from '@xylem/trust/workloads';
+} from '@xylem/api';
+import type { LoginProof, MfaPrompt } from '@xylem/api';
+import { apiKeyLoginProof } from '@xylem/api/workloads';
 import ssh2 from 'ssh2';
 import { computeTotp } from '../../support/totp.ts';
 import type { Program } from './programs.ts';

@@ -1,10 +1,10 @@
 /** Handles the changes that the audit log cannot reproduce: the policy, pinned certificates and the CA. */
 import { createHash, randomBytes } from 'node:crypto';
-import { POLICY_KEY } from '@xylem/trust/pki';
-import type { TrustRecord } from '@xylem/trust/pki';
-import { formatPolicyProblem, readNewPolicy, readPolicy } from '@xylem/trust/policy';
-import type { Policy } from '@xylem/trust/policy';
-import { MAX_HISTORY, decodePolicyRecord, encodePolicyRecord, policyTextKey } from '../../state/policy-record.ts';
+import { POLICY_KEY } from '@xylem/pki';
+import type { TrustRecord } from '@xylem/pki';
+import { formatPolicyProblem, readNewPolicy, readPolicy } from '@xylem/policy';
+import type { Policy } from '@xylem/policy';
+import { MAX_HISTORY, decodePolicyRecord, encodePolicyRecord, policyTextKey } from '../../policy/policy-record.ts';
 import { BackupError } from '../archive.ts';
 import { readInteger, readText } from './events.ts';
 import type { ReplayEvent } from './events.ts';

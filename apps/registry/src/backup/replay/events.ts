@@ -1,7 +1,7 @@
 /** Decides what each kind of audit event means for a restore, and collects the events that were written since a backup. */
-import { readAuditLog } from '@xylem/trust/audit';
-import type { AuditKind, AuditLogFiles, AuditLogSummary, LocatedAuditLine } from '@xylem/trust/audit';
-import { CLOCK_TOLERANCE_MS } from '@xylem/trust/tokens';
+import { readAuditLog } from '@xylem/audit';
+import type { AuditKind, AuditLogFiles, AuditLogSummary, LocatedAuditLine } from '@xylem/audit';
+import { CLOCK_TOLERANCE_MS } from '@xylem/pki/statements';
 import type { Backup } from '../archive.ts';
 
 /**

@@ -1,12 +1,12 @@
 /** Replays the end of publications and access requests. */
-import { USERS_PREFIX, userKey } from '@xylem/trust/pki';
+import { USERS_PREFIX, userKey } from '@xylem/pki';
 import {
   ACCESS_REQUESTS_PREFIX,
   decodeAccessRequest,
   getRequestStatus,
   isStoredAsOpen,
-} from '../../state/access-request-record.ts';
-import { decodeUser, encodeUser } from '../../state/user-record.ts';
+} from '../../access-requests/access-request-record.ts';
+import { decodeUser, encodeUser } from '../../users/user-record.ts';
 import { readText } from './events.ts';
 import type { ReplayEvent } from './events.ts';
 import { xylem } from './restored-store.ts';

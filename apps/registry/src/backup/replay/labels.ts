@@ -9,16 +9,16 @@ import {
   getLabel,
   hasNoLabels,
   parseLabels,
-} from '@xylem/trust/labels';
-import type { Labels, SiteLabels } from '@xylem/trust/labels';
-import type { Policy } from '@xylem/trust/policy';
+} from '@xylem/policy/labels';
+import type { Labels, SiteLabels } from '@xylem/policy/labels';
+import type { Policy } from '@xylem/policy';
 import {
   decodeLabelRecord,
   decodeLabelRemovals,
   encodeLabelRemovals,
   labelRemovalsKey,
   labelsKey,
-} from '../../state/label-record.ts';
+} from '../../labels/label-record.ts';
 import { isTruncated, readText } from './events.ts';
 import type { ReplayEvent } from './events.ts';
 import { parseAgent } from './machines.ts';

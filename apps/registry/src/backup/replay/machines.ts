@@ -9,8 +9,8 @@ import {
   encodeRecord,
   identityKey,
   inventoryKey,
-} from '@xylem/trust/pki';
-import type { IdentityRecord, TrustRecord } from '@xylem/trust/pki';
+} from '@xylem/pki';
+import type { IdentityRecord, TrustRecord } from '@xylem/pki';
 import { formatWorkloadOwner } from '../../ca/workload-owner.ts';
 import { ASSUMED_CERTIFICATE_TTL_MS } from '../../membership/unknown-agents.ts';
 import { readInteger, readText } from './events.ts';

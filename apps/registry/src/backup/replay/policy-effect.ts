@@ -1,7 +1,7 @@
 /** A group or label can grant access, restrict it, or both. Removing one that restricts would give access. */
-import { matchesLabelSelector } from '@xylem/trust/labels';
-import { isRestrictingRule } from '@xylem/trust/policy';
-import type { Policy, Rule, Subject } from '@xylem/trust/policy';
+import { matchesLabelSelector } from '@xylem/policy/labels';
+import { isRestrictingRule } from '@xylem/policy';
+import type { Policy, Rule, Subject } from '@xylem/policy';
 
 export type PolicyEffect = 'none' | 'grants' | 'restricts' | 'both';
 

@@ -1,7 +1,7 @@
 /** Describes the commands that let a user log in again after a restore, with what each of them takes away. */
-import { decodeFactors, factorKey } from '../../state/factor-record.ts';
-import { extractSshKey } from '../../state/user-record.ts';
-import type { UserRecord } from '../../state/user-record.ts';
+import { decodeFactors, factorKey } from '../../mfa/factor-record.ts';
+import { extractSshKey } from '../../users/user-record.ts';
+import type { UserRecord } from '../../users/user-record.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoreItem, RestoredStore } from './restored-store.ts';
 

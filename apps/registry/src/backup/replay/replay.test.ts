@@ -7,7 +7,7 @@ import { describe, it, test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LocalWorkloadIssuer } from '@xylem/testkit';
-import { findAuditLogs } from '@xylem/trust/audit';
+import { findAuditLogs } from '@xylem/audit';
 import {
   POLICY_KEY,
   createCsr,
@@ -15,12 +15,12 @@ import {
   generatePrivateKey,
   memoryTlsSource,
   parseJoinToken,
-  renewIdentity,
   revocationKey,
   signRequest,
   userKey,
-} from '@xylem/trust/pki';
+} from '@xylem/pki';
 import {
+  renewIdentity,
   ACCESS_REQUESTS_PATH,
   ACCOUNT_PATH,
   DEVICE_POLL_PATH,
@@ -30,11 +30,11 @@ import {
   LOGOUT_PATH,
   MFA_PATH,
   PUBLISH_PATH,
-} from '@xylem/trust/tokens';
-import { API_KEY_LOGIN_PATH, WORKLOAD_LOGIN_PATH } from '@xylem/trust/workloads';
+} from '@xylem/api';
+import { API_KEY_LOGIN_PATH, WORKLOAD_LOGIN_PATH } from '@xylem/api/workloads';
 import { AdminService, WorkloadService, admin, workload } from '@xylem/wire/admin';
 import { TOTP } from 'otpauth';
-import { decodeUser } from '../../state/user-record.ts';
+import { decodeUser } from '../../users/user-record.ts';
 import { enrol, getEnrolmentAddresses, makeToken } from '../../testing/enrolment.ts';
 import { ProxyClient } from '../../testing/proxy-client.ts';
 import { PASSWORD, openRestoreBench } from '../../testing/restore-bench.ts';

@@ -4,8 +4,8 @@
  * The audit log is not a source of grants: the result allows only what both the backup and the last logged state allow.
  * `events.ts` assigns every kind of event to the files that replay it.
  */
-import type { AuditLogFiles, AuditLogSummary } from '@xylem/trust/audit';
-import { MAX_CREDENTIAL_LIFETIME_MS, TRUST_KEY, decodeTrust } from '@xylem/trust/pki';
+import type { AuditLogFiles, AuditLogSummary } from '@xylem/audit';
+import { MAX_CREDENTIAL_LIFETIME_MS, TRUST_KEY, decodeTrust } from '@xylem/pki';
 import { RECENT_RESTORE_KEY } from '../../membership/unknown-agents.ts';
 import { BackupError } from '../archive.ts';
 import type { Backup } from '../archive.ts';

@@ -1,8 +1,8 @@
 import type { SnapshotRecord } from '@xylem/store';
-import type { LocatedAuditLine } from '@xylem/trust/audit';
-import { decodeRevocation, putRevocation, revocationKey } from '@xylem/trust/pki';
-import type { RevocationRecord } from '@xylem/trust/pki';
-import type { RecordDecoder } from '../../state/registry-store.ts';
+import type { LocatedAuditLine } from '@xylem/audit';
+import { decodeRevocation, putRevocation, revocationKey } from '@xylem/pki';
+import type { RevocationRecord } from '@xylem/pki';
+import type { RecordDecoder } from '../../store/registry-store.ts';
 import type { Backup } from '../archive.ts';
 
 /** Something that the operator should know, and the command that deals with it. */

@@ -1,8 +1,8 @@
 /** Invalidates the secrets that work only once, because they may have been used since the backup. */
-import { AUTHORITY_PREFIX, TOKENS_PREFIX, USERS_PREFIX, decodeToken } from '@xylem/trust/pki';
+import { AUTHORITY_PREFIX, TOKENS_PREFIX, USERS_PREFIX, decodeToken } from '@xylem/pki';
 import { isTokenUsable } from '../../ca/join-tokens.ts';
-import { decodeFactors, factorKey } from '../../state/factor-record.ts';
-import { decodeUser, encodeUser } from '../../state/user-record.ts';
+import { decodeFactors, factorKey } from '../../mfa/factor-record.ts';
+import { decodeUser, encodeUser } from '../../users/user-record.ts';
 import { describeRecovery } from './recovery.ts';
 import type { RestoredStore } from './restored-store.ts';
 

@@ -1,14 +1,14 @@
 /** Applies the later events of one user to the user's records in a backup. */
 import { randomBytes } from 'node:crypto';
-import { decodeRevocation, revocationKey, userKey } from '@xylem/trust/pki';
-import { usesMfa } from '@xylem/trust/policy';
-import type { Policy } from '@xylem/trust/policy';
+import { decodeRevocation, revocationKey, userKey } from '@xylem/pki';
+import { usesMfa } from '@xylem/policy';
+import type { Policy } from '@xylem/policy';
 import { Secret } from 'otpauth';
-import { decodeFactors, factorKey } from '../../state/factor-record.ts';
-import type { FactorRecord } from '../../state/factor-record.ts';
-import { UNUSABLE_HASH, encodeUser, extractSshKey, hasUsablePassword } from '../../state/user-record.ts';
-import type { UserRecord } from '../../state/user-record.ts';
-import { UNLISTED, abbreviatePasskey, abbreviateSshKey } from '../../state/user-withdrawals.ts';
+import { decodeFactors, factorKey } from '../../mfa/factor-record.ts';
+import type { FactorRecord } from '../../mfa/factor-record.ts';
+import { UNUSABLE_HASH, encodeUser, extractSshKey, hasUsablePassword } from '../../users/user-record.ts';
+import type { UserRecord } from '../../users/user-record.ts';
+import { UNLISTED, abbreviatePasskey, abbreviateSshKey } from '../../users/user-withdrawals.ts';
 import { readInteger, readText } from './events.ts';
 import type { ReplayEvent } from './events.ts';
 import { getGroupEffect, listRestrictingGroups } from './policy-effect.ts';

@@ -1,15 +1,15 @@
 /** Replays the events of users: removals, logouts, and users whom the backup does not have. */
-import { isUserName, loginRevocationName, userKey } from '@xylem/trust/pki';
-import type { Policy } from '@xylem/trust/policy';
-import { factorKey } from '../../state/factor-record.ts';
-import { sshKeyLoginKey } from '../../state/last-login.ts';
-import { decodeUser } from '../../state/user-record.ts';
+import { isUserName, loginRevocationName, userKey } from '@xylem/pki';
+import type { Policy } from '@xylem/policy';
+import { factorKey } from '../../mfa/factor-record.ts';
+import { sshKeyLoginKey } from '../../users/last-login.ts';
+import { decodeUser } from '../../users/user-record.ts';
 import {
   API_KEYS_PREFIX,
   WORKLOAD_RULES_PREFIX,
   decodeApiKey,
   decodeWorkloadRule,
-} from '../../state/workload-records.ts';
+} from '../../workloads/workload-records.ts';
 import { readInteger } from './events.ts';
 import type { ReplayEvent } from './events.ts';
 import { xylem } from './restored-store.ts';

@@ -5,7 +5,7 @@ import {
   WORKLOAD_RULES_PREFIX,
   decodeApiKey,
   decodeWorkloadRule,
-} from '../../state/workload-records.ts';
+} from '../../workloads/workload-records.ts';
 import { isTruncated, readInteger, readText } from './events.ts';
 import type { ReplayEvent } from './events.ts';
 import { xylem } from './restored-store.ts';

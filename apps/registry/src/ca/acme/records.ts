@@ -1,7 +1,7 @@
 /** The ACME state that all registries share through the store. */
-import { WEB_CERTIFICATE_PREFIX } from '@xylem/trust/pki';
+import { WEB_CERTIFICATE_PREFIX } from '@xylem/pki';
 import * as z from 'zod';
-import type { StoreMirror } from '../../state/mirror.ts';
+import type { StoreMirror } from '../../store/mirror.ts';
 
 export const ACME_KEYS = {
   certificate: `${WEB_CERTIFICATE_PREFIX}current`,

@@ -12,7 +12,7 @@ import type { TestContext } from 'node:test';
 import { createServer, setDefaultCACertificates } from 'node:tls';
 import { freeAddress, startPebble } from '@xylem/testkit';
 import type { Pebble } from '@xylem/testkit';
-import { openRegistryStore } from '../../state/registry-store.ts';
+import { openRegistryStore } from '../../store/registry-store.ts';
 import { embedded } from '../../testing/world.ts';
 import { AcmeManager } from './renewal.ts';
 import type { AcmeEvent } from './renewal.ts';

@@ -2,10 +2,10 @@ import { randomUUID } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
 import type { SecureContext } from 'node:tls';
 import { errorMessage } from '@xylem/base';
-import { generatePrivateKey } from '@xylem/trust/pki';
-import type { TransactionStep } from '@xylem/trust/pki';
-import type { RegistryStore } from '../../state/registry-store.ts';
-import { isLegacyAcmeRateLimit } from '../../state/legacy-reasons.ts';
+import { generatePrivateKey } from '@xylem/pki';
+import type { TransactionStep } from '@xylem/pki';
+import type { RegistryStore } from '../../store/registry-store.ts';
+import { isLegacyAcmeRateLimit } from '../../store/legacy-reasons.ts';
 import { AcmeError, isRateLimitProblem } from './client.ts';
 import type { AcmeIssuer, AcmeOrderResult, RejectedName } from './order.ts';
 import {

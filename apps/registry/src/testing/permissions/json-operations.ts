@@ -2,7 +2,7 @@
 import { generateKeyPairSync, randomBytes } from 'node:crypto';
 import { status as Status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
-import { signRequest } from '@xylem/trust/pki';
+import { signRequest } from '@xylem/pki';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { createJoinSecret, newCertificateRequest, PASSWORD, secretOf } from './callers.ts';
 import type { Caller, PermissionBench } from './callers.ts';

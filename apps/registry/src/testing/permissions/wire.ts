@@ -2,7 +2,7 @@
 import type { TestContext } from 'node:test';
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { GrpcChannel, StatusError } from '@xylem/grpc';
-import type { TlsMaterial } from '@xylem/trust/pki';
+import type { TlsMaterial } from '@xylem/pki';
 import { RegistryService } from '@xylem/wire/registry';
 import { DOMAIN } from '../enrolment.ts';
 import { post, sendRaw } from '../raw-enrolment.ts';

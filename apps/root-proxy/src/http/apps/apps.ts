@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { formatTarget, parsePort } from '@xylem/base';
 import { HttpForwarder } from '@xylem/http-proxy';
 import type { HttpExchange, UpstreamRoute } from '@xylem/http-proxy';
-import type { WebApp } from '@xylem/trust/policy';
+import type { WebApp } from '@xylem/policy';
 import { checkSecondFactor } from '../../auth/mfa-check.ts';
 import type { UserPrincipal } from '../../auth/principal.ts';
 import type { DialAuthorizer, PublishedDial } from '../../auth/authorizer.ts';

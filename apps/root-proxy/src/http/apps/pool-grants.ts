@@ -1,7 +1,7 @@
 import { BoundedMap } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import { findMfaDenial } from '@xylem/trust/policy';
-import type { MfaRequirement } from '@xylem/trust/policy';
+import { findMfaDenial } from '@xylem/policy';
+import type { MfaRequirement } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
 import type { DialAuthorizer } from '../../auth/authorizer.ts';
 import type { AuthenticatedUser } from '../../auth/token-sessions.ts';

@@ -1,5 +1,5 @@
 import type { HttpExchange } from '@xylem/http-proxy';
-import type { WebApp } from '@xylem/trust/policy';
+import type { WebApp } from '@xylem/policy';
 import type { PublishedDial } from '../../auth/authorizer.ts';
 
 /** One request for an app. */

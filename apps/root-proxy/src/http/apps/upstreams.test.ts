@@ -12,7 +12,7 @@ import { after, before, describe, test } from 'node:test';
 import * as grpc from '@grpc/grpc-js';
 import { GrpcChannel } from '@xylem/grpc';
 import { freeAddress } from '@xylem/testkit';
-import type { TlsMaterial } from '@xylem/trust/pki';
+import type { TlsMaterial } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
 import { Credentials, DOMAIN } from '../../testing/credentials.ts';
 import { claimedBy, eventually, World } from '../../testing/world.ts';

@@ -12,7 +12,7 @@ import {
 } from '@xylem/service/executables';
 import type { CatalogEntry } from '@xylem/service/executables';
 import { VERSION } from '@xylem/service/version';
-import { CookieCipher } from '@xylem/trust/tokens';
+import { CookieCipher } from '@xylem/pki';
 import type { DownloadOffer } from '@xylem/web';
 import { HttpStatusError } from '../../net/http-error.ts';
 import { sendResponse, sendStreamResponse } from '../respond.ts';

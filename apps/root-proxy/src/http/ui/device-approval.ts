@@ -1,5 +1,5 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { SIGN_ON_CALLBACK_PATH } from '@xylem/trust/tokens';
+import { SIGN_ON_CALLBACK_PATH } from '@xylem/api';
 import * as z from 'zod';
 import { signOnCookie } from '../../auth/cookies.ts';
 import { SecondFactorChallengeError } from '../../auth/sign-in.ts';

@@ -2,7 +2,7 @@ import { status as Status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
 import type { StreamPeer } from '@xylem/connection';
-import { identityUri } from '@xylem/trust/pki';
+import { identityUri } from '@xylem/pki';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { WebSocket } from 'ws';
 import type { UserPrincipal } from '../../auth/principal.ts';

@@ -13,7 +13,7 @@ import {
   PASSKEYS_PATH,
   SIGN_ON_CALLBACK_PATH,
   cliCallbackUrl,
-} from '@xylem/trust/tokens';
+} from '@xylem/api';
 import { RateQuota, parseTarget } from '@xylem/base';
 import type { TokenSessions } from '../../auth/token-sessions.ts';
 import { extractHost } from '../../net/listen.ts';

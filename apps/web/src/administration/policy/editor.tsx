@@ -1,6 +1,6 @@
 import { useSignal } from '@preact/signals';
 import type { Signal } from '@preact/signals';
-import type { PolicyReview, PolicyReviewContext } from '@xylem/trust/policy-review';
+import type { PolicyReview, PolicyReviewContext } from '@xylem/policy/review';
 import { useEffect, useRef } from 'preact/hooks';
 import { State } from '../../ui/state.tsx';
 import type { CodeEditor, EditorDiagnostic } from './code-editor.ts';

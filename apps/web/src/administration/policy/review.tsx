@@ -1,5 +1,5 @@
 import { formatAccessDiffLimits, formatAffectedUsers, lineDiff } from '@xylem/base';
-import type { PolicyAccessDiff, PolicyReview } from '@xylem/trust/policy-review';
+import type { PolicyAccessDiff, PolicyReview } from '@xylem/policy/review';
 import type { admin } from '@xylem/wire/admin';
 import type { Confirmation } from '../../ui/confirm.tsx';
 import { policyChangeConfirmation } from '../confirmations.ts';

@@ -1,6 +1,6 @@
 /** The active policy, the unsaved draft, and the review of the draft. */
 import { signal } from '@preact/signals';
-import type { PolicyReview, PolicyReviewContext } from '@xylem/trust/policy-review';
+import type { PolicyReview, PolicyReviewContext } from '@xylem/policy/review';
 import { AdminService, fetchAllPages } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { call } from '../../calls.ts';

@@ -4,7 +4,7 @@
  * U+EF80 to U+EFFF, so a name passes unchanged through JSON and URLs, and is converted back in every request.
  */
 import { isUtf8 } from 'node:buffer';
-import { sshString } from '@xylem/trust/pki';
+import { sshString } from '@xylem/pki';
 import type { SFTPWrapper } from 'ssh2';
 import { SshMessageReader } from '../../../ssh/messages.ts';
 

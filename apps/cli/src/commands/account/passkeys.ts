@@ -1,0 +1,28 @@
+import { escapeUnprintable } from '@xylem/base';
+import { approvePasskey } from '@xylem/api';
+import type { Command } from 'commander';
+import { proxyTo } from '../../client/root-proxy-client.ts';
+import { configDirectory } from '../../client/config.ts';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import type { Terminal } from '../../terminal/terminal.ts';
+import { toRegistryRequestError } from '../connect/ssh.ts';
+
+export function addPasskeyCommands(program: Command, terminal: Terminal): void {
+  program
+    .command('passkeys')
+    .description('manage passkeys for the web UI')
+    .helpCommand(false)
+    .command('approve <code>')
+    .description('activate the passkey that you have just added in the web UI')
+    .option('--identity-dir <directory>', 'directory that contains your credentials (default: ~/.config/xylem)')
+    .action(async (code: string, _: unknown, self: Command) => {
+      if (!/^[0-9a-f-]{20,24}$/i.test(code)) {
+        throw new CommandError(STATUS.usage, `invalid code ${JSON.stringify(code)}; copy it from the web UI`);
+      }
+      const directory = self.optsWithGlobals<{ identityDir?: string }>().identityDir ?? configDirectory();
+      const { user, name } = await approvePasskey(directory, code, proxyTo).catch((error: unknown) => {
+        throw toRegistryRequestError(error);
+      });
+      terminal.out(`passkey "${escapeUnprintable(name)}" can now sign in as ${escapeUnprintable(user)}\n`);
+    });
+}

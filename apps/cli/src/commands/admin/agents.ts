@@ -1,0 +1,224 @@
+import { dirname } from 'node:path';
+import { escapeUnprintable, parseDuration } from '@xylem/base';
+import { StatusError } from '@xylem/grpc';
+import { formatColumns } from '@xylem/status';
+import { matchesLabelSelector, parseLabelSelector, emptySiteLabels } from '@xylem/policy/labels';
+import { RECONNECT_TIMEOUT_LIMITS_MS } from '@xylem/pki/statements';
+import { AdminService, fetchAllPages } from '@xylem/wire/admin';
+import { MAX_DESCRIBED_AGENTS, UpgradeService, UpgradeSigningService } from '@xylem/wire/upgrade';
+import type { upgrade } from '@xylem/wire/upgrade';
+import type { Command } from 'commander';
+import { withRegistry } from '../../client/admin-client.ts';
+import type { AdminFlags } from '../../client/admin-client.ts';
+import { openAdminRoute } from '../../client/admin-route.ts';
+import { readAgentRelease } from '../../client/agent-release.ts';
+import { findUpgradeObstacle, rollOutUpgrade } from '../../client/agent-rollout.ts';
+import type { RolloutClient, RolloutResult } from '../../client/agent-rollout.ts';
+import { loadClientConfig } from '../../client/config.ts';
+import type { ClientConfig } from '../../client/config.ts';
+import { withRootProxy } from '../../client/root-proxy-client.ts';
+import { fetchSiteLabels } from '../../client/site-labels.ts';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { JSON_OPTION, formatJsonOutput } from '../../terminal/json.ts';
+import type { JsonFlag } from '../../terminal/json.ts';
+import { readLabelInput } from '../../terminal/label-input.ts';
+import type { Terminal } from '../../terminal/terminal.ts';
+import { describeServer } from '../host/local-services.ts';
+import { addCommandGroup, adminFlags, append, withAdminOptions } from '../options.ts';
+
+interface AgentSelectionFlags extends JsonFlag {
+  readonly label?: readonly string[];
+}
+
+interface UpgradeFlags extends AgentSelectionFlags {
+  readonly all?: boolean;
+  readonly from: string;
+  readonly to?: string;
+  readonly waveSize: string;
+  readonly reconnectTimeout: string;
+  readonly allowDowngrade?: boolean;
+  readonly dryRun?: boolean;
+}
+
+/** How to reach the registry and the root proxies. */
+interface FleetAccess {
+  readonly admin: AdminFlags;
+  readonly root: ClientConfig;
+  readonly isLocalAdmin: boolean;
+}
+
+/** gRPC status code. */
+const UNIMPLEMENTED = 12;
+const MAX_WAVE_SIZE = 100;
+const LABEL_OPTION = [
+  '--label <selector>',
+  'select the sites with this label, such as ring=canary (repeatable)',
+] as const;
+
+function resolveAccess(admin: AdminFlags): FleetAccess {
+  const { adminDir, tls } = openAdminRoute(admin);
+  tls.close();
+  if (adminDir === undefined) return { admin, root: loadClientConfig(admin), isLocalAdmin: false };
+  const { config } = describeServer(dirname(adminDir), admin.root);
+  if (config === undefined)
+    throw new CommandError(STATUS.usage, "this registry's configuration contains no root proxy address; add --root");
+  const root = { ...config, identityDir: adminDir, domain: admin.domain ?? config.domain };
+  return { admin: { ...admin, adminDir }, root, isLocalAdmin: true };
+}
+
+/** Returns the selected agents as `site/agent`. The agents and their labels come from the registry alone. */
+async function selectAgents(
+  { admin }: FleetAccess,
+  names: readonly string[],
+  label: readonly string[] = [],
+): Promise<string[]> {
+  const selector = readLabelInput(() => parseLabelSelector(label));
+  const [pages, labels] = await withRegistry(
+    admin,
+    async (registry) =>
+      [
+        await fetchAllPages((page) => registry.channel.unary(AdminService.listAgents, page, registry.deadlineMs)),
+        await fetchSiteLabels(registry),
+      ] as const,
+  );
+  const all = pages.flatMap(({ agents }) => agents.map(({ leaf, agent }) => ({ leaf, name: `${leaf}/${agent}` })));
+  const wanted = new Set(names.map((name) => name.toLowerCase()));
+  const unknown = [...wanted].find((text) => !all.some(({ leaf, name }) => text === leaf || text === name));
+  if (unknown !== undefined)
+    throw new CommandError(STATUS.noHost, `no such site or agent: ${JSON.stringify(unknown)}; see: xylem agents ls`);
+  return all
+    .filter(({ leaf, name }) => wanted.size === 0 || wanted.has(leaf) || wanted.has(name))
+    .filter(({ leaf }) => matchesLabelSelector(selector, (labels.get(leaf) ?? emptySiteLabels(leaf)).labels))
+    .map(({ name }) => name);
+}
+
+function explainOldProxy(error: unknown): never {
+  if (!(error instanceof StatusError) || error.code !== UNIMPLEMENTED) throw error;
+  const problem = 'the root proxy is too old to manage agent upgrades';
+  throw new CommandError(STATUS.protocol, `${problem}; upgrade the root proxies first`, { cause: error });
+}
+
+/** Each call opens its own connection, so that a rollout outlives the restart of a root proxy or registry. */
+function createRolloutClient({ admin, root }: FleetAccess): RolloutClient {
+  return {
+    describe: (names) =>
+      withRootProxy(root, async (channel) => {
+        const found = new Map<string, upgrade.ConnectedAgent>();
+        for (let at = 0; at < names.length; at += MAX_DESCRIBED_AGENTS) {
+          const request = { agents: names.slice(at, at + MAX_DESCRIBED_AGENTS) };
+          const { agents } = await channel
+            .unary(UpgradeService.describeAgents, request, root.timeoutMs)
+            .catch(explainOldProxy);
+          for (const entry of agents) found.set(entry.agent, entry);
+        }
+        return found;
+      }),
+    async order(request) {
+      const { order } = await withRegistry(admin, ({ channel, deadlineMs }) =>
+        channel.unary(UpgradeSigningService.signOrder, request, deadlineMs),
+      );
+      const delivery = { agent: `${request.leaf}/${request.agent}`, order };
+      const { delivered } = await withRootProxy(root, (channel) =>
+        channel.unary(UpgradeService.deliverOrder, delivery, root.timeoutMs),
+      );
+      return delivered;
+    },
+  };
+}
+
+function formatTable(rows: readonly (readonly string[])[]): string {
+  return `${formatColumns(rows.map((row) => row.map((cell) => escapeUnprintable(cell) || '-'))).join('\n')}\n`;
+}
+
+async function listAgents(names: readonly string[], command: Command, terminal: Terminal): Promise<void> {
+  const { label, json } = command.opts<AgentSelectionFlags>();
+  const access = resolveAccess(adminFlags(command));
+  const selected = await selectAgents(access, names, label);
+  const connected = await createRolloutClient(access).describe(selected);
+  const agents = selected.map((agent) => {
+    const found = connected.get(agent);
+    const { phase = '', detail = '' } = found?.status ?? {};
+    const lastUpgrade = phase === '' ? null : { phase, detail };
+    return { agent, version: found?.version ?? null, obstacle: findUpgradeObstacle(found) ?? null, lastUpgrade };
+  });
+  if (json === true) return terminal.out(formatJsonOutput({ agents }));
+  if (agents.length === 0) return terminal.out('no agents found\n');
+  const rows = agents.map(({ agent, version, obstacle, lastUpgrade: last }) => [
+    agent,
+    version ?? '',
+    obstacle ?? `enabled${last === null ? '' : `; last: ${last.phase}, ${last.detail}`}`,
+  ]);
+  terminal.out(formatTable([['AGENT', 'VERSION', 'REMOTE UPGRADES'], ...rows]));
+}
+
+function parseLimits(flags: UpgradeFlags): { readonly waveSize: number; readonly reconnectTimeoutMs: number } {
+  const waveSize = Number(flags.waveSize);
+  if (!Number.isInteger(waveSize) || waveSize < 1 || waveSize > MAX_WAVE_SIZE) {
+    const remedy = `use a whole number from 1 to ${MAX_WAVE_SIZE}`;
+    throw new CommandError(STATUS.usage, `invalid --wave-size ${JSON.stringify(flags.waveSize)}; ${remedy}`);
+  }
+  const reconnectTimeoutMs = parseDuration(flags.reconnectTimeout) ?? 0;
+  if (reconnectTimeoutMs < RECONNECT_TIMEOUT_LIMITS_MS.min || reconnectTimeoutMs > RECONNECT_TIMEOUT_LIMITS_MS.max) {
+    const quoted = JSON.stringify(flags.reconnectTimeout);
+    throw new CommandError(STATUS.usage, `invalid --reconnect-timeout ${quoted}; use a duration from 1s to 1h`);
+  }
+  return { waveSize, reconnectTimeoutMs };
+}
+
+function formatResults(version: string, results: readonly RolloutResult[]): string {
+  const rows = results.map(({ agent, from, result, detail }) => [agent, from, result, detail]);
+  const counts = [...Map.groupBy(results, ({ result }) => result)].map(([result, { length }]) => `${length} ${result}`);
+  return `${formatTable([['AGENT', 'FROM', 'RESULT', 'DETAIL'], ...rows])}\nversion ${version}: ${counts.join(', ')}\n`;
+}
+
+async function upgradeAgents(names: readonly string[], command: Command, terminal: Terminal): Promise<void> {
+  const flags = command.opts<UpgradeFlags>();
+  const { label, all = false, dryRun: isDryRun = false, allowDowngrade: allowsDowngrade = false } = flags;
+  if (all === (names.length > 0 || label !== undefined))
+    throw new CommandError(STATUS.usage, 'select the agents either with --label and names, or with --all');
+  const limits = parseLimits(flags);
+  const release = await readAgentRelease(flags.from, flags.to);
+  const access = resolveAccess({ ...adminFlags(command), prefersLogin: false });
+  if (!access.isLocalAdmin && !isDryRun) {
+    const problem = "only a registry's local administrator may upgrade agents";
+    throw new CommandError(STATUS.denied, `${problem}; run this command as root on the server or a registry host`);
+  }
+  const agents = await selectAgents(access, names, label);
+  if (agents.length === 0) throw new CommandError(STATUS.noHost, 'no agent matches; see: xylem labels ls');
+  const onProgress = (line: string): void => terminal.note(`${escapeUnprintable(line)}\n`);
+  const { version, hashes } = release;
+  for (const [platform, sha256] of hashes) onProgress(`release ${version} for ${platform}: sha256 ${sha256}`);
+  const options = { release, ...limits, allowsDowngrade, isDryRun, onProgress };
+  const results = await rollOutUpgrade(createRolloutClient(access), agents, options);
+  terminal.out(flags.json === true ? formatJsonOutput({ version, agents: results }) : formatResults(version, results));
+  const failed = results.find(({ result }) => result === 'failed' || result === 'rolled-back');
+  if (failed === undefined) return;
+  const remedy = 'fix the cause, then run the command again to continue';
+  throw new CommandError(STATUS.failed, `the upgrade stopped at ${failed.agent}; ${remedy}`);
+}
+
+/** Registers `xylem agents`. */
+export function addAgentsCommand(program: Command, terminal: Terminal): void {
+  const agents = addCommandGroup(program, 'agents', 'list the versions of agents, and upgrade them');
+  withAdminOptions(agents.command('ls [site-or-agent...]'))
+    .description('list agents with their versions, and whether they accept remote upgrades')
+    .option(...LABEL_OPTION, append)
+    .option(...JSON_OPTION)
+    .action((names: readonly string[], _: unknown, self: Command) => listAgents(names, self, terminal));
+  withAdminOptions(agents.command('upgrade [site-or-agent...]'))
+    .description('upgrade the agents that opted in, in waves, and stop if one fails; run it on a registry host')
+    .option(...LABEL_OPTION, append)
+    .option('--all', 'select every agent')
+    .option(
+      '--from <path>',
+      'the release: a SHA256SUMS file, a release file or their directory',
+      '/usr/share/xylem/downloads',
+    )
+    .option('--to <version>', 'the version to install (default: the newest in --from)')
+    .option('--wave-size <count>', 'agents to upgrade concurrently, after a first wave of one', '10')
+    .option('--reconnect-timeout <duration>', 'time for the new version to connect before the agent rolls back', '2m')
+    .option('--allow-downgrade', 'also change agents that run a newer version')
+    .option('--dry-run', 'show the waves and the skipped agents without changing anything')
+    .option(...JSON_OPTION)
+    .action((names: readonly string[], _: unknown, self: Command) => upgradeAgents(names, self, terminal));
+}

@@ -1,0 +1,41 @@
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { createProgram, describeFailure } from '../program.ts';
+
+async function audit(...args: readonly string[]): Promise<{ readonly status: number; readonly output: string }> {
+  let output = '';
+  const print = (text: string): void => void (output += text);
+  const program = createProgram({ out: print, note: print, color: false, rows: undefined });
+  const { status, text } = await program
+    .parseAsync(['audit', ...args], { from: 'user' })
+    .then(() => ({ status: 0, text: '' }), describeFailure);
+  return { status, output: output + text };
+}
+
+test('invalid filters are usage errors', async () => {
+  for (const [args, message] of [
+    [['--since', 'soon'], /invalid --since "soon"; write a duration/],
+    [['--until', '2026-02-30'], /invalid --until/],
+    [['--since', '1h', '--until', '2h'], /--since 1h is not before --until 2h/],
+    [['--user', 'a b'], /invalid --user "a b"/],
+    [['--limit', 'many'], /invalid --limit/],
+    [['--json', '--csv'], /cannot be used with/],
+  ] as const) {
+    const { status, output } = await audit(...args);
+    assert.equal(status, 2, output);
+    assert.match(output, message);
+  }
+});
+
+test('verification fails for an emptied file and for a directory without segments', async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'xylem-audit-command-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  writeFileSync(join(directory, 'audit'), '');
+  const emptied = await audit('verify', join(directory, 'audit'), '--json');
+  assert.equal(emptied.status, 1);
+  assert.match(emptied.output, /"sound": false.*the file is empty/s);
+  assert.match((await audit('verify', directory)).output, /has no matching audit segments/);
+});

@@ -1,0 +1,122 @@
+import { escapeUnprintable } from '@xylem/base';
+import { formatApproximateDuration, formatColumns } from '@xylem/status';
+import { AdminService, admin } from '@xylem/wire/admin';
+import type { Command } from 'commander';
+import type { Registry } from '../../client/admin-client.ts';
+import { addCommandGroup, printFromRegistry, withAdminOptions } from '../options.ts';
+import type { Terminal } from '../../terminal/terminal.ts';
+import { formatJsonOutput } from '../../terminal/json.ts';
+
+/** For each rotation phase, its description and the effect of the next step. */
+const PHASES: Readonly<Record<string, readonly [string, string]>> = {
+  steady: ['one root certificate is trusted and in use', 'creates a second root certificate and distributes both'],
+  trusted: [
+    'both root certificates are trusted, and the old one is in use',
+    'starts signing with the new root certificate',
+  ],
+  signing: [
+    'both root certificates are trusted, and the new one is in use',
+    'removes the old root certificate and cannot be undone',
+  ],
+};
+
+/** Returns the output of `xylem ca status`. */
+async function formatCaStatus({ channel, deadlineMs }: Registry, json: boolean, now: number): Promise<string> {
+  const answer = await channel.unary(AdminService.getAuthority, {}, deadlineMs);
+  return json ? authorityJson(answer) : authorityText(answer, now);
+}
+
+function authorityJson(answer: admin.GetAuthorityResponse): string {
+  const { domain, phase, generation, roots, behind, usersUntilMs } = answer;
+  const summaries = roots.map(({ fingerprint, notAfterMs, state }) => ({
+    fingerprint,
+    state,
+    notAfter: new Date(Number(notAfterMs)).toISOString(),
+  }));
+  const usersUntil = usersUntilMs === 0n ? {} : { usersUntil: new Date(Number(usersUntilMs)).toISOString() };
+  const all = { domain, phase, generation: Number(generation), roots: summaries, behind, ...usersUntil };
+  return formatJsonOutput(all);
+}
+
+function authorityText(answer: admin.GetAuthorityResponse, now: number): string {
+  const { domain, phase, generation, roots } = answer;
+  const rows = roots.map(({ fingerprint, notAfterMs, state }) =>
+    [fingerprint.slice(0, 16), state, formatApproximateDuration(Math.max(0, Number(notAfterMs) - now))].map(
+      escapeUnprintable,
+    ),
+  );
+  const lines = [
+    `${escapeUnprintable(domain)}: ${phaseText(phase)}, generation ${generation}`,
+    '',
+    ...formatColumns([['ROOT', 'STATE', 'EXPIRES IN'], ...rows]),
+    '',
+    ...behindLines(answer, now),
+  ];
+  return `${lines.join('\n')}\n`;
+}
+
+function phaseText(phase: string): string {
+  return `${escapeUnprintable(phase)} (${PHASES[phase]?.[0] ?? 'unknown to this version'})`;
+}
+
+/**
+ * Lists the identities that have not caught up with the rotation. Services renew automatically; users must log in
+ * again.
+ */
+function behindLines(
+  { behind, usersUntilMs }: Pick<admin.GetAuthorityResponse, 'behind' | 'usersUntilMs'>,
+  now: number,
+): string[] {
+  if (behind.length === 0) return ['all certificates are up to date with the current rotation phase'];
+  const users = behind.filter((name) => name.startsWith('user/'));
+  const others = behind.filter((name) => !name.startsWith('user/'));
+  const named = (names: readonly string[]): string => names.map(escapeUnprintable).join(' ');
+  const ends = formatApproximateDuration(Math.max(0, Number(usersUntilMs) - now));
+  return [
+    ...(others.length === 0 ? [] : [`waiting for renewal: ${named(others)}`]),
+    ...(users.length === 0 ? [] : [`waiting for user certificates to expire in ${ends}: ${named(users)}`]),
+  ];
+}
+
+/** Moves the CA rotation one step. Returns a description of the new phase and of the next step. */
+async function rotateAuthority(
+  { channel, deadlineMs }: Registry,
+  step: 'forward' | 'back',
+  force: boolean,
+): Promise<string> {
+  const code = step === 'forward' ? admin.RotationStep.ROTATION_STEP_FORWARD : admin.RotationStep.ROTATION_STEP_BACK;
+  const answer = await channel.unary(AdminService.rotateAuthority, { step: code, force }, deadlineMs);
+  const { phase } = answer;
+  const next = PHASES[phase]?.[1];
+  const nextLine =
+    step === 'forward' && phase === 'steady'
+      ? 'the rotation is complete'
+      : `the next step ${next ?? 'is unknown to this version'}`;
+  return `${[`now ${phaseText(phase)}`, ...behindLines(answer, Date.now()), nextLine].join('\n')}\n`;
+}
+
+/** Registers `xylem ca`. */
+export function addCaCommand(program: Command, terminal: Terminal): void {
+  const ca = addCommandGroup(program, 'ca', 'inspect and rotate the certificate authority (CA)');
+  withAdminOptions(ca.command('status'))
+    .description('show the rotation phase, the root certificates and identities that have yet to renew')
+    .option('--json', 'print as JSON')
+    .action(async (options: { json?: boolean }, self: Command) => {
+      await printFromRegistry(terminal, self, (registry) =>
+        formatCaStatus(registry, options.json === true, Date.now()),
+      );
+    });
+  withAdminOptions(ca.command('rotate'))
+    .description('advance the CA rotation by one phase; a full rotation has three phases')
+    .option('--force', 'advance even if identities that have not renewed will lose access')
+    .action(async (options: { force?: boolean }, self: Command) => {
+      await printFromRegistry(terminal, self, (registry) =>
+        rotateAuthority(registry, 'forward', options.force === true),
+      );
+    });
+  withAdminOptions(ca.command('rollback'))
+    .description('undo the last rotation phase; possible until the old root certificate is removed')
+    .action(async (_: unknown, self: Command) => {
+      await printFromRegistry(terminal, self, (registry) => rotateAuthority(registry, 'back', false));
+    });
+}

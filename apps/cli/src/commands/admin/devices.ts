@@ -1,0 +1,152 @@
+import { escapeUnprintable } from '@xylem/base';
+import { formatApproximateDuration, formatColumns } from '@xylem/status';
+import { AdminService, admin, fetchAllPages } from '@xylem/wire/admin';
+import type { Command } from 'commander';
+import { withRegistry } from '../../client/admin-client.ts';
+import type { Registry } from '../../client/admin-client.ts';
+import { confirmOrCancel } from '../../terminal/confirm.ts';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { formatJsonOutput } from '../../terminal/json.ts';
+import type { Terminal } from '../../terminal/terminal.ts';
+import { addCommandGroup, adminFlags, printFromRegistry, withAdminOptions } from '../options.ts';
+
+interface DeviceListFlags {
+  readonly pending?: boolean;
+  readonly json?: boolean;
+}
+
+interface DeviceApprovalFlags {
+  readonly all?: boolean;
+  readonly replace?: boolean;
+  readonly yes?: boolean;
+}
+
+const ID_PREFIX = /^[0-9a-f]{4,11}$/;
+
+/** Returns the devices, oldest request first. */
+async function fetchDevices({ channel, deadlineMs }: Registry, pendingOnly: boolean): Promise<admin.Device[]> {
+  const pages = await fetchAllPages((page) =>
+    channel.unary(AdminService.listDevices, { ...page, pendingOnly }, deadlineMs),
+  );
+  return pages.flatMap((page) => page.devices).toSorted((a, b) => Number(a.requestedAtMs - b.requestedAtMs));
+}
+
+async function listDevices(registry: Registry, flags: DeviceListFlags): Promise<string> {
+  const pendingOnly = flags.pending === true;
+  const devices = await fetchDevices(registry, pendingOnly);
+  if (flags.json === true) {
+    const rows = devices.map(({ requestedAtMs, ...device }) => ({
+      ...device,
+      requestedAt: new Date(Number(requestedAtMs)).toISOString(),
+    }));
+    return formatJsonOutput({ devices: rows });
+  }
+  if (devices.length === 0)
+    return pendingOnly ? 'no devices are waiting for approval\n' : 'no devices have used a fleet token\n';
+  return formatDeviceTable(devices);
+}
+
+function formatDeviceTable(devices: readonly admin.Device[]): string {
+  const rows = devices.map((device) => {
+    const { id, state, leaf, agent, address, token, requestedAtMs } = device;
+    const age = formatApproximateDuration(Math.max(0, Date.now() - Number(requestedAtMs)));
+    return [id, state, leaf, agent, address, token, age, describeNotes(device)].map(escapeUnprintable);
+  });
+  return `${formatColumns([['DEVICE', 'STATE', 'SITE', 'AGENT', 'ADDRESS', 'TOKEN', 'AGE', 'NOTES'], ...rows]).join('\n')}\n`;
+}
+
+function describeNotes({ reflashed, nameTaken, ephemeral }: admin.Device): string {
+  const notes = [reflashed && 're-flashed', nameTaken && 'name taken', ephemeral && 'ephemeral'];
+  return notes.filter((note) => note !== false).join(', ') || '-';
+}
+
+function describeDecision({ leaf, agent, shared, nameTaken }: admin.Device, decision: admin.DeviceDecision): string {
+  if (decision === admin.DeviceDecision.DEVICE_DECISION_DENY) return 'denied';
+  const name = shared ? `agent ${agent} of site ${leaf}` : `site ${leaf}`;
+  // Approval does not reserve the name, so of two approved devices with one host name, only the first to join gets it.
+  if (!nameTaken) return `approved; it joins as ${name}, with a suffix if another device takes that name first`;
+  return decision === admin.DeviceDecision.DEVICE_DECISION_REPLACE
+    ? `approved; it takes over ${name}, and the machine that had that name is revoked`
+    : `approved; ${name} is taken, so the device gets that name with a suffix`;
+}
+
+/** Returns the known ID that starts with `prefix`. Throws a CommandError if there is none, or more than one. */
+export function expandDeviceIdPrefix(prefix: string, known: readonly string[]): string {
+  const [match, ...others] = known.filter((id) => id.startsWith(prefix));
+  if (match === undefined) throw new CommandError(STATUS.usage, `device "${prefix}" not found; see: xylem devices ls`);
+  if (others.length === 0) return match;
+  const problem = `"${prefix}" matches ${others.length + 1} devices`;
+  throw new CommandError(STATUS.usage, `${problem}; give more of the ID, as listed by: xylem devices ls`);
+}
+
+/** Expands every prefix before the first decision, so that a wrong prefix changes nothing. */
+async function expandIds(registry: Registry, ids: readonly string[]): Promise<readonly string[]> {
+  if (!ids.some((id) => ID_PREFIX.test(id))) return ids;
+  const known = (await fetchDevices(registry, false)).map(({ id }) => id);
+  return ids.map((id) => (ID_PREFIX.test(id) ? expandDeviceIdPrefix(id, known) : id));
+}
+
+/**
+ * Lists the waiting devices, and returns their IDs once the user confirms. Re-flashed devices are skipped, because each
+ * needs a decision on whether it gets its site back.
+ */
+async function confirmPendingDevices(command: Command, terminal: Terminal): Promise<readonly string[]> {
+  const pending = await withRegistry(adminFlags(command), (registry) => fetchDevices(registry, true));
+  if (pending.length === 0) terminal.out('no devices are waiting for approval\n');
+  for (const { id } of pending.filter(({ reflashed }) => reflashed))
+    terminal.note(
+      `xylem: skipping re-flashed device ${escapeUnprintable(id)}; approve it by ID, with --replace to give it its site back\n`,
+    );
+  const devices = pending.filter(({ reflashed }) => !reflashed);
+  if (devices.length === 0) return [];
+  const { yes } = command.opts<DeviceApprovalFlags>();
+  if (yes !== true) terminal.note(formatDeviceTable(devices));
+  await confirmOrCancel(`approve ${devices.length} ${devices.length === 1 ? 'device' : 'devices'}?`, yes, terminal);
+  return devices.map(({ id }) => id);
+}
+
+/** Registers `xylem devices`. */
+export function addDevicesCommand(program: Command, terminal: Terminal): void {
+  const devices = addCommandGroup(program, 'devices', 'list and approve devices that join with a fleet token');
+  const decide = (ids: readonly string[], decision: admin.DeviceDecision, self: Command): Promise<void> =>
+    withRegistry(adminFlags(self), async (registry) => {
+      const { channel, deadlineMs } = registry;
+      for (const id of await expandIds(registry, ids)) {
+        const { device } = await channel.unary(AdminService.decideDevice, { id, decision }, deadlineMs);
+        if (device !== undefined)
+          terminal.out(`${escapeUnprintable(`device ${id} ${describeDecision(device, decision)}`)}\n`);
+      }
+    });
+  withAdminOptions(devices.command('ls'))
+    .description('list the devices that have presented a fleet token')
+    .option('--pending', 'list only the devices that are waiting for approval')
+    .option('--json', 'print as JSON')
+    .action(async (flags: DeviceListFlags, self: Command) => {
+      await printFromRegistry(terminal, self, (registry) => listDevices(registry, flags));
+    });
+  withAdminOptions(devices.command('approve [device...]'))
+    .description('let waiting devices join; give each ID, or a unique prefix of at least 4 characters')
+    .option('--all', 'approve every waiting device, except re-flashed ones')
+    .option('--yes', 'with --all, do not ask for confirmation')
+    .option('--replace', 'give the device the site that it asked for, and revoke the machine that has that site')
+    .action(async (given: readonly string[], { all = false, replace }: DeviceApprovalFlags, self: Command) => {
+      if (all === given.length > 0)
+        throw new CommandError(
+          STATUS.usage,
+          'select the devices either by ID or with --all; see: xylem devices ls --pending',
+        );
+      if (all && replace === true)
+        throw new CommandError(
+          STATUS.usage,
+          '--replace revokes machines, so it cannot be used with --all; give the device IDs',
+        );
+      const ids = all ? await confirmPendingDevices(self, terminal) : given;
+      const { DEVICE_DECISION_APPROVE, DEVICE_DECISION_REPLACE } = admin.DeviceDecision;
+      await decide(ids, replace === true ? DEVICE_DECISION_REPLACE : DEVICE_DECISION_APPROVE, self);
+    });
+  withAdminOptions(devices.command('deny <device...>'))
+    .description('refuse waiting devices; give each ID, or a unique prefix of at least 4 characters')
+    .action(async (ids: readonly string[], _: unknown, self: Command) => {
+      await decide(ids, admin.DeviceDecision.DEVICE_DECISION_DENY, self);
+    });
+}

@@ -1,0 +1,115 @@
+import { normalizeUserName, escapeUnprintable } from '@xylem/base';
+import { formatApproximateDuration, formatColumns } from '@xylem/status';
+import { AdminService } from '@xylem/wire/admin';
+import type { Command } from 'commander';
+import { hasExternalCa } from '../../client/admin-client.ts';
+import type { Registry } from '../../client/admin-client.ts';
+import { fetchIdentities, fetchUser, fetchUsers } from '../../client/admin-lists.ts';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { formatSuggestion } from '../../client/name-cache.ts';
+import { addCommandGroup, printFromRegistry, withAdminOptions } from '../options.ts';
+import type { Terminal } from '../../terminal/terminal.ts';
+import { formatJsonOutput } from '../../terminal/json.ts';
+
+const IDENTITY = /^(?:leaf\/[a-z0-9-]{1,63}\/agent\/[a-z0-9-]{1,63}|proxy\/[a-z0-9-]{1,63})$/;
+
+interface RevokeFlags {
+  readonly reason: string;
+  readonly force?: boolean;
+}
+
+/** Returns the output of `xylem identities ls`. */
+async function listIdentities(registry: Registry, json: boolean, now: number): Promise<string> {
+  const identities = await fetchIdentities(registry);
+  if (json) {
+    const summaries = identities.map(({ identity, generation, issuedAtMs, notAfterMs, state, detail }) => ({
+      identity,
+      generation: Number(generation),
+      issuedAt: new Date(Number(issuedAtMs)).toISOString(),
+      notAfter: new Date(Number(notAfterMs)).toISOString(),
+      state,
+      detail,
+    }));
+    return formatJsonOutput({ identities: summaries });
+  }
+  if (identities.length === 0) return 'no identity has joined yet; see: xylem tokens add\n';
+  const rows = identities.map(({ identity, generation, notAfterMs, state, detail }) => {
+    const left = Number(notAfterMs) - now;
+    const end =
+      left < 0 ? `expired ${formatApproximateDuration(-left)} ago` : `expires in ${formatApproximateDuration(left)}`;
+    return [identity, state, String(generation), end, detail].map(escapeUnprintable);
+  });
+  return `${formatColumns([['IDENTITY', 'STATE', 'GENERATION', 'CERTIFICATE', ''], ...rows]).join('\n')}\n`;
+}
+
+/** Revokes an identity and returns the confirmation message. */
+async function revokeIdentity(registry: Registry, identity: string, { reason, force }: RevokeFlags): Promise<string> {
+  const { channel, deadlineMs } = registry;
+  const known = force === true ? [identity] : await knownIdentities(registry);
+  if (!known.includes(identity) && !identity.startsWith('user/admin@') && !(await hasExternalCa(registry))) {
+    const text = `cannot revoke ${identity}: no such identity${formatSuggestion(identity, known, 'xylem identities ls')}`;
+    throw new CommandError(STATUS.noHost, `${text} (to revoke it anyway, add --force)`);
+  }
+  // Look the user up first, because administrators can revoke their own login.
+  const next = identity.startsWith('user/')
+    ? await describeFutureLogins(registry, identity.slice('user/'.length))
+    : `to let it join again: ${tokenCommand(identity)}`;
+  await channel.unary(AdminService.revoke, { identity, reason }, deadlineMs);
+  return `${identity} has been revoked and its connections closed; ${next}\n`;
+}
+
+async function describeFutureLogins(registry: Registry, name: string): Promise<string> {
+  const user = await fetchUser(registry, name);
+  if (user === undefined) return `the registry has no user ${name}, so there is no account to disable`;
+  const word = name.includes("'") ? `"${name}"` : name;
+  return user.disabled ? 'the user is already disabled' : `to block future logins: xylem users disable ${word}`;
+}
+
+/** Returns the identities of all enrolled services and all users. */
+async function knownIdentities(registry: Registry): Promise<readonly string[]> {
+  const [identities, users] = await Promise.all([fetchIdentities(registry), fetchUsers(registry)]);
+  return [...identities.map(({ identity }) => identity), ...users.map(({ name }) => `user/${name}`)];
+}
+
+function tokenCommand(identity: string): string {
+  const [kind, first = '', , last = ''] = identity.split('/');
+  return kind === 'leaf'
+    ? `xylem tokens add --site ${first} --name ${last}`
+    : `xylem tokens add --role ${kind ?? ''} --name ${first}`;
+}
+
+/**
+ * Parses an identity as it appears in certificates, without the trust domain. Throws a CommandError if it is invalid.
+ */
+export function parseIdentityArgument(identity: string): string {
+  if (IDENTITY.test(identity)) return identity;
+  const user = identity.startsWith('user/') ? normalizeUserName(identity.slice('user/'.length)) : undefined;
+  if (user !== undefined) return `user/${user}`;
+  const remedy = 'write leaf/berlin/agent/a1, proxy/p1 or user/alice';
+  throw new CommandError(STATUS.usage, `invalid identity ${JSON.stringify(identity)}; ${remedy}`);
+}
+
+/** Registers `xylem identities`. */
+export function addIdentitiesCommand(program: Command, terminal: Terminal): void {
+  const identities = addCommandGroup(
+    program,
+    'identities',
+    'list and revoke the identities of agents, root proxies and users',
+  );
+  withAdminOptions(identities.command('ls'))
+    .description('list identities with their certificate generation, expiry and revocation status')
+    .option('--json', 'print as JSON')
+    .action(async (options: { json?: boolean }, self: Command) => {
+      await printFromRegistry(terminal, self, (registry) =>
+        listIdentities(registry, options.json === true, Date.now()),
+      );
+    });
+  withAdminOptions(identities.command('revoke <identity>'))
+    .description('revoke an identity immediately, such as leaf/berlin/agent/a1, proxy/p1 or user/alice')
+    .option('--reason <text>', 'reason to show in the audit log and in listings', '')
+    .option('--force', 'revoke a name that the registry does not know, for example after a restore')
+    .action(async (identity: string, flags: RevokeFlags, self: Command) => {
+      const known = parseIdentityArgument(identity);
+      await printFromRegistry(terminal, self, (registry) => revokeIdentity(registry, known, flags));
+    });
+}

@@ -1,0 +1,90 @@
+import { escapeUnprintable, parseDuration } from '@xylem/base';
+import { formatApproximateDuration } from '@xylem/status';
+import { AdminService } from '@xylem/wire/admin';
+import type { admin } from '@xylem/wire/admin';
+import type { Command } from 'commander';
+import { withRegistry } from '../../client/admin-client.ts';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import type { Terminal } from '../../terminal/terminal.ts';
+import { adminFlags, append, withAdminOptions } from '../options.ts';
+import { formatJsonOutput } from '../../terminal/json.ts';
+
+interface LinkFlags {
+  readonly group?: string[];
+  readonly login?: string[];
+  readonly ttl: string;
+  readonly json?: boolean;
+}
+
+export const USER_LOGIN_HELP =
+  "Unix account that the user may log in to wherever a policy rule grants '{user}'; the first is the default (repeatable)";
+/** The request stores the lifetime as a 32-bit number of seconds. The registry enforces its own, lower limit. */
+const MAX_SECONDS = 2 ** 31;
+
+/** Registers `xylem users invite` and `xylem users reset`. */
+export function addInvitationCommands(users: Command, terminal: Terminal): void {
+  withAdminOptions(users.command('invite <name>'))
+    .description('add a user and print a single-use link for choosing a password or passkey')
+    .option('--group <name>', 'add the user to a group that policy rules can refer to (repeatable)', append)
+    .option('--login <account>', USER_LOGIN_HELP, append)
+    .option('--ttl <lifetime>', 'lifetime of the link; at most 30d', '3d')
+    .option('--json', 'print as JSON, including the link')
+    .action(async (name: string, flags: LinkFlags, self: Command) => {
+      const request = { name, groups: flags.group ?? [], logins: flags.login ?? [], ttlSeconds: readSeconds(flags) };
+      const { link } = await withRegistry(adminFlags(self), ({ channel, deadlineMs }) =>
+        channel.unary(AdminService.inviteUser, request, deadlineMs),
+      );
+      printLink(link, `user ${escapeUnprintable(name)} invited`, flags, terminal);
+    });
+  withAdminOptions(users.command('reset <name>'))
+    .description(
+      "remove a user's password, second factors and SSH keys, revoke their logins, and print a single-use reset link",
+    )
+    .option('--ttl <lifetime>', 'lifetime of the link; at most 30d', '1d')
+    .option('--json', 'print as JSON, including the link')
+    .action(async (name: string, flags: LinkFlags, self: Command) => {
+      const request = { name, ttlSeconds: readSeconds(flags) };
+      const { link } = await withRegistry(adminFlags(self), ({ channel, deadlineMs }) =>
+        channel.unary(AdminService.resetUser, request, deadlineMs),
+      );
+      const summary = `the credentials of ${escapeUnprintable(name)} have been removed, and their logins revoked`;
+      printLink(link, summary, flags, terminal);
+    });
+  withAdminOptions(users.command('reset-mfa <name>'))
+    .description(
+      "remove a user's authenticator app, recovery codes, passkeys and published ports, and revoke their logins",
+    )
+    .action(async (name: string, _: unknown, self: Command) => {
+      await withRegistry(adminFlags(self), ({ channel, deadlineMs }) =>
+        channel.unary(AdminService.resetUserMfa, { name }, deadlineMs),
+      );
+      terminal.out(`the second factors of ${escapeUnprintable(name)} have been removed, and their logins revoked\n`);
+    });
+}
+
+function readSeconds({ ttl }: LinkFlags): number {
+  const ms = parseDuration(ttl) ?? 0;
+  if (ms > 0) return Math.min(Math.ceil(ms / 1_000), MAX_SECONDS);
+  throw new CommandError(STATUS.usage, `invalid --ttl ${JSON.stringify(ttl)}; write for example 3d, 12h or 30m`);
+}
+
+/** Prints only the link to standard output, so that it can be piped into a message. */
+function printLink(
+  link: admin.InvitationLink | undefined,
+  summary: string,
+  { json }: LinkFlags,
+  terminal: Terminal,
+): void {
+  if (link === undefined) throw new CommandError(STATUS.failed, 'the registry returned no link; try again');
+  const { root, path } = link;
+  const url = escapeUnprintable(`https://${root === '' ? 'ROOT-PROXY:7200' : root}${path}`);
+  const noAddress =
+    "replace ROOT-PROXY:7200 in the link with the web UI's address, or set the 'root' key in the registry's configuration file";
+  const warnings = root === '' ? [...link.warnings, noAddress] : link.warnings;
+  const expiresAtMs = Number(link.expiresAtMs);
+  if (json === true) return terminal.out(formatJsonOutput({ url, expiresAtMs, warnings }));
+  const lifetime = formatApproximateDuration(expiresAtMs - Date.now());
+  terminal.note(`${summary}; send them this link, which works once and expires in ${lifetime}:\n`);
+  terminal.out(`${url}\n`);
+  for (const warning of warnings) terminal.note(`warning: ${escapeUnprintable(warning)}\n`);
+}

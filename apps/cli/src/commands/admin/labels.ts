@@ -1,0 +1,105 @@
+import { escapeUnprintable, foldCase, isName } from '@xylem/base';
+import { formatColumns } from '@xylem/status';
+import {
+  decodeSiteLabels,
+  emptySiteLabels,
+  formatLabels,
+  getNodeLabels,
+  matchesLabelSelector,
+  parseLabelKey,
+  parseLabelSelector,
+  parseLabels,
+} from '@xylem/policy/labels';
+import type { SiteLabels } from '@xylem/policy/labels';
+import { AdminService } from '@xylem/wire/admin';
+import type { admin } from '@xylem/wire/admin';
+import type { Command } from 'commander';
+import { withRegistry } from '../../client/admin-client.ts';
+import { fetchSiteLabels } from '../../client/site-labels.ts';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { JSON_OPTION, formatJsonOutput } from '../../terminal/json.ts';
+import type { JsonFlag } from '../../terminal/json.ts';
+import { readLabelInput } from '../../terminal/label-input.ts';
+import type { Terminal } from '../../terminal/terminal.ts';
+import { addCommandGroup, adminFlags, append, withAdminOptions } from '../options.ts';
+
+interface ListLabelsFlags extends JsonFlag {
+  readonly label?: readonly string[];
+}
+
+/** Parses `berlin` as a site and `web.berlin` as a node. The node is empty for a site. */
+function parseLabelTarget(text: string): { readonly leaf: string; readonly node: string } {
+  const names = foldCase(text).split('.');
+  const [leaf = '', node = ''] = names.toReversed();
+  if (names.length <= 2 && names.every(isName)) return { leaf, node };
+  throw new CommandError(
+    STATUS.usage,
+    `invalid site or node ${JSON.stringify(text)}; write a site, such as berlin, or a node, such as web.berlin`,
+  );
+}
+
+async function updateLabels(request: admin.UpdateLabelsRequest, command: Command, terminal: Terminal): Promise<void> {
+  const { leaf, node } = request;
+  const { site, changed, warnings } = await withRegistry(adminFlags(command), ({ channel, deadlineMs }) =>
+    channel.unary(AdminService.updateLabels, request, deadlineMs),
+  );
+  const labels = getNodeLabels(site === undefined ? emptySiteLabels(leaf) : decodeSiteLabels(site), node);
+  for (const warning of warnings) terminal.note(`warning: ${escapeUnprintable(warning)}\n`);
+  if (command.opts<JsonFlag>().json === true)
+    return terminal.out(formatJsonOutput({ site: leaf, node: node === '' ? null : node, labels, changed }));
+  const subject = node === '' ? `site ${leaf}` : `node ${node}.${leaf}`;
+  terminal.out(`${subject}: ${formatLabels(labels).join(',') || 'no labels'}${changed ? '' : ' (unchanged)'}\n`);
+}
+
+function labelsText(sites: readonly SiteLabels[]): string {
+  const rows = sites.flatMap(({ leaf, labels, nodes }) =>
+    [['*', labels] as const, ...nodes].map(([node, own]) => [leaf, node, formatLabels(own).join(',')]),
+  );
+  const labelled = rows.filter(([, , labels]) => labels !== '');
+  if (labelled.length === 0) return 'no labels found; add one: xylem labels set SITE env=prod\n';
+  return `${formatColumns([['SITE', 'NODE', 'LABELS'], ...labelled]).join('\n')}\n`;
+}
+
+async function listLabels(wanted: string | undefined, command: Command, terminal: Terminal): Promise<void> {
+  const { label = [], json } = command.opts<ListLabelsFlags>();
+  const selector = readLabelInput(() => parseLabelSelector(label));
+  const all = await withRegistry(adminFlags(command), fetchSiteLabels);
+  const sites = [...all.values()].flatMap((site) => {
+    if (wanted !== undefined && site.leaf !== wanted) return [];
+    const nodes = new Map(
+      [...site.nodes].filter(([node]) => matchesLabelSelector(selector, getNodeLabels(site, node))),
+    );
+    return nodes.size > 0 || matchesLabelSelector(selector, site.labels) ? [{ ...site, nodes }] : [];
+  });
+  if (json !== true) return terminal.out(labelsText(sites));
+  const rows = sites.map(({ leaf, labels, nodes }) => ({
+    name: leaf,
+    labels,
+    nodes: [...nodes].map(([name, own]) => ({ name, labels: own })),
+  }));
+  terminal.out(formatJsonOutput({ sites: rows }));
+}
+
+/** Registers `xylem labels`. */
+export function addLabelsCommand(program: Command, terminal: Terminal): void {
+  const labels = addCommandGroup(program, 'labels', 'manage the labels of sites and nodes that the policy trusts');
+  withAdminOptions(labels.command('ls [site]'))
+    .description('list the labels of sites and nodes')
+    .option('--label <selector>', 'list only what has this label, such as env=prod (repeatable)', append)
+    .option(...JSON_OPTION)
+    .action((site: string | undefined, _: unknown, self: Command) => listLabels(site, self, terminal));
+  withAdminOptions(labels.command('set <site-or-node> <key=value...>'))
+    .description('add or change labels of a site, such as berlin, or of a node, such as web.berlin')
+    .option(...JSON_OPTION)
+    .action((target: string, pairs: readonly string[], _: unknown, self: Command) => {
+      const set = formatLabels(readLabelInput(() => parseLabels(pairs)));
+      return updateLabels({ ...parseLabelTarget(target), set, remove: [] }, self, terminal);
+    });
+  withAdminOptions(labels.command('rm <site-or-node> <key...>'))
+    .description('remove labels from a site or node')
+    .option(...JSON_OPTION)
+    .action((target: string, keys: readonly string[], _: unknown, self: Command) => {
+      const remove = readLabelInput(() => keys.flatMap((text) => text.split(',')).map(parseLabelKey));
+      return updateLabels({ ...parseLabelTarget(target), set: [], remove }, self, terminal);
+    });
+}

@@ -1,0 +1,247 @@
+import { readFileSync, statSync, writeFileSync } from 'node:fs';
+import { decodeText, formatPort, parseTarget, escapeUnprintable } from '@xylem/base';
+import { formatColumns } from '@xylem/status';
+import { parseLabels } from '@xylem/policy/labels';
+import { expandHome } from '@xylem/pki';
+import { AdminService } from '@xylem/wire/admin';
+import type { Command } from 'commander';
+import { withRegistry } from '../../client/admin-client.ts';
+import type { Registry } from '../../client/admin-client.ts';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { adminFlags, append, printFromRegistry, withAdminOptions } from '../options.ts';
+import type { Terminal } from '../../terminal/terminal.ts';
+import { readInputFile } from '../../terminal/text-file.ts';
+import { diffPolicy } from './policy-diff.ts';
+import { readUserName } from './users.ts';
+import { formatJsonOutput } from '../../terminal/json.ts';
+
+/** Matches the header that `xylem policy get` writes, which records the version that the file is based on. */
+const HEADER = /^# xylem policy version ([0-9]{1,15})\b.*(?:\r?\n|$)/;
+
+/**
+ * Terminal control and bidirectional override characters. They are escaped because the registry's response is not
+ * trusted.
+ */
+const ACTING = /\r(?!\n)|[^\P{Cc}\r\n\t]|[\u2028\u2029\u202a-\u202e\u2066-\u2069]/gu;
+
+/** Returns the output of `xylem policy get`. */
+async function getPolicy({ channel, deadlineMs }: Registry, version: number, json: boolean): Promise<string> {
+  const policy = await channel.unary(AdminService.getPolicy, { version: BigInt(version) }, deadlineMs);
+  if (json) return formatJsonOutput({ version: Number(policy.version), yaml: policy.yaml });
+  if (policy.version === 0n) return '# no policy is set: all connections are denied; see docs/operate/policy.md\n';
+  const yaml = policy.yaml.replaceAll(ACTING, escapeUnprintable);
+  const end = yaml.endsWith('\n') ? '' : '\n';
+  return `# xylem policy version ${policy.version}: \`xylem policy set\` rejects this file if the active version has changed\n${yaml}${end}`;
+}
+
+export interface SetPolicyOptions {
+  readonly text: string;
+  /** The source file. Its header is updated to the new version, so that it can be edited and applied again. */
+  readonly file?: string;
+  /** The version that must be active. Defaults to the version in the header, or else to the current version. */
+  readonly expected: number | undefined;
+  readonly checkOnly: boolean;
+}
+
+/**
+ * Applies or checks a policy and returns the result message. Rejects with a CommandError that lists all validation
+ * errors.
+ */
+export async function setPolicy({ channel, deadlineMs }: Registry, options: SetPolicyOptions): Promise<string> {
+  const [header = '', named] = HEADER.exec(options.text) ?? [];
+  const yaml = options.text.slice(header.length);
+  const expected = options.expected ?? (named === undefined ? undefined : Number(named));
+  const expectedVersion = expected === undefined ? await fetchActiveVersion({ channel, deadlineMs }) : BigInt(expected);
+  const request = { yaml, expectedVersion, checkOnly: options.checkOnly };
+  const { version, warnings, problems } = await channel.unary(AdminService.setPolicy, request, deadlineMs);
+  const listed = (lines: readonly string[], prefix: string): string =>
+    lines.map((line) => `${prefix}${escapeUnprintable(line)}\n`).join('');
+  if (problems.length > 0) {
+    // Validate again with the header included, so that line numbers match the file.
+    const whole = { ...request, yaml: options.text, checkOnly: true };
+    const found = header === '' ? problems : (await channel.unary(AdminService.setPolicy, whole, deadlineMs)).problems;
+    throw new CommandError(STATUS.usage, `the policy is not valid\n${listed(found, '  ').trimEnd()}`);
+  }
+  if (options.checkOnly) return `${listed(warnings, 'warning: ')}the policy is valid\n`;
+  const headerNotice = header === '' || options.file === undefined ? '' : renewHeader(options.file, version);
+  return `${listed(warnings, 'warning: ')}version ${version} of the policy is now active${headerNotice}\n`;
+}
+
+/**
+ * Updates only the version in the header. The file is read again because an editor may have saved it in the meantime.
+ */
+function renewHeader(file: string, version: bigint): string {
+  try {
+    const path = expandHome(file);
+    // Reading a pipe a second time would block.
+    if (!statSync(path).isFile()) return '';
+    const bytes = readFileSync(path);
+    const text = decodeText(bytes);
+    if (!HEADER.test(text)) return '';
+    writeFileSync(path, encodeLike(bytes, text.replace(/[0-9]+/, String(version))));
+    return `; updated the version in the first line of ${file}`;
+  } catch {
+    return `; before applying ${file} again, change the version in its first line to ${version}`;
+  }
+}
+
+/** Encodes text with the encoding and byte order mark of `original`. */
+function encodeLike(original: Buffer, text: string): Buffer {
+  const marked = `\ufeff${text}`;
+  if (original[0] === 0xff) return Buffer.from(marked, 'utf16le');
+  if (original[0] === 0xfe) return Buffer.from(marked, 'utf16le').swap16();
+  return Buffer.from(original[0] === 0xef ? marked : text);
+}
+
+async function fetchActiveVersion({ channel, deadlineMs }: Registry): Promise<bigint> {
+  return (await channel.unary(AdminService.getPolicy, { version: 0n }, deadlineMs)).version;
+}
+
+export interface CheckPolicyOptions {
+  readonly user: string;
+  /** The target, as `<node>.<site>[:port]`. The port defaults to 22. */
+  readonly target: string;
+  readonly groups: readonly string[];
+  readonly json: boolean;
+}
+
+/** What `xylem policy check` prints, and whether the dial is allowed. */
+export interface PolicyCheckResult {
+  readonly text: string;
+  readonly allowed: boolean;
+}
+
+const DEFAULT_PORT = 22;
+
+async function checkPolicy({ channel, deadlineMs }: Registry, options: CheckPolicyOptions): Promise<PolicyCheckResult> {
+  const parsed = parseTarget(options.target, 'optional');
+  if (!parsed.ok) throw new CommandError(STATUS.usage, parsed.problem);
+  const { node, leaf } = parsed.target;
+  const port = parsed.target.port === 0 ? DEFAULT_PORT : parsed.target.port;
+  const { user, groups, json } = options;
+  const request = { user, leaf, node, port, groups: [...groups] };
+  const answer = await channel.unary(AdminService.checkPolicy, request, deadlineMs);
+  const { allowed, rule, reason, logins, mfaMaxAgeSeconds } = answer;
+  const version = Number(answer.version);
+  if (json) {
+    return {
+      allowed,
+      text: formatJsonOutput({
+        user,
+        node,
+        leaf,
+        port: formatPort(port),
+        allowed,
+        rule,
+        reason,
+        logins,
+        mfaMaxAgeSeconds,
+        labels: answer.labels && parseLabels(answer.labels.pairs),
+        version,
+      }),
+    };
+  }
+  const state = allowed ? 'allowed' : 'denied';
+  const names = allowed && logins.length > 0 ? `; SSH logins: ${escapeUnprintable(logins.join(', '))}` : '';
+  return { allowed, text: `${state}: ${escapeUnprintable(reason)}${names} (policy version ${version})\n` };
+}
+
+/** Returns the output of `xylem policy history`. */
+async function policyHistory({ channel, deadlineMs }: Registry, json: boolean): Promise<string> {
+  const { versions } = await channel.unary(AdminService.listPolicies, {}, deadlineMs);
+  const summaries = versions.map(({ version, setBy, setAtMs }) => ({
+    version: Number(version),
+    setBy,
+    setAt: new Date(Number(setAtMs)).toISOString(),
+  }));
+  if (json) return formatJsonOutput({ versions: summaries });
+  if (summaries.length === 0) return 'no policy is set: all connections are denied\n';
+  const rows = summaries.map(({ version, setBy, setAt }, index) =>
+    [String(version), setAt, setBy, index === 0 ? 'active' : ''].map(escapeUnprintable),
+  );
+  return `${formatColumns([['VERSION', 'SET AT', 'BY', ''], ...rows]).join('\n')}\n`;
+}
+
+const POLICY_EXAMPLE = `
+Examples:
+  Save the active policy, add a rule such as the one below, and apply the file.
+
+  xylem policy get > policy.yaml
+
+  - name: carol-web-access
+    allow: [carol]
+    leaves: [tokyo]
+    nodes: ['web:22,80']
+
+  xylem policy diff policy.yaml
+  xylem policy set policy.yaml`;
+
+/** Registers `xylem policy`. */
+export function addPolicyCommand(program: Command, terminal: Terminal): void {
+  const policy = program
+    .command('policy')
+    .description('manage the access policy')
+    .helpCommand(false)
+    .addHelpText('after', POLICY_EXAMPLE);
+  withAdminOptions(policy.command('get'))
+    .description('print the active policy as editable YAML')
+    .option('--version-number <number>', 'print an earlier version (see xylem policy history)', readVersion)
+    .option('--json', 'print the version and the YAML text as JSON')
+    .action(async ({ versionNumber = 0, json = false }: { versionNumber?: number; json?: boolean }, self: Command) => {
+      await printFromRegistry(terminal, self, (registry) => getPolicy(registry, versionNumber, json));
+    });
+  addDiffCommand(policy, terminal);
+  withAdminOptions(policy.command('set <file>'))
+    .description('apply a policy from a file, or - for standard input')
+    .option('--expect <version>', 'fail unless the active policy has this version number', readVersion)
+    .option('--check', 'report errors and warnings without applying the policy')
+    .action(async (file: string, options: { expect?: number; check?: boolean }, self: Command) => {
+      const text = readInputFile(file);
+      const { expect: expected, check: checkOnly = false } = options;
+      const from = file === '-' ? {} : { file };
+      await printFromRegistry(terminal, self, (registry) =>
+        setPolicy(registry, { text, ...from, expected, checkOnly }),
+      );
+    });
+  withAdminOptions(policy.command('check <user> <node.site[:port]>'))
+    .description('explain whether a user may connect to a node, even if the node is offline; exits with 77 if denied')
+    .option('--group <name>', 'assume that single sign-on provides this group (repeatable)', append)
+    .option('--json', 'print as JSON')
+    .action(async (user: string, target: string, options: CheckFlags, self: Command) => {
+      const { group: groups = [], json = false } = options;
+      const query = { user: readUserName(user), target, groups, json };
+      const { text, allowed } = await withRegistry(adminFlags(self), (registry) => checkPolicy(registry, query));
+      terminal.out(text);
+      if (!allowed) process.exitCode = STATUS.denied;
+    });
+  withAdminOptions(policy.command('history'))
+    .description('list stored policy versions')
+    .option('--json', 'print as JSON')
+    .action(async (options: { json?: boolean }, self: Command) => {
+      await printFromRegistry(terminal, self, (registry) => policyHistory(registry, options.json === true));
+    });
+}
+
+function addDiffCommand(policy: Command, terminal: Terminal): void {
+  withAdminOptions(policy.command('diff <file>'))
+    .description('show the changed lines and who gains and loses access; exits with 1 if the file differs')
+    .option('--json', 'print as JSON')
+    .action(async (file: string, { json = false }: { json?: boolean }, self: Command) => {
+      const text = readInputFile(file);
+      const [header = ''] = HEADER.exec(text) ?? [];
+      const diff = await withRegistry(adminFlags(self), (registry) => diffPolicy(registry, { text, header }, json));
+      terminal.out(diff.text);
+      for (const note of diff.notes) terminal.note(`${note}\n`);
+      if (diff.differs) process.exitCode = STATUS.failed;
+    });
+}
+
+interface CheckFlags {
+  readonly group?: readonly string[];
+  readonly json?: boolean;
+}
+
+function readVersion(text: string): number {
+  if (/^[0-9]{1,15}$/.test(text)) return Number(text);
+  throw new CommandError(STATUS.usage, `invalid policy version ${JSON.stringify(text)}; see: xylem policy history`);
+}

@@ -1,0 +1,152 @@
+import { escapeUnprintable, formatPort, isName } from '@xylem/base';
+import { formatApproximateDuration, formatColumns } from '@xylem/status';
+import type { access } from '@xylem/wire/access';
+import { AdminService, fetchAllPages } from '@xylem/wire/admin';
+import type { admin } from '@xylem/wire/admin';
+import type { Command } from 'commander';
+import { withRegistry } from '../../client/admin-client.ts';
+import type { Registry } from '../../client/admin-client.ts';
+import { formatSuggestion } from '../../client/name-cache.ts';
+import { confirmOrCancel } from '../../terminal/confirm.ts';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { JSON_OPTION, formatJsonOutput } from '../../terminal/json.ts';
+import type { JsonFlag } from '../../terminal/json.ts';
+import type { Terminal } from '../../terminal/terminal.ts';
+import { addCommandGroup, adminFlags, printFromRegistry, withAdminOptions } from '../options.ts';
+
+interface RemoveSiteFlags extends JsonFlag {
+  readonly agent?: string;
+  readonly yes?: boolean;
+  readonly force?: boolean;
+}
+
+const MAX_LISTED_NODES = 5;
+
+async function fetchAgents({ channel, deadlineMs }: Registry): Promise<readonly access.KnownAgent[]> {
+  const pages = await fetchAllPages((page) => channel.unary(AdminService.listAgents, page, deadlineMs));
+  return pages.flatMap(({ agents }) => agents);
+}
+
+function agentState({ absentMs, lastProxy }: access.KnownAgent): 'online' | 'offline' | 'joined' {
+  if (lastProxy === '') return 'joined';
+  return absentMs === 0n ? 'online' : 'offline';
+}
+
+function sitesJson(agents: readonly access.KnownAgent[]): string {
+  const sites = [...Map.groupBy(agents, ({ leaf }) => leaf)].map(([name, members]) => ({
+    name,
+    agents: members.map((member) => ({
+      name: member.agent,
+      state: agentState(member),
+      lastSeenAt: new Date(Date.now() - Number(member.absentMs)).toISOString(),
+      nodes: member.nodes.map((node) => ({ name: node.name, ports: node.ports.map(formatPort) })),
+    })),
+  }));
+  return formatJsonOutput({ sites });
+}
+
+function sitesText(agents: readonly access.KnownAgent[]): string {
+  if (agents.length === 0) return 'there are no sites; add one: xylem tokens add --site NAME\n';
+  const rows = agents.map((member) => {
+    const state = agentState(member);
+    const since = formatApproximateDuration(Number(member.absentMs));
+    const names = member.nodes.map(({ name }) => name);
+    const more = names.length > MAX_LISTED_NODES ? ['...'] : [];
+    return [
+      member.leaf,
+      member.agent,
+      { online: 'online', offline: `offline for ${since}`, joined: `joined ${since} ago` }[state],
+      [...names.slice(0, MAX_LISTED_NODES), ...more].join(', ') || '-',
+    ].map(escapeUnprintable);
+  });
+  return `${formatColumns([['SITE', 'AGENT', 'STATE', 'NODES'], ...rows]).join('\n')}\n`;
+}
+
+/** Returns what a removal would do. Rejects with a CommandError if there is nothing to remove. */
+async function previewRemoval(registry: Registry, leaf: string, agent: string): Promise<admin.RemoveSiteResponse> {
+  const request = { leaf, agent, checkOnly: true };
+  const preview = await registry.channel.unary(AdminService.removeSite, request, registry.deadlineMs);
+  if (preview.agents.length > 0 || preview.tokens.length > 0) return preview;
+  const all = await fetchAgents(registry);
+  const [problem, known] =
+    preview.remainingAgents === 0
+      ? [`no such site: ${leaf}`, all.map((each) => each.leaf)]
+      : [`site ${leaf} has no agent ${agent}`, all.filter((each) => each.leaf === leaf).map((each) => each.agent)];
+  const suggestion = formatSuggestion(preview.remainingAgents === 0 ? leaf : agent, known, 'xylem sites ls');
+  const flags = agent === '' ? '--agent NAME --force' : '--force';
+  throw new CommandError(STATUS.noHost, `${problem}${suggestion} (to revoke an unlisted agent, add ${flags})`);
+}
+
+/** Formats each non-empty list on one line, after its label. */
+function labelledLines(lists: readonly (readonly [string, readonly string[]])[]): string {
+  return lists
+    .filter(([, names]) => names.length > 0)
+    .map(([label, names]) => `  ${label}: ${escapeUnprintable(names.join(', '))}\n`)
+    .join('');
+}
+
+function removalJson(site: string, result: admin.RemoveSiteResponse): string {
+  const { agents, tokens, remainingAgents, rules, apps, published } = result;
+  return formatJsonOutput({ site, agents, tokens, remainingAgents, rules, apps, published });
+}
+
+function removalText(subject: string, { agents, tokens, rules, apps, published }: admin.RemoveSiteResponse): string {
+  const revoked = labelledLines([
+    ['revoked agents', agents],
+    ['revoked join tokens', tokens],
+  ]);
+  const references = labelledLines([
+    ['policy rules', rules],
+    ['web apps', apps],
+    ['published ports and hosts', published],
+  ]);
+  const remedy =
+    'these references will apply to any new machine that joins under the same name; see: xylem policy get, xylem publish rm\n';
+  return [
+    `${subject} removed\n${revoked}`,
+    references === '' ? '' : `the following still refer to it:\n${references}${remedy}`,
+    agents.length === 0 ? '' : 'to remove the agent from its machine, run there: xylem uninstall\n',
+  ].join('');
+}
+
+async function removeSite(leaf: string, command: Command, terminal: Terminal): Promise<void> {
+  const { agent, yes, force, json } = command.opts<RemoveSiteFlags>();
+  // An empty --agent, from an unset shell variable, must not select the whole site.
+  const invalid = [leaf, ...(agent === undefined ? [] : [agent])].find((name) => !isName(name));
+  if (invalid !== undefined)
+    throw new CommandError(STATUS.usage, `invalid name ${JSON.stringify(invalid)}; see: xylem sites ls`);
+  const request = { leaf, agent: agent ?? '', checkOnly: false };
+  const subject = agent === undefined ? `site ${leaf}` : `agent ${agent} of site ${leaf}`;
+  const flags = adminFlags(command);
+  const { agents } =
+    force === true && agent !== undefined
+      ? { agents: [agent] }
+      : await withRegistry(flags, (registry) => previewRemoval(registry, leaf, request.agent));
+  const names = agent === undefined && agents.length > 0 ? ` (agents: ${escapeUnprintable(agents.join(', '))})` : '';
+  await confirmOrCancel(`remove ${subject}${names} and close its connections?`, yes, terminal);
+  const result = await withRegistry(flags, ({ channel, deadlineMs }) =>
+    channel.unary(AdminService.removeSite, request, deadlineMs),
+  );
+  terminal.out(json === true ? removalJson(leaf, result) : removalText(subject, result));
+}
+
+/** Registers `xylem sites`. */
+export function addSitesCommand(program: Command, terminal: Terminal): void {
+  const sites = addCommandGroup(program, 'sites', 'list and remove sites and their agents');
+  withAdminOptions(sites.command('ls'))
+    .description('list sites with their agents and nodes')
+    .option(...JSON_OPTION)
+    .action(async ({ json }: JsonFlag, self: Command) => {
+      const format = json === true ? sitesJson : sitesText;
+      await printFromRegistry(terminal, self, async (registry) => format(await fetchAgents(registry)));
+    });
+  withAdminOptions(sites.command('rm <site>'))
+    .description(
+      "revoke a site's agents and join tokens, and list the rules, apps and published ports that refer to the site",
+    )
+    .option('--agent <name>', 'remove only this agent')
+    .option('--force', 'with --agent, revoke an agent that the registry does not know, for example after a restore')
+    .option('--yes', 'do not ask for confirmation')
+    .option(...JSON_OPTION)
+    .action((site: string, _: unknown, self: Command) => removeSite(site, self, terminal));
+}

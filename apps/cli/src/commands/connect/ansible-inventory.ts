@@ -1,0 +1,54 @@
+import { indexHosts } from '../../client/node-selection.ts';
+import type { LabelledNode } from '../../client/node-selection.ts';
+import { formatJsonOutput } from '../../terminal/json.ts';
+
+const SSH_PORT = 22;
+
+export interface AnsibleInventory {
+  /** The inventory in Ansible's YAML format. It is written as JSON, so that values such as `no` stay strings. */
+  readonly text: string;
+  /** Lines for standard error. */
+  readonly warnings: readonly string[];
+}
+
+/**
+ * Builds an inventory of the nodes that offer SSH, with a group for each site and each trusted label. Self-reported
+ * labels form no groups, because a machine could otherwise join a group and receive that group's secrets.
+ */
+export function formatAnsibleInventory(nodes: readonly LabelledNode[]): AnsibleInventory {
+  const hosts = indexHosts(nodes, SSH_PORT);
+  const groups = new Map<string, { readonly sources: Set<string>; readonly members: string[] }>();
+  const addMember = (source: string, host: string): void => {
+    // Ansible allows only letters, digits and underscores in group names.
+    const name = source.replaceAll(/[^a-z0-9]/g, '_');
+    const group = groups.get(name) ?? { sources: new Set(), members: [] };
+    group.sources.add(source);
+    group.members.push(host);
+    groups.set(name, group);
+  };
+  for (const [host, { leaf, labels, offline }] of hosts) {
+    addMember(`site ${leaf}`, host);
+    addMember(offline === undefined ? 'online' : 'offline', host);
+    for (const [key, value] of Object.entries(labels)) addMember(`label ${key}=${value}`, host);
+  }
+  const sorted = [...groups].toSorted(([a], [b]) => (a < b ? -1 : 1));
+  const children = sorted
+    .filter(([, { sources }]) => sources.size === 1)
+    .map(([name, { members }]) => [name, { hosts: Object.fromEntries(members.map((host) => [host, {}])) }] as const);
+  const variables = [...hosts].map(([host, node]) => [host, listHostVariables(node)] as const);
+  const warnings = sorted
+    .filter(([, { sources }]) => sources.size > 1)
+    .map(
+      ([name, { sources }]) =>
+        `warning: group ${name} is omitted, because it would mix ${[...sources].join(' and ')}\n`,
+    );
+  const skipped = nodes.filter(({ ports }) => !ports.includes(SSH_PORT)).length;
+  if (skipped > 0)
+    warnings.push(`xylem: skipping ${skipped} matching ${skipped === 1 ? 'node' : 'nodes'} without port ${SSH_PORT}\n`);
+  const all = { hosts: Object.fromEntries(variables), children: Object.fromEntries(children) };
+  return { text: formatJsonOutput({ all }), warnings };
+}
+
+function listHostVariables({ leaf, name, labels, reportedLabels }: LabelledNode): object {
+  return { xylem_site: leaf, xylem_node: name, xylem_labels: labels, xylem_reported_labels: reportedLabels };
+}

@@ -1,0 +1,196 @@
+import { spawn } from 'node:child_process';
+import type { Socket } from 'node:net';
+import { constants } from 'node:os';
+import { errorMessage, formatTarget, isUdp, escapeUnprintable } from '@xylem/base';
+import type { Target } from '@xylem/base';
+import { DatagramEndpoint, resetSocket } from '@xylem/connection';
+import { exitWithSignal, forwardSignal, parseNamedPipe, usesNamedPipes } from '@xylem/platform';
+import { expandHome } from '@xylem/pki';
+import type { Command } from 'commander';
+import { loadClientConfig } from '../../client/config.ts';
+import type { ClientConfig } from '../../client/config.ts';
+import { Dialler } from '../../client/dialler.ts';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { LOOPBACK, listenOnUnixSocket, listenForDatagrams, listenOnLoopback } from '../../local/local-port.ts';
+import type { LocalListener } from '../../local/local-port.ts';
+import { LocalUsers, readLocalUsers } from '../../local/local-users.ts';
+import { listenOnNamedPipe } from '../../local/named-pipe.ts';
+import { addClientCommand, connectionFlags } from '../options.ts';
+import { readTarget } from '../../terminal/parse-target.ts';
+import { PendingTasks } from '../../local/pending-tasks.ts';
+import type { JsonFlag } from '../../terminal/json.ts';
+import type { Terminal } from '../../terminal/terminal.ts';
+import { LOCAL_USERS, LOCAL_USERS_HELP } from './local-port-options.ts';
+import type { LocalPortFlags } from './local-port-options.ts';
+
+export interface Forward {
+  /** Local port (0 for any free port), or the path of a Unix socket or a Windows named pipe. */
+  readonly local: number | string;
+  readonly target: Target;
+}
+
+/** Parses `[local port or file:]<node>.<site>[:port]`. Throws a CommandError if it is invalid. */
+export function readForward(text: string): Forward {
+  const [, local = '0', rest = text] = /^([0-9]+|(?:npipe:|[A-Za-z]:(?=\\))?[^:]*[/\\][^:]*):(.*)$/.exec(text) ?? [];
+  const target = readTarget(rest);
+  // `8080/tcp` is a port rather than a path, even though it contains a slash.
+  const [, digits, protocol] = /^(\d+)\/(tcp|udp)$/i.exec(local) ?? [];
+  if (protocol !== undefined && (protocol.toLowerCase() === 'udp') !== isUdp(target.port))
+    throw new CommandError(STATUS.usage, `${JSON.stringify(text)} mixes TCP and UDP; use one protocol for both ports`);
+  const isFile = digits === undefined && /[/\\]/.test(local);
+  if (isFile && isUdp(target.port))
+    throw new CommandError(
+      STATUS.usage,
+      `${JSON.stringify(text)}: UDP cannot be forwarded from a Unix socket; use a port`,
+    );
+  return { local: isFile ? readSocketPath(local) : readPort(digits ?? local), target };
+}
+
+/** Parses the path of a Unix socket, or on Windows of a named pipe. Throws a CommandError for the other kind. */
+function readSocketPath(text: string): string {
+  const pipe = parseNamedPipe(text);
+  if (pipe !== undefined && usesNamedPipes()) return pipe;
+  if (pipe === undefined && !usesNamedPipes()) return expandHome(text);
+  const remedy = usesNamedPipes()
+    ? 'Unix sockets are not supported on Windows; use a port, or a named pipe such as \\\\.\\pipe\\docker'
+    : 'named pipes exist only on Windows; use a port, or a Unix socket such as /tmp/docker.sock';
+  throw new CommandError(STATUS.usage, `cannot listen on ${escapeUnprintable(text)}: ${remedy}`);
+}
+
+/** Parses a local port, where 0 means any free port. Throws a CommandError if it is invalid. */
+export function readPort(text: string): number {
+  const port = Number(text);
+  if (/^[0-9]{1,5}$/.test(text) && port <= 65_535) return port;
+  throw new CommandError(STATUS.usage, `invalid port ${JSON.stringify(text)}; use 1 to 65535, or 0 for any free port`);
+}
+
+/**
+ * Listens on a local port or Unix socket for each node. Runs until `program` exits, or until interrupted if no program
+ * is given. Rejects with a CommandError.
+ *
+ * @param program Command to run. {host}, {port}, {port2} and so on are replaced with the local addresses.
+ */
+async function forward(
+  config: ClientConfig,
+  forwards: readonly Forward[],
+  users: LocalUsers,
+  { program, json }: { readonly program: readonly string[] } & JsonFlag,
+  terminal: Terminal,
+): Promise<void> {
+  const note = (text: string): void => terminal.note(text);
+  const dialler = new Dialler(config, note);
+  const dials = new PendingTasks();
+  const ends: LocalListener[] = [];
+  let signal: NodeJS.Signals | undefined;
+  try {
+    for (const { local, target } of forwards) {
+      await dialler.check(target);
+      const serve = (socket: Socket | DatagramEndpoint): void => dials.add(connect(dialler, target, socket, note));
+      const end = await (isUdp(target.port)
+        ? listenForDatagrams(Number(local), users, serve, note)
+        : typeof local === 'string'
+          ? (usesNamedPipes() ? listenOnNamedPipe : listenOnUnixSocket)(local, serve)
+          : listenOnLoopback(local, users, serve, note));
+      ends.push(end);
+      const listening = { target: formatTarget(target), address: end.name, port: end.port };
+      if (json === true) terminal.out(`${JSON.stringify(listening)}\n`);
+      else if (program.length === 0) terminal.out(`${listening.target} is at ${end.name}\n`);
+    }
+    if (program.length === 0) {
+      signal = await dialler.interruption(async () => {
+        await Promise.all(ends.map((end) => end.drain()));
+        for (const end of ends.splice(0)) end.close();
+        await dials.settled();
+      });
+    } else {
+      process.exitCode = await run(program.map((argument) => expandPlaceholders(argument, ends)));
+      // The program may have sent data and exited before its connections were accepted or dialled.
+      await Promise.all(ends.map((end) => end.drain()));
+      await dials.settled();
+    }
+  } finally {
+    for (const end of ends) end.close();
+    dialler.close();
+  }
+  if (signal !== undefined) exitWithSignal(signal);
+}
+
+/** Resolves when the dial has succeeded or failed. The connection then keeps the process alive by itself. */
+async function connect(
+  dialler: Dialler,
+  target: Target,
+  socket: Socket | DatagramEndpoint,
+  note: (text: string) => void,
+): Promise<void> {
+  try {
+    void dialler.carry(await dialler.dial(target), socket).closed.then((end) => {
+      if (end.lostSide !== undefined && end.reason !== 'peer-reset')
+        note(`xylem: a connection to ${formatTarget(target)} was reset: ${escapeUnprintable(end.detail)}\n`);
+    });
+  } catch (error) {
+    if (socket instanceof DatagramEndpoint) socket.fail('the connection to the node failed');
+    else resetSocket(socket, socket);
+    note(`xylem: ${errorMessage(error)}\n`);
+  }
+}
+
+function expandPlaceholders(argument: string, ports: readonly LocalListener[]): string {
+  return argument.replaceAll(/\{(host|port([1-9]?))\}/g, (text: string, what: string, number: string) => {
+    if (what === 'host') return LOOPBACK;
+    const port = ports[number === '' ? 0 : Number(number) - 1]?.port;
+    if (port !== undefined) return String(port);
+    throw new CommandError(STATUS.usage, `placeholder ${text} matches no forwarded port (${ports.length} forwarded)`);
+  });
+}
+
+/** Runs a program on this terminal and resolves with its exit status. */
+async function run([command = '', ...args]: readonly string[]): Promise<number> {
+  const child = spawn(command, args, { stdio: 'inherit' });
+  const { promise, resolve, reject } = Promise.withResolvers<number>();
+  child.once('error', (error) => {
+    reject(new CommandError(STATUS.usage, `cannot run ${JSON.stringify(command)}: ${error.message}`));
+  });
+  child.once('exit', (code, signal) => resolve(code ?? 128 + constants.signals[signal ?? 'SIGTERM']));
+  // The terminal sends SIGINT to both processes. Leave it to the child: psql, for example, only cancels its query.
+  const ignore = (): void => undefined;
+  const pass = (signal: NodeJS.Signals): void => forwardSignal(child, signal);
+  process.on('SIGINT', ignore).on('SIGTERM', pass).on('SIGHUP', pass);
+  try {
+    return await promise;
+  } finally {
+    process.off('SIGINT', ignore).off('SIGTERM', pass).off('SIGHUP', pass);
+  }
+}
+
+const FORWARD_EXAMPLES = `
+Examples:
+  xylem forward db.berlin:5432                              listen on a free port and print it
+  xylem forward 15432:db.berlin:5432 8080:web.berlin:80     listen on the given ports
+  xylem forward 5353:dns.berlin:53/udp                      forward UDP; try dig -p 5353 @127.0.0.1 example.com
+  xylem forward /tmp/docker.sock:docker.berlin              listen on a Unix socket, for docker -H unix:///tmp/docker.sock
+  xylem forward db.berlin:5432 -- psql -h {host} -p {port}  run a command and stop forwarding when it exits
+
+${LOCAL_USERS_HELP}
+A Unix socket accepts only your account, in every mode. On Windows, use a named pipe such as \\\\.\\pipe\\docker instead.`;
+
+/** Registers `xylem forward`. */
+export function addForwardCommand(program: Command, terminal: Terminal): void {
+  addClientCommand(program, 'forward <[port|file:]node.site[:port]...>', 'forward local ports or Unix sockets to nodes')
+    .option(...LOCAL_USERS)
+    .option('--json', 'print each local address as one line of JSON')
+    .addHelpText('after', FORWARD_EXAMPLES)
+    .action(async (operands: readonly string[], options: LocalPortFlags & JsonFlag, self: Command) => {
+      const users = new LocalUsers(readLocalUsers(options.localUsers));
+      // Commander appends the arguments after -- to the operands.
+      const dashes = process.argv.indexOf('--');
+      const started = dashes === -1 ? [] : process.argv.slice(dashes + 1);
+      const forwards = operands.slice(0, operands.length - started.length).map(readForward);
+      await forward(
+        loadClientConfig(connectionFlags(self)),
+        forwards,
+        users,
+        { ...options, program: started },
+        terminal,
+      );
+    });
+}

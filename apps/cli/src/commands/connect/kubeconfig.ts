@@ -1,0 +1,141 @@
+import { rmSync } from 'node:fs';
+import { resolve } from 'node:path';
+import { escapeUnprintable, foldCase, isName } from '@xylem/base';
+import type { Target } from '@xylem/base';
+import { KUBERNETES_NODE, KUBERNETES_PORT } from '@xylem/policy';
+import type { Command } from 'commander';
+import { flagArguments, kubeconfigFiles, loadClientConfig } from '../../client/config.ts';
+import type { ClientConfig } from '../../client/config.ts';
+import { formatSuggestion } from '../../client/name-cache.ts';
+import { fetchNames, openIdentity } from '../../client/root-proxy-client.ts';
+import { selfCommand } from '../../host/systemd.ts';
+import { helperEndpointFile, prepareHelperEndpoint } from '../../local/kubernetes/loopback-endpoint.ts';
+import {
+  ensureHelper,
+  HELPER_IDLE_MS,
+  requireHelperEndpoint,
+  runHelper,
+} from '../../local/kubernetes/background-forwarder.ts';
+import {
+  CREDENTIAL_COMMAND,
+  EXEC_API_VERSION,
+  putKubeconfigEntry,
+  removeKubeconfigEntry,
+} from '../../local/kubernetes/kubeconfig-file.ts';
+import { LOOPBACK } from '../../local/local-port.ts';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { formatJsonOutput, JSON_OPTION } from '../../terminal/json.ts';
+import type { JsonFlag } from '../../terminal/json.ts';
+import type { Terminal } from '../../terminal/terminal.ts';
+import { addClientCommand, connectionFlags, withConnectionOptions } from '../options.ts';
+import { loadSshSetup } from './ssh.ts';
+
+interface KubeconfigFlags extends JsonFlag {
+  readonly context?: string;
+  readonly namespace?: string;
+  readonly kubeconfig?: string;
+  readonly use: boolean;
+  readonly remove?: boolean;
+}
+
+const HELPER_COMMAND = 'kubernetes-helper';
+
+const EXAMPLES = `
+Examples:
+  xylem kubeconfig berlin            add the context xylem-berlin and switch to it
+  kubectl auth whoami                show your user name and groups in that cluster
+  xylem kubeconfig berlin --remove   remove the context`;
+
+/** Registers `xylem kubeconfig`, and the hidden commands that kubectl runs through the context. */
+export function addKubeconfigCommand(program: Command, terminal: Terminal): void {
+  addClientCommand(
+    program,
+    'kubeconfig <site>',
+    "add a kubectl context that reaches a site's Kubernetes cluster as you",
+  )
+    .option('--context <name>', 'name of the context (default: xylem-<site>)')
+    .option('-n, --namespace <name>', 'default namespace of the context')
+    .option('--kubeconfig <file>', 'file to change (default: the first file in KUBECONFIG, or ~/.kube/config)')
+    .option('--no-use', 'do not switch to the context')
+    .option('--remove', 'remove the context')
+    .option(...JSON_OPTION)
+    .addHelpText('after', EXAMPLES)
+    .action(async (text: string, flags: KubeconfigFlags, self: Command) => {
+      const run = flags.remove === true ? removeContext : addContext;
+      terminal.out(await run(readSite(text), flags, self));
+    });
+  withConnectionOptions(program.command(`${CREDENTIAL_COMMAND} <site>`, { hidden: true })).action(
+    async (text: string, _: unknown, self: Command) => terminal.out(await issueCredential(readSite(text), self)),
+  );
+  withConnectionOptions(program.command(`${HELPER_COMMAND} <site>`, { hidden: true })).action(
+    async (text: string, _: unknown, self: Command) => {
+      const target: Target = { node: KUBERNETES_NODE, leaf: readSite(text), port: KUBERNETES_PORT };
+      await runHelper(() => loadClientConfig(connectionFlags(self)), target);
+    },
+  );
+}
+
+function readSite(text: string): string {
+  const site = foldCase(text);
+  if (isName(site)) return site;
+  throw new CommandError(STATUS.usage, `invalid site name ${JSON.stringify(text)}; use a-z, 0-9 and -`);
+}
+
+function selectContext(site: string, { context = `xylem-${site}`, kubeconfig }: KubeconfigFlags) {
+  if (context.trim() === '' || escapeUnprintable(context) !== context)
+    throw new CommandError(STATUS.usage, `invalid context name ${JSON.stringify(context)}; use printable characters`);
+  return { context, files: kubeconfig === undefined ? kubeconfigFiles() : ([resolve(kubeconfig)] as const) };
+}
+
+async function addContext(site: string, flags: KubeconfigFlags, self: Command): Promise<string> {
+  const { namespace, use, json } = flags;
+  const { context, files } = selectContext(site, flags);
+  if (namespace !== undefined && !isName(namespace))
+    throw new CommandError(STATUS.usage, `invalid namespace ${JSON.stringify(namespace)}; use a-z, 0-9 and -`);
+  const { config, xylem } = loadSshSetup(self);
+  await assertClusterOffered(config, site);
+  const { port, cert } = await prepareHelperEndpoint(helperEndpointFile(config.identityDir, site));
+  const server = `https://${LOOPBACK}:${port}`;
+  const command = [...xylem, CREDENTIAL_COMMAND, site];
+  putKubeconfigEntry(files, { name: context, server, ca: cert, command, namespace, makesCurrent: use });
+  if (json === true) return formatJsonOutput({ site, context, file: files[0], server, current: use });
+  return use
+    ? `added context ${context} to ${files[0]} and switched to it; try: kubectl auth whoami\n`
+    : `added context ${context} to ${files[0]}\n`;
+}
+
+async function assertClusterOffered(config: ClientConfig, site: string): Promise<void> {
+  const prefix = `${KUBERNETES_NODE}.`;
+  const { nodes } = await fetchNames(config);
+  const sites = nodes.filter((name) => name.startsWith(prefix)).map((name) => name.slice(prefix.length));
+  if (sites.includes(site)) return;
+  const cause = 'it needs an online agent with kubernetes.impersonate, and a policy rule with kubernetesGroups';
+  const problem = `site ${site} offers you no Kubernetes cluster: ${cause}`;
+  throw new CommandError(STATUS.noHost, problem + formatSuggestion(site, sites, 'xylem ls'));
+}
+
+async function removeContext(site: string, flags: KubeconfigFlags, self: Command): Promise<string> {
+  const { context, files } = selectContext(site, flags);
+  const { identityDir } = loadClientConfig(connectionFlags(self));
+  const changed = removeKubeconfigEntry(files, context);
+  if (changed.length === 0) throw new CommandError(STATUS.failed, `found no context ${context} in ${files.join(', ')}`);
+  // The helper exits when this file is gone. A context with another name or in another file may share it.
+  if (flags.context === undefined && flags.kubeconfig === undefined)
+    rmSync(helperEndpointFile(identityDir, site), { force: true });
+  if (flags.json === true) return formatJsonOutput({ site, context, removedFrom: changed });
+  return `removed context ${context} from ${changed.join(', ')}\n`;
+}
+
+/** Makes sure that the helper is running, and returns the ExecCredential with which kubectl authenticates to it. */
+async function issueCredential(site: string, self: Command): Promise<string> {
+  const flags = connectionFlags(self);
+  const config = loadClientConfig(flags);
+  openIdentity(config).close();
+  const endpoint = requireHelperEndpoint(config, site);
+  const command = [...selfCommand(), HELPER_COMMAND, site, ...flagArguments(flags)];
+  await ensureHelper(endpoint, command, helperEndpointFile(config.identityDir, site).replace(/json$/, 'log'));
+  // A long-running client must ask again, and so restart the helper, before the helper can have exited.
+  const expirationTimestamp = new Date(Date.now() + HELPER_IDLE_MS / 2).toISOString();
+  const status = { clientCertificateData: endpoint.cert, clientKeyData: endpoint.key, expirationTimestamp };
+  return formatJsonOutput({ apiVersion: EXEC_API_VERSION, kind: 'ExecCredential', status });
+}

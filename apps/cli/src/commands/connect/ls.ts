@@ -1,0 +1,113 @@
+import { formatPort, escapeUnprintable } from '@xylem/base';
+import { formatApproximateDuration, formatColumns } from '@xylem/status';
+import { formatLabelSelector, formatLabels } from '@xylem/policy/labels';
+import type { LabelSelector } from '@xylem/policy/labels';
+import { AccessService } from '@xylem/wire/access';
+import type { access } from '@xylem/wire/access';
+import type { Command } from 'commander';
+import { withRootProxy } from '../../client/root-proxy-client.ts';
+import { loadClientConfig } from '../../client/config.ts';
+import { cacheNames } from '../../client/name-cache.ts';
+import { selectNodes } from '../../client/node-selection.ts';
+import type { LabelledNode } from '../../client/node-selection.ts';
+import { formatAnsibleInventory } from './ansible-inventory.ts';
+import { formatNetworkTable } from './list-networks.ts';
+import { addClientCommand, connectionFlags } from '../options.ts';
+import { readSelection, withSelectionOptions } from './selection-options.ts';
+import type { SelectionFlags } from './selection-options.ts';
+import type { Terminal } from '../../terminal/terminal.ts';
+import { formatJsonOutput } from '../../terminal/json.ts';
+
+interface ListFlags extends SelectionFlags {
+  readonly json?: boolean;
+  readonly ansible?: boolean;
+}
+
+/**
+ * Prints one line per node, including nodes whose agents are offline.
+ *
+ * @param leaf The site to list, or an empty string for all sites.
+ */
+async function listNodes(leaf: string, command: Command, terminal: Terminal): Promise<void> {
+  const flags = command.opts<ListFlags>();
+  const selection = readSelection(flags);
+  const config = loadClientConfig(connectionFlags(command));
+  const response = await withRootProxy(config, (root) =>
+    root.unary(AccessService.listNodes, { leaf }, config.timeoutMs),
+  );
+  if (leaf === '') cacheNames(config.identityDir, response);
+  const { nodes, notice } = selectNodes(response, selection);
+  if (flags.ansible === true) {
+    const { text, warnings } = formatAnsibleInventory(nodes);
+    terminal.out(text);
+    for (const warning of warnings) terminal.note(warning);
+  } else if (flags.json === true) terminal.out(listJson(response, nodes, selection.selector));
+  else {
+    const networks = selection.selector.length === 0 ? formatNetworkTable(response.leaves) : '';
+    const tables = [nodes.length === 0 ? '' : listText(nodes), networks].filter((table) => table !== '');
+    terminal.out(tables.length === 0 ? explainEmptyList(leaf, selection.selector) : tables.join('\n'));
+  }
+  if (notice !== '') terminal.note(notice);
+}
+
+function listJson(
+  response: access.ListNodesResponse,
+  selected: readonly LabelledNode[],
+  selector: LabelSelector,
+): string {
+  const groups = Map.groupBy(selected, ({ leaf, offline }) => `${leaf}/${offline?.agent ?? ''}`);
+  const describe = (leaf: string, agent: string): readonly object[] =>
+    (groups.get(`${leaf}/${agent}`) ?? []).map(({ name, ports, labels, reportedLabels }) => ({
+      name,
+      ports: ports.map(formatPort),
+      labels,
+      reportedLabels,
+    }));
+  const isListed = ({ nodes }: { readonly nodes: readonly object[] }): boolean =>
+    selector.length === 0 || nodes.length > 0;
+  const leaves = response.leaves.map(({ leaf, networks }) => ({
+    leaf,
+    nodes: describe(leaf, ''),
+    ...(networks && { networks: networks.entries.map(({ pattern, ports }) => ({ pattern, ports })) }),
+  }));
+  const offline = response.absent.map(({ leaf, agent, absentMs }) => ({
+    leaf,
+    agent,
+    nodes: describe(leaf, agent),
+    absentMs: Number(absentMs),
+  }));
+  return formatJsonOutput({ leaves: leaves.filter(isListed), offline: offline.filter(isListed) });
+}
+
+function listText(nodes: readonly LabelledNode[]): string {
+  const rows = nodes
+    .map(({ leaf, name, ports, labels, reportedLabels, offline }) => [
+      escapeUnprintable(`${name}.${leaf}`),
+      ports.map(formatPort).join(' '),
+      formatLabels(labels).join(','),
+      formatLabels(reportedLabels).join(','),
+      offline === undefined ? '' : `OFFLINE for ${formatApproximateDuration(offline.absentMs)}`,
+    ])
+    .toSorted(([a = ''], [b = '']) => a.localeCompare(b, 'en', { numeric: true }));
+  const headings = ['NODE', 'PORTS', 'LABELS', 'SELF-REPORTED', ''];
+  const isUsed = headings.map((_, column) => column < 2 || rows.some((row) => row[column] !== ''));
+  const table = [headings, ...rows].map((row) => row.filter((_, column) => isUsed[column]));
+  return `${formatColumns(table).join('\n')}\n`;
+}
+
+function explainEmptyList(leaf: string, selector: LabelSelector): string {
+  const site = leaf === '' ? '' : ` at site ${escapeUnprintable(leaf)}`;
+  if (selector.length > 0) return `no nodes available${site} with ${formatLabelSelector(selector)}\n`;
+  const agent = leaf === '' ? 'no agent' : 'no agent of that site';
+  return `no nodes available${site}: ${agent} is connected, or the policy grants you no access\n`;
+}
+
+/** Registers `xylem ls`. */
+export function addListCommand(program: Command, terminal: Terminal): void {
+  withSelectionOptions(
+    addClientCommand(program, 'ls [site]', 'list your nodes and networks; administrators see all of them'),
+  )
+    .option('--ansible', 'print an Ansible inventory of the SSH nodes, with a group for each site and label')
+    .option('--json', 'print as JSON')
+    .action((leaf: string | undefined, _: unknown, self: Command) => listNodes(leaf ?? '', self, terminal));
+}

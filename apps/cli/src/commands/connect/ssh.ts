@@ -1,0 +1,525 @@
+import { spawn, spawnSync } from 'node:child_process';
+import type { SpawnSyncReturns } from 'node:child_process';
+import {
+  accessSync,
+  constants as fileModes,
+  existsSync,
+  mkdtempSync,
+  renameSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
+import { constants, homedir, tmpdir, userInfo } from 'node:os';
+import { basename, dirname, isAbsolute, join, resolve as resolvePath } from 'node:path';
+import { escapeUnprintable } from '@xylem/base';
+import {
+  canUseSymlinks,
+  findOpenSshProgram,
+  forwardSignal,
+  sshFileName,
+  systemSshConfig,
+  windowsSshCommand,
+} from '@xylem/platform';
+import { EnrolmentError, requestSshCertificate } from '@xylem/api';
+import {
+  KeyFileError,
+  hasIdentity,
+  makePrivateDirectory,
+  readIdentityDirectory,
+  readIdentityMetadata,
+  sshKeyLine,
+  writeKeyFile,
+} from '@xylem/pki';
+import type { SshCertificateResponse } from '@xylem/api';
+import type { Command } from 'commander';
+import { openIdentity, proxyTo } from '../../client/root-proxy-client.ts';
+import { flagArguments, loadClientConfig, searchPath, sshAgentSocket, sshEnvironment } from '../../client/config.ts';
+import type { ClientConfig } from '../../client/config.ts';
+import { completeNodeName } from '../../client/short-names.ts';
+import {
+  findPortBound,
+  readCachedSshLogin,
+  writeAccountCertificate,
+  writeCachedSshLogin,
+} from '../../client/ssh-certificate-file.ts';
+import type { CachedSshLogin } from '../../client/ssh-certificate-file.ts';
+import { createSignerPath } from '../../local/ssh-signer.ts';
+import { saveSshLoginName } from '../../client/ssh-login-announcement.ts';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { selfCommand } from '../../host/systemd.ts';
+import { connectionFlags, withConnectionOptions } from '../options.ts';
+import { loggedInCommand, watchSshNotification } from './ssh-notifications.ts';
+import { readTarget } from '../../terminal/parse-target.ts';
+import { shellCommand, sshConfigPath, sshProxyArguments, sshProxyCommand } from '../../terminal/quoting.ts';
+import type { Terminal } from '../../terminal/terminal.ts';
+
+/** The settings needed to route OpenSSH through Xylem. */
+export interface SshSetup {
+  readonly config: ClientConfig;
+  /** The unquoted command and flags with which ssh starts `xylem`. */
+  readonly xylem: readonly string[];
+}
+
+const SSH_PORT = 22;
+/** A certificate with less remaining validity than this is renewed before use. */
+const FRESH_MS = 90_000;
+const SSH_FAILED = 255;
+/** ssh's default identity files, which it stops trying once any IdentityFile is configured. */
+const OWN_KEYS = ['rsa', 'ecdsa', 'ecdsa_sk', 'ed25519', 'ed25519_sk'].map((kind) => `.ssh/id_${kind}`);
+/** Overrides the settings in the user's ssh configuration that do not suit a run on many nodes. */
+const UNATTENDED_OPTIONS = [
+  ['BatchMode', 'yes'],
+  ['ClearAllForwardings', 'yes'],
+  ['ForwardAgent', 'no'],
+  ['ControlPath', 'none'],
+  ['RemoteCommand', 'none'],
+] as const;
+/** A placeholder user name, which lets `ssh -G` reveal whether the arguments or the configuration specify a user. */
+const NOBODY = 'xylem-names-no-user';
+const USER_CONFIGURATION = `Include ~/.ssh/config\nInclude "${systemSshConfig()}"\nMatch all\n  User ${NOBODY}\n`;
+
+/**
+ * Returns the ssh_config options that apply to every node. ssh expands `%h` and `%p`.
+ *
+ * @param loginFlag The `--login` flag of the ProxyCommand, formatted for ssh_config.
+ */
+export function sshOptions(
+  { config, xylem }: SshSetup,
+  loginFlag?: string,
+): readonly (readonly [name: string, value: string])[] {
+  const own = OWN_KEYS.filter((path) => existsSync(join(homedir(), path)));
+  return [
+    [
+      'ProxyCommand',
+      `${sshProxyCommand([...xylem, 'connect', '--ssh'])}${loginFlag === undefined ? '' : ` ${loginFlag}`} %h:%p`,
+    ],
+    ['UserKnownHostsFile', sshConfigPath(resolvePath(config.identityDir, 'ssh'), sshFileName('%h:%p.known_hosts'))],
+    ['StrictHostKeyChecking', 'yes'],
+    ['UpdateHostKeys', 'no'],
+    ...own.map((path) => ['IdentityFile', `~/${path}`] as const),
+  ];
+}
+
+/** Returns the option that selects the Xylem key. ssh finds the certificate next to the key by its name. */
+export function loginOption({ config }: SshSetup): readonly [name: string, value: string] {
+  return ['IdentityFile', sshConfigPath(resolvePath(config.identityDir, 'ssh'), sshFileName('%h:%p'))];
+}
+
+/**
+ * Runs the system's ssh and resolves with its exit status. Rejects with a CommandError if the policy does not allow the
+ * login name.
+ */
+async function runSsh(setup: SshSetup, args: readonly string[], note: (text: string) => void): Promise<number> {
+  const asked = resolveDestination(args);
+  if (typeof asked === 'number') return asked;
+  const { user, port, hasLocalCommand, agent } = asked;
+  const host = await completeNodeName(setup.config, asked.host);
+  const target = normalizeTarget(`${host}:${port}`);
+  const { login, as, loginOptions } = await resolveLogin(setup, target, { user, agent }, note);
+  const options = [
+    ...loginOptions,
+    ...(host === asked.host ? [] : [['HostName', host]]),
+    // ssh runs LocalCommand after successful authentication.
+    ...(hasLocalCommand
+      ? []
+      : [
+          ['PermitLocalCommand', 'yes'],
+          ['LocalCommand', loggedInCommand()],
+        ]),
+  ];
+  const isLoggedIn = watchSshNotification('logged-in');
+  const isFailureReported = watchSshNotification('connect-failed');
+  const before = hostKeyModifiedAt(setup, target);
+  const status = await runProgram('ssh', [...options.flatMap(([name, value]) => ['-o', `${name}=${value}`]), ...args]);
+  // The node was reached but authentication failed, or the user cancelled the password prompt.
+  if (
+    status !== 0 &&
+    !hasLocalCommand &&
+    !isLoggedIn() &&
+    !isFailureReported() &&
+    login !== undefined &&
+    hostKeyModifiedAt(setup, target) !== before
+  ) {
+    note(formatLoginRejected(target, as, login));
+  }
+  return status;
+}
+
+interface ResolvedLogin {
+  readonly login: CachedSshLogin | undefined;
+  /** The account to log in as. */
+  readonly as: string;
+  readonly loginOptions: readonly (readonly [name: string, value: string])[];
+}
+
+/** Obtains a certificate and chooses the account. Rejects with a CommandError if the policy does not allow the login. */
+async function resolveLogin(
+  setup: SshSetup,
+  target: string,
+  { user, agent }: Pick<Destination, 'user' | 'agent'>,
+  note: (text: string) => void,
+): Promise<ResolvedLogin> {
+  openIdentity(setup.config).close();
+  const login = await sshLogin(setup.config, target, note, user);
+  const as = user ?? login?.logins[0] ?? userInfo().username;
+  if (login !== undefined) await assertLoginAllowed(setup.config, login, target, as);
+  // A server that trusts only the node's CA accepts a port-bound account through the ProxyCommand's signer.
+  const signer =
+    process.platform !== 'win32' && findPortBound(login, as) !== undefined ? createSignerPath() : undefined;
+  const signerFlags =
+    signer === undefined ? [] : ['--signer', signer, ...(agent === undefined ? [] : ['--own-agent', agent])];
+  const loginOptions = [
+    // ssh splits an option's value at spaces, and interprets quotes in it.
+    ['User', /[ '#]/.test(as) ? `"${as}"` : as] as const,
+    ...(login === undefined ? [] : [accountOption(setup, target, login, as)]),
+    ...(signer === undefined
+      ? []
+      : ([
+          ['IdentityAgent', sshConfigPath(dirname(signer), basename(signer))],
+          ['IdentitiesOnly', 'no'],
+          // The login must name the plain host key, which is what the agent attests.
+          ['HostKeyAlgorithms', '-*-cert-v01@openssh.com'],
+        ] as const)),
+    ...sshOptions(setup, login && sshProxyArguments(['--login', as, ...signerFlags])),
+  ];
+  return { login, as, loginOptions };
+}
+
+/** Returns the option that selects the key with the certificate for one account. */
+function accountOption(
+  setup: SshSetup,
+  target: string,
+  login: CachedSshLogin,
+  account: string,
+): readonly [name: string, value: string] {
+  if (login.portBound === undefined) return loginOption(setup);
+  const { identityDir } = setup.config;
+  const name = writeAccountCertificate(identityDir, target, login, account);
+  linkKey(identityDir, join(identityDir, 'ssh', name));
+  return ['IdentityFile', sshConfigPath(resolvePath(identityDir, 'ssh'), name.replaceAll('%', '%%'))];
+}
+
+/** Makes the user's key available under a name, because ssh pairs a certificate with its key by the file name. */
+function linkKey(identityDir: string, path: string): void {
+  if (!canUseSymlinks()) writeKeyFile(path, readIdentityDirectory(identityDir).material.key);
+  else if (!existsSync(path)) symlinkSync(join('..', 'key.pem'), path);
+}
+
+/**
+ * Returns an ssh command line that never prompts, to which the caller appends the remote command. Rejects like
+ * `resolveLogin`.
+ */
+export async function prepareUnattendedSsh(
+  setup: SshSetup,
+  { host, port, user }: { readonly host: string; readonly port: number; readonly user: string | undefined },
+  note: (text: string) => void,
+): Promise<readonly [program: string, ...args: string[]]> {
+  const { loginOptions } = await resolveLogin(
+    setup,
+    normalizeTarget(`${host}:${port}`),
+    { user, agent: sshAgentSocket() },
+    note,
+  );
+  const options = [...loginOptions, ...UNATTENDED_OPTIONS].flatMap(([name, value]) => ['-o', `${name}=${value}`]);
+  return [findProgram('ssh'), ...options, '-T', '-p', String(port), '--', host];
+}
+
+function formatLoginRejected(target: string, as: string, login: CachedSshLogin): string {
+  const node = displayName(target);
+  if (findPortBound(login, as) !== undefined)
+    return `xylem: ${node} rejected the login as ${escapeUnprintable(as)}, which the policy allows on only this port of the node. Check that the account exists, and that the SSH server trusts the CA keys that xylem ssh-authority ${target} prints\n`;
+  const other = login.logins.find((name) => name !== as);
+  const choice = other === undefined ? '' : `. You may also log in as ${other}: xylem ssh ${other}@${node}`;
+  return `xylem: ${node} rejected the login as ${escapeUnprintable(as)}. Check that the account exists and that the SSH server was reloaded after xylem join --ssh; without --ssh, xylem ssh-authority ${node} prints the CA keys that the server must trust${choice}\n`;
+}
+
+/** Runs the system's scp with `xylem ssh` as its transport, and resolves with its exit status. */
+async function runScp({ config, xylem }: SshSetup, args: readonly string[]): Promise<number> {
+  // Without a colon, scp would silently copy to a local file named after the node.
+  if (args.length > 1 && !args.some((arg) => arg.includes(':'))) {
+    throw new CommandError(
+      STATUS.usage,
+      'no remote path given; add a colon after the node name: xylem scp report.pdf web.berlin:',
+    );
+  }
+  openIdentity(config).close();
+  // On Windows, scp copies a quoted -S value to the start of a command line, so the value can include arguments.
+  if (process.platform === 'win32') return runProgram('scp', ['-S', windowsSshCommand([...xylem, 'ssh']), ...args]);
+  // Elsewhere, scp -S takes a program without arguments, so write a wrapper script.
+  const program = sshFilePath(config, 'ssh');
+  makePrivateDirectory(join(config.identityDir, 'ssh'));
+  writeFileSync(`${program}.${process.pid}`, `#!/bin/sh\nexec ${shellCommand(xylem)} ssh "$@"\n`, {
+    mode: 0o700,
+  });
+  renameSync(`${program}.${process.pid}`, program);
+  return runProgram('scp', ['-S', program, ...args]);
+}
+
+/** Runs a program and resolves with its exit status, or with 128 plus the signal number if it was killed. */
+async function runProgram(program: 'ssh' | 'scp', args: readonly string[]): Promise<number> {
+  const child = spawn(findProgram(program), args, { stdio: 'inherit', env: sshEnvironment() });
+  // On SIGTERM, ssh restores the terminal settings and exits without a message.
+  const hasConnectFailed = watchSshNotification('connect-failed', () => child.kill('SIGTERM'));
+  // The terminal also sends these signals to the child, which handles them.
+  for (const signal of ['SIGINT', 'SIGQUIT'] as const) process.on(signal, () => undefined);
+  for (const signal of ['SIGTERM', 'SIGHUP'] as const) process.on(signal, () => forwardSignal(child, signal));
+  return new Promise<number>((resolve, reject) => {
+    child.once('error', reject);
+    child.once('exit', (code, signal) => {
+      resolve(hasConnectFailed() ? SSH_FAILED : (code ?? 128 + (signal === null ? 0 : constants.signals[signal])));
+    });
+  });
+}
+
+function findProgram(name: 'ssh' | 'scp'): string {
+  const program = findOpenSshProgram(name);
+  if (program !== undefined) return program;
+  const remedy = 'add the optional feature "OpenSSH Client" in Settings; the ssh of Git for Windows cannot be used';
+  throw new CommandError(STATUS.failed, `${name} not found; ${remedy}`);
+}
+
+/** Obtains an SSH certificate for `Match exec`. `text` has the form `alice@web.berlin:22`, on Windows without the user. */
+async function prepareLogin(config: ClientConfig, text: string, note: (text: string) => void): Promise<void> {
+  openIdentity(config).close();
+  const at = text.lastIndexOf('@');
+  const target = text.slice(at + 1);
+  const login = await sshLogin(config, target, note, at > 0 ? text.slice(0, at) : undefined);
+  if (login === undefined) throw new CommandError(STATUS.unavailable, 'falling back to your own SSH keys');
+  if (at === -1) return;
+  const user = text.slice(0, at);
+  await assertLoginAllowed(config, login, target, user);
+  saveSshLoginName(config.identityDir, target, user);
+}
+
+/** Writes the host key attested by the agent to the known_hosts file that ssh is about to read. */
+export function saveHostKey(config: ClientConfig, target: string, key: Buffer): void {
+  const { node, leaf, port } = readTarget(target);
+  const name = port === SSH_PORT ? `${node}.${leaf}` : `[${node}.${leaf}]:${port}`;
+  makePrivateDirectory(join(config.identityDir, 'ssh'));
+  writeKeyFile(sshFilePath(config, `${node}.${leaf}:${port}`, '.known_hosts'), `${name} ${sshKeyLine(key, 'xylem')}\n`);
+}
+
+/** Fetches the SSH CA public keys that a node's SSH server must trust. With a port, they include that port's own. */
+export async function fetchSshAuthorities(config: ClientConfig, target: string): Promise<readonly string[]> {
+  try {
+    const { authorities, portAuthorities = [] } = await requestSshCertificate(
+      config.identityDir,
+      normalizeTarget(target),
+      proxyTo,
+    );
+    return readTarget(target).port === 0 ? authorities : [...authorities, ...portAuthorities];
+  } catch (error) {
+    throw toRegistryRequestError(error);
+  }
+}
+
+interface Destination {
+  readonly host: string;
+  readonly port: string;
+  /** Login name, or undefined if none was specified. */
+  readonly user: string | undefined;
+  /** Whether the user's ssh configuration sets a LocalCommand to run after logging in. */
+  readonly hasLocalCommand: boolean;
+  /** The socket of the SSH agent that ssh would use. */
+  readonly agent: string | undefined;
+}
+
+/** Resolves the destination with `ssh -G`. Returns ssh's exit status if it rejects the arguments. */
+function resolveDestination(args: readonly string[]): Destination | number {
+  const program = findProgram('ssh');
+  const directory = mkdtempSync(join(tmpdir(), 'xylem-ssh-'));
+  let asked: SpawnSyncReturns<string>;
+  try {
+    const file = join(directory, 'config');
+    writeFileSync(file, USER_CONFIGURATION);
+    const query = ['-G', '-o', 'LogLevel=ERROR', '-F', file, ...args];
+    asked = spawnSync(program, query, { stdio: ['ignore', 'pipe', 'inherit'], encoding: 'utf8' });
+  } finally {
+    rmSync(directory, { recursive: true, force: true });
+  }
+  if (asked.error !== undefined) {
+    const isMissing = 'code' in asked.error && asked.error.code === 'ENOENT';
+    const problem = isMissing ? 'ssh not found' : `ssh cannot be started (${asked.error.message})`;
+    throw new CommandError(STATUS.failed, `${problem}; install the OpenSSH client`);
+  }
+  if (asked.status !== 0) return asked.status ?? SSH_FAILED;
+  const valueOf = (name: string): string => new RegExp(`^${name} (.*)$`, 'm').exec(asked.stdout)?.[1] ?? '';
+  const [user, host] = [valueOf('user'), valueOf('hostname')];
+  const [, name, port] = /^([^:]+):(\d+)$/.exec(host) ?? [];
+  if (name !== undefined) {
+    throw new CommandError(
+      STATUS.usage,
+      `ssh takes the port as an option: xylem ssh -p ${port} ${escapeUnprintable(name)}`,
+    );
+  }
+  const agent = valueOf('identityagent');
+  return {
+    agent: isAbsolute(agent) ? agent : agent === 'none' ? undefined : sshAgentSocket(),
+    host,
+    port: valueOf('port'),
+    user: user === NOBODY ? undefined : user,
+    hasLocalCommand: valueOf('permitlocalcommand') === 'yes',
+  };
+}
+
+/**
+ * Returns the user's SSH logins for a node, and caches the certificate in a file. Returns undefined if no registry can
+ * issue one, in which case the server may still accept the user's own key. Rejects with a CommandError if access is
+ * denied or the login has expired.
+ */
+async function sshLogin(
+  config: Pick<ClientConfig, 'identityDir'>,
+  target: string,
+  note: (text: string) => void,
+  wanted?: string,
+): Promise<CachedSshLogin | undefined> {
+  const { identityDir } = config;
+  // With an external CA, the registry does not issue SSH certificates.
+  if (!hasIdentity(identityDir)) return undefined;
+  const issuedAtMs = readIdentityMetadata(identityDir)?.issuedAtMs ?? 0;
+  const cached = readCachedSshLogin(identityDir, target);
+  const reuse = (login: CachedSshLogin): CachedSshLogin => {
+    if (login.portBound !== undefined) writeCachedSshLogin(identityDir, target, login, wanted);
+    return login;
+  };
+  const isOurs = cached?.issuedAtMs === issuedAtMs;
+  // The requested login may have been granted after the certificate was issued, for example by an access request.
+  const hasLogin = wanted === undefined || cached?.logins.includes(wanted) === true;
+  if (isOurs && hasLogin && cached.notAfterMs > Date.now() + FRESH_MS) return reuse(cached);
+  let answer: SshCertificateResponse;
+  try {
+    answer = await requestSshCertificate(identityDir, target, proxyTo);
+  } catch (error) {
+    const problem = toRegistryRequestError(error);
+    if (!(problem instanceof CommandError) || problem.status !== STATUS.unavailable) throw problem;
+    if (isOurs && cached.notAfterMs > Date.now()) return reuse(cached);
+    note(`xylem: ${problem.message}; falling back to your own SSH keys\n`);
+    return undefined;
+  }
+  const { certificate, logins, notAfterMs, denial, portBound } = answer;
+  if (certificate === '') throw new CommandError(STATUS.denied, denial);
+  const issued = { issuedAtMs, notAfterMs, logins, certificate, portBound };
+  makePrivateDirectory(join(identityDir, 'ssh'));
+  linkKey(identityDir, sshFilePath(config, target));
+  writeCachedSshLogin(identityDir, target, issued, wanted);
+  return issued;
+}
+
+async function assertLoginAllowed(
+  config: ClientConfig,
+  { logins }: CachedSshLogin,
+  target: string,
+  user: string,
+): Promise<void> {
+  if (logins.includes(user)) return;
+  // Request the login explicitly, so that the registry audits the denial. Older registries reject this request.
+  await requestSshCertificate(config.identityDir, `${user}@${target}`, proxyTo).catch(() => undefined);
+  const remedy = 'an administrator can add it to the logins of a rule (xylem policy)';
+  const detail = `the policy lets you log in to ${displayName(target)} as ${logins.join(', ')}, not as ${escapeUnprintable(user)}`;
+  throw new CommandError(STATUS.denied, `${detail}; ${remedy}`);
+}
+
+/** Converts key file and registry errors to CommandErrors. Other errors are returned unchanged. */
+export function toRegistryRequestError(error: unknown): unknown {
+  if (error instanceof KeyFileError) return new CommandError(STATUS.usage, `${error.message}; run: xylem login`);
+  if (!(error instanceof EnrolmentError)) return error;
+  const status = error.stage === 'answer' && error.final ? STATUS.denied : STATUS.unavailable;
+  return new CommandError(status, error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`);
+}
+
+function normalizeTarget(text: string): string {
+  const { node, leaf, port } = readTarget(text);
+  return `${node}.${leaf}:${port === 0 ? SSH_PORT : port}`;
+}
+
+function displayName(target: string): string {
+  const suffix = `:${SSH_PORT}`;
+  return target.endsWith(suffix) ? target.slice(0, -suffix.length) : target;
+}
+
+function sshFilePath({ identityDir }: Pick<ClientConfig, 'identityDir'>, target: string, suffix = ''): string {
+  return join(identityDir, 'ssh', `${sshFileName(target)}${suffix}`);
+}
+
+/**
+ * Returns the modification time of the node's known_hosts file, which changes whenever `xylem connect` reaches the
+ * node.
+ */
+function hostKeyModifiedAt({ config }: SshSetup, target: string): number {
+  return statSync(sshFilePath(config, target, '.known_hosts'), { throwIfNoEntry: false })?.mtimeMs ?? 0;
+}
+
+/** Registers `xylem ssh` and `xylem scp`, and the hidden `xylem ssh-login` that generated SSH configuration calls. */
+export function addSshCommands(program: Command, terminal: Terminal): void {
+  const note = (text: string): void => terminal.note(text);
+  program
+    .command('ssh')
+    .usage('[ssh options] [user@]<node.site> [command]')
+    .description('open an SSH session to a node')
+    .addHelpText('after', SSH_EXAMPLES)
+    .argument('<[user@]node.site...>')
+    .allowUnknownOption()
+    .passThroughOptions()
+    .action(async (args: readonly string[], _: unknown, self: Command) => {
+      process.exitCode = await runSsh(loadSshSetup(self), args, note);
+    });
+  program
+    .command('scp')
+    .usage('[scp options] <source...> <destination>')
+    .description('copy files to or from a node')
+    .addHelpText('after', SCP_EXAMPLES)
+    .argument('<file...>')
+    .allowUnknownOption()
+    .passThroughOptions()
+    .action(async (args: readonly string[], _: unknown, self: Command) => {
+      process.exitCode = await runScp(loadSshSetup(self), args);
+    });
+  withConnectionOptions(program.command('ssh-login <user@node.site:port>', { hidden: true })).action(
+    async (login: string, _: unknown, self: Command) =>
+      prepareLogin(loadClientConfig(connectionFlags(self)), login, note),
+  );
+}
+
+const SSH_EXAMPLES = `
+Runs the system's ssh with a short-lived certificate. Options after "ssh" are passed to ssh; put xylem options before it.
+
+Examples:
+  xylem ssh web.berlin                   open a shell on node "web" at site "berlin"
+  xylem ssh web                          the same, if no other site has a node "web"
+  xylem ssh root@web.berlin uptime       run a command as root
+  xylem --timeout 30s ssh -v web.berlin  pass --timeout to xylem and -v to ssh`;
+
+const SCP_EXAMPLES = `
+Runs the system's scp. Options after "scp" are passed to scp; put xylem options before it.
+
+Examples:
+  xylem scp report.pdf web.berlin:       upload a file to your home directory
+  xylem scp -r web.berlin:/var/log .     download a directory`;
+
+export function loadSshSetup(self: Command): SshSetup {
+  const flags = connectionFlags(self);
+  const xylem = [...ownCommand(), ...flagArguments(flags)];
+  return { config: loadClientConfig(flags), xylem };
+}
+
+/**
+ * Returns the command with which ssh starts `xylem`. The copy on PATH is preferred because its path survives upgrades.
+ */
+function ownCommand(): readonly string[] {
+  const found = searchPath()
+    .map((directory) => join(directory, process.platform === 'win32' ? 'xylem.exe' : 'xylem'))
+    .find(isExecutable);
+  if (found !== undefined) return [found];
+  return selfCommand();
+}
+
+function isExecutable(file: string): boolean {
+  try {
+    accessSync(file, fileModes.X_OK);
+    return true;
+  } catch {
+    return false;
+  }
+}

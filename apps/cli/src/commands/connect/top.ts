@@ -1,0 +1,143 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { formatTarget, formatPort, escapeUnprintable } from '@xylem/base';
+import type { GrpcChannel } from '@xylem/grpc';
+import { formatApproximateDuration, formatColumns } from '@xylem/status';
+import { AccessService } from '@xylem/wire/access';
+import type { access } from '@xylem/wire/access';
+import type { Command } from 'commander';
+import { withRootProxy } from '../../client/root-proxy-client.ts';
+import { loadClientConfig } from '../../client/config.ts';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { addClientCommand, connectionFlags } from '../options.ts';
+import type { Terminal } from '../../terminal/terminal.ts';
+import { formatJsonOutput } from '../../terminal/json.ts';
+
+const REFRESH_INTERVAL_MS = 2_000;
+/** Length of the displayed ID prefix, enough to distinguish a few thousand connections. */
+const ID_PREFIX_LENGTH = 8;
+const CLEAR = '\u001b[H\u001b[J';
+
+/** Prints the open connections. On a terminal, refreshes the list until interrupted. */
+async function showConnections(
+  channel: GrpcChannel,
+  deadlineMs: number,
+  terminal: Terminal,
+  json: boolean,
+): Promise<void> {
+  const list = (): Promise<access.ListConnectionsResponse> =>
+    channel.unary(AccessService.listConnections, {}, deadlineMs);
+  let earlier = await list();
+  if (json) return terminal.out(formatJson(earlier));
+  if (terminal.rows === undefined) return terminal.out(`${formatTable(earlier, earlier).join('\n')}\n`);
+  for (;;) {
+    const now = await list();
+    const [heading = '', ...lines] = formatTable(now, earlier);
+    const visible = lines.slice(0, Math.max(1, terminal.rows - 3));
+    terminal.out(
+      `${CLEAR}${[heading, ...visible, '', 'Press Ctrl-C to quit. To close a connection, run xylem kill ID'].join('\n')}`,
+    );
+    earlier = now;
+    await sleep(REFRESH_INTERVAL_MS);
+  }
+}
+
+/** Closes the connection whose ID has the given prefix and returns a confirmation. Rejects with a CommandError. */
+async function endConnection(channel: GrpcChannel, deadlineMs: number, start: string): Promise<string> {
+  const { connections } = await channel.unary(AccessService.listConnections, {}, deadlineMs);
+  const [found, ...others] = connections.filter(({ id }) => id.startsWith(start));
+  const quoted = JSON.stringify(start);
+  if (found === undefined)
+    throw new CommandError(STATUS.noHost, `you have no open connection whose ID starts with ${quoted}; see: xylem top`);
+  if (others.length > 0)
+    throw new CommandError(
+      STATUS.usage,
+      `${others.length + 1} connection IDs start with ${quoted}; use a longer prefix`,
+    );
+  await channel.unary(AccessService.endConnection, { id: found.id }, deadlineMs);
+  return `closed the connection from ${escapeUnprintable(found.user)} to ${describeTarget(found)}\n`;
+}
+
+/** Formats the connections as a table, busiest first. */
+function formatTable(
+  { connections, leftOut }: access.ListConnectionsResponse,
+  earlier: access.ListConnectionsResponse,
+): string[] {
+  if (connections.length === 0) return ['no open connections'];
+  const before = new Map(earlier.connections.map((one) => [one.id, one]));
+  const rows = connections
+    .map((one) => ({ one, rate: transferRates(one, before.get(one.id)) }))
+    .toSorted((a, b) => b.rate.up + b.rate.down - a.rate.up - a.rate.down)
+    .map(({ one, rate }) => [
+      one.id.slice(0, ID_PREFIX_LENGTH),
+      escapeUnprintable(one.user),
+      describeTarget(one),
+      formatApproximateDuration(Number(one.ageMs)),
+      ...[rate.up, rate.down].map((bytes) => `${size(bytes)}/s`),
+      ...[one.upBytes, one.downBytes].map((bytes) => size(Number(bytes))),
+      escapeUnprintable(one.source),
+      one.sealed === true ? 'yes' : 'no',
+    ]);
+  const heading = ['ID', 'USER', 'NODE', 'OPEN FOR', 'SENDS', 'RECEIVES', 'SENT', 'RECEIVED', 'FROM', 'SEALED'];
+  return [...formatColumns([heading, ...rows]), ...(leftOut > 0 ? [`and ${leftOut} older connections`] : [])];
+}
+
+/** Returns bytes per second since the previous sample, or since the connection opened if there is none. */
+function transferRates(one: access.LiveConnection, before: access.LiveConnection | undefined) {
+  const since = before === undefined || before.ageMs >= one.ageMs ? { ageMs: 0n, upBytes: 0n, downBytes: 0n } : before;
+  const seconds = Math.max(1, Number(one.ageMs - since.ageMs)) / 1_000;
+  return {
+    up: Number(one.upBytes - since.upBytes) / seconds,
+    down: Number(one.downBytes - since.downBytes) / seconds,
+  };
+}
+
+function describeTarget({ target }: access.LiveConnection): string {
+  const { node = '', leaf = '', port = 0 } = target ?? {};
+  return escapeUnprintable(formatTarget({ node, leaf, port }));
+}
+
+/** Formats a byte count, such as 12 B, 3.4 kB or 56 MB. */
+function size(bytes: number): string {
+  const units = ['B', 'kB', 'MB', 'GB', 'TB'];
+  const step = bytes < 1 ? 0 : Math.min(units.length - 1, Math.floor(Math.log10(bytes) / 3));
+  const value = bytes / 1_000 ** step;
+  return `${step > 0 && value < 10 ? value.toFixed(1) : Math.round(value)} ${units[step] ?? ''}`;
+}
+
+function formatJson({ connections, leftOut }: access.ListConnectionsResponse): string {
+  const plain = connections.map(({ id, proxy, user, source, target, ageMs, upBytes, downBytes, sealed = false }) => {
+    const numbers = { ageMs: Number(ageMs), upBytes: Number(upBytes), downBytes: Number(downBytes) };
+    return {
+      id,
+      proxy,
+      user,
+      source,
+      node: target?.node,
+      leaf: target?.leaf,
+      port: formatPort(target?.port ?? 0),
+      ...numbers,
+      sealed,
+    };
+  });
+  return formatJsonOutput({ connections: plain, leftOut });
+}
+
+/** Registers `xylem top` and `xylem kill`. */
+export function addTopCommands(program: Command, terminal: Terminal): void {
+  addClientCommand(program, 'top', 'show your open connections; administrators see those of all users')
+    .option('--json', 'print as JSON')
+    .action(async (options: { json?: boolean }, self: Command) => {
+      const config = loadClientConfig(connectionFlags(self));
+      await withRootProxy(config, (root) => showConnections(root, config.timeoutMs, terminal, options.json === true));
+    });
+  addClientCommand(
+    program,
+    'kill <connection...>',
+    'close connections by ID or ID prefix, as shown by xylem top',
+  ).action(async (ids: readonly string[], _: unknown, self: Command) => {
+    const config = loadClientConfig(connectionFlags(self));
+    await withRootProxy(config, async (root) => {
+      for (const id of ids) terminal.note(await endConnection(root, config.timeoutMs, id));
+    });
+  });
+}

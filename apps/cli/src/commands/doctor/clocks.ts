@@ -1,0 +1,146 @@
+import { escapeUnprintable } from '@xylem/base';
+import { formatApproximateDuration } from '@xylem/status';
+import { CLOCK_TOLERANCE_MS, DIAL_SIGNATURE_TTL_MS } from '@xylem/pki/statements';
+import type { access } from '@xylem/wire/access';
+
+type Role = 'client' | 'registry' | 'proxy' | 'agent';
+
+interface Clock {
+  readonly name: string;
+  readonly role: Role;
+  /** Clock offset relative to the responding root proxy. */
+  readonly aheadMs: number;
+  /** Time since the offset was measured. */
+  readonly ageMs: number;
+}
+
+interface ClockFinding {
+  readonly state: 'ok' | 'warn' | 'fail';
+  readonly what: string;
+  readonly text: string;
+}
+
+/** The maximum clock skew between the signer of a timestamp and its verifier. */
+interface Tolerance {
+  readonly signer: Role;
+  readonly verifier: Role;
+  readonly aheadMs: number;
+  readonly behindMs: number;
+  readonly effect: string;
+}
+
+const DIAL = { aheadMs: CLOCK_TOLERANCE_MS, behindMs: DIAL_SIGNATURE_TTL_MS + CLOCK_TOLERANCE_MS } as const;
+/** A leaf policy is valid for 15 minutes and renewed after 5, so a registry's clock may be up to 10 minutes behind. */
+const STATEMENT = { aheadMs: CLOCK_TOLERANCE_MS, behindMs: 10 * 60_000 + CLOCK_TOLERANCE_MS } as const;
+const TOLERANCES: readonly Tolerance[] = [
+  { signer: 'client', verifier: 'agent', ...DIAL, effect: 'the agent refuses connections from this machine' },
+  {
+    signer: 'registry',
+    verifier: 'agent',
+    ...STATEMENT,
+    effect: 'the agent rejects the policy and refuses connections',
+  },
+  { signer: 'registry', verifier: 'proxy', ...STATEMENT, effect: 'the root proxy rejects new web UI logins' },
+  {
+    signer: 'proxy',
+    verifier: 'agent',
+    ...DIAL,
+    effect: 'the agent refuses browser connections relayed from that root proxy',
+  },
+];
+const WARNING_MS = 10_000;
+/**
+ * Maximum age of a recent clock measurement. Current agents report their clock with every keepalive, but older agents
+ * report it only when they connect.
+ */
+const FRESH_MS = 120_000;
+const MAX_LINES = 10;
+const REMEDY = 'synchronize the clocks with NTP';
+
+/**
+ * Compares the clocks pairwise against the tolerances that the services enforce.
+ *
+ * @param clientAheadMs This machine's clock relative to the root proxy that answered.
+ */
+export function checkClocks(status: access.GetStatusResponse, clientAheadMs: number): readonly ClockFinding[] {
+  if (status.clockMs === 0n) return [];
+  const clocks = clocksOf(status, clientAheadMs);
+  const failures = violations(clocks);
+  const findings = failures.length > 0 ? failures : drifts(clocks, status.answeredBy);
+  if (findings.length > MAX_LINES) {
+    const state = failures.length > 0 ? 'fail' : 'warn';
+    const text = `${findings.length - MAX_LINES} more differences are not listed`;
+    return [...findings.slice(0, MAX_LINES), { state, what: 'clocks', text }];
+  }
+  if (findings.length > 0) return findings;
+  const fresh = clocks.filter(({ ageMs }) => ageMs <= FRESH_MS);
+  const unchecked = [
+    ...(clocks.some(({ role }) => role === 'registry') ? [] : ['the registry (no response)']),
+    ...status.proxies.filter(({ answered }) => !answered).map(({ proxy }) => `root proxy ${proxy?.id} (no response)`),
+    ...status.absent.map(({ leaf, agent }) => `agent ${leaf}/${agent} (not connected)`),
+    ...clocks.filter(({ ageMs }) => ageMs > FRESH_MS).map(nameOf),
+  ];
+  const more = unchecked.length > MAX_LINES ? ` and ${unchecked.length - MAX_LINES} more` : '';
+  const rest = unchecked.length === 0 ? '' : `; not checked: ${unchecked.slice(0, MAX_LINES).join(', ')}${more}`;
+  return [{ state: 'ok', what: 'clocks', text: escapeUnprintable(`${fresh.length} agree within 10 s${rest}`) }];
+}
+
+function clocksOf({ answeredBy, proxies, control, clockMs }: access.GetStatusResponse, clientMs: number): Clock[] {
+  const clocks = new Map<string, Clock>();
+  const add = (name: string, role: Role, aheadMs: number, ageMs = 0): void => {
+    if (ageMs < (clocks.get(name)?.ageMs ?? Infinity)) clocks.set(name, { name, role, aheadMs, ageMs });
+  };
+  add('this machine', 'client', clientMs);
+  add(`root proxy ${answeredBy}`, 'proxy', 0);
+  if (control !== undefined && control.registry !== '') {
+    add(`registry ${control.registry}`, 'registry', Number(control.clockAheadMs));
+  }
+  for (const { proxy, answered, clockMs: theirs, tunnels } of proxies) {
+    if (!answered || theirs === 0n) continue;
+    const proxyAheadMs = proxy?.id === answeredBy ? 0 : Number(theirs - clockMs);
+    add(`root proxy ${proxy?.id}`, 'proxy', proxyAheadMs);
+    // Each root proxy measures its agents against its own clock.
+    for (const { leaf, agent, clockAheadMs, clockAgeMs, ageMs } of tunnels) {
+      add(`agent ${leaf}/${agent}`, 'agent', proxyAheadMs + Number(clockAheadMs), Number(clockAgeMs ?? ageMs));
+    }
+  }
+  return [...clocks.values()];
+}
+
+function violations(clocks: readonly Clock[]): readonly ClockFinding[] {
+  const withRole = (wanted: Role): readonly Clock[] => clocks.filter(({ role }) => role === wanted);
+  return TOLERANCES.flatMap(({ signer, verifier, aheadMs, behindMs, effect }) => {
+    // A root proxy signs only the dials that it forwards to another root proxy.
+    if (signer === 'proxy' && withRole('proxy').length === 1) return [];
+    return withRole(signer).flatMap((one) =>
+      withRole(verifier).flatMap((other): readonly ClockFinding[] => {
+        const differenceMs = one.aheadMs - other.aheadMs;
+        const limitMs = differenceMs > 0 ? aheadMs : behindMs;
+        if (Math.abs(differenceMs) <= limitMs) return [];
+        const text = `${difference(one, other)} (limit: ${limitMs / 1_000} s), so ${effect}; ${REMEDY}`;
+        return [{ state: 'fail', what: 'clock', text }];
+      }),
+    );
+  });
+}
+
+/** Returns the clocks that differ from the responding root proxy's, or else the two that are furthest apart. */
+function drifts(clocks: readonly Clock[], answeredBy: string): readonly ClockFinding[] {
+  const reference: Clock = { name: `root proxy ${answeredBy}`, role: 'proxy', aheadMs: 0, ageMs: 0 };
+  const sorted = clocks.toSorted((a, b) => a.aheadMs - b.aheadMs);
+  const [earliest = reference, latest = reference] = [sorted[0], sorted.at(-1)];
+  const texts = clocks.filter(({ aheadMs }) => Math.abs(aheadMs) > WARNING_MS).map((one) => difference(one, reference));
+  if (texts.length === 0 && latest.aheadMs - earliest.aheadMs > WARNING_MS) texts.push(difference(latest, earliest));
+  return texts.map((text) => ({ state: 'warn', what: 'clock', text: `${text}; ${REMEDY}` }));
+}
+
+function difference(one: Clock, other: Clock): string {
+  const ms = one.aheadMs - other.aheadMs;
+  return escapeUnprintable(
+    `${nameOf(one)} is ${formatApproximateDuration(Math.abs(ms))} ${ms > 0 ? 'ahead of' : 'behind'} ${nameOf(other)}`,
+  );
+}
+
+function nameOf({ name, ageMs }: Clock): string {
+  return ageMs > FRESH_MS ? `${name} (measured ${formatApproximateDuration(ageMs)} ago)` : name;
+}

@@ -1,0 +1,275 @@
+import { X509Certificate } from 'node:crypto';
+import { basename, dirname } from 'node:path';
+import { escapeUnprintable } from '@xylem/base';
+import { StatusError, GrpcChannel } from '@xylem/grpc';
+import { clientTransport, ConnectError, WebSocketConnectError } from '@xylem/net';
+import { formatApproximateDuration } from '@xylem/status';
+import { KeyFileError, describeIdentity, fileTlsSource, parseIdentity, readUriSansFromPem } from '@xylem/pki';
+import type { FileTlsSource } from '@xylem/pki';
+import { MAX_ANSWER_BYTES } from '@xylem/wire';
+import { AccessService } from '@xylem/wire/access';
+import type { access } from '@xylem/wire/access';
+import type { Command } from 'commander';
+import { withRegistry } from '../../client/admin-client.ts';
+import { identityFiles, rootProxyRemedy, proxyTo } from '../../client/root-proxy-client.ts';
+import { loadClientConfig } from '../../client/config.ts';
+import type { ClientConfig, ConnectionFlags } from '../../client/config.ts';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { addClientCommand, adminFlags, connectionFlags, withAdminOptions } from '../options.ts';
+import { fromGrpcError } from '../../client/status-error.ts';
+import { shellCommand } from '../../terminal/quoting.ts';
+import type { Terminal } from '../../terminal/terminal.ts';
+import { diagnoseMesh } from './mesh.ts';
+import { diagnoseRegistry } from './registry.ts';
+import { readAgentStatus } from '../../host/agent-status.ts';
+import { readAgentConfig } from '../../host/installations.ts';
+import { JSON_OPTION, formatJsonOutput } from '../../terminal/json.ts';
+import type { JsonFlag } from '../../terminal/json.ts';
+import { diagnoseAgent, probeNodes } from './agent.ts';
+import { readRootProxyStatus } from '../../host/root-proxy-status.ts';
+import { diagnoseRootProxy } from './root-proxy.ts';
+import { describeTransport } from './transport.ts';
+import { LOCAL_DIR_OPTION, selectLocalServices } from '../host/local-services.ts';
+import type { LocalServices } from '../host/local-services.ts';
+import { formatFinding } from './finding.ts';
+import type { Finding } from './finding.ts';
+
+/** Warn when less than this fraction of the certificate lifetime remains. */
+const EXPIRY_WARNING_RATIO = 0.1;
+const MAX_ATTEMPTS = 8;
+const SERVICE_CONFIG_FILES = new Set(['leaf-agent.yaml', 'root-proxy.yaml']);
+
+interface Answer {
+  readonly status: access.GetStatusResponse;
+  /** How far the local clock is ahead of the root proxy's. */
+  readonly aheadMs: number;
+}
+
+/**
+ * Checks the identity, each configured root proxy, and then the mesh. A stage is skipped if an earlier failure makes it
+ * impossible to run.
+ */
+async function diagnose(config: ClientConfig, now: number, found: (finding: Finding) => void): Promise<void> {
+  const tls = checkIdentity(config, now, found);
+  if (tls === undefined) return;
+  const answers: Answer[] = [];
+  for (const address of config.root) {
+    const answer = await checkRoot(config, address, tls, found);
+    if (answer === undefined) continue;
+    answers.push(answer);
+    const { length } = answer.status.proxies;
+    if (length > 1) await checkBalancer(config, address, tls, length, found);
+  }
+  const [answer] = answers;
+  if (answer !== undefined) diagnoseMesh(answer.status, answer.aheadMs, found);
+  tls.close();
+}
+
+function checkIdentity(
+  config: ClientConfig,
+  now: number,
+  found: (finding: Finding) => void,
+): FileTlsSource | undefined {
+  let tls: FileTlsSource;
+  try {
+    tls = fileTlsSource(identityFiles(config.identityDir));
+  } catch (error) {
+    if (!(error instanceof KeyFileError)) throw error;
+    found({ state: 'fail', what: 'identity', text: error.message });
+    return undefined;
+  }
+  const certificate = new X509Certificate(tls.current().cert);
+  const uris = readUriSansFromPem(tls.current().cert);
+  const identity = 'kind' in uris ? uris : parseIdentity(uris, config.domain);
+  if (identity.kind === 'problem') found({ state: 'fail', what: 'identity', text: identity.detail });
+  else {
+    const state = identity.kind === 'user' ? 'ok' : 'warn';
+    const note = identity.kind === 'user' ? '' : '; this command needs a user identity';
+    found({ state, what: 'identity', text: `${describeIdentity(identity)} in ${config.identityDir}${note}` });
+  }
+  found(checkValidity(certificate, now));
+  return tls;
+}
+
+function checkValidity(certificate: X509Certificate, now: number): Finding {
+  const from = Date.parse(certificate.validFrom);
+  const to = Date.parse(certificate.validTo);
+  const what = 'validity';
+  if (now < from)
+    return {
+      state: 'fail',
+      what,
+      text: `not valid for another ${formatApproximateDuration(from - now)}; check this machine's clock`,
+    };
+  if (now >= to)
+    return {
+      state: 'fail',
+      what,
+      text: `expired ${formatApproximateDuration(now - to)} ago; log in or join again, or issue a new certificate`,
+    };
+  const state = to - now < (to - from) * EXPIRY_WARNING_RATIO ? 'warn' : 'ok';
+  return { state, what, text: `${formatApproximateDuration(to - now)} left, until ${new Date(to).toISOString()}` };
+}
+
+async function checkRoot(
+  config: ClientConfig,
+  address: string,
+  tls: FileTlsSource,
+  found: (finding: Finding) => void,
+): Promise<Answer | undefined> {
+  const what = `root ${address}`;
+  const channel = new GrpcChannel({
+    address,
+    proxy: proxyTo(address),
+    transport: clientTransport(),
+    tls,
+    serverName: config.domain,
+    timeoutMs: config.timeoutMs,
+    maxMessageBytes: MAX_ANSWER_BYTES,
+  });
+  try {
+    const started = performance.now();
+    await channel.connect();
+    const connected = performance.now() - started;
+    const status = await channel.unary(AccessService.getStatus, {}, config.timeoutMs);
+    const aheadMs = Date.now() - Number(status.clockMs);
+    found({
+      state: 'ok',
+      what,
+      text: `${escapeUnprintable(status.answeredBy)} is reachable, connected in ${formatApproximateDuration(connected)}`,
+    });
+    const choice = clientTransport()?.choice(address);
+    if (choice !== undefined) found(describeTransport(choice));
+    return { status, aheadMs };
+  } catch (error) {
+    if (error instanceof ConnectError)
+      found({
+        state: 'fail',
+        what,
+        text: `${error.stage}: ${escapeUnprintable(error.detail)}${tlsRemedy(error, config)}`,
+      });
+    else if (error instanceof StatusError)
+      found({
+        state: 'fail',
+        what,
+        text: `connected, but ${fromGrpcError('it', error, rootProxyRemedy(error)).message}`,
+      });
+    else throw error;
+    return undefined;
+  } finally {
+    channel.close();
+  }
+}
+
+/** Returns the remedy for a TLS failure, which is caused by the wrong CA, the wrong port or a load balancer. */
+function tlsRemedy(error: ConnectError, { identityDir }: ClientConfig): string {
+  // Skip errors whose detail already includes a remedy.
+  if (error.stage !== 'tls' || error instanceof WebSocketConnectError || error.hint !== undefined) return '';
+  if (error.reason === 'server-closed')
+    return "; behind a load balancer, check that a root proxy passes its health check and that its PROXY protocol setting matches the balancers key in the root proxies' configuration; a root proxy logs the cause as handshake.failed";
+  return `; check that ${identityFiles(identityDir).ca} belongs to this root cluster and that the address is a root proxy's public port (listen, default 7200)`;
+}
+
+/** Opens several connections to detect a load balancer that still routes to a failed root proxy. */
+async function checkBalancer(
+  { domain, timeoutMs }: ClientConfig,
+  address: string,
+  tls: FileTlsSource,
+  proxies: number,
+  found: (finding: Finding) => void,
+): Promise<void> {
+  const attempts = Math.min(MAX_ATTEMPTS, 2 * proxies);
+  const reached = new Set<string>();
+  const failures: string[] = [];
+  const attempt = async (): Promise<void> => {
+    const route = { address, proxy: proxyTo(address), transport: clientTransport() };
+    const channel = new GrpcChannel({ ...route, tls, serverName: domain, timeoutMs });
+    try {
+      await channel.connect();
+      const identity = parseIdentity(channel.peer?.uris ?? [], domain);
+      if (identity.kind === 'proxy') reached.add(identity.proxy);
+    } catch (error) {
+      if (!(error instanceof ConnectError)) throw error;
+      failures.push(`${error.stage}: ${error.detail}`);
+    } finally {
+      channel.close();
+    }
+  };
+  await Promise.all(Array.from({ length: attempts }, attempt));
+  const what = `balancer ${address}`;
+  const names = [...reached].toSorted().join(', ');
+  if (failures.length === 0) return found({ state: 'ok', what, text: `${attempts} connections reached ${names}` });
+  const text = `${failures.length} of ${attempts} connections failed (${escapeUnprintable(failures[0] ?? '')}), the others reached ${names}; check the load balancer's health checks`;
+  found({ state: 'warn', what, text });
+}
+
+/** Checks the services on this machine. If a service cannot be inspected, reports a finding instead of throwing. */
+async function diagnoseLocalServices(
+  { servers, agents, rootProxies }: LocalServices,
+  found: (finding: Finding) => void,
+): Promise<void> {
+  const reportAs = (what: string) => (error: unknown) => {
+    if (!(error instanceof CommandError)) throw error;
+    found({ state: 'fail', what, text: error.message });
+  };
+  for (const { adminDir, config } of servers) {
+    await withRegistry({ adminDir }, (registry) => diagnoseRegistry(registry, Date.now(), found)).catch(
+      reportAs('registry'),
+    );
+    if (config !== undefined) await diagnose(config, Date.now(), found);
+  }
+  for (const file of rootProxies) {
+    const status = await readRootProxyStatus(file).catch(reportAs('configuration'));
+    if (status !== undefined) for (const finding of diagnoseRootProxy(status, Date.now())) found(finding);
+  }
+  for (const directory of agents) {
+    const config = await readAgentConfig(directory).catch(reportAs('configuration'));
+    if (config === undefined) continue;
+    for (const finding of diagnoseAgent(await readAgentStatus(directory, config), Date.now())) found(finding);
+    for (const finding of await probeNodes(config)) found(finding);
+  }
+}
+
+async function runChecks(command: Command, found: (finding: Finding) => void): Promise<void> {
+  const admin = adminFlags(command);
+  if (admin.adminDir !== undefined)
+    return withRegistry(admin, (registry) => diagnoseRegistry(registry, Date.now(), found));
+  const local = selectLocalServices(command);
+  if (local !== undefined) return diagnoseLocalServices(local, found);
+  return diagnose(loadDoctorConfig(connectionFlags(command)), Date.now(), found);
+}
+
+/** Loads the client's settings. If `--config` names a service's file by mistake, the error suggests `--dir`. */
+function loadDoctorConfig(flags: ConnectionFlags): ClientConfig {
+  try {
+    return loadClientConfig(flags);
+  } catch (cause) {
+    const { config: file = '' } = flags;
+    if (!(cause instanceof CommandError) || !SERVICE_CONFIG_FILES.has(basename(file))) throw cause;
+    const problem = `--config takes the client's settings, but ${file} configures a service`;
+    const remedy = `to check that service, run: xylem doctor --dir ${shellCommand([dirname(file)])}`;
+    throw new CommandError(STATUS.usage, `${problem}; ${remedy}`, { cause });
+  }
+}
+
+const DOCTOR_HELP = `
+Without a login, checks the server, root proxy or agent that runs on this machine.
+With --admin-dir, checks only the registry: revocations, overdue renewals and CA rotation.`;
+
+/** Registers `xylem doctor`. */
+export function addDoctorCommand(program: Command, terminal: Terminal): void {
+  withAdminOptions(addClientCommand(program, 'doctor', 'diagnose connectivity and configuration problems'))
+    .option(...LOCAL_DIR_OPTION)
+    .option(...JSON_OPTION)
+    .addHelpText('after', DOCTOR_HELP)
+    .action(async ({ json }: JsonFlag, self: Command) => {
+      const findings: Finding[] = [];
+      await runChecks(self, (finding) => {
+        findings.push(finding);
+        if (json !== true) terminal.out(formatFinding(finding));
+      });
+      const failures = findings.filter(({ state }) => state === 'fail').length;
+      if (json === true) terminal.out(formatJsonOutput({ ok: failures === 0, findings }));
+      if (failures > 0) throw new CommandError(STATUS.failed, `${failures} of the checks failed`);
+    });
+}

@@ -1,0 +1,68 @@
+import { escapeUnprintable } from '@xylem/base';
+import { formatApproximateDuration } from '@xylem/status';
+import { AdminService } from '@xylem/wire/admin';
+import type { admin } from '@xylem/wire/admin';
+import { hasExternalCa } from '../../client/admin-client.ts';
+import type { Registry } from '../../client/admin-client.ts';
+import { fetchIdentities } from '../../client/admin-lists.ts';
+import type { Finding } from './finding.ts';
+import { checkWebCertificate } from './web-certificate.ts';
+
+/**
+ * Fraction of a certificate's lifetime after which renewal is overdue. Services normally renew at the halfway point.
+ */
+const OVERDUE_SHARE = 2 / 3;
+
+/** `doctor --admin-dir`: checks the CA rotation, and finds identities that are revoked, expired or overdue for renewal. */
+export async function diagnoseRegistry(
+  registry: Registry,
+  now: number,
+  found: (finding: Finding) => void,
+): Promise<void> {
+  if (await hasExternalCa(registry)) {
+    found({ state: 'ok', what: 'authority', text: 'certificates come from an external CA' });
+  } else {
+    const authority = await registry.channel.unary(AdminService.getAuthority, {}, registry.deadlineMs);
+    found(rotationFinding(authority));
+    for (const finding of checkWebCertificate(authority.webCertificate, now)) found(finding);
+  }
+  const identities = await fetchIdentities(registry);
+  const findings = identities.flatMap((record) => identityFinding(record, now) ?? []);
+  for (const finding of findings) found(finding);
+  const healthy = identities.length - findings.length;
+  if (healthy > 0) found({ state: 'ok', what: 'identities', text: `${healthy} of ${identities.length} are valid` });
+}
+
+function rotationFinding({ phase, behind }: admin.GetAuthorityResponse): Finding {
+  const what = 'authority';
+  if (behind.length > 0) {
+    const names = behind.map(escapeUnprintable).join(', ');
+    return {
+      state: 'warn',
+      what,
+      text: `${escapeUnprintable(phase)}; identities that have not renewed yet: ${names}; see xylem ca status`,
+    };
+  }
+  if (phase === 'steady') return { state: 'ok', what, text: 'one root certificate is trusted and in use' };
+  const text = `a rotation is in phase ${escapeUnprintable(phase)}; continue with xylem ca rotate, or undo it with xylem ca rollback`;
+  return { state: 'warn', what, text };
+}
+
+/** Returns a warning for a revoked, expired or overdue identity, or undefined for a healthy one. */
+export function identityFinding(record: admin.IdentityRecord, now: number): Finding | undefined {
+  const { identity, state, detail, generation } = record;
+  const warn = (text: string): Finding => ({ state: 'warn', what: escapeUnprintable(identity), text });
+  if (state === 'revoked') return warn(detail === '' ? 'revoked' : `revoked: ${escapeUnprintable(detail)}`);
+  const [from, to] = [Number(record.issuedAtMs), Number(record.notAfterMs)];
+  const isUser = identity.startsWith('user/');
+  if (now > to) {
+    const remedy = isUser
+      ? 'the user must log in again'
+      : 'start the service, or revoke its identity if it was decommissioned';
+    return warn(`its certificate expired ${formatApproximateDuration(now - to)} ago; ${remedy}`);
+  }
+  if (isUser || now <= from + (to - from) * OVERDUE_SHARE) return undefined;
+  return warn(
+    `its certificate (generation ${generation}) is overdue for renewal and expires in ${formatApproximateDuration(to - now)}; see the service's log`,
+  );
+}

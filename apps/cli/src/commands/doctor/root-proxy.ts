@@ -1,0 +1,38 @@
+/** The checks of `xylem doctor` and `xylem status` for a root proxy on this machine. */
+import { escapeUnprintable } from '@xylem/base';
+import type { LocalRootProxyStatus } from '../../host/root-proxy-status.ts';
+import { shellCommand } from '../../terminal/quoting.ts';
+import { checkServiceAudit, checkServiceCertificate } from './agent.ts';
+import type { Finding } from './finding.ts';
+
+const LOG_HINT = "see the root proxy's log";
+
+/** Returns findings for the root proxy's process, registry session, certificate and audit disk. */
+export function diagnoseRootProxy(status: LocalRootProxyStatus, now: number): readonly Finding[] {
+  const hints = { log: LOG_HINT, rejoin: 'give it a new join token: xylem tokens add --role proxy' };
+  const findings = [...checkProcess(status), checkServiceCertificate(status, now, hints), checkServiceAudit(status)];
+  return findings.map((finding) => ({ ...finding, text: escapeUnprintable(finding.text) }));
+}
+
+function checkProcess({ file, name, registries, process }: LocalRootProxyStatus): readonly Finding[] {
+  const what = 'root proxy';
+  if (process === null) {
+    const start = `xylem root-proxy --config ${shellCommand([file])}`;
+    return [
+      {
+        state: 'fail',
+        what,
+        text: `${name} does not respond at its ops.listen address; start its service, or run: ${start}`,
+      },
+    ];
+  }
+  const addresses = registries.join(', ');
+  return [
+    process.problem === null
+      ? { state: 'ok', what, text: `${name} is running (${file})` }
+      : { state: 'fail', what, text: `${name} is running but not ready: ${process.problem}; ${LOG_HINT}` },
+    process.isRegistryConnected
+      ? { state: 'ok', what: 'registry', text: `connected to one of ${addresses}` }
+      : { state: 'fail', what: 'registry', text: `not connected; check that this machine can reach ${addresses}` },
+  ];
+}

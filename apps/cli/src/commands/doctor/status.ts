@@ -1,0 +1,121 @@
+import { escapeUnprintable } from '@xylem/base';
+import { clientTransport } from '@xylem/net';
+import type { TransportChoice } from '@xylem/net';
+import { buildMatrix, renderMatrix } from '@xylem/status';
+import type { StatusMatrix } from '@xylem/status';
+import { AccessService } from '@xylem/wire/access';
+import type { Command } from 'commander';
+import { withRootProxy } from '../../client/root-proxy-client.ts';
+import { loadClientConfig } from '../../client/config.ts';
+import type { ClientConfig } from '../../client/config.ts';
+import { readAgentStatus } from '../../host/agent-status.ts';
+import { readAgentConfig } from '../../host/installations.ts';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { JSON_OPTION, formatJsonOutput } from '../../terminal/json.ts';
+import type { JsonFlag } from '../../terminal/json.ts';
+import { diagnoseAgent } from './agent.ts';
+import { formatFinding } from './finding.ts';
+import { readRootProxyStatus } from '../../host/root-proxy-status.ts';
+import { diagnoseRootProxy } from './root-proxy.ts';
+import { describeTransport } from './transport.ts';
+import { LOCAL_DIR_OPTION, selectLocalServices } from '../host/local-services.ts';
+import type { LocalServices } from '../host/local-services.ts';
+import { formatNodeTable, summarizeNodes } from '../host/nodes.ts';
+import { withFormat1Fields } from '../legacy/status-json.ts';
+import { addClientCommand, connectionFlags } from '../options.ts';
+import type { Terminal } from '../../terminal/terminal.ts';
+
+const MAX_NAMED_AGENTS = 3;
+
+/** One section of the output of `xylem status`, as both text and JSON. */
+interface StatusReport {
+  readonly json: object;
+  readonly text: string;
+}
+
+async function fetchClusterStatus(config: ClientConfig, color: boolean): Promise<StatusReport> {
+  const response = await withRootProxy(config, (root) => root.unary(AccessService.getStatus, {}, config.timeoutMs));
+  const matrix = buildMatrix(response);
+  const connection = clientTransport()?.choice();
+  return { json: { ...withFormat1Fields(matrix, response), connection }, text: statusText(matrix, connection, color) };
+}
+
+async function describeAgent(directory: string): Promise<StatusReport> {
+  const config = await readAgentConfig(directory);
+  const status = await readAgentStatus(directory, config);
+  const nodes = summarizeNodes(config);
+  const findings = diagnoseAgent(status, Date.now()).map(formatFinding);
+  return { json: { ...status, nodes }, text: `${findings.join('')}\n${formatNodeTable(config.leaf, nodes)}` };
+}
+
+async function describeRootProxy(file: string): Promise<StatusReport> {
+  const status = await readRootProxyStatus(file);
+  return { json: status, text: diagnoseRootProxy(status, Date.now()).map(formatFinding).join('') };
+}
+
+/**
+ * Reports the root cluster's status using the local administrator's credentials, followed by the status of this
+ * machine's other services.
+ */
+async function describeLocalServices(
+  { servers, agents, rootProxies }: LocalServices,
+  color: boolean,
+): Promise<StatusReport> {
+  const [server, ...others] = servers;
+  if (others.length > 0)
+    throw new CommandError(STATUS.usage, 'this machine has several servers; choose one with --dir');
+  if (server !== undefined && server.config === undefined)
+    throw new CommandError(
+      STATUS.usage,
+      "this registry's configuration contains no root proxy address; add --dir and --root",
+    );
+  const cluster = server?.config && (await fetchClusterStatus(server.config, color));
+  const local = await Promise.all(agents.map(describeAgent));
+  const proxies = await Promise.all(rootProxies.map(describeRootProxy));
+  return {
+    json: {
+      ...cluster?.json,
+      localAgents: local.map(({ json }) => json),
+      localRootProxies: proxies.map(({ json }) => json),
+    },
+    text: [...(cluster ? [cluster] : []), ...proxies, ...local].map(({ text }) => text).join('\n'),
+  };
+}
+
+/** Returns a line that counts the connected agents by version, and names the agents of a version that few run. */
+function formatVersions({ leaves }: StatusMatrix): string[] {
+  const agents = leaves.flatMap(({ leaf, agents: rows }) =>
+    rows.map(({ agent, version = 'unknown' }) => ({ name: `${leaf}/${agent}`, version })),
+  );
+  const parts = [...Map.groupBy(agents, ({ version }) => version)]
+    .toSorted(([a], [b]) => b.localeCompare(a, 'en', { numeric: true }))
+    .map(([version, group]) => {
+      const who = group.length > MAX_NAMED_AGENTS ? `${group.length} agents` : group.map(({ name }) => name).join(', ');
+      return `${version} (${who})`;
+    });
+  return agents.every(({ version }) => version === 'unknown')
+    ? []
+    : [escapeUnprintable(`agent versions: ${parts.join(', ')}`)];
+}
+
+function statusText(matrix: StatusMatrix, connection: TransportChoice | undefined, color: boolean): string {
+  const registry = matrix.registryConnected ? 'registry connected' : 'no registry';
+  const heading = `status from ${escapeUnprintable(matrix.answeredBy)}: ${registry}, membership revision ${matrix.revision}`;
+  const transport = connection === undefined ? [] : [`transport: ${describeTransport(connection).text}`];
+  return `${[heading, ...transport, ...formatVersions(matrix), '', ...renderMatrix(matrix, { color })].join('\n')}\n`;
+}
+
+/** Registers `xylem status`. */
+export function addStatusCommand(program: Command, terminal: Terminal): void {
+  addClientCommand(program, 'status', 'show which agents are connected to which root proxies')
+    .option(...LOCAL_DIR_OPTION)
+    .option(...JSON_OPTION)
+    .addHelpText('after', '\nWithout a login, shows the server, root proxy or agent that runs on this machine.')
+    .action(async ({ json }: JsonFlag, self: Command) => {
+      const local = selectLocalServices(self);
+      const report = await (local === undefined
+        ? fetchClusterStatus(loadClientConfig(connectionFlags(self)), terminal.color)
+        : describeLocalServices(local, terminal.color));
+      terminal.out(json === true ? formatJsonOutput(report.json) : report.text);
+    });
+}

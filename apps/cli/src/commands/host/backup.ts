@@ -1,0 +1,19 @@
+import type { Command } from 'commander';
+import { adminFlags, withAdminOptions } from '../options.ts';
+import type { Terminal } from '../../terminal/terminal.ts';
+import type { BackupFlags } from '../../host/create-backup.ts';
+
+/** Registers `xylem backup`. The implementation is loaded on demand because it imports the registry. */
+export function addBackupCommand(program: Command, terminal: Terminal): void {
+  withAdminOptions(program.command('backup'))
+    .description('save the CA, users, policy and identities of a running deployment to one file')
+    .argument('[file]', 'file or directory, or - for standard output (default: a dated name in the current directory)')
+    .option('--encrypt', 'prompt for a passphrase and encrypt the backup')
+    .option('--passphrase-file <file>', 'encrypt with the passphrase in this file, which must have mode 0600')
+    .option('--force', 'overwrite an existing file')
+    .option('--json', 'print the file name and a summary as JSON')
+    .action(async (file: string | undefined, _: unknown, self: Command) => {
+      const { runBackup } = await import('../../host/create-backup.ts');
+      await runBackup(file, { ...self.opts<BackupFlags>(), ...adminFlags(self) }, terminal);
+    });
+}

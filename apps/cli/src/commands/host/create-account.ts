@@ -1,0 +1,16 @@
+import type { Command } from 'commander';
+import type { Terminal } from '../../terminal/terminal.ts';
+
+/**
+ * Registers the hidden `xylem create-account`. systemd runs it as root, with a connection from the agent as standard
+ * input.
+ */
+export function addCreateAccountCommand(program: Command, terminal: Terminal): void {
+  program
+    .command('create-account', { hidden: true })
+    .requiredOption('--authorities <file>', "TrustedUserCAKeys file of this machine's SSH server")
+    .action(async ({ authorities }: { readonly authorities: string }) => {
+      const { serveAccountCreation } = await import('@xylem/leaf-agent/unix-accounts');
+      terminal.out(await serveAccountCreation(process.stdin, authorities));
+    });
+}

@@ -1,0 +1,80 @@
+import { randomInt } from 'node:crypto';
+import { join } from 'node:path';
+import { isUserName, readSecret, Secret, writeKeyFile } from '@xylem/pki';
+import { AdminService } from '@xylem/wire/admin';
+import type { Registry } from '../../client/admin-client.ts';
+import { hasUsers } from '../../client/admin-lists.ts';
+import { addUser, readUserName } from '../admin/users.ts';
+import { setPolicy } from '../admin/policy.ts';
+import { invokingUserName } from '../../client/config.ts';
+
+export interface FirstUserOptions {
+  /** User name. Defaults to the account that starts the server. */
+  readonly user?: string;
+  readonly passwordFile?: string;
+  /** Whether output goes to a terminal. If not, the password is written to a file so that it stays out of logs. */
+  readonly isInteractive: boolean;
+  /** Directory for the password file, which is written if output is not a terminal. */
+  readonly directory: string;
+}
+
+/** Omits characters that are easily confused. Sixteen characters give 80 bits of entropy. */
+const ALPHABET = 'abcdefghijkmnpqrstuvwxyz23456789';
+const GROUPS = 4;
+const GROUP_LENGTH = 4;
+
+/**
+ * Creates the first user and the initial policy. Returns the login instructions, or undefined if users already exist.
+ */
+export async function createFirstUser(
+  registry: Registry,
+  options: FirstUserOptions,
+): Promise<readonly string[] | undefined> {
+  if (await hasUsers(registry)) return undefined;
+  const name = readUserName(options.user ?? usableName(invokingUserName()));
+  const { versions } = await registry.channel.unary(AdminService.listPolicies, {}, registry.deadlineMs);
+  if (versions.length === 0) {
+    await setPolicy(registry, { text: firstPolicy(name), expected: undefined, checkOnly: false });
+  }
+  const own = options.passwordFile === undefined ? undefined : await readSecret(options.passwordFile, 'password');
+  const password = own ?? new Secret(makePassword());
+  const added = await addUser(registry, { name, groups: [], password, sshKeys: undefined, replace: false });
+  const login = added.loginCommand;
+  return own === undefined ? [login, whereIs(password, options)] : [login];
+}
+
+/**
+ * Returns the initial policy. The first user and the group `team` can reach every node under their own login name. The
+ * first user can also log in as root and publish ports.
+ */
+function firstPolicy(user: string): string {
+  const name = JSON.stringify(user);
+  const everywhere = "leaves: ['*']\n    nodes: ['*']\n    logins:";
+  return `admins: [${name}]
+rules:
+  - name: first-user
+    allow: [${name}]
+    ${everywhere} ['{user}', root]
+    publish: [20000-20099]
+  - name: team
+    allow: [group:team]
+    ${everywhere} ['{user}']
+`;
+}
+
+function whereIs(password: Secret<string>, { isInteractive, directory }: FirstUserOptions): string {
+  if (isInteractive) return `password: ${password.reveal()}   (shown only once)`;
+  const file = join(directory, 'first-password');
+  writeKeyFile(file, `${password.reveal()}\n`);
+  return `password: in ${file}; remove the file after the first login`;
+}
+
+function makePassword(): string {
+  const group = (): string => Array.from({ length: GROUP_LENGTH }, () => ALPHABET[randomInt(ALPHABET.length)]).join('');
+  return Array.from({ length: GROUPS }, group).join('-');
+}
+
+function usableName(name: string): string {
+  const lower = name.toLowerCase();
+  return isUserName(lower) ? lower : 'admin';
+}

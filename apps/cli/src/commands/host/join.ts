@@ -1,0 +1,417 @@
+import { existsSync, rmSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
+import { isName, isProxyName } from '@xylem/base';
+import { parseHostPort, formatHostPort, setClientTransport, TransportSelector } from '@xylem/net';
+import type { TransportMode } from '@xylem/net';
+import { listListeningPorts } from '@xylem/platform';
+import { httpProxyUrlFor, MAX_CONFIG_BYTES, reachableHost, readYamlDocument } from '@xylem/service';
+import { EnrolmentError, isFleetSecret, joinByToken } from '@xylem/api';
+import { KeyFileError, parseFullJoinToken, readIdentityMetadata, writeKeyFile } from '@xylem/pki';
+import type { EnrolmentAddress, FullJoinToken, StoredIdentity } from '@xylem/pki';
+import { IdTokenError, joinByIdToken } from '@xylem/api/workloads';
+import type { Command } from 'commander';
+import { proxyTo } from '../../client/root-proxy-client.ts';
+import { loadTransportSettings, stateDirectory } from '../../client/config.ts';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { joinAsFleetDevice } from '../../host/fleet-join.ts';
+import { awaitReady } from '../../host/readiness.ts';
+import { withDirectoryOwnership, loopbackAddress, writeConfig } from '../../host/service-directory.ts';
+import {
+  addNetworkOptions,
+  describeReplacedNetworks,
+  offersMoreThanNodes,
+  readNetworkFlags,
+} from '../../host/network-flags.ts';
+import type { NetworkFlags, NetworkSettings } from '../../host/network-flags.ts';
+import { buildPortPrompt, defaultMemberName, localHostNode, readNodes, readPorts } from '../../host/nodes.ts';
+import type { NodeEntry } from '../../host/nodes.ts';
+import { chooseRunMode } from '../../host/run-mode.ts';
+import type { RunMode } from '../../host/run-mode.ts';
+import { offerSshLogins } from '../../host/ssh-server.ts';
+import { planSocketAccess } from '../../host/socket-access.ts';
+import { BOOT_SERVICES, SYSTEMD_SERVICES } from '../../host/boot-services.ts';
+import { append } from '../options.ts';
+import { disableProgress, withProgress } from '../../terminal/progress.ts';
+import { promptLine, promptSecret, canPrompt, canPromptSecret, readSecretInput } from '../../terminal/prompt.ts';
+import { shellCommand } from '../../terminal/quoting.ts';
+import { startService } from '../../host/services.ts';
+import type { Terminal } from '../../terminal/terminal.ts';
+import { readInputFile } from '../../terminal/text-file.ts';
+import { readIdTokenJoin, withWorkloadJoinOptions } from './workload-join.ts';
+import type { IdTokenJoin, WorkloadJoinFlags } from './workload-join.ts';
+
+export interface JoinFlags extends NetworkFlags, WorkloadJoinFlags {
+  /** Values of `--node`, such as `web=127.0.0.1:22`. */
+  readonly node?: readonly string[];
+  /** Overrides the address in the join token. */
+  readonly root?: readonly string[];
+  readonly transport?: TransportMode;
+  readonly name?: string;
+  readonly dir?: string;
+  readonly yes?: boolean;
+  readonly ssh?: boolean;
+  readonly createAccounts?: boolean;
+  readonly allowUpgrades?: boolean;
+  readonly start: boolean;
+}
+
+/** The inputs of a join, all gathered and validated before the single-use token is spent. */
+interface JoinPlan {
+  readonly line: FullJoinToken | IdTokenJoin;
+  readonly address: EnrolmentAddress;
+  readonly name: string;
+  readonly directory: string;
+  readonly nodes: readonly NodeEntry[];
+  readonly network: NetworkSettings;
+  readonly runner: RunMode;
+}
+
+type Note = (text: string) => void;
+
+const TOKEN_AS_ARGUMENT =
+  'do not pass the join token as an argument, where other users of this machine can read it; run xylem join with only its options and paste the token at the prompt';
+
+const SERVICES = { agent: 'leaf-agent', proxy: 'root-proxy' } as const;
+const DESCRIPTIONS = { agent: 'Xylem leaf agent', proxy: 'Xylem root proxy' } as const;
+const AGENT_OPS_PORT = 9_102;
+const PROXY_OPS_PORT = 9_101;
+const PEER_PORT = 7_201;
+const READY_DEADLINE_MS = 30_000;
+const READY = {
+  agent: ['the agent', 'users can now reach its nodes'],
+  proxy: ['the root proxy', 'agents will discover it automatically'],
+} as const;
+
+/** Enrols this machine in a root cluster and starts its service. Rejects with a CommandError. */
+async function joinCluster(words: readonly string[], flags: JoinFlags, note: Note): Promise<void> {
+  if (words.length > 0) throw new CommandError(STATUS.usage, TOKEN_AS_ARGUMENT);
+  if (flags.createAccounts === true && flags.ssh !== true)
+    throw new CommandError(STATUS.usage, '--create-accounts requires --ssh');
+  if (flags.createAccounts === true && process.platform !== 'linux')
+    throw new CommandError(STATUS.usage, '--create-accounts is available only on Linux; create the accounts by hand');
+  const plan = await planJoin(readIdTokenJoin(flags) ?? (await readLine(note)), flags, note);
+  const { directory } = plan;
+  try {
+    // The directory may belong to a service that an earlier join installed.
+    const member = await withDirectoryOwnership(directory, () => enrolAndConfigure(plan, flags, note));
+    await start(member, plan, flags, note);
+  } catch (error) {
+    throw toJoinError(error, join(directory, 'leaf-agent.yaml'));
+  }
+}
+
+/** The service that the join has configured. */
+interface Member {
+  readonly role: 'agent' | 'proxy';
+  /** Path of the configuration file. */
+  readonly file: string;
+  readonly ops: string;
+}
+
+function obtainIdentity(
+  { line, directory, name, address }: JoinPlan,
+  note: Note,
+): Promise<StoredIdentity & { readonly registryPort?: number | undefined }> {
+  if (!('token' in line)) return joinByIdToken({ ...line.workload, name }, directory, [address]);
+  const request = { directory, addresses: [address], domain: line.domain, token: line.token };
+  return isFleetSecret(line.token.secret.reveal())
+    ? joinAsFleetDevice({ ...request, name }, note)
+    : joinByToken({ ...request, as: { role: line.role, name } });
+}
+
+async function enrolAndConfigure(plan: JoinPlan, flags: JoinFlags, note: Note): Promise<Member> {
+  const { ssh, createAccounts } = flags;
+  const { line, directory, nodes } = plan;
+  const { role, domain } = line;
+  const transport = selectTransport(plan, flags);
+  const joined = await withProgress(`joining at ${formatHostPort(plan.address)}`, obtainIdentity(plan, note));
+  note(`joined ${domain} as ${joined.facts.identity}\n`);
+  const file = join(directory, `${SERVICES[role]}.yaml`);
+  const before = readExistingConfig(file);
+  const ops = before?.ops?.listen ?? (await loopbackAddress(role === 'agent' ? AGENT_OPS_PORT : PROXY_OPS_PORT));
+  const config =
+    role === 'agent' ? agentConfig(plan, joined.facts.identity) : proxyConfig(plan, before, joined.registryPort);
+  const settings = {
+    // Preserve keys that the operator added, except the HTTP proxy setting, which each join determines again.
+    ...before,
+    proxyFile: undefined,
+    transport: transport === 'auto' ? undefined : transport,
+    ...config,
+    ...plan.network,
+    ...(role === 'agent' && flags.allowUpgrades === true && { upgrade: { enabled: true } }),
+    domain,
+    identity: { dir: directory, ...('workload' in line && line.identityKeys) },
+    ops: { listen: ops },
+    log: before?.log ?? { level: 'warn' },
+  };
+  writeConfig(file, 'xylem join', settings);
+  note(replacedText(before?.nodes ?? [], nodes, file));
+  if (role === 'agent') {
+    note(describeReplacedNetworks(before, plan.network, file));
+    if (flags.subnet !== undefined || flags.dnsSuffix !== undefined)
+      note("to let users reach this agent's subnets and DNS suffixes, list them under networks in a policy rule\n");
+    const [, leaf = ''] = joined.facts.identity.split('/');
+    const sshAccounts = await offerSshLogins({ ssh, createAccounts, nodes, leaf, directory }, note);
+    if (sshAccounts !== undefined) writeConfig(file, 'xylem join', { ...settings, sshAccounts });
+  }
+  return { role, file, ops };
+}
+
+/**
+ * Makes this process connect as the agent will, and returns the transport mode. A fallback is remembered in the agent's
+ * directory, so that the agent starts without discovering it again. Root proxies always join directly.
+ */
+function selectTransport({ line, directory }: JoinPlan, { transport }: JoinFlags): TransportMode | undefined {
+  const agentFlags = {
+    ...(transport && { transport }),
+    config: join(directory, 'leaf-agent.yaml'),
+    identityDir: directory,
+  };
+  const selector = line.role === 'agent' ? new TransportSelector(loadTransportSettings(agentFlags)) : undefined;
+  setClientTransport(selector);
+  return selector?.mode;
+}
+
+/**
+ * Reads the join token from standard input. Tolerates line wrapping and a paste of the whole `echo ... | xylem join`
+ * command.
+ */
+async function readLine(note: Note): Promise<FullJoinToken> {
+  const pasted = await (canPromptSecret()
+    ? promptSecret('paste the join token', note)
+    : readSecretInput('-', 'join token'));
+  const [text = ''] = /xylem-join\.[^|]+/.exec(pasted.reveal().replaceAll(/\s/g, '')) ?? [];
+  const line = parseFullJoinToken(text);
+  if (line !== undefined) return line;
+  const remedy = 'copy the whole token, starting at "xylem-join.", or create a new one with xylem tokens add';
+  throw new CommandError(STATUS.usage, `invalid or incomplete join token; ${remedy}`);
+}
+
+async function planJoin(line: JoinPlan['line'], flags: JoinFlags, note: Note): Promise<JoinPlan> {
+  const { role } = line;
+  const address = withProxy(enrolmentAddress(line, flags.root?.[0]), note);
+  const name = memberName(role, flags.name);
+  const directory = resolve(flags.dir ?? join(stateDirectory(), SERVICES[role]));
+  assertDirectoryUsable(directory, role);
+  const file = join(directory, 'leaf-agent.yaml');
+  if (role === 'agent') await assertExistingConfigValid(file);
+  const network = role === 'agent' ? await readNetworkFlags(flags, readExistingConfig(file)) : {};
+  const nodes = role === 'agent' ? await checkedNodes(await chooseNodes(file, flags, network, note)) : [];
+  const runner = await chooseRunMode({ directory, yes: false, ...flags }, note, BOOT_SERVICES);
+  if (runner === 'unit' && 'workload' in line && line.identityKeys.githubAudience !== undefined)
+    throw new CommandError(
+      STATUS.usage,
+      'a system service cannot request ID tokens from GitHub Actions; run the agent within the job, without --yes',
+    );
+  return { line, address, name, directory, nodes, network, runner };
+}
+
+function enrolmentAddress({ address }: JoinPlan['line'], override: string | undefined): EnrolmentAddress {
+  const chosen = override === undefined ? address : parseHostPort(override);
+  if (chosen !== undefined && chosen.port > 0) return chosen;
+  if (override !== undefined)
+    throw new CommandError(STATUS.usage, `invalid --root ${JSON.stringify(override)}; write host:port`);
+  throw new CommandError(STATUS.usage, 'the join token contains no address; add --root <load balancer>:7200');
+}
+
+/** Adds the HTTP proxy that HTTPS_PROXY and NO_PROXY select for the address, if any. */
+function withProxy(address: EnrolmentAddress, note: Note): EnrolmentAddress {
+  const via = proxyTo(formatHostPort(address));
+  if (via !== undefined) note(`connecting through ${via.name} (from HTTPS_PROXY)\n`);
+  return { ...address, via };
+}
+
+function memberName(role: FullJoinToken['role'], override: string | undefined): string {
+  const name = override ?? defaultMemberName();
+  if (role === 'proxy' ? isProxyName(name) : isName(name)) return name;
+  const rule =
+    'use 1 to 63 letters, digits or hyphens, starting and ending with a letter or digit; a root proxy cannot be named enrol, join or registry';
+  throw new CommandError(STATUS.usage, `invalid --name ${JSON.stringify(name)}; ${rule}`);
+}
+
+/** Throws if the directory holds the identity of another kind of service, whose key the join would overwrite. */
+function assertDirectoryUsable(directory: string, role: FullJoinToken['role']): void {
+  const there = readIdentityMetadata(directory)?.identity;
+  if (there === undefined || there.startsWith(role === 'agent' ? 'leaf/' : `${role}/`)) return;
+  throw new CommandError(
+    STATUS.usage,
+    `${directory} holds the identity of ${there}; choose another directory with --dir`,
+  );
+}
+
+/**
+ * Returns the nodes from `--node` or from an earlier join, or else prompts the user to choose among the listening
+ * ports.
+ */
+async function chooseNodes(
+  file: string,
+  { node, yes }: JoinFlags,
+  network: NetworkSettings,
+  note: Note,
+): Promise<readonly NodeEntry[]> {
+  if (node !== undefined) return readNodes(node);
+  const before = readExistingConfig(file)?.nodes;
+  if (before !== undefined || offersMoreThanNodes(network)) return before ?? [];
+  const { text, usual } = buildPortPrompt(listListeningPorts());
+  if (yes === true && usual.length > 0) return localHostNode(usual);
+  if (!canPrompt()) throw new CommandError(STATUS.usage, 'no nodes to expose; add --node web=127.0.0.1:22');
+  const answer = await promptLine(text, note);
+  return localHostNode(answer === '' && usual.length > 0 ? usual : readPorts(answer));
+}
+
+/** Validates the nodes as the agent would, before the single-use token is spent. */
+async function checkedNodes(nodes: readonly NodeEntry[]): Promise<readonly NodeEntry[]> {
+  const { checkNodes } = await import('@xylem/leaf-agent/config');
+  const problems = checkNodes(nodes);
+  if (problems.length === 0) return nodes;
+  throw new CommandError(STATUS.usage, `invalid nodes: ${problems.join('\n')}`);
+}
+
+/**
+ * Returns a notice that lists the nodes removed by `--node` in configuration syntax, or an empty string if there are
+ * none.
+ */
+function replacedText(before: readonly NodeEntry[], nodes: readonly NodeEntry[], file: string): string {
+  const now = new Set(nodes.map((node) => JSON.stringify(node)));
+  const gone = before.map((node) => JSON.stringify(node)).filter((node) => !now.has(node));
+  if (gone.length === 0) return '';
+  const lines = gone.map((node) => `  - ${node}\n`).join('');
+  return `--node replaced these nodes from an earlier join; to keep them, add them to nodes in ${file}:\n${lines}`;
+}
+
+interface EarlierConfig extends NetworkSettings {
+  readonly nodes?: readonly NodeEntry[];
+  readonly ops?: { readonly listen?: string };
+  readonly log?: object;
+  readonly peer?: object;
+}
+
+/** Rejects if the configuration from an earlier join is now invalid, because the agent would not start with it. */
+async function assertExistingConfigValid(file: string): Promise<void> {
+  if (!existsSync(file)) return;
+  const { loadAgentConfig } = await import('@xylem/leaf-agent/config');
+  const earlier = loadAgentConfig({ argv: ['--config', file], env: {} });
+  if (earlier.kind !== 'invalid') return;
+  throw new CommandError(
+    STATUS.usage,
+    `the configuration from an earlier join is invalid; fix or delete it\n${earlier.text.trimEnd()}`,
+  );
+}
+
+/** Reads the configuration written by an earlier join, or returns null if there is none. */
+function readExistingConfig(file: string): EarlierConfig | null {
+  if (!existsSync(file)) return null;
+  const document = readYamlDocument(readInputFile(file, MAX_CONFIG_BYTES));
+  if (document.ok) return document.value as EarlierConfig | null;
+  throw new CommandError(STATUS.usage, `${file} is not valid YAML: ${document.errors[0]?.message}; fix or delete it`);
+}
+
+function agentConfig({ address, directory, nodes }: JoinPlan, identity: string): object {
+  const [, leaf = '', , agent = ''] = identity.split('/');
+  const root = formatHostPort(address);
+  return { leaf, agent, root, ...(address.via && { proxyFile: writeProxy(directory, root) }), nodes };
+}
+
+/**
+ * Saves the proxy URL to a private file, because the agent runs without this environment and the URL may contain a
+ * password.
+ */
+function writeProxy(directory: string, root: string): string {
+  const url = httpProxyUrlFor(root);
+  // The file name matters. In a file named http-proxy, the agent does not require TLS for an https:// URL, because
+  // format 2 added that prefix to URLs without a scheme.
+  const [name, other] = /^https:\/\//i.test(url) ? ['https-proxy', 'http-proxy'] : ['http-proxy', 'https-proxy'];
+  const file = join(directory, name);
+  writeKeyFile(file, `${url}\n`);
+  rmSync(join(directory, other), { force: true });
+  return file;
+}
+
+function proxyConfig({ address, name }: JoinPlan, before: EarlierConfig | null, registryPort = 7_100): object {
+  const registry = formatHostPort({ host: address.host, port: registryPort });
+  const advertise = formatHostPort({ host: reachableHost('0.0.0.0:0'), port: PEER_PORT });
+  return { id: name, registries: [registry], peer: { ...before?.peer, advertise } };
+}
+
+async function start({ role, file, ops }: Member, plan: JoinPlan, flags: JoinFlags, note: Note): Promise<void> {
+  const { runner, directory, nodes } = plan;
+  const service = SERVICES[role];
+  const args = [service, '--config', file];
+  // Grant socket access only for --node values. Nodes from an earlier join are not trusted, because they come from a
+  // file that the agent can write.
+  const sockets = flags.node === undefined || BOOT_SERVICES !== SYSTEMD_SERVICES ? undefined : planSocketAccess(nodes);
+  const unit = { args, description: DESCRIPTIONS[role], directory, socketDropIn: sockets?.dropIn };
+  const noteSockets = (): void => sockets?.notes.forEach((line) => note(`${line}\n`));
+  if (runner === 'none' && BOOT_SERVICES.has(directory)) {
+    noteSockets();
+    await BOOT_SERVICES.install(unit);
+    return note(`to apply the new configuration: ${BOOT_SERVICES.startCommand(directory, 'restart')}\n`);
+  }
+  if (runner === 'none') return note(`start it: xylem ${shellCommand(args)}\n`);
+  const connected = async (): Promise<void> => note(await readyText(role, ops));
+  if (runner === 'unit') {
+    noteSockets();
+    await BOOT_SERVICES.start(unit);
+    note(`${BOOT_SERVICES.name(directory)} is running; its configuration is ${file}\n`);
+    return connected();
+  }
+  note(`to start it again: xylem ${shellCommand(args)}\n`);
+  disableProgress();
+  void connected();
+  await startService(service, args.slice(1));
+}
+
+async function readyText(role: Member['role'], ops: string): Promise<string> {
+  const lacking = await withProgress('connecting', awaitReady(ops, READY_DEADLINE_MS));
+  const [service, then] = READY[role];
+  return lacking === undefined
+    ? `${service} is ready, and ${then}\n`
+    : `${service} is not ready (${lacking}); it will keep retrying; check its log for the cause\n`;
+}
+
+/**
+ * Converts a join failure to a CommandError. If the configuration file `before` exists, suggests starting that agent
+ * instead.
+ */
+function toJoinError(error: unknown, before: string): unknown {
+  if (error instanceof KeyFileError) {
+    return new CommandError(STATUS.usage, `${error.message}; choose the directory with --dir`, { cause: error });
+  }
+  if (error instanceof IdTokenError)
+    return new CommandError(error.isTemporary ? STATUS.temporary : STATUS.usage, error.message, { cause: error });
+  if (!(error instanceof EnrolmentError)) return error;
+  const again =
+    error.final && existsSync(before) && !BOOT_SERVICES.has(dirname(before))
+      ? `; or start the agent that already joined: xylem leaf-agent --config ${shellCommand([before])}`
+      : '';
+  const text = `${error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`}${again}`;
+  const status = error.stage !== 'answer' ? STATUS.unavailable : error.final ? STATUS.denied : STATUS.temporary;
+  return new CommandError(status, text, { cause: error });
+}
+
+/** Registers `xylem join`, which enrols leaf agents and root proxies. */
+export function addJoinCommand(program: Command, terminal: Terminal): void {
+  const command = addNetworkOptions(program.command('join'))
+    .description('join this machine to a root cluster, using a join token from standard input or an ID token')
+    .allowExcessArguments()
+    .option(
+      '--node <name=host:port>',
+      'expose a service as a node, such as web=127.0.0.1:22 or docker=unix:/run/docker.sock (repeatable)',
+      append,
+    )
+    .option('--name <name>', 'name of this agent or root proxy (default: the host name)')
+    .option(
+      '--dir <directory>',
+      'directory for the key and configuration (default on Linux: under /var/lib/xylem or ~/.local/state/xylem)',
+    )
+    .option('--root <host:port>', 'override the address in the join token', append)
+    .option('--yes', 'install a service that starts at boot, without prompting')
+    .option('--ssh', "configure this machine's SSH server to accept Xylem logins, without prompting")
+    .option('--create-accounts', 'with --ssh, create a missing Unix account when a permitted user first logs in')
+    .option('--allow-upgrades', 'let administrators upgrade this agent with xylem agents upgrade')
+    .option('--no-start', 'join and write the configuration, but do not start the service')
+    .action(async (_: unknown, self: Command) => {
+      await joinCluster(self.args, self.optsWithGlobals<JoinFlags>(), (text) => terminal.note(text));
+    });
+  withWorkloadJoinOptions(command);
+}

@@ -1,0 +1,89 @@
+/** Decides whether `xylem status` and `xylem doctor` use the user's login or inspect the services on this machine. */
+import { existsSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
+import type { Command } from 'commander';
+import { readLocalAddress, registryConfigFile } from '../../client/admin-route.ts';
+import { loadClientConfig } from '../../client/config.ts';
+import type { ClientConfig } from '../../client/config.ts';
+import { PACKAGED_ADMIN_DIRECTORY, PACKAGED_CONFIG_DIRECTORY } from '../../client/packaged-paths.ts';
+import { openIdentity } from '../../client/root-proxy-client.ts';
+import { describeElevation, findServiceDirectories, isAgentDirectory } from '../../host/installations.ts';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { readInputFile } from '../../terminal/text-file.ts';
+import { parseDocument } from 'yaml';
+import { DEFAULT_DOMAIN, connectionFlags } from '../options.ts';
+
+export const LOCAL_DIR_OPTION = [
+  '--dir <directory>',
+  'inspect the server, root proxy or agent in this directory instead of using your login',
+] as const;
+
+export interface LocalServer {
+  readonly adminDir: string;
+  /**
+   * Settings for connecting to a root proxy as the local administrator. Undefined if no root proxy address is known.
+   */
+  readonly config: ClientConfig | undefined;
+}
+
+export interface LocalServices {
+  readonly servers: readonly LocalServer[];
+  /** The directories of the agents. */
+  readonly agents: readonly string[];
+  /** The configuration files of the root proxies that are not part of a server. */
+  readonly rootProxies: readonly string[];
+}
+
+const TIMEOUT_MS = 10_000;
+/** The directories that hold the packaged registry's credentials and the packaged agent's configuration. */
+const PACKAGED_DIRECTORIES = [dirname(PACKAGED_ADMIN_DIRECTORY), PACKAGED_CONFIG_DIRECTORY];
+/** The configuration directory of a standalone root proxy that runs under systemd. */
+const SYSTEM_CONFIG = '/etc/xylem';
+
+/** Returns the services to inspect, or undefined if the command should use the login. */
+export function selectLocalServices(command: Command): LocalServices | undefined {
+  const { dir } = command.opts<{ dir?: string }>();
+  const flags = connectionFlags(command);
+  const namesLogin = (flags.root ?? flags.identityDir ?? flags.config) !== undefined;
+  if (dir === undefined && (namesLogin || hasValidLogin())) return undefined;
+  const directories = dir === undefined ? [...findServiceDirectories(dir), ...PACKAGED_DIRECTORIES] : [resolve(dir)];
+  const isServer = (directory: string): boolean => existsSync(join(directory, 'admin', 'cert.pem'));
+  const servers = directories.filter(isServer).map((directory) => describeServer(directory, flags.root));
+  const rootProxies = [...directories, ...(dir === undefined ? [SYSTEM_CONFIG] : [])]
+    .filter((directory) => !isServer(directory))
+    .map((directory) => join(directory, 'root-proxy.yaml'))
+    .filter((file) => existsSync(file));
+  const agents = directories.filter(isAgentDirectory);
+  if (servers.length + agents.length + rootProxies.length > 0) return { servers, agents, rootProxies };
+  if (dir === undefined) return undefined;
+  throw new CommandError(
+    STATUS.usage,
+    `found no server, root proxy or agent in ${dir}; check the path, or run this command ${describeElevation()}`,
+  );
+}
+
+function hasValidLogin(): boolean {
+  try {
+    openIdentity(loadClientConfig({})).close();
+    return true;
+  } catch (error) {
+    if (error instanceof CommandError) return false;
+    throw error;
+  }
+}
+
+/** Returns the settings with which the local administrator of the server or registry in `directory` connects. */
+export function describeServer(directory: string, given: readonly string[] | undefined): LocalServer {
+  const adminDir = join(directory, 'admin');
+  const registryFile = registryConfigFile(adminDir);
+  const own = readLocalAddress(join(directory, 'root-proxy.yaml'), 'listen') ?? readLocalAddress(registryFile, 'root');
+  const root = given ?? (own === undefined ? undefined : [own]);
+  const named: unknown = existsSync(registryFile)
+    ? parseDocument(readInputFile(registryFile)).get('domain')
+    : undefined;
+  const domain = typeof named === 'string' ? named : DEFAULT_DOMAIN;
+  return {
+    adminDir,
+    config: root && { root, isRootGiven: true, domain, timeoutMs: TIMEOUT_MS, identityDir: adminDir },
+  };
+}

@@ -1,0 +1,106 @@
+import { join } from 'node:path';
+import { escapeUnprintable, foldCase, formatPort } from '@xylem/base';
+import type { AgentConfig } from '@xylem/leaf-agent/config';
+import { formatColumns } from '@xylem/status';
+import type { Command } from 'commander';
+import { AGENT_CONFIG_FILE, findAgentDirectory, readAgentConfig } from '../../host/installations.ts';
+import { updateSocketGrants, updateSshTrust } from '../../host/node-access.ts';
+import { addNodeEntry, readNodeList, removeNodeEntry, writeNodeList } from '../../host/node-list-file.ts';
+import type { NodeListText } from '../../host/node-list-file.ts';
+import { readNodes } from '../../host/nodes.ts';
+import type { NodeEntry } from '../../host/nodes.ts';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { JSON_OPTION, formatJsonOutput } from '../../terminal/json.ts';
+import type { JsonFlag } from '../../terminal/json.ts';
+import type { Terminal } from '../../terminal/terminal.ts';
+import { addCommandGroup } from '../options.ts';
+
+interface NodesFlags extends JsonFlag {
+  readonly dir?: string;
+}
+
+interface NodeEdit {
+  readonly added: readonly NodeEntry[];
+  readonly apply: (list: NodeListText) => NodeListText;
+}
+
+/** Returns an agent's nodes as they appear in JSON output, with port ranges expanded. */
+export function summarizeNodes({ nodes }: AgentConfig): readonly NodeEntry[] {
+  return nodes.map(({ name, ports }) => ({
+    name,
+    ports: ports.map(({ port, address }) => ({ port: formatPort(port), address })),
+  }));
+}
+
+export function formatNodeTable(leaf: string, nodes: readonly NodeEntry[]): string {
+  const rows = nodes.flatMap(({ name, ports }) =>
+    ports.map(({ port, address }) => [`${foldCase(name)}.${leaf}`, String(port), address].map(escapeUnprintable)),
+  );
+  return `${formatColumns([['NODE', 'PORT', 'ADDRESS'], ...rows]).join('\n')}\n`;
+}
+
+async function printNodes(directory: string, json: boolean | undefined, terminal: Terminal): Promise<void> {
+  const config = await readAgentConfig(directory);
+  const nodes = summarizeNodes(config);
+  terminal.out(json === true ? formatJsonOutput({ site: config.leaf, nodes }) : formatNodeTable(config.leaf, nodes));
+}
+
+/** Validates and saves a change, then prints the resulting nodes. The running agent reloads the file by itself. */
+async function changeNodes({ added, apply }: NodeEdit, { dir, json }: NodesFlags, terminal: Terminal): Promise<void> {
+  const note = (text: string): void => terminal.note(text);
+  const directory = findAgentDirectory(dir);
+  const file = join(directory, AGENT_CONFIG_FILE);
+  const config = await readAgentConfig(directory);
+  const before = readNodeList(file);
+  const after = apply(before);
+  const { checkNodes } = await import('@xylem/leaf-agent/config');
+  const problems = checkNodes(after.nodes, config.ops.listen);
+  if (problems.length > 0) throw new CommandError(STATUS.usage, `invalid nodes: ${problems.join('\n')}`);
+  const change = { directory, leaf: config.leaf, before: before.nodes, after: after.nodes, added };
+  // Run this step first, because it contacts the root cluster and is the most likely to fail.
+  await updateSshTrust(change, note);
+  if (after.text !== before.text) writeNodeList(file, after);
+  note(
+    after.text === before.text
+      ? `${file} is unchanged\n`
+      : `saved ${file}; if the agent is running, it applies the change immediately\n`,
+  );
+  await updateSocketGrants(change, note);
+  await printNodes(directory, json, terminal);
+}
+
+const NODES_EXAMPLES = `
+Examples:
+  xylem nodes add db=10.0.0.5:5432             expose db.<site>:5432
+  xylem nodes add web:80=127.0.0.1:8080        expose local port 8080 as port 80 of node web
+  xylem nodes add docker=unix:/run/docker.sock
+  xylem nodes rm web:80                        remove one port
+  xylem nodes rm db                            remove a node`;
+
+/** Registers `xylem nodes`. */
+export function addNodesCommand(program: Command, terminal: Terminal): void {
+  const group = addCommandGroup(program, 'nodes', "list and change the nodes of this machine's agent");
+  group.addHelpText('after', NODES_EXAMPLES);
+  const command = (usage: string, description: string): Command =>
+    group
+      .command(usage)
+      .description(description)
+      .option(
+        '--dir <directory>',
+        "the agent's directory (default: found under /var/lib/xylem or ~/.local/state/xylem)",
+      )
+      .option(...JSON_OPTION);
+  command('ls', "list the agent's nodes with their ports and addresses").action(({ dir, json }: NodesFlags) =>
+    printNodes(findAgentDirectory(dir), json, terminal),
+  );
+  command('add <name[:port]=address...>', 'expose services as nodes, or add ports to existing nodes').action(
+    (texts: readonly string[], flags: NodesFlags) => {
+      const added = readNodes(texts, 'node');
+      return changeNodes({ added, apply: (list) => added.reduce(addNodeEntry, list) }, flags, terminal);
+    },
+  );
+  command('rm <name[:port]...>', 'remove nodes, or single ports of nodes').action(
+    (targets: readonly string[], flags: NodesFlags) =>
+      changeNodes({ added: [], apply: (list) => targets.reduce(removeNodeEntry, list) }, flags, terminal),
+  );
+}

@@ -1,0 +1,31 @@
+import type { Command } from 'commander';
+import { append } from '../options.ts';
+import type { Terminal } from '../../terminal/terminal.ts';
+import type { RestoreFlags } from '../../host/restore-command.ts';
+
+/** Registers `xylem restore`. The implementation is loaded on demand because it imports the registry. */
+export function addRestoreCommand(program: Command, terminal: Terminal): void {
+  program
+    .command('restore')
+    .description('restore a backup while xylem server or the registries are stopped')
+    .argument('<file>', 'file written by xylem backup, or - for standard input')
+    .option(
+      '--dir <directory>',
+      'data directory of xylem server (default: /var/lib/xylem/server or ~/.local/state/xylem/server)',
+    )
+    .option('--config <file>', 'restore into the store named in this registry configuration file')
+    .option('--passphrase-file <file>', 'read the passphrase from a file with mode 0600 (default: prompt for it)')
+    .option(
+      '--audit-log <path>',
+      "also replay withdrawals from this audit file or directory, such as another registry's (repeatable)",
+      append,
+    )
+    .option('--no-replay', 'do not read any audit log, so that removed users and revoked access come back')
+    .option('--policy <file>', "restore with this policy instead of the backup's")
+    .option('--force', 'overwrite an existing deployment, saving a copy of its records first')
+    .option('--check', 'verify the backup and show what a restore would withdraw, without restoring it')
+    .action(async (file: string, _: unknown, self: Command) => {
+      const { runRestore } = await import('../../host/restore-backup.ts');
+      await runRestore(file, self.optsWithGlobals<RestoreFlags>(), terminal);
+    });
+}

@@ -1,0 +1,187 @@
+import { existsSync, readFileSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
+import { isSea } from 'node:sea';
+import { isName } from '@xylem/base';
+import { parseHostPort } from '@xylem/net';
+import { MAX_CONFIG_BYTES, runService } from '@xylem/service';
+import { isCredentialProblem, formatCaPin } from '@xylem/api';
+import { writeKeyFile } from '@xylem/pki';
+import { withRegistry } from '../../client/admin-client.ts';
+import type { Registry } from '../../client/admin-client.ts';
+import { stateDirectory } from '../../client/config.ts';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { awaitReady } from '../../host/readiness.ts';
+import { withDirectoryOwnership } from '../../host/service-directory.ts';
+import { chooseRunMode } from '../../host/run-mode.ts';
+import { hasUnit, isLowPort, logCommand, startUnit, unitName } from '../../host/systemd.ts';
+import { disableProgress, withProgress } from '../../terminal/progress.ts';
+import { shellCommand } from '../../terminal/quoting.ts';
+import { readInputFile } from '../../terminal/text-file.ts';
+import { loadServer, serverAdminFlags, startCluster } from '../../host/server/cluster.ts';
+import type { ServerSettings } from '../../host/server/cluster.ts';
+import { prepareFiles, serverFiles } from '../../host/server/files.ts';
+import type { ServerAddresses, ServerFiles } from '../../host/server/files.ts';
+import { createFirstUser } from './first-user.ts';
+import { addToken, tokenRequest } from '../admin/tokens.ts';
+
+export interface ServerFlags extends ServerAddresses {
+  readonly dir?: string;
+  /** The site to print a join token for. The first start always prints one. */
+  readonly leaf?: string;
+  readonly user?: string;
+  readonly passwordFile?: string;
+  readonly yes?: boolean;
+  /** Suppresses the setup instructions. Set in the systemd unit, because the installing command prints them. */
+  readonly quiet?: boolean;
+}
+
+type Note = (text: string) => void;
+
+const FIRST_LEAF = 'site';
+const START_DEADLINE_MS = 30_000;
+/** Longer than the root proxy's drain timeout. */
+const STOP_DEADLINE_MS = 45_000;
+
+/**
+ * Runs a single-server root cluster until it is stopped, or installs it as a systemd service. Rejects with a
+ * CommandError.
+ */
+export async function runServer(flags: ServerFlags, isInteractive: boolean, note: Note): Promise<void> {
+  if (flags.leaf !== undefined && !isName(flags.leaf)) {
+    throw new CommandError(
+      STATUS.usage,
+      `invalid site name ${JSON.stringify(flags.leaf)}; use letters, digits and hyphens`,
+    );
+  }
+  const directory = resolve(flags.dir ?? join(stateDirectory(), 'server'));
+  const files = serverFiles(directory);
+  const { quiet = false, yes = false } = flags;
+  const isNew = await withDirectoryOwnership(directory, () => applyFlags(files, flags));
+  const mayInstall = !quiet && (isNew || yes || hasUnit(directory));
+  const runner = mayInstall ? await chooseRunMode({ directory, yes, start: true }, note) : 'terminal';
+  if (runner === 'unit') {
+    await install(files, note);
+    return note(await setupInstructions(loadServerOrThrow(files), files, flags, isInteractive));
+  }
+  disableProgress();
+  await runService({
+    name: 'xylem server',
+    load: () => loadServer(files),
+    async start(settings) {
+      const cluster = await startCluster(settings, files, note);
+      if (!quiet) note(await setupInstructions(settings, files, flags, isInteractive));
+      return cluster;
+    },
+    isConfiguration: isCredentialProblem,
+    stopDeadlineMs: () => STOP_DEADLINE_MS,
+  });
+}
+
+/**
+ * Writes the flags to the configuration, and resolves with whether the server is new. If the result is invalid, an
+ * existing configuration is restored, because the service would otherwise fail at its next start.
+ */
+async function applyFlags(files: ServerFiles, flags: ServerFlags): Promise<boolean> {
+  if (!existsSync(files.registry)) {
+    await prepareFiles(files, flags);
+    return true;
+  }
+  const before = [files.registry, files.proxy].map((file) => ({ file, text: readInputFile(file, MAX_CONFIG_BYTES) }));
+  try {
+    await prepareFiles(files, flags);
+    loadServerOrThrow(files);
+    return false;
+  } catch (error) {
+    for (const { file, text } of before) if (readInputFile(file, MAX_CONFIG_BYTES) !== text) writeKeyFile(file, text);
+    throw error;
+  }
+}
+
+/**
+ * Installs and starts the systemd unit. Root never runs the server from a service's directory, because an attacker who
+ * compromised the service could have written to it.
+ */
+async function install(files: ServerFiles, note: Note): Promise<void> {
+  const { proxy } = loadServerOrThrow(files);
+  const { directory } = files;
+  const args = ['server', '--quiet', '--dir', directory];
+  const listeners = [proxy.listen, proxy.http.listen ?? proxy.listen];
+  const needsLowPort = listeners.some((address) => isLowPort(parseHostPort(address)?.port ?? 0));
+  const configFiles = [files.registry, files.proxy];
+  await startUnit({ args, description: 'Xylem server', directory, needsLowPort, configFiles });
+  const lacking = await withProgress('starting the server', awaitReady(proxy.ops.listen, START_DEADLINE_MS));
+  if (lacking !== undefined) {
+    const problem = `${unitName(directory)} was started but is not ready (${lacking})`;
+    throw new CommandError(STATUS.unavailable, `${problem}; see: ${logCommand(directory)}`);
+  }
+  note(`${unitName(directory)} is running and will start at boot\n`);
+}
+
+function loadServerOrThrow(files: ServerFiles): ServerSettings {
+  const outcome = loadServer(files);
+  if (outcome.kind === 'loaded') return outcome.config;
+  throw new CommandError(STATUS.usage, outcome.text.trimEnd());
+}
+
+/** Returns the setup instructions, with the commands to run on other machines. */
+async function setupInstructions(
+  settings: ServerSettings,
+  files: ServerFiles,
+  { leaf, ...flags }: ServerFlags,
+  isInteractive: boolean,
+): Promise<string> {
+  const root = settings.registry.root ?? '';
+  const admin = dirname(files.directory) === stateDirectory() ? '' : ` --admin-dir ${shellCommand([files.admin])}`;
+  const { web, http } = settings.proxy;
+  const hasOwn = settings.registry.acme === undefined && web.cert === undefined && http.listen === undefined;
+  const warning = hasOwn
+    ? ' (browsers will warn about its certificate; get a trusted one with xylem server --acme EMAIL)'
+    : '';
+  return withRegistry(serverAdminFlags(settings, files), async (registry) => {
+    const login = await createFirstUser(registry, { ...flags, isInteractive, directory: files.directory });
+    const isFirst = login !== undefined;
+    const joins = isFirst || leaf !== undefined ? await joinInstructions(registry, leaf ?? FIRST_LEAF) : [];
+    const lines = [
+      `the server is reachable at ${root}${isLocal(root) ? ', from this network only; set a public address with --address NAME' : ''}`,
+      ...joins,
+      '',
+      'on your own machine:',
+      ...(login ?? loginInstructions(root, files, admin)).map((line) => `  ${line}`),
+      ...(isFirst ? ['  xylem ls', `  xylem ssh NODE.${leaf ?? FIRST_LEAF}`] : []),
+      '',
+      `in a browser: https://${root}/${warning}`,
+      `more machines: xylem tokens add --site NAME${admin}`,
+      `more users:    xylem users invite NAME --group team${admin}`,
+      '',
+    ];
+    return lines.join('\n');
+  });
+}
+
+async function joinInstructions(registry: Registry, leaf: string): Promise<readonly string[]> {
+  const { token } = await addToken(registry, tokenRequest({ role: 'agent', leaf, ttl: '1h' }));
+  return [
+    `to install xylem on other machines, copy this executable: ${ownFile()}`,
+    '',
+    'on a machine that you want to reach (the token is valid for one hour):',
+    `  echo ${token} | xylem join`,
+  ];
+}
+
+/** Returns the login and password reset instructions for a server that already has users. */
+function loginInstructions(root: string, { admin }: ServerFiles, adminFlag: string): readonly string[] {
+  const pin = formatCaPin(readFileSync(join(admin, 'ca.pem'), 'utf8'));
+  return [
+    `xylem login --root ${root} --user NAME --pin ${pin}`,
+    `to reset the password, run on this server: xylem users add NAME --replace${adminFlag}`,
+  ];
+}
+
+function ownFile(): string {
+  return isSea() ? process.execPath : 'dist/xylem-linux-*, built by npm run package in a checkout';
+}
+
+/** Reports whether an address is private (RFC 1918) or loopback. */
+function isLocal(root: string): boolean {
+  return /^(?:127\.|10\.|192\.168\.|172\.(?:1[6-9]|2\d|3[01])\.)/.test(root);
+}

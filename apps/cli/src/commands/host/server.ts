@@ -1,0 +1,41 @@
+import { Option } from 'commander';
+import type { Command } from 'commander';
+import type { Terminal } from '../../terminal/terminal.ts';
+import { append } from '../options.ts';
+import type { ServerFlags } from './run-server.ts';
+
+/** Registers `xylem server`. The implementation is loaded on demand because it imports the registry and root proxy. */
+export function addServerCommand(program: Command, terminal: Terminal): void {
+  program
+    .command('server')
+    .description('run a single-server root cluster and print the commands to join it')
+    .option('--address <host>', 'public host name or IP address of this server (default: detected)')
+    .option('--port <number>', 'public port for agents, clients and browsers (default: 7200)')
+    .option(
+      '--acme <email>',
+      "get a TLS certificate from Let's Encrypt and accept its terms of service; requires --address NAME and --port 443",
+    )
+    .option(
+      '--http-listen <host:port>',
+      'also accept plain HTTP from a load balancer or CDN that terminates TLS; --address then names that balancer (port 443)',
+    )
+    .option(
+      '--http-balancer <cidr>',
+      'trust X-Forwarded-For from this address or network (repeatable; default: this machine, if --http-listen is a loopback address)',
+      append,
+    )
+    .option('--leaf <name>', 'print a join command for this site (default on first start: "site")')
+    .option('--user <name>', 'name of the first user (default: your account name)')
+    .option(
+      '--password-file <file>',
+      'read the password of the first user from a file with mode 0600 (default: generate one)',
+    )
+    .option('--private <host>', 'private address at which root proxies on other machines can reach this server')
+    .option('--dir <directory>', 'data directory (default: /var/lib/xylem/server or ~/.local/state/xylem/server)')
+    .option('--yes', 'install a systemd service that starts at boot, without prompting')
+    .addOption(new Option('--quiet').hideHelp())
+    .action(async (_: unknown, self: Command) => {
+      const { runServer } = await import('./run-server.ts');
+      await runServer(self.opts<ServerFlags>(), process.stderr.isTTY, (text) => terminal.note(text));
+    });
+}

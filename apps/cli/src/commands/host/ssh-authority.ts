@@ -1,0 +1,30 @@
+import type { Command } from 'commander';
+import { loadClientConfig } from '../../client/config.ts';
+import { addClientCommand, connectionFlags } from '../options.ts';
+import { JSON_OPTION, formatJsonOutput } from '../../terminal/json.ts';
+import type { JsonFlag } from '../../terminal/json.ts';
+import type { Terminal } from '../../terminal/terminal.ts';
+import { fetchSshAuthorities } from '../connect/ssh.ts';
+
+const AUTHORITY_HINT = `# On NODE, run: sshd -T | grep trustedusercakeys
+# If that names a file, append the output below to it: sshd uses only one such file.
+# If it says none, save the output as /etc/ssh/xylem_authority, add the line
+#   TrustedUserCAKeys /etc/ssh/xylem_authority
+# at the top of /etc/ssh/sshd_config, and reload the SSH server.
+`;
+
+/** Registers `xylem ssh-authority`. */
+export function addSshAuthorityCommand(program: Command, terminal: Terminal): void {
+  addClientCommand(
+    program,
+    'ssh-authority <node.site[:port]>',
+    "print the CA public keys that a node's SSH server must trust to accept Xylem logins",
+  )
+    .option(...JSON_OPTION)
+    .action(async (node: string, { json }: JsonFlag, self: Command) => {
+      const lines = await fetchSshAuthorities(loadClientConfig(connectionFlags(self)), node);
+      if (json === true) return terminal.out(formatJsonOutput({ node, keys: lines }));
+      terminal.note(AUTHORITY_HINT.replace('NODE', node));
+      terminal.out(lines.map((line) => `${line}\n`).join(''));
+    });
+}

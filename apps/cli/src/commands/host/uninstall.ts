@@ -1,0 +1,64 @@
+import { isSea } from 'node:sea';
+import { isSystemAdministrator } from '@xylem/platform';
+import type { Command } from 'commander';
+import { ADMINISTRATOR_REQUIRED, BOOT_SERVICES } from '../../host/boot-services.ts';
+import { planUninstall } from '../../host/uninstall.ts';
+import type { UninstallPlan } from '../../host/uninstall.ts';
+import { confirmOrCancel } from '../../terminal/confirm.ts';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { JSON_OPTION, formatJsonOutput } from '../../terminal/json.ts';
+import type { JsonFlag } from '../../terminal/json.ts';
+import type { Terminal } from '../../terminal/terminal.ts';
+
+interface UninstallFlags extends JsonFlag {
+  readonly dir?: string;
+  readonly yes?: boolean;
+}
+
+function listLeftovers({ dataDirectories, agents, hasCreatedAccounts, unmanaged }: UninstallPlan): readonly string[] {
+  return [
+    ...dataDirectories.map((directory) => `${directory}, with its keys, configuration and any audit log or database`),
+    ...unmanaged.map(
+      (directory) => `any running process that uses ${directory}, because it is not a ${BOOT_SERVICES.kind}`,
+    ),
+    ...(hasCreatedAccounts ? ['the Unix accounts that were created at first login, and their home directories'] : []),
+    ...agents.map(
+      ({ site, name }) =>
+        `the agent's identity; an administrator revokes it with: xylem sites rm ${site} --agent ${name}`,
+    ),
+    ...(isSea() ? [`the program ${process.execPath}`] : []),
+  ];
+}
+
+function formatSection(heading: string, lines: readonly string[]): string {
+  return lines.length === 0 ? '' : `${heading}:\n${lines.map((line) => `  ${line}\n`).join('')}`;
+}
+
+async function uninstall({ dir, yes, json }: UninstallFlags, terminal: Terminal): Promise<void> {
+  const plan = await planUninstall(dir, (text) => terminal.note(text));
+  const removed = plan.steps.map(({ what }) => what);
+  const kept = listLeftovers(plan);
+  if (removed.length > 0) {
+    if (!isSystemAdministrator())
+      throw new CommandError(STATUS.denied, `removing ${removed.join(' and ')} requires ${ADMINISTRATOR_REQUIRED}`);
+    if (yes !== true) terminal.note(`${formatSection('this removes', removed)}${formatSection('and keeps', kept)}`);
+    await confirmOrCancel('uninstall?', yes, terminal);
+    // Ignore SIGHUP so that the remaining steps still run if stopping the agent closes the user's SSH session.
+    process.on('SIGHUP', () => undefined);
+    for (const { run } of plan.steps) await run();
+  }
+  if (json === true) return terminal.out(formatJsonOutput({ removed, kept, dataDirectories: plan.dataDirectories }));
+  const nothing = 'nothing to remove: found no service or SSH setup that xylem join or xylem server installed\n';
+  terminal.out(`${formatSection('removed', removed) || nothing}${formatSection('kept', kept)}`);
+}
+
+/** Registers `xylem uninstall`. */
+export function addUninstallCommand(program: Command, terminal: Terminal): void {
+  program
+    .command('uninstall')
+    .description("remove this machine's Xylem services and undo join --ssh; keys and data are kept")
+    .option('--dir <directory>', 'uninstall only the service in this directory (default: all)')
+    .option('--yes', 'do not ask for confirmation')
+    .option(...JSON_OPTION)
+    .action((flags: UninstallFlags) => uninstall(flags, terminal));
+}

@@ -1,0 +1,151 @@
+import { createHmac, randomUUID } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { errorMessage } from '@xylem/base';
+import { proxiedFetch } from '@xylem/net';
+import { readSecret } from '@xylem/pki';
+import type { AccessRequestView } from '@xylem/api';
+import type { AccessWebhookSettings } from '../config/access-request-settings.ts';
+import type { AccessEventKind } from './requests.ts';
+
+export interface AccessWebhookOptions extends AccessWebhookSettings {
+  /** Called when an event could not be delivered and is dropped. `detail` never contains the URL. */
+  readonly onFailure: (failure: { kind: string; request: string; detail: string }) => void;
+  /** Timeout for each delivery attempt. Defaults to 5 s. */
+  readonly timeoutMs?: number;
+  /** Delay before each retry. Defaults to 1 s and 5 s. */
+  readonly retryDelaysMs?: readonly number[];
+}
+
+interface Delivery {
+  readonly kind: AccessEventKind;
+  readonly request: string;
+  readonly body: string;
+}
+
+interface AttemptFailure {
+  readonly detail: string;
+  readonly isFinal: boolean;
+}
+
+const MAX_QUEUED = 100;
+const LOOPBACK = /^(?:localhost|127(?:\.\d+){3}|\[::1\])$/;
+
+/** Posts access request events to a webhook, in order and in the background. */
+export class AccessWebhook {
+  readonly #options: AccessWebhookOptions;
+  /** Pending deliveries. The first entry is the one in progress. */
+  readonly #queue: Delivery[] = [];
+  readonly #closed = new AbortController();
+
+  constructor(options: AccessWebhookOptions) {
+    this.#options = options;
+  }
+
+  /** Rejects if the URL or the signing key is unusable. The error names the configuration key. */
+  async check(): Promise<void> {
+    await this.#readSecrets();
+  }
+
+  /** Queues an event, or reports it as failed if the queue is full. */
+  send(kind: AccessEventKind, request: AccessRequestView): void {
+    if (this.#queue.length >= MAX_QUEUED) {
+      this.#options.onFailure({ kind, request: request.id, detail: `the queue is full (${MAX_QUEUED} events)` });
+      return;
+    }
+    const body = JSON.stringify({
+      id: randomUUID(),
+      event: kind,
+      text: formatChatText(kind, request),
+      request: { ...request, actions: undefined },
+    });
+    if (this.#queue.push({ kind, request: request.id, body }) === 1) void this.#drain();
+  }
+
+  close(): void {
+    this.#closed.abort();
+  }
+
+  async #drain(): Promise<void> {
+    const { onFailure, retryDelaysMs = [1_000, 5_000] } = this.#options;
+    for (let next = this.#queue[0]; next !== undefined; next = this.#queue[0]) {
+      let failure = await this.#attempt(next.body);
+      for (const delayMs of retryDelaysMs) {
+        if (failure === undefined || failure.isFinal) break;
+        await sleep(delayMs, undefined, { signal: this.#closed.signal }).catch(() => undefined);
+        failure = await this.#attempt(next.body);
+      }
+      this.#queue.shift();
+      if (failure !== undefined) onFailure({ kind: next.kind, request: next.request, detail: failure.detail });
+    }
+  }
+
+  async #attempt(body: string): Promise<AttemptFailure | undefined> {
+    const { timeoutMs = 5_000 } = this.#options;
+    if (this.#closed.signal.aborted) return { detail: 'the registry is stopping', isFinal: true };
+    const secrets = await this.#readSecrets().catch(errorMessage);
+    if (typeof secrets === 'string') return { detail: secrets, isFinal: false };
+    const time = Math.floor(Date.now() / 1_000);
+    const signature = createHmac('sha256', secrets.key).update(`${time}.${body}`).digest('hex');
+    const headers = { 'content-type': 'application/json', 'xylem-signature': `t=${time},v1=${signature}` };
+    const deadline = AbortSignal.timeout(timeoutMs);
+    const signal = AbortSignal.any([deadline, this.#closed.signal]);
+    try {
+      const response = await proxiedFetch(secrets.url, { method: 'POST', headers, body, signal, redirect: 'manual' });
+      await response.body?.cancel();
+      const { ok, status } = response;
+      if (ok) return undefined;
+      return { detail: `the webhook answered HTTP ${status}`, isFinal: status < 500 && ![408, 429].includes(status) };
+    } catch (error) {
+      if (deadline.aborted) return { detail: `the webhook did not answer within ${timeoutMs} ms`, isFinal: false };
+      // Report only the error code, because the error message may contain the secret URL.
+      const cause = error instanceof Error ? error.cause : undefined;
+      const code = cause instanceof Error && 'code' in cause ? ` (${String(cause.code)})` : '';
+      return { detail: `cannot connect to the webhook${code}`, isFinal: false };
+    }
+  }
+
+  async #readSecrets(): Promise<{ readonly url: URL; readonly key: string }> {
+    const read = async (key: keyof AccessWebhookSettings, what: string): Promise<string> => {
+      try {
+        return (await readSecret(this.#options[key], what)).reveal();
+      } catch (error) {
+        throw new Error(`accessRequests.webhook.${key}: ${errorMessage(error)}`, { cause: error });
+      }
+    };
+    const url = URL.parse(await read('urlFile', 'webhook URL'));
+    const isPrivate = url?.protocol === 'https:' || (url?.protocol === 'http:' && LOOPBACK.test(url.hostname));
+    if (url === null || !isPrivate || url.username !== '' || url.password !== '') {
+      const rule = 'an https:// URL without a user name; http:// is allowed only for localhost';
+      throw new Error(`accessRequests.webhook.urlFile: the file must contain ${rule}`);
+    }
+    return { url, key: await read('secretFile', 'webhook signing key') };
+  }
+}
+
+function formatChatText(kind: AccessEventKind, request: AccessRequestView): string {
+  const { id, target, duration, reason, expiresAt, decidedBy, revokedBy, comment } = request;
+  const what = `request ${id} by ${quote(request.user)} for ${quote(target)}`;
+  const note = comment === '' ? '' : ` Comment: ${quote(comment)}`;
+  switch (kind) {
+    case 'access.requested':
+      return `${quote(request.user)} requests ${quote(target)} for ${duration}. Reason: ${quote(reason)}\nTo approve: xylem access approve ${id}`;
+    case 'access.approved':
+      return `${quote(decidedBy ?? '')} approved ${what}, until ${expiresAt}.${note}`;
+    case 'access.denied':
+      return `${quote(decidedBy ?? '')} denied ${what}.${note}`;
+    case 'access.revoked':
+      return `${quote(revokedBy ?? '')} revoked ${what}.${note}`;
+    case 'access.expired':
+      return `The ${what} expired${decidedBy === null ? ' without a decision' : ''}.`;
+  }
+}
+
+/**
+ * Formats one line of text as a Markdown code span, escaped so that it cannot inject a link, a mention or formatting.
+ */
+function quote(text: string): string {
+  const escaped = text.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;');
+  // Insert a zero-width space after each @, because some chat servers act on mentions such as @everyone even inside
+  // code spans.
+  return `\`${escaped.replaceAll('`', "'").replaceAll(/\B@/g, '@\u200b')}\``;
+}

@@ -1,0 +1,91 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { StatusError } from '@xylem/grpc';
+import type { StreamPeer } from '@xylem/connection';
+import { identityUri } from '@xylem/pki';
+import type { AccessToken } from '@xylem/pki/statements';
+import { AdminService, admin } from '@xylem/wire/admin';
+import { RegistryService } from '@xylem/wire/registry';
+import { RegistryAuthorizer } from './authorizer.ts';
+import { adminMethod } from './method.ts';
+import { administerMethod } from './administer.ts';
+
+const DOMAIN = 'xylem.internal';
+const MINUTE_MS = 60_000;
+const AGENT = { role: admin.Role.ROLE_AGENT, leaf: 'berlin', name: '', ttlSeconds: 0 };
+
+const PROXY: StreamPeer = {
+  address: '192.0.2.1:1',
+  uris: [identityUri({ kind: 'proxy', proxy: 'p1' }, DOMAIN)],
+  notBeforeMs: 0,
+  notAfterMs: undefined,
+  certificate: undefined,
+  onEnding: () => () => undefined,
+};
+
+/**
+ * Calls Administer as a root proxy with a token for the given login. Resolves with the caller that AdminService sees.
+ */
+async function administer(
+  method: typeof AdminService.addToken | typeof AdminService.listTokens,
+  request: admin.AddTokenRequest,
+  login: { readonly ageMs?: number; readonly user?: string; readonly by?: AccessToken['by'] } = {},
+): Promise<string> {
+  const { ageMs = 0, user = 'root', by } = login;
+  const authorizer = new RegistryAuthorizer({
+    domain: DOMAIN,
+    isAdmin: (name) => name === 'root',
+    refusal: () => undefined,
+    audit: { record: () => undefined },
+  });
+  let actor = '';
+  const methods = [
+    adminMethod(authorizer, AdminService.addToken, async (_request, who) => {
+      actor = who;
+      return Promise.resolve({ token: '', fingerprint: '', expiresAtMs: 0n });
+    }),
+    adminMethod(authorizer, AdminService.listTokens, async (_request, who) => {
+      actor = who;
+      return Promise.resolve({ tokens: [], nextPageToken: '' });
+    }),
+  ];
+  const issuedAtMs = Date.now() - ageMs;
+  const content = { user, domain: DOMAIN, login: 'x', by };
+  const token = { kind: 'verified', content, issuedAtMs, expiresAtMs: Date.now() + MINUTE_MS, registry: 'r1' } as const;
+  const verifier = { accessToken: async () => Promise.resolve(token) };
+  const { call } = administerMethod({ domain: DOMAIN, authorizer, verifier, methods });
+  const asked = {
+    accessToken: 'token',
+    method: method.path,
+    request: Buffer.from(method === AdminService.addToken ? admin.AddTokenRequest.encode(request).finish() : []),
+  };
+  const bytes = Buffer.from(RegistryService.administer.requestSerialize(asked));
+  await call?.(bytes, { peer: PROXY, metadata: () => undefined });
+  return actor;
+}
+
+function refuses(why: RegExp): (error: unknown) => boolean {
+  return (error) => error instanceof StatusError && why.test(error.detail);
+}
+
+test('A39: web UI administrators need a recent login to make changes, but not to read', async () => {
+  assert.equal(await administer(AdminService.addToken, AGENT, { ageMs: 14 * MINUTE_MS }), 'user/root');
+  assert.equal(await administer(AdminService.listTokens, AGENT, { ageMs: 600 * MINUTE_MS }), 'user/root');
+  await assert.rejects(administer(AdminService.addToken, AGENT, { ageMs: 16 * MINUTE_MS }), refuses(/^Sign in again/));
+});
+
+test('A39: tokens of non-administrators and tokens from SSH key logins are rejected', async () => {
+  await assert.rejects(
+    administer(AdminService.listTokens, AGENT, { user: 'ada' }),
+    refuses(/restricted to administrators/),
+  );
+  await assert.rejects(
+    administer(AdminService.listTokens, AGENT, { by: 'ssh-key' }),
+    refuses(/cannot be used for administration/),
+  );
+});
+
+test('A39: the web UI can create join tokens only for agents', async () => {
+  const proxy = { ...AGENT, role: admin.Role.ROLE_PROXY, leaf: '' };
+  await assert.rejects(administer(AdminService.addToken, proxy), refuses(/can only create agent join tokens/));
+});

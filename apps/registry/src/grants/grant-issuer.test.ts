@@ -1,0 +1,122 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { status as Status } from '@grpc/grpc-js';
+import { CertificateIssuer, createRootCa } from '@xylem/pki';
+import { StatementSigner, StatementVerifier } from '@xylem/pki/statements';
+import { GrantIssuer } from './grant-issuer.ts';
+import type { GrantIssuerDeps } from './grant-issuer.ts';
+
+const DOMAIN = 'xylem.internal';
+const HOUR_MS = 3_600_000;
+const KEY = Buffer.alloc(91, 7);
+
+async function opened(changes: Partial<GrantIssuerDeps> = {}) {
+  const authority = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
+  const signer = new StatementSigner({ issuer: () => authority });
+  const verifier = new StatementVerifier({ domain: DOMAIN, trust: () => authority.ca });
+  const problems: string[] = [];
+  const permission = new GrantIssuer({
+    signer,
+    verifier,
+    refusal: () => undefined,
+    findUserState: () => undefined,
+    leafPolicies: { get: () => ({ statement: 'signed', validMs: 1 }) },
+    ready: async () => true,
+    ssh: {
+      answer: () => ({ certificate: '', logins: [], notAfterMs: 0, authorities: [], portAuthorities: [], denial: '' }),
+    },
+    published: () => undefined,
+    mfaSessions: { peek: () => 0, read: async () => 0 },
+    browserKeys: { assertion: async (user, app) => `${user} at ${app}` },
+    onProblem: (detail) => problems.push(detail),
+    now: () => 0,
+    ...changes,
+  });
+  const token = (lifetimeMs = HOUR_MS / 2): string =>
+    signer.accessToken({ user: 'alice', domain: DOMAIN, login: 'l1' }, lifetimeMs);
+  return { permission, verifier, token, problems };
+}
+
+test('a session is bound to the user, the calling root proxy and its key, and lasts 15 minutes', async () => {
+  const { permission, verifier, token } = await opened();
+  const { statement, validMs } = await permission.session(
+    { accessToken: token(), key: KEY, app: '', published: '' },
+    'p1',
+  );
+  const verdict = await verifier.session(statement);
+  assert.ok(verdict.kind === 'verified');
+  const { user, proxy, login, key } = verdict.content;
+  assert.deepEqual({ user, proxy, login, key }, { user: 'alice', proxy: 'p1', login: 'l1', key: KEY });
+  assert.equal(validMs, 900_000);
+});
+
+test('a session for a published service allows only that service', async () => {
+  const one = { at: '25565', user: 'alice', leaf: 'berlin', node: 'game', port: 25_565, sinceMs: 1_000, loginAtMs: 0 };
+  const published = (at: string) => (at === one.at ? one : undefined);
+  const { permission, verifier } = await opened({ published });
+  const asked = { accessToken: '', key: KEY, app: '', published: one.at };
+  const verdict = await verifier.session((await permission.session(asked, 'p1')).statement);
+  assert.ok(verdict.kind === 'verified');
+  assert.deepEqual([verdict.content.user, verdict.content.only], ['alice', 'game.berlin:25565']);
+  const denied = { code: Status.PERMISSION_DENIED };
+  await assert.rejects(permission.session({ ...asked, published: '1' }, 'p1'), denied);
+});
+
+test('a session expires no later than its access token', async () => {
+  const { permission, token } = await opened();
+  const { validMs } = await permission.session({ accessToken: token(60_000), key: KEY, app: '', published: '' }, 'p1');
+  assert.ok(validMs > 50_000 && validMs <= 60_000, `${validMs} ms`);
+});
+
+test('no session is issued for an invalid token or a revoked user', async () => {
+  const { permission } = await opened();
+  const denied = { code: Status.PERMISSION_DENIED };
+  await assert.rejects(permission.session({ accessToken: 'a.b.c', key: KEY, app: '', published: '' }, 'p1'), denied);
+  const refusal = (identity: string): string | undefined => (identity === 'user/alice' ? 'revoked' : undefined);
+  const { permission: strict, token } = await opened({ refusal });
+  await assert.rejects(strict.session({ accessToken: token(), key: KEY, app: '', published: '' }, 'p1'), denied);
+});
+
+test('nothing is signed for a request without a key or a valid name, or before the records are loaded', async () => {
+  const { permission, token } = await opened();
+  const invalid = { code: Status.INVALID_ARGUMENT };
+  await assert.rejects(
+    permission.session({ accessToken: token(), key: Buffer.alloc(0), app: '', published: '' }, 'p1'),
+    invalid,
+  );
+  await assert.rejects(
+    permission.session({ accessToken: token(), key: Buffer.alloc(1_000), app: '', published: '' }, 'p1'),
+    invalid,
+  );
+  await assert.rejects(permission.leafPolicy({ leaf: '*' }, 'p1'), invalid);
+  const early = await opened({ ready: async () => false });
+  const later = { code: Status.FAILED_PRECONDITION };
+  await assert.rejects(
+    early.permission.session({ accessToken: early.token(), key: KEY, app: '', published: '' }, 'p1'),
+    later,
+  );
+  await assert.rejects(early.permission.leafPolicy({ leaf: 'berlin' }, 'p1'), later);
+});
+
+test('a failure to sign a leaf policy is reported', async () => {
+  const leafPolicies = {
+    get: () => {
+      throw new Error('it is too long');
+    },
+  };
+  const { permission, problems } = await opened({ leafPolicies });
+  await assert.rejects(permission.leafPolicy({ leaf: 'berlin' }, 'p1'), { code: Status.FAILED_PRECONDITION });
+  assert.match(problems.join(), /berlin, so dials to it will fail: it is too long/);
+});
+
+test('a root proxy that exceeds the rate limit is throttled without affecting others', async () => {
+  const { permission } = await opened();
+  const ask = (proxy: string) => permission.leafPolicy({ leaf: 'berlin' }, proxy);
+  await assert.rejects(
+    async () => {
+      for (let times = 0; times < 20_000; times += 1) await ask('p1');
+    },
+    { code: Status.RESOURCE_EXHAUSTED },
+  );
+  assert.deepEqual(await ask('p2'), { statement: 'signed', validMs: 1 });
+});

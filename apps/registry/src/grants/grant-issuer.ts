@@ -1,0 +1,186 @@
+import { createPublicKey } from 'node:crypto';
+import type { KeyObject } from 'node:crypto';
+import { status as Status } from '@grpc/grpc-js';
+import { errorMessage, isName, isTargetHost, formatTarget, RateQuota } from '@xylem/base';
+import { StatusError } from '@xylem/grpc';
+import { MAX_SESSION_LIFETIME_MS } from '@xylem/pki/statements';
+import { publicationLoginId } from '@xylem/api';
+import type { AccessToken, StatementSigner, StatementVerifier, VerifiedStatement } from '@xylem/pki/statements';
+import type { registry as wire } from '@xylem/wire/registry';
+import { keyFingerprint } from '@xylem/pki';
+import { readsRuleRequirements } from '@xylem/policy';
+import type { MfaSessionStore } from '../mfa/mfa-sessions.ts';
+import type { UserState } from '../users/user-state-record.ts';
+import type { PublicationService } from '../publish/publications.ts';
+import type { SshCertificateIssuer } from './ssh-certificates.ts';
+import type { BrowserKeys } from '../ca/browser-keys.ts';
+import type { LeafPolicySigner } from './leaf-policies.ts';
+
+export interface GrantIssuerDeps {
+  readonly signer: Pick<StatementSigner, 'session' | 'mfa'>;
+  readonly mfaSessions: Pick<MfaSessionStore, 'read' | 'peek'>;
+  readonly verifier: Pick<StatementVerifier, 'accessToken'>;
+  /** Returns why a credential issued to `identity` at that time is revoked, or undefined if it is valid. */
+  readonly refusal: (identity: string, issuedAtMs: number) => string | undefined;
+  readonly findUserState: (user: string) => UserState | undefined;
+  readonly leafPolicies: Pick<LeafPolicySigner, 'get'>;
+  readonly browserKeys: Pick<BrowserKeys, 'assertion'>;
+  /** Looks up the publication at a public port or host name. */
+  readonly published: PublicationService['at'];
+  readonly ssh: Pick<SshCertificateIssuer, 'answer'>;
+  /** Waits up to `waitMs` for the store's records to load. Nothing is signed until they have. */
+  readonly ready: (waitMs: number) => Promise<boolean>;
+  /** Called when a leaf policy cannot be signed, which blocks all dials to that leaf cluster. */
+  readonly onProblem: (detail: string) => void;
+  /** Monotonic clock in milliseconds, used for rate limits. Defaults to `performance.now()`. */
+  readonly now?: () => number;
+}
+
+/**
+ * Rate limit on leaf policy requests per root proxy. After a policy change, a root proxy refetches the policy of every
+ * connected leaf cluster.
+ */
+const POLICY_LIMITS = { perSecond: 200, burst: 10_000 } as const;
+/**
+ * Rate limit on session requests per root proxy. A root proxy requests a session when a user connects, and refreshes
+ * the session every few minutes.
+ */
+const SESSION_LIMITS = { perSecond: 200, burst: 2_000 } as const;
+/** An uncompressed P-256 public key in SPKI format takes 91 bytes. */
+const MAX_KEY_BYTES = 128;
+const MAX_PROXIES = 4_096;
+/** How long a request waits for the initial load from the store, which normally takes milliseconds. */
+const READY_WAIT_MS = 1_000;
+
+/** Signs the statements that leaf agents use to authorize dials. Every method rejects with a StatusError. */
+export class GrantIssuer {
+  readonly #deps: GrantIssuerDeps;
+  readonly #policies = new RateQuota(POLICY_LIMITS, MAX_PROXIES);
+  readonly #sessions = new RateQuota(SESSION_LIMITS, MAX_PROXIES);
+
+  constructor(deps: GrantIssuerDeps) {
+    this.#deps = deps;
+  }
+
+  /** Returns a signed leaf policy. `proxy` is the name in the calling root proxy's certificate. */
+  async leafPolicy(
+    { leaf, capabilities }: wire.GetLeafPolicyRequest,
+    proxy: string,
+  ): Promise<wire.GetLeafPolicyResponse> {
+    this.#checkRateLimit(this.#policies, proxy);
+    if (!isName(leaf)) throw new StatusError(Status.INVALID_ARGUMENT, 'invalid leaf cluster name');
+    await this.#assertReady();
+    try {
+      const signed = this.#deps.leafPolicies.get(leaf, readsRuleRequirements(capabilities) ? 'current' : 'legacy');
+      if (signed.validMs > 0) return signed;
+    } catch (error) {
+      const detail = errorMessage(error);
+      this.#deps.onProblem(`cannot sign the policy for leaf cluster ${leaf}, so dials to it will fail: ${detail}`);
+      throw new StatusError(Status.FAILED_PRECONDITION, detail, { cause: error });
+    }
+    throw new StatusError(
+      Status.FAILED_PRECONDITION,
+      'cannot sign the leaf policy: the store has been unreachable for too long',
+    );
+  }
+
+  /** Returns a signed session. Rejects with PERMISSION_DENIED if the access token is invalid, expired or revoked. */
+  async session(request: wire.GetSessionRequest, proxy: string): Promise<wire.GetSessionResponse> {
+    const { accessToken, key, app, published } = request;
+    this.#checkRateLimit(this.#sessions, proxy);
+    if (key.length === 0 || key.length > MAX_KEY_BYTES) {
+      throw new StatusError(Status.INVALID_ARGUMENT, 'the root proxy sent a missing or invalid signing key');
+    }
+    await this.#assertReady();
+    if (published !== '') return this.#signPublishedSession(published, key, proxy);
+    const { content, issuedAtMs: loginAtMs, expiresAtMs } = await this.#verifyAccessToken(accessToken);
+    const { user, login } = content;
+    const { signer, browserKeys } = this.#deps;
+    const validMs = Math.floor(Math.min(MAX_SESSION_LIFETIME_MS, expiresAtMs - Date.now()));
+    if (validMs < 1_000) throw denied('the access token has expired');
+    const assertion = app === '' ? '' : await browserKeys.assertion(user, app, validMs);
+    if (assertion === undefined)
+      throw new StatusError(Status.FAILED_PRECONDITION, 'app signing keys are not available yet');
+    const statement = signer.session({ user, proxy, login, loginAtMs, key }, validMs);
+    const state = this.#deps.findUserState(user);
+    const account = state && { userId: state.id, userCreatedAtMs: BigInt(state.createdAtMs) };
+    return { statement, validMs, assertion, ...account, ...(await this.#proveMfa(request, content)) };
+  }
+
+  /** Signs a statement of when the user last verified a second factor. The statement is bound to the session's key. */
+  async #proveMfa(
+    { accessToken, key, wantsLatestMfa }: wire.GetSessionRequest,
+    { user, login }: AccessToken,
+  ): Promise<Pick<wire.GetSessionResponse, 'mfaProof'>> {
+    const { signer, mfaSessions } = this.#deps;
+    const mirrored = mfaSessions.peek(accessToken);
+    const verifiedAtMs = wantsLatestMfa === true ? await mfaSessions.read(accessToken).catch(() => mirrored) : mirrored;
+    const publicKey = verifiedAtMs > 0 ? parsePublicKey(key) : undefined;
+    if (publicKey === undefined) return {};
+    return { mfaProof: signer.mfa({ user, login, key: keyFingerprint(publicKey), verifiedAtMs }) };
+  }
+
+  /** Issues an SSH user certificate. Rejects with the same errors as `session`. */
+  async sshCertificate(
+    { accessToken, target, key: der }: wire.GetSshCertificateRequest,
+    proxy: string,
+  ): Promise<wire.GetSshCertificateResponse> {
+    this.#checkRateLimit(this.#sessions, proxy);
+    const key = parsePublicKey(der);
+    if (key === undefined || target === undefined || !isName(target.leaf) || !isTargetHost(target.node)) {
+      throw new StatusError(
+        Status.INVALID_ARGUMENT,
+        'invalid request: a node, a site and a P-256 or Ed25519 key are required',
+      );
+    }
+    await this.#assertReady();
+    const { user } = (await this.#verifyAccessToken(accessToken)).content;
+    const { certificate, logins, denial } = this.#deps.ssh.answer({ ...target, user, key, isForRootProxy: true });
+    return { certificate, logins: [...logins], denial };
+  }
+
+  /** Signs a session for anonymous clients of a published service. */
+  #signPublishedSession(at: string, key: Buffer, proxy: string): wire.GetSessionResponse {
+    const one = this.#deps.published(at);
+    if (one === undefined) throw denied(`nothing is published at ${at}`);
+    const { user, loginAtMs } = one;
+    const session = { user, proxy, login: publicationLoginId(at), loginAtMs, key, only: formatTarget(one) };
+    const validMs = MAX_SESSION_LIFETIME_MS;
+    return { statement: this.#deps.signer.session(session, validMs), validMs, assertion: '' };
+  }
+
+  async #verifyAccessToken(accessToken: string): Promise<VerifiedStatement<AccessToken>> {
+    const { verifier, refusal } = this.#deps;
+    const token = await verifier.accessToken(accessToken);
+    if (token.kind === 'refused') throw denied(`the access token was refused: ${token.detail}`);
+    const revoked = refusal(`user/${token.content.user}`, token.issuedAtMs);
+    if (revoked !== undefined) throw denied(revoked);
+    return token;
+  }
+
+  #checkRateLimit(quota: RateQuota, proxy: string): void {
+    const answer = quota.take(proxy, this.#deps.now?.() ?? performance.now());
+    if (answer.kind === 'granted') return;
+    const detail = `rate limit exceeded for root proxy ${proxy}; try again in ${answer.retryAfterMs} ms`;
+    throw new StatusError(Status.RESOURCE_EXHAUSTED, detail);
+  }
+
+  async #assertReady(): Promise<void> {
+    if (await this.#deps.ready(READY_WAIT_MS)) return;
+    throw new StatusError(Status.FAILED_PRECONDITION, 'the registry has not loaded the policy yet; try again');
+  }
+}
+
+function parsePublicKey(der: Uint8Array): KeyObject | undefined {
+  try {
+    const key = createPublicKey({ key: Buffer.from(der), format: 'der', type: 'spki' });
+    const { asymmetricKeyType: type, asymmetricKeyDetails: details } = key;
+    return type === 'ed25519' || details?.namedCurve === 'prime256v1' ? key : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+function denied(detail: string): StatusError {
+  return new StatusError(Status.PERMISSION_DENIED, detail);
+}

@@ -1,0 +1,124 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { encodeRecord, CertificateIssuer, createRootCa } from '@xylem/pki';
+import { StatementError, StatementSigner, StatementVerifier } from '@xylem/pki/statements';
+import type { LeafPolicy } from '@xylem/pki/statements';
+import type { Policy, Rule } from '@xylem/policy';
+import type { AccessSnapshot } from '../policy/active-policy.ts';
+import { LeafPolicySigner } from './leaf-policies.ts';
+
+const DOMAIN = 'xylem.internal';
+const MINUTE_MS = 60_000;
+
+const rule = (name: string, leaf: string): Rule => ({
+  name,
+  effect: 'allow',
+  subjects: [{ kind: 'group', group: 'dba' }],
+  leaves: [leaf],
+  targets: [{ node: 'db', ports: [5432] }],
+});
+
+function waitForRules(policy: Partial<Policy>, groups: AccessSnapshot['groups'] = new Map()): AccessSnapshot {
+  return {
+    version: 3,
+    policy: { groups: new Map(), admins: [], rules: [], cutOpenConnections: true, ...policy },
+    appsWithOptions: '',
+    temporaryRules: '',
+    canonical: '',
+    groups,
+    userLogins: new Map(),
+    published: new Map(),
+  };
+}
+
+/** Creates a signer over mutable records, with a helper that decodes its statements as an agent would. */
+async function signing(rules: AccessSnapshot) {
+  const authority = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
+  const signer = new StatementSigner({ issuer: () => authority });
+  const verifier = new StatementVerifier({ domain: DOMAIN, trust: () => authority.ca });
+  const store = { rules, records: [] as readonly string[], behindMs: 0, revision: 7n, now: 0 };
+  const policies = new LeafPolicySigner({
+    signer,
+    policy: {
+      get rules() {
+        return store.rules;
+      },
+    },
+    mirror: {
+      under: () => store.records,
+      get behindMs() {
+        return store.behindMs;
+      },
+      get revision() {
+        return store.revision;
+      },
+    },
+    now: () => store.now,
+  });
+  const read = async (leaf: string): Promise<LeafPolicy> => {
+    const verdict = await verifier.leafPolicy(policies.get(leaf).statement);
+    assert.ok(verdict.kind === 'verified');
+    return verdict.content;
+  };
+  return { store, policies, read };
+}
+
+const revoked = (identity: string, beforeMs: number): string => encodeRecord({ identity, beforeMs, reason: '' });
+
+test('a leaf cluster gets only its part of the policy, including stored group memberships', async () => {
+  const rules = waitForRules(
+    { rules: [rule('here', 'berlin'), rule('there', 'tokyo')] },
+    new Map([['alice', ['dba']]]),
+  );
+  const { read } = await signing(rules);
+  const { policy, policyVersion, revision, leaf } = await read('berlin');
+  assert.deepEqual([leaf, policyVersion, revision], ['berlin', 3, 7n]);
+  assert.deepEqual(
+    policy.rules.map(({ name }) => name),
+    ['here'],
+  );
+  assert.deepEqual(policy.groups, new Map([['dba', ['alice']]]));
+});
+
+test('a leaf policy lists revoked users, logins and root proxies, but no other identities', async () => {
+  const { store, read } = await signing(waitForRules({}));
+  store.records = [revoked('user/alice', 5), revoked('leaf/berlin/agent/a1', 6), revoked('proxy/p1', 7)];
+  assert.deepEqual(
+    (await read('berlin')).revoked,
+    new Map([
+      ['proxy/p1', 7],
+      ['user/alice', 5],
+    ]),
+  );
+});
+
+test('a statement is cached for a minute unless its inputs change', async () => {
+  const { store, policies } = await signing(waitForRules({}));
+  const first = policies.get('berlin');
+  store.now += MINUTE_MS - 1;
+  assert.deepEqual(policies.get('berlin'), { ...first, validMs: first.validMs - MINUTE_MS + 1 });
+  store.records = [revoked('user/alice', 5)];
+  assert.notEqual(policies.get('berlin').statement, first.statement);
+});
+
+test('while the store is unreachable, statements are signed only for the rest of the 15 minutes', async () => {
+  const { store, policies } = await signing(waitForRules({}));
+  store.behindMs = 10 * MINUTE_MS;
+  assert.equal(policies.get('berlin').validMs, 5 * MINUTE_MS);
+  store.behindMs = 15 * MINUTE_MS;
+  assert.deepEqual(policies.get('tokyo'), { statement: '', validMs: 0 });
+});
+
+test('a leaf policy holds 10,000 group members, and an oversized one fails with a remedy', async () => {
+  const members = (count: number): readonly string[] =>
+    Array.from({ length: count }, (_, index) => `person.${index.toString(36)}@example.com`);
+  const { store, read, policies } = await signing(
+    waitForRules({ rules: [rule('here', 'berlin')], groups: new Map([['dba', members(10_000)]]) }),
+  );
+  assert.equal((await read('berlin')).policy.groups.get('dba')?.length, 10_000);
+  store.rules = waitForRules({ rules: [rule('here', 'berlin')], groups: new Map([['dba', members(60_000)]]) });
+  assert.throws(
+    () => policies.get('berlin'),
+    (error) => error instanceof StatementError && /groups and patterns/.test(error.message),
+  );
+});

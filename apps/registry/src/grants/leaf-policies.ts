@@ -1,0 +1,116 @@
+import { REVOCATIONS_PREFIX } from '@xylem/pki';
+import type { SiteLabels } from '@xylem/policy/labels';
+import { MAX_POLICY_LIFETIME_MS, StatementError } from '@xylem/pki/statements';
+import type { LeafPolicy, LeafPolicyForm, StatementSigner } from '@xylem/pki/statements';
+import { slicePolicyForLeaf, mergeGroupMembers, selectUserLogins } from '@xylem/policy';
+import type { Policy } from '@xylem/policy';
+import type { ActivePolicy, AccessSnapshot } from '../policy/active-policy.ts';
+import type { StoreMirror } from '../store/mirror.ts';
+import { selectAgentRevocations } from '../ca/agent-revocations.ts';
+
+export interface LeafPolicySignerDeps {
+  readonly signer: Pick<StatementSigner, 'leafPolicy'>;
+  readonly policy: Pick<ActivePolicy, 'rules'>;
+  readonly mirror: Pick<StoreMirror, 'under' | 'behindMs' | 'revision'>;
+  /** Monotonic clock in milliseconds. Defaults to `performance.now()`. */
+  readonly now?: () => number;
+}
+
+export interface LeafPolicyStatement {
+  readonly statement: string;
+  readonly validMs: number;
+}
+
+interface Signed {
+  readonly statement: string;
+  /** The leaf cluster's labels at the time of signing. */
+  readonly labels: SiteLabels | undefined;
+  /** Signing time on the monotonic clock. */
+  readonly signedAt: number;
+  readonly expiresAt: number;
+}
+
+/**
+ * How long a signed statement is cached. All root proxies get the same statement, so each agent verifies it only once.
+ */
+const CACHE_TTL_MS = 60_000;
+
+/** Signs and caches the part of the policy that each leaf cluster's agents enforce. */
+export class LeafPolicySigner {
+  readonly #deps: LeafPolicySignerDeps;
+  readonly #signed = new Map<string, Signed>();
+  /** The inputs of the cached statements. The cache is cleared when they change. */
+  #rules: AccessSnapshot | undefined;
+  #records: readonly string[] = [];
+  #fullPolicy: Policy | undefined;
+  #revoked: ReadonlyMap<string, number> = new Map();
+
+  constructor(deps: LeafPolicySignerDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Returns the signed policy of a leaf cluster. Its validity is reduced by the time that the store has been
+   * unreachable, down to a `validMs` of 0. Throws a StatementError if the policy is too large.
+   */
+  get(leaf: string, form: LeafPolicyForm = 'current'): LeafPolicyStatement {
+    const { mirror } = this.#deps;
+    this.#refresh();
+    const now = (this.#deps.now ?? performance.now.bind(performance))();
+    const key = `${form} ${leaf}`;
+    const known = this.#signed.get(key);
+    const { siteLabels } = this.#deps.policy.rules.policy;
+    const labels = siteLabels?.get(leaf);
+    if (known !== undefined && known.labels === labels && now - known.signedAt < CACHE_TTL_MS)
+      return withRemainingValidity(known, now);
+    const validMs = Math.floor(MAX_POLICY_LIFETIME_MS - mirror.behindMs);
+    if (validMs < 1_000 || this.#rules === undefined) return { statement: '', validMs: 0 };
+    this.#fullPolicy ??= mergeGroupMembers(this.#rules.policy, this.#rules.groups);
+    const { version: policyVersion } = this.#rules;
+    const policy = slicePolicyForLeaf({ ...this.#fullPolicy, siteLabels }, leaf);
+    const content = { leaf, revision: mirror.revision, policyVersion, policy, revoked: this.#revoked };
+    const statement = this.#sign(content, this.#rules.userLogins, validMs, form);
+    const signed = { statement, labels, signedAt: now, expiresAt: now + validMs };
+    this.#signed.set(key, signed);
+    return withRemainingValidity(signed, now);
+  }
+
+  #sign(content: LeafPolicy, all: AccessSnapshot['userLogins'], validMs: number, form: LeafPolicyForm): string {
+    const { signer } = this.#deps;
+    if (form === 'legacy') return signer.leafPolicy(content, validMs, form);
+    const userLogins = selectUserLogins(content.policy, all);
+    try {
+      return signer.leafPolicy({ ...content, policy: { ...content.policy, userLogins } }, validMs, form);
+    } catch (error) {
+      // Users' own accounts must not make a policy too large to sign. Without them, agents go by the rule alone.
+      if (!(error instanceof StatementError) || userLogins.size === 0) throw error;
+      return signer.leafPolicy(content, validMs, form);
+    }
+  }
+
+  #refresh(): void {
+    const { policy, mirror } = this.#deps;
+    const records = mirror.under(REVOCATIONS_PREFIX);
+    if (this.#rules !== undefined && hasSameRules(policy.rules, this.#rules) && records === this.#records) return;
+    this.#signed.clear();
+    this.#fullPolicy = undefined;
+    this.#rules = policy.rules;
+    this.#records = records;
+    this.#revoked = selectAgentRevocations(records).revoked;
+  }
+}
+
+/** Whether two snapshots yield the same leaf policies, apart from those of leaf clusters whose labels differ. */
+function hasSameRules(a: AccessSnapshot, b: AccessSnapshot): boolean {
+  return (
+    a.version === b.version &&
+    a.groups === b.groups &&
+    a.userLogins === b.userLogins &&
+    a.policy.rules === b.policy.rules &&
+    (a.policy.siteLabels === undefined) === (b.policy.siteLabels === undefined)
+  );
+}
+
+function withRemainingValidity({ statement, expiresAt }: Signed, now: number): LeafPolicyStatement {
+  return { statement, validMs: Math.max(0, Math.floor(expiresAt - now)) };
+}

@@ -1,0 +1,130 @@
+import type { KeyObject } from 'node:crypto';
+import { formatTarget } from '@xylem/base';
+import type { Target } from '@xylem/base';
+import type { AuditLog } from '@xylem/audit';
+import { CLOCK_TOLERANCE_MS } from '@xylem/pki/statements';
+import { parseHostBoundLogin, SshLoginSigner, SshNodeAuthority } from '@xylem/pki';
+import type { SshCertificateResponse } from '@xylem/api';
+import { formatDenial } from '@xylem/policy';
+import type { ActivePolicy } from '../policy/active-policy.ts';
+import type { Keyring } from '../ca/keyring.ts';
+
+/** A request for a certificate that lets a user log in to one node with the given key. */
+export interface SshCertificateIssueRequest extends Target {
+  readonly user: string;
+  readonly key: KeyObject;
+  /** The requested login name. No certificate is issued unless the policy allows it. */
+  readonly login?: string | undefined;
+  /** Set if a root proxy holds the key. It uses the certificate for one login to this port, and the user never sees it. */
+  readonly isForRootProxy?: boolean;
+}
+
+export interface SshCertificateIssueResult {
+  /** The certificate, or an empty string if the request was denied. */
+  readonly certificate: string;
+  readonly logins: readonly string[];
+  readonly notAfterMs: number;
+  /** The node's CA public keys, as returned by `SshCertificateIssuer.authorities`. */
+  readonly authorities: readonly string[];
+  /** The reason for a denial, or an empty string if a certificate was issued. */
+  readonly denial: string;
+  readonly portAuthorities: readonly string[];
+  readonly portBound?: SshCertificateResponse['portBound'];
+}
+
+/** Certificate lifetime. An SSH session must start within it, but may last longer. */
+const LIFETIME_MS = 5 * 60_000;
+
+export interface SshCertificateIssuerDeps {
+  readonly keyring: Pick<Keyring, 'secrets'>;
+  readonly policy: ActivePolicy;
+  readonly audit: AuditLog;
+}
+
+/** Issues SSH user certificates for the login names that the policy allows. */
+export class SshCertificateIssuer {
+  readonly #deps: SshCertificateIssuerDeps;
+
+  constructor(deps: SshCertificateIssuerDeps) {
+    this.#deps = deps;
+  }
+
+  /** Returns the lines for the `TrustedUserCAKeys` file of the node, or of one port. There are two during a CA rotation. */
+  authorities(node: string, leaf: string, port?: number): readonly string[] {
+    return this.#deps.keyring.secrets.map((secret) => new SshNodeAuthority(secret, `${node}.${leaf}`, port).line);
+  }
+
+  answer({
+    user,
+    leaf,
+    node,
+    port,
+    key,
+    login,
+    isForRootProxy = false,
+  }: SshCertificateIssueRequest): SshCertificateIssueResult {
+    const { policy, audit, keyring } = this.#deps;
+    const question = { user, leaf, node, port };
+    const keys = { authorities: this.authorities(node, leaf), portAuthorities: this.authorities(node, leaf, port) };
+    const logins = policy.loginsFor(question);
+    const isWrongLogin = login !== undefined && logins.length > 0 && !logins.includes(login);
+    if (logins.length === 0 || isWrongLogin) {
+      const denial = isWrongLogin
+        ? `the policy does not allow the login name ${login}`
+        : formatDenial(policy.decide(question), question);
+      return { ...keys, certificate: '', logins, notAfterMs: 0, denial: this.#refuse(question, denial) };
+    }
+    const nowMs = Date.now();
+    // The certificate must not outlive a temporary SSH login name. Otherwise, a user with permanent access to the node
+    // could still start a session under that name after it has expired.
+    const notAfterMs = Math.min(nowMs + LIFETIME_MS, policy.findFirstLoginExpiry(question));
+    const [secret] = keyring.secrets;
+    const certify = (holder: KeyObject, accounts: readonly string[], onlyPort?: number): string =>
+      new SshNodeAuthority(secret, `${node}.${leaf}`, onlyPort).certify({
+        key: holder,
+        user,
+        logins: accounts,
+        notBeforeMs: nowMs - CLOCK_TOLERANCE_MS,
+        notAfterMs,
+      });
+    const details = { logins: logins.join(' '), port };
+    audit.record({ kind: 'user.ssh', actor: `user/${user}`, subject: `${node}.${leaf}`, outcome: 'done', details });
+    const issued = { ...keys, logins, notAfterMs, denial: '' };
+    const bound = isForRootProxy ? [] : policy.portBoundLoginsFor(question);
+    if (bound.length === 0) return { ...issued, certificate: certify(key, logins) };
+    const portBound = {
+      logins: [...bound],
+      certificate: certify(key, logins, port),
+      signerCertificate: certify(new SshLoginSigner(secret, user, question).publicKey, bound),
+    };
+    const shared = logins.filter((name) => !bound.includes(name));
+    return { ...issued, portBound, certificate: shared.length === 0 ? portBound.certificate : certify(key, shared) };
+  }
+
+  /**
+   * Signs a login with the key of `signerCertificate`. Returns the signature, or a message if it is refused.
+   *
+   * @param hostKey The key that an agent has attested for this port.
+   */
+  signLogin(question: Target & { readonly user: string }, hostKey: Buffer, data: Buffer): Buffer | string {
+    const { policy, keyring } = this.#deps;
+    const request = parseHostBoundLogin(data);
+    if (request === undefined)
+      return this.#refuse(
+        question,
+        'this account requires host-bound authentication (OpenSSH 8.9 or later on client and server)',
+      );
+    if (!request.hostKey.equals(hostKey))
+      return this.#refuse(question, `the host key does not match the SSH server at ${formatTarget(question)}`);
+    if (!policy.loginsFor(question).includes(request.login))
+      return this.#refuse(question, 'the policy does not allow this login name');
+    return new SshLoginSigner(keyring.secrets[0], question.user, question).sign(data);
+  }
+
+  /** Audits a refusal, and returns its cause. */
+  #refuse({ user, ...target }: Target & { readonly user: string }, cause: string): string {
+    const entry = { actor: `user/${user}`, subject: formatTarget(target), details: { cause } };
+    this.#deps.audit.record({ ...entry, kind: 'user.ssh-refused', outcome: 'denied' });
+    return cause;
+  }
+}

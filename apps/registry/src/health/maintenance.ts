@@ -1,0 +1,83 @@
+import { errorMessage } from '@xylem/base';
+import { EVENT } from '@xylem/service';
+import type { BucketStorage, Telemetry } from '@xylem/service';
+import type { RecordStore } from '@xylem/store';
+import type { AuditLog } from '@xylem/audit';
+import type { RegistryStore } from '../store/registry-store.ts';
+import type { Backup } from '../backup/archive.ts';
+import { auditRestore } from '../backup/restore-notice.ts';
+import { BackupSchedule } from '../backup/schedule.ts';
+import { takeBackup } from '../backup/take.ts';
+import type { RegistrySettings } from '../config.ts';
+import type { AuditHealth } from './audit-health.ts';
+import { StoreMonitor } from './store-monitor.ts';
+
+export interface RegistryMaintenanceDeps {
+  readonly settings: RegistrySettings;
+  readonly telemetry: Telemetry;
+  readonly audit: AuditLog;
+  readonly auditHealth: AuditHealth;
+  readonly storage: Pick<BucketStorage, 'problems'> | undefined;
+  readonly store: RecordStore;
+}
+
+interface Problem {
+  readonly component: string;
+  /** One line with the cause and the remedy. */
+  readonly detail: string;
+}
+
+/** Runs the registry's background maintenance: write checks, compaction and scheduled backups. */
+export class RegistryMaintenance {
+  readonly #deps: RegistryMaintenanceDeps;
+  readonly #monitor: StoreMonitor;
+  readonly #schedule: BackupSchedule | undefined;
+
+  constructor(deps: RegistryMaintenanceDeps) {
+    const { settings, telemetry, audit, store } = deps;
+    this.#deps = deps;
+    const compacts = settings.store.kind === 'embedded' || settings.store.compact !== false;
+    this.#monitor = new StoreMonitor(store.maintain(), telemetry, compacts);
+    this.#schedule =
+      settings.backup &&
+      new BackupSchedule({ settings: settings.backup, registry: settings.id, take: this.take, audit, telemetry });
+  }
+
+  async start(records: RegistryStore): Promise<void> {
+    const { audit, telemetry } = this.#deps;
+    await this.#monitor.start();
+    // If this fails, the restore notice stays in the store and the next start retries.
+    await auditRestore(records, audit).catch((error: unknown) => {
+      telemetry.log.warn(EVENT.auditFailed, { detail: `cannot record the restore: ${errorMessage(error)}` });
+    });
+    this.#schedule?.start();
+  }
+
+  /** Returns the problems that make logins, renewals and revocations fail even though the store is readable. */
+  writeProblems(): Problem[] {
+    const store = this.#monitor.problem;
+    const audit = this.#deps.auditHealth.problem;
+    return [
+      ...(store === undefined ? [] : [{ component: 'store', detail: `${store.detail}; ${store.remedy}` }]),
+      ...(audit === undefined ? [] : [{ component: 'audit', detail: audit }]),
+    ];
+  }
+
+  /** Returns all problems, for `xylem doctor`. */
+  problems(): Problem[] {
+    const backup = this.#schedule?.failure;
+    const storage = this.#deps.storage?.problems() ?? [];
+    return [
+      ...this.writeProblems(),
+      ...storage,
+      ...(backup === undefined ? [] : [{ component: 'backup', detail: backup }]),
+    ];
+  }
+
+  async close(): Promise<void> {
+    this.#monitor.close();
+    await this.#schedule?.close();
+  }
+
+  readonly take = (): Promise<Backup> => takeBackup(this.#deps.settings, this.#deps.store);
+}

@@ -1,0 +1,145 @@
+import type { SiteLabelMap } from '@xylem/policy/labels';
+import { REVOCATIONS_PREFIX, TRUST_KEY, decodeRevocation, decodeTrust, trustPem } from '@xylem/pki';
+import type { registry as wire } from '@xylem/wire/registry';
+import { readAcmeCertificate } from '../ca/acme/records.ts';
+import type { BrowserKeys } from '../ca/browser-keys.ts';
+import type { StoreMirror } from '../store/mirror.ts';
+import { buildLabelUpdates } from './label-updates.ts';
+
+/** The access control fields of a `Security` message. */
+export type SecurityPolicyFields = Pick<
+  wire.Security,
+  | 'policyVersion'
+  | 'policy'
+  | 'groups'
+  | 'published'
+  | 'appsWithOptions'
+  | 'appPins'
+  | 'temporaryRules'
+  | 'labelRules'
+  | 'rules'
+  | 'userLoginsDigest'
+>;
+
+type Listener = (message: wire.SessionResponse) => void;
+
+export interface SecurityBroadcasterOptions {
+  readonly mirror: StoreMirror;
+  /** Returns the current access control fields. */
+  readonly policy: () => SecurityPolicyFields;
+  /** Returns the trusted labels, as the same map until they change, or undefined if they are unreadable. */
+  readonly labels: () => SiteLabelMap | undefined;
+  readonly browserKeys: Pick<BrowserKeys, 'proxyKeys'>;
+}
+
+/**
+ * Sends the trusted roots, revocations, policy and labels to each root proxy after the welcome message and after every
+ * change. A label change sends only the labels of the affected leaf clusters.
+ */
+export class SecurityBroadcaster {
+  readonly #options: SecurityBroadcasterOptions;
+  readonly #listeners = new Set<Listener>();
+  readonly #stop: () => void;
+  #last: wire.Security | undefined;
+  #labels: SiteLabelMap | undefined;
+
+  constructor(options: SecurityBroadcasterOptions) {
+    this.#options = options;
+    this.#stop = options.mirror.onChange(() => this.#changed());
+  }
+
+  /**
+   * Calls the listener with the current state, if loaded, and on every change. Returns an unsubscribe function.
+   *
+   * @param readsRequirements Whether the root proxy has the capability `rule-requirements`.
+   */
+  subscribe(listener: Listener, readsRequirements = false): () => void {
+    const unused = readsRequirements
+      ? { policy: '', temporaryRules: undefined, labelRules: undefined }
+      : { rules: undefined };
+    const entry: Listener = ({ kind }) =>
+      listener({ kind: kind?.$case === 'security' ? { ...kind, value: { ...kind.value, ...unused } } : kind });
+    this.#listeners.add(entry);
+    if (this.#last !== undefined) {
+      this.#sendLabels(undefined, [entry]);
+      entry({ kind: { $case: 'security', value: this.#last } });
+    }
+    return () => void this.#listeners.delete(entry);
+  }
+
+  /** Checks for changes that do not come from the store mirror. */
+  refresh(): void {
+    // Send nothing before the initial load, because root proxies would take the empty state as authoritative.
+    if (this.#last !== undefined) this.#changed();
+  }
+
+  close(): void {
+    this.#stop();
+    this.#listeners.clear();
+  }
+
+  #changed(): void {
+    const next = this.#read();
+    const last = this.#last;
+    const before = this.#labels;
+    this.#labels = this.#options.labels();
+    if (last === undefined || this.#labels !== before) this.#sendLabels(before, [...this.#listeners]);
+    // Most store changes are joins and renewals, which do not affect this message.
+    if (last !== undefined && sameContent(last, next)) return;
+    this.#last = next;
+    for (const listener of [...this.#listeners]) listener({ kind: { $case: 'security', value: next } });
+  }
+
+  #sendLabels(before: SiteLabelMap | undefined, listeners: readonly Listener[]): void {
+    for (const value of buildLabelUpdates(before, this.#labels, this.#options.mirror.revision))
+      for (const listener of listeners) listener({ kind: { $case: 'labels', value } });
+  }
+
+  #read(): wire.Security {
+    const { mirror, policy, browserKeys } = this.#options;
+    const trustText = mirror.get(TRUST_KEY);
+    const page = readAcmeCertificate(mirror);
+    const trust = trustText === undefined ? undefined : decodeTrust(trustText);
+    return {
+      ...policy(),
+      revision: mirror.revision,
+      revocations: mirror.under(REVOCATIONS_PREFIX).flatMap((text) => {
+        const record = decodeRevocation(text);
+        return record === undefined ? [] : [{ ...record, beforeMs: BigInt(record.beforeMs) }];
+      }),
+      trust: trust === undefined ? '' : trustPem(trust),
+      trustGeneration: BigInt(trust?.generation ?? 0),
+      pageCertificate: page && { chain: page.cert, key: page.key },
+      browserKeys: browserKeys.proxyKeys,
+    };
+  }
+}
+
+/** Compares two messages. The policy can be a megabyte and this runs often, so it is not serialized again. */
+function sameContent(a: wire.Security, b: wire.Security): boolean {
+  return (
+    a.rules === b.rules &&
+    a.userLoginsDigest === b.userLoginsDigest &&
+    a.policy === b.policy &&
+    a.temporaryRules === b.temporaryRules &&
+    a.labelRules === b.labelRules &&
+    a.appsWithOptions === b.appsWithOptions &&
+    serializeContent(a) === serializeContent(b)
+  );
+}
+
+function serializeContent(security: wire.Security): string {
+  const { policyVersion, groups, revocations, trust, trustGeneration } = security;
+  const { pageCertificate, browserKeys, published } = security;
+  return JSON.stringify([
+    String(policyVersion),
+    groups,
+    revocations.map(({ identity, beforeMs, reason }) => [identity, String(beforeMs), reason]),
+    trust,
+    String(trustGeneration),
+    pageCertificate,
+    browserKeys?.keySet,
+    published,
+    security.appPins,
+  ]);
+}

@@ -1,0 +1,124 @@
+import { isName } from '@xylem/base';
+import type { Target } from '@xylem/base';
+import type { MethodBinding } from '@xylem/grpc';
+import { IDENTITIES_PREFIX, decodeIdentity, identityKey } from '@xylem/pki';
+import type { IdentityRecord } from '@xylem/pki';
+import { AdminService } from '@xylem/wire/admin';
+import type { admin } from '@xylem/wire/admin';
+import type { ActivePolicy } from '../policy/active-policy.ts';
+import type { LabelStore } from '../labels/label-store.ts';
+import type { IdentityStore } from '../ca/identities.ts';
+import type { JoinTokenStore } from '../ca/join-tokens.ts';
+import type { FleetServices } from '../fleet/open-fleet.ts';
+import { describeKnownAgent } from './inventory.ts';
+import { StoreDownError } from '../store/registry-store.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
+import { RegistryRequestError } from '../errors.ts';
+import type { RegistryAuthorizer } from '../api/authorizer.ts';
+import { adminMethod } from '../api/method.ts';
+import { readPage } from '../api/paging.ts';
+
+export interface SiteMethodDeps {
+  readonly authorizer: RegistryAuthorizer;
+  readonly store: RegistryStore;
+  readonly identities: IdentityStore;
+  readonly tokens: JoinTokenStore;
+  readonly fleet: FleetServices;
+  readonly activePolicy: ActivePolicy;
+  readonly labels: LabelStore;
+}
+
+const AGENTS_PREFIX = `${IDENTITIES_PREFIX}leaf/`;
+const FINGERPRINT_LENGTH = 8;
+
+/** Returns the handlers for ListAgents and RemoveSite. */
+export function siteMethods(deps: SiteMethodDeps): readonly MethodBinding[] {
+  const { authorizer, store } = deps;
+  return [
+    adminMethod(authorizer, AdminService.listAgents, async (request) => {
+      const { records, nextPageToken } = await readPage(
+        { store, prefix: AGENTS_PREFIX, decode: decodeIdentity, filter: isActive },
+        request,
+      );
+      return { agents: records.map((record) => describeKnownAgent(store.mirror, record)), nextPageToken };
+    }),
+    adminMethod(authorizer, AdminService.removeSite, (request, actor) => removeSite(deps, request, actor)),
+  ];
+}
+
+function isActive({ revoked }: IdentityRecord): boolean {
+  return revoked === undefined;
+}
+
+/**
+ * Removes a leaf cluster, or one of its agents. The revoked identity records stay in the store, because they are what
+ * prevents an expired certificate from being renewed. Repeating the call completes an interrupted removal.
+ */
+async function removeSite(
+  deps: SiteMethodDeps,
+  { leaf, agent, checkOnly }: admin.RemoveSiteRequest,
+  actor: string,
+): Promise<admin.RemoveSiteResponse> {
+  const { store, identities, tokens, activePolicy } = deps;
+  if (!isName(leaf) || (agent !== '' && !isName(agent)))
+    throw new RegistryRequestError('invalid', 'invalid site or agent name', 'see: xylem sites ls');
+  if (!activePolicy.known) throw new StoreDownError('the registry has not loaded the policy yet; try again');
+  const fingerprints = (await tokens.list())
+    .filter((token) => token.leaf === leaf && (agent === '' || token.name === agent))
+    .map(({ hash }) => hash.slice(0, FINGERPRINT_LENGTH));
+  const fleetFingerprints = (await deps.fleet.tokens.list())
+    .filter((token) => token.leaf === leaf && agent === '')
+    .map(({ hash }) => hash.slice(0, FINGERPRINT_LENGTH));
+  // Delete the join tokens first, so that no agent can join after the list of agents has been read.
+  if (!checkOnly) for (const fingerprint of fingerprints) await tokens.remove(fingerprint, actor);
+  if (!checkOnly) for (const fingerprint of fleetFingerprints) await deps.fleet.tokens.remove(fingerprint, actor);
+  const all = (await store.list(`${AGENTS_PREFIX}${leaf}/`, decodeIdentity))
+    .flatMap(({ record }) => (record !== undefined && isActive(record) ? [record] : []))
+    .map((record) => ({ identity: record.identity, ...describeKnownAgent(store.mirror, record) }));
+  const removed = all.filter((each) => agent === '' || each.agent === agent);
+  const remaining = all.filter((each) => !removed.includes(each));
+  const reason = agent === '' ? 'the site was removed' : 'the machine was removed';
+  if (!checkOnly) for (const { identity } of removed) await identities.revoke(identity, reason, actor);
+  // An agent that the store has lost may still hold a certificate. A preview omits it, so that a typo is noticed.
+  const named = `leaf/${leaf}/agent/${agent}`;
+  const isUnknown =
+    !checkOnly &&
+    agent !== '' &&
+    fingerprints.length === 0 &&
+    (await store.read(identityKey(named), String)).record === undefined;
+  if (isUnknown) await identities.revoke(named, reason, actor);
+  if (!checkOnly && agent === '') await deps.labels.removeSite(leaf, actor);
+
+  const nodesOf = (agents: typeof all): string[] => agents.flatMap(({ nodes }) => nodes.map(({ name }) => name));
+  const stillOffered = new Set(nodesOf(remaining));
+  const lostNodes =
+    remaining.length === 0 ? undefined : new Set(nodesOf(removed).filter((name) => !stillOffered.has(name)));
+  return {
+    agents: isUnknown ? [agent] : removed.map((each) => each.agent),
+    tokens: [...fingerprints, ...fleetFingerprints],
+    remainingAgents: remaining.length,
+    ...findReferences(activePolicy, leaf, lostNodes),
+  };
+}
+
+/**
+ * Finds the rules, web apps and publications that name a leaf cluster literally.
+ *
+ * @param nodes Restricts the search to references to these nodes.
+ */
+function findReferences(
+  { rules: { policy, published } }: ActivePolicy,
+  leaf: string,
+  nodes: ReadonlySet<string> | undefined,
+): Pick<admin.RemoveSiteResponse, 'rules' | 'apps' | 'published'> {
+  const isLost = (target: Target): boolean => target.leaf === leaf && (nodes?.has(target.node) ?? true);
+  const rules = policy.rules.filter(
+    ({ leaves, targets }) =>
+      leaves.includes(leaf) && (nodes === undefined || targets.some(({ node }) => nodes.has(node))),
+  );
+  return {
+    rules: rules.map(({ name }) => name),
+    apps: [...(policy.apps ?? [])].filter(([, app]) => isLost(app)).map(([host]) => host),
+    published: [...published.values()].filter(isLost).map(({ at }) => at),
+  };
+}

@@ -1,0 +1,400 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
+import { POLICY_KEY, USERS_PREFIX } from '@xylem/pki';
+import {
+  encodeAppsWithOptions,
+  readPolicy,
+  evaluatePolicy,
+  findSealRule,
+  findNextExpiry,
+  isAdmin,
+  allowedSshLogins,
+  listLoginExpiries,
+  listPortBoundLogins,
+} from '@xylem/policy';
+import type { PolicyDecision, PolicyQuery, Policy, Rule } from '@xylem/policy';
+import { ACCESS_REQUESTS_PREFIX, decodeAccessRequest } from '../access-requests/access-request-record.ts';
+import type { AccessRequestRecord } from '../access-requests/access-request-record.ts';
+import type { StoreMirror } from '../store/mirror.ts';
+import { decodePolicyRecord } from './policy-record.ts';
+import { findIsCluster, findReportedPorts, isAddressInGrantedSubnet, isAddressListedAsNode } from './listed-nodes.ts';
+import { SiteLabelReader } from './site-labels.ts';
+import { encodePolicyParts, listApprovedRules, withoutExpiredRestrictions } from './temporary-rules.ts';
+import type { RequestContext } from './temporary-rules.ts';
+import { UnconfirmedGroups, withUnconfirmedGroups } from './unconfirmed-groups.ts';
+import { decodeUser, getUserGroups, extractSshKey } from '../users/user-record.ts';
+import type { PublicationRecord, UserRecord } from '../users/user-record.ts';
+import { decodeUserState, userStateKey } from '../users/user-state-record.ts';
+
+/** A user and the port that they want to reach. */
+type UserTarget = Omit<PolicyQuery, 'groups' | 'nowMs'>;
+
+/** An immutable snapshot of the policy, group memberships and publications, ready for access decisions. */
+export interface AccessSnapshot {
+  /** Policy version, or 0 if no policy has been set. */
+  readonly version: number;
+  /** The stored policy, with the trusted labels and an expiring allow rule for each approved access request. */
+  readonly policy: Policy;
+  /** The policy as root proxies receive it. The next three fields hold it for older root proxies. */
+  readonly distributed: string;
+  readonly canonical: string;
+  /** The temporary allow rules, encoded as a separate canonical policy, or an empty string if there are none. */
+  readonly temporaryRules: string;
+  /** The rules with labels, encoded like `temporaryRules`. */
+  readonly labelRules: string;
+  /** The web apps that use HTTPS or options, as JSON. These apps are not included in `canonical`. */
+  readonly appsWithOptions: string;
+  /** Group memberships by user name. Users without groups are omitted. */
+  readonly groups: ReadonlyMap<string, readonly string[]>;
+  /** The additional SSH accounts from user records, by user name. Users without any are omitted. */
+  readonly userLogins: ReadonlyMap<string, readonly string[]>;
+  /** Publications by public port or host name, newest first. If two conflict, the older one wins. */
+  readonly published: ReadonlyMap<string, UserPublication>;
+}
+
+export type UserPublication = PublicationRecord & { readonly user: string };
+
+type PolicyRules = Pick<AccessSnapshot, 'version' | 'policy' | 'appsWithOptions'>;
+
+export interface ActivePolicyHooks {
+  /** Called if the stored policy cannot be parsed. All access is denied until it is replaced. */
+  readonly onUnreadable: (detail: string) => void;
+  /** Called when the stored policy was loaded but part of it needs an administrator's attention. */
+  readonly onNotice?: (detail: string) => void;
+  /** Returns the wall-clock time in milliseconds. */
+  readonly now: () => number;
+}
+
+const DENY_ALL_POLICY: Policy = { groups: new Map(), admins: [], rules: [], cutOpenConnections: true };
+const UNSET_POLICY: PolicyRules = {
+  version: 0,
+  policy: DENY_ALL_POLICY,
+  appsWithOptions: '',
+};
+const NO_RULES: AccessSnapshot = {
+  ...UNSET_POLICY,
+  ...encodePolicyParts(DENY_ALL_POLICY),
+  groups: new Map(),
+  userLogins: new Map(),
+  published: new Map(),
+};
+/** Minimum interval between refreshes. Agent renewals change unrelated records in bursts of hundreds. */
+const REFRESH_INTERVAL_MS = 50;
+/** How long to wait for a write to reach the mirror, which normally takes milliseconds. */
+const PROPAGATION_TIMEOUT_MS = 2_000;
+/** SSO group memberships expire without a store change, so they are re-evaluated at this interval. */
+const RECHECK_MS = 15_000;
+const MAX_NOTICES = 50;
+
+/**
+ * Holds the policy and users from this replica's store mirror, which may lag the store slightly. This class makes every
+ * access decision except whether a user may log in. That includes administrator checks and `xylem policy check`.
+ */
+export class ActivePolicy {
+  readonly #mirror: StoreMirror;
+  readonly #hooks: ActivePolicyHooks;
+  readonly #listeners = new Set<(rules: AccessSnapshot) => void>();
+  readonly #stop: () => void;
+  readonly #labelReader: SiteLabelReader;
+  #siteLabels: Policy['siteLabels'];
+  #rules = NO_RULES;
+  #stored = UNSET_POLICY;
+  /** The stored policy and the approved requests from which `#rules` was built. */
+  #combined = UNSET_POLICY;
+  #approvedRules: readonly Rule[] = [];
+  #requests: readonly AccessRequestRecord[] = [];
+  #requestTexts: readonly string[] = [];
+  /** Refreshes the rules when the next one expires. */
+  #expiry: NodeJS.Timeout | undefined;
+  #policyText: string | undefined;
+  #unconfirmed = new UnconfirmedGroups(DENY_ALL_POLICY);
+  /** Decoded user records by their stored text, so that only changed records are decoded again. */
+  #users: ReadonlyMap<string, UserRecord> = new Map();
+  #usersByName: ReadonlyMap<string, UserRecord> = new Map();
+  /** User names by SSH public key. */
+  #sshKeys: ReadonlyMap<string, string> = new Map();
+  /** Timer that starts after each refresh. Changes that arrive while it is running are applied when it fires. */
+  #throttle: NodeJS.Timeout | undefined;
+  #refreshPending = false;
+  readonly #recheck: NodeJS.Timeout;
+
+  constructor(mirror: StoreMirror, hooks: ActivePolicyHooks) {
+    this.#mirror = mirror;
+    this.#hooks = hooks;
+    this.#labelReader = new SiteLabelReader(mirror, hooks.onUnreadable);
+    this.#stop = mirror.onChange(() => this.#mirrorChanged());
+    this.#recheck = setInterval(() => this.#refresh(), RECHECK_MS);
+    this.#refresh();
+  }
+
+  get rules(): AccessSnapshot {
+    return this.#rules;
+  }
+
+  /** All stored access requests. */
+  get requests(): readonly AccessRequestRecord[] {
+    return this.#requests;
+  }
+
+  /** The state against which access requests are checked. */
+  get requestContext(): RequestContext {
+    const { groups } = this.#rules;
+    const policy = { ...this.#stored.policy, siteLabels: this.#siteLabels };
+    return { policy, groups, findUser: (name) => this.user(name), nowMs: this.#hooks.now() };
+  }
+
+  /** Waits up to 2 s for a stored access request to take effect, so that callers can read their own writes. */
+  async waitForRequest({ id, status }: AccessRequestRecord): Promise<void> {
+    const deadline = performance.now() + PROPAGATION_TIMEOUT_MS;
+    const isVisible = (): boolean => this.#requests.some((request) => request.id === id && request.status === status);
+    while (!isVisible() && performance.now() < deadline) await sleep(REFRESH_INTERVAL_MS / 2);
+  }
+
+  /** Returns the user's groups, excluding those that the policy itself defines. */
+  getUserGroups(user: string): readonly string[] {
+    return this.#rules.groups.get(user) ?? [];
+  }
+
+  /**
+   * Decides whether the policy allows a dial.
+   *
+   * @param extra Additional groups to assume, for simulating an SSO login in `xylem policy check`.
+   */
+  decide(question: UserTarget, extra: readonly string[] = []): PolicyDecision {
+    return evaluatePolicy(this.#rules.policy, this.#buildQuery(question, extra));
+  }
+
+  /** Returns the name of a rule that requires a sealed lane for the dial, if there is one. */
+  sealRuleFor(question: UserTarget): string | undefined {
+    return findSealRule(this.#rules.policy, this.#buildQuery(question))?.name;
+  }
+
+  /** Returns the SSH login names that the policy allows. `extra` has the same meaning as in `decide`. */
+  loginsFor(question: UserTarget, extra: readonly string[] = []): readonly string[] {
+    return allowedSshLogins(this.#rules.policy, this.#buildQuery(question, extra), this.user(question.user)?.logins);
+  }
+
+  /** Returns those of `loginsFor` that the user lacks on another SSH server of the node. */
+  portBoundLoginsFor(question: UserTarget): readonly string[] {
+    const reported = findReportedPorts(this.#mirror, question);
+    return listPortBoundLogins(
+      this.#rules.policy,
+      this.#buildQuery(question),
+      reported,
+      this.user(question.user)?.logins,
+    );
+  }
+
+  /**
+   * Returns the earliest expiry among the SSH login names that the user has on the target, or Infinity if none expires.
+   */
+  findFirstLoginExpiry(question: UserTarget): number {
+    return Math.min(...listLoginExpiries(this.#rules.policy, this.#buildQuery(question)).values());
+  }
+
+  #buildQuery(question: UserTarget, extra: readonly string[] = []): PolicyQuery {
+    const groups = [...this.getUserGroups(question.user), ...extra];
+    const isListedNode = question.isListedNode ?? this.isNode(question);
+    const isCluster = question.isCluster ?? findIsCluster(this.#mirror, question);
+    return { ...question, groups, isListedNode, isCluster, nowMs: this.#hooks.now() };
+  }
+
+  /** Reports whether the target is a node rather than a host in a network. */
+  isNode(target: Pick<PolicyQuery, 'leaf' | 'node'>): boolean {
+    if (target.node.includes('.')) return false;
+    return !isAddressInGrantedSubnet(this.#rules.policy, target) || this.isAddressListedAsNode(target);
+  }
+
+  /** Reports whether an agent has a node with this name, although the name is also an address. */
+  isAddressListedAsNode(target: Pick<PolicyQuery, 'leaf' | 'node'>): boolean {
+    return isAddressListedAsNode(this.#mirror, target);
+  }
+
+  /** Returns the user's record, or undefined if the user does not exist. */
+  user(name: string): UserRecord | undefined {
+    const record = this.#usersByName.get(name);
+    if (record === undefined || record.createdAtMs !== undefined) return record;
+    // A format 2 registry drops the creation time, which tells a user's access requests from those of a predecessor.
+    const state = decodeUserState(this.#mirror.get(userStateKey(name)) ?? '');
+    const createdAtMs = state?.isRemoved === true ? state.revokedBeforeMs : state?.createdAtMs;
+    return { ...record, createdAtMs };
+  }
+
+  /** Returns the name of the user who owns an SSH key, given in base64-encoded SSH wire format. */
+  userOfSshKey(key: string): string | undefined {
+    return this.#sshKeys.get(key);
+  }
+
+  isAdmin(user: string): boolean {
+    return isAdmin(this.#rules.policy, user, this.getUserGroups(user));
+  }
+
+  /** Whether the records have been loaded from the store. Decisions made before that are not meaningful. */
+  get known(): boolean {
+    return this.#mirror.revision > 0n;
+  }
+
+  /** Waits up to `waitMs` for the records to be loaded, and resolves with whether they were. */
+  async waitUntilLoaded(waitMs: number): Promise<boolean> {
+    if (this.known) return true;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const late = setTimeout(resolve, waitMs);
+    const stop = this.#mirror.onChange(resolve);
+    await promise;
+    clearTimeout(late);
+    stop();
+    return this.known;
+  }
+
+  /** Waits up to 2 s for the rules to satisfy a predicate, so that callers can read their own writes. */
+  async until(predicate: (rules: AccessSnapshot) => boolean): Promise<void> {
+    if (predicate(this.#rules)) return;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const late = setTimeout(resolve, PROPAGATION_TIMEOUT_MS);
+    const stop = this.onChange((rules) => {
+      if (predicate(rules)) resolve();
+    });
+    await promise;
+    clearTimeout(late);
+    stop();
+  }
+
+  /** Registers a change listener and returns a function that removes it. */
+  onChange(listener: (rules: AccessSnapshot) => void): () => void {
+    const entry = (rules: AccessSnapshot): void => listener(rules);
+    this.#listeners.add(entry);
+    return () => void this.#listeners.delete(entry);
+  }
+
+  /** Stops following the store. Safe to call more than once. */
+  close(): void {
+    this.#stop();
+    clearTimeout(this.#throttle);
+    clearTimeout(this.#expiry);
+    clearInterval(this.#recheck);
+    this.#listeners.clear();
+  }
+
+  #mirrorChanged(): void {
+    if (this.#throttle !== undefined) {
+      this.#refreshPending = true;
+      return;
+    }
+    this.#refresh();
+    this.#throttle = setTimeout(() => {
+      this.#throttle = undefined;
+      if (!this.#refreshPending) return;
+      this.#refreshPending = false;
+      this.#mirrorChanged();
+    }, REFRESH_INTERVAL_MS);
+  }
+
+  #refresh(): void {
+    this.#stored = this.#loadPolicy() ?? this.#stored;
+    const [groups, published] = [this.#loadGroups(), indexPublications(this.#users.values())];
+    const siteLabels = this.#labelReader.read();
+    this.#siteLabels = siteLabels;
+    const combined = this.#combinePolicy(groups);
+    const before = this.#rules;
+    const hasSameGroups = sameGroups(groups, before.groups);
+    const logins = indexUserLogins(this.#users.values());
+    const userLogins = sameGroups(logins, before.userLogins) ? before.userLogins : logins;
+    const isSame =
+      hasSameGroups &&
+      userLogins === before.userLogins &&
+      siteLabels === before.policy.siteLabels &&
+      isDeepStrictEqual(published, before.published);
+    if (combined === undefined && isSame) return;
+    const policy = { ...(combined ?? before).policy, siteLabels };
+    this.#rules = {
+      ...before,
+      ...combined,
+      policy,
+      groups: hasSameGroups ? before.groups : groups,
+      userLogins,
+      published,
+    };
+    for (const listener of [...this.#listeners]) listener(this.#rules);
+  }
+
+  /** Applies access requests and expiries to the stored policy. Returns undefined if the result has not changed. */
+  #combinePolicy(
+    groups: AccessSnapshot['groups'],
+  ): Omit<AccessSnapshot, 'groups' | 'userLogins' | 'published'> | undefined {
+    const texts = this.#mirror.under(ACCESS_REQUESTS_PREFIX);
+    if (texts !== this.#requestTexts) this.#requests = texts.flatMap((text) => decodeAccessRequest(text) ?? []);
+    this.#requestTexts = texts;
+    const context = { ...this.requestContext, groups };
+    const { nowMs } = context;
+    const stored = this.#stored;
+    const approved = listApprovedRules(this.#requests, context);
+    const rules = [...withoutExpiredRestrictions(stored.policy.rules, nowMs), ...approved];
+    const untilNextMs = findNextExpiry({ rules }, nowMs) - nowMs;
+    clearTimeout(this.#expiry);
+    if (untilNextMs <= RECHECK_MS) this.#expiry = setTimeout(() => this.#refresh(), untilNextMs);
+    const isSame = stored === this.#combined && rules.length === this.#rules.policy.rules.length;
+    if (isSame && isDeepStrictEqual(approved, this.#approvedRules)) return undefined;
+    this.#combined = stored;
+    this.#approvedRules = approved;
+    const policy = { ...stored.policy, rules };
+    return { ...stored, policy, ...encodePolicyParts(policy) };
+  }
+
+  /** Parses the stored policy. Returns undefined if it has not changed. */
+  #loadPolicy(): PolicyRules | undefined {
+    const text = this.#mirror.get(POLICY_KEY);
+    if (text === this.#policyText) return undefined;
+    this.#policyText = text;
+    if (text === undefined) return UNSET_POLICY;
+    const record = decodePolicyRecord(text);
+    const outcome = record && readPolicy(record.yaml);
+    if (record !== undefined && outcome?.ok === true) {
+      for (const notice of outcome.notices.slice(0, MAX_NOTICES)) this.#hooks.onNotice?.(notice);
+      this.#unconfirmed = new UnconfirmedGroups(outcome.policy);
+      const policy = withUnconfirmedGroups(outcome.policy);
+      const appsWithOptions = encodeAppsWithOptions(policy.apps);
+      return { version: record.version, policy, appsWithOptions };
+    }
+    this.#hooks.onUnreadable(
+      `${POLICY_KEY} is not a valid policy for this release, so all access is denied; set the policy again`,
+    );
+    return { ...UNSET_POLICY, version: record?.version ?? 0 };
+  }
+
+  #loadGroups(): ReadonlyMap<string, readonly string[]> {
+    const users = new Map<string, UserRecord>();
+    for (const text of this.#mirror.under(USERS_PREFIX)) {
+      const record = this.#users.get(text) ?? decodeUser(text);
+      if (record !== undefined) users.set(text, record);
+    }
+    this.#users = users;
+    this.#usersByName = new Map([...users.values()].map((record) => [record.name, record]));
+    this.#sshKeys = new Map(
+      [...users.values()].flatMap(({ name, sshKeys }) => sshKeys.map((line) => [extractSshKey(line), name])),
+    );
+    const nowMs = this.#hooks.now();
+    const groups = new Map<string, readonly string[]>();
+    for (const record of users.values()) {
+      const own = [...getUserGroups(record, nowMs), ...this.#unconfirmed.of(record, nowMs)];
+      if (own.length > 0) groups.set(record.name, own);
+    }
+    return groups;
+  }
+}
+
+function indexPublications(users: Iterable<UserRecord>): ReadonlyMap<string, UserPublication> {
+  const all = [...users].flatMap(({ name: user, published, disabled }) =>
+    disabled ? [] : published.map((one) => ({ ...one, user })),
+  );
+  all.sort((a, b) => b.sinceMs - a.sinceMs || (a.user < b.user ? 1 : -1));
+  return new Map(all.map((one) => [one.at, one]));
+}
+
+function indexUserLogins(users: Iterable<UserRecord>): AccessSnapshot['userLogins'] {
+  return new Map([...users].flatMap(({ name, logins = [] }) => (logins.length === 0 ? [] : [[name, logins] as const])));
+}
+
+function sameGroups(a: ReadonlyMap<string, readonly string[]>, b: ReadonlyMap<string, readonly string[]>): boolean {
+  if (a.size !== b.size) return false;
+  return [...a].every(([user, groups]) => b.get(user)?.join('\n') === groups.join('\n'));
+}

@@ -1,0 +1,68 @@
+/** What agents have reported about a node: its ports, and what a name such as `10-1-0-5` or `xylem-kubernetes` means. */
+import { matchesNetworkPattern, parseAddressLabel } from '@xylem/base';
+import type { Target } from '@xylem/base';
+import { INVENTORY_PREFIX } from '@xylem/pki';
+import { KUBERNETES_NODE, slicePolicyForLeaf } from '@xylem/policy';
+import type { Policy, ReportedPorts } from '@xylem/policy';
+import * as z from 'zod';
+import type { StoreMirror } from '../store/mirror.ts';
+
+type Host = Pick<Target, 'leaf' | 'node'>;
+
+const reportedNode = z.object({
+  name: z.string(),
+  ports: z.array(z.int()).default([]),
+  sshPorts: z.object({ ports: z.array(z.int()) }).optional(),
+  isCluster: z.boolean().optional(),
+});
+const inventoryEntry = z.object({ leaf: z.string(), nodes: z.array(reportedNode) });
+
+function findReportedNodes(
+  mirror: Pick<StoreMirror, 'under'>,
+  { leaf, node }: Host,
+): readonly z.output<typeof reportedNode>[] {
+  return mirror.under(INVENTORY_PREFIX).flatMap((text) => {
+    const entry =
+      text.includes(`"${leaf}"`) && text.includes(`"${node}"`)
+        ? inventoryEntry.safeParse(JSON.parse(text)).data
+        : undefined;
+    return entry?.leaf === leaf ? entry.nodes.filter(({ name }) => name === node) : [];
+  });
+}
+
+/** Reports whether the name is an address label that an agent of the leaf cluster has reported as one of its nodes. */
+export function isAddressListedAsNode(mirror: Pick<StoreMirror, 'under'>, host: Host): boolean {
+  return parseAddressLabel(host.node) !== undefined && findReportedNodes(mirror, host).length > 0;
+}
+
+/** Returns the ports of a node at all agents that offer it, or undefined if none has reported it. */
+export function findReportedPorts(mirror: Pick<StoreMirror, 'under'>, host: Host): ReportedPorts | undefined {
+  const nodes = findReportedNodes(mirror, host);
+  if (nodes.length === 0) return undefined;
+  const sshPorts = nodes.flatMap((node) => node.sshPorts?.ports ?? []);
+  return { ports: [...nodes.flatMap(({ ports }) => ports), ...sshPorts], sshPorts };
+}
+
+/** Returns whether a node is a Kubernetes API server, or undefined if no agent has said. */
+export function findIsCluster(mirror: Pick<StoreMirror, 'under'>, host: Host): boolean | undefined {
+  if (host.node !== KUBERNETES_NODE) return false;
+  const reported = findReportedNodes(mirror, host).flatMap(({ isCluster }) => isCluster ?? []);
+  return reported.length === 0 ? undefined : reported.includes(true);
+}
+
+/**
+ * Reports whether the name is an address in a subnet that the policy grants to any user. SSH certificates for such a
+ * name must come from `networks` rules, unless it is known to be a node.
+ */
+export function isAddressInGrantedSubnet(policy: Policy, { leaf, node }: Host): boolean {
+  if (parseAddressLabel(node) === undefined) return false;
+  const allowing = policy.rules.filter(({ effect }) => effect === 'allow');
+  const rules = allowing.map((source) => {
+    const { requestable: _, ...rule } = source;
+    return rule;
+  });
+  const granting = rules.filter(({ targets }) =>
+    targets.some((target) => target.node.includes('/') && matchesNetworkPattern(target.node, node)),
+  );
+  return slicePolicyForLeaf({ ...policy, rules: granting }, leaf).rules.length > 0;
+}

@@ -1,0 +1,39 @@
+import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
+import { findUserMentions } from '@xylem/policy';
+import type { Policy } from '@xylem/policy';
+import type { StoreMirror } from '../store/mirror.ts';
+
+/* The policy grants rights to user names. If a user is removed, a new user with the same name inherits those rights. */
+
+const MAX_MENTIONS = 8;
+
+/** Returns a warning if the policy still refers to a user who has just been removed. */
+export function removalWarnings(policy: Policy, user: string): string[] {
+  const places = formatMentions(policy, user);
+  if (places === undefined) return [];
+  return [
+    `the policy still names ${user} (${places}); delete the name there, or a new user of that name inherits these rights`,
+  ];
+}
+
+/** Returns a warning if the policy already refers to a user who has just been created. */
+export function creationWarnings(policy: Policy, user: string): string[] {
+  const places = formatMentions(policy, user);
+  if (places === undefined) return [];
+  return [
+    `the policy already names ${user} (${places}), so the new user inherits these rights; if they were meant for an earlier user of that name, edit the policy`,
+  ];
+}
+
+/** Returns the names of all users who have ever logged in, including removed ones. */
+export function listPastLoginNames(mirror: Pick<StoreMirror, 'under'>): readonly string[] {
+  const records = mirror.under(`${IDENTITIES_PREFIX}user/`).flatMap((text) => decodeIdentity(text) ?? []);
+  return records.map(({ identity }) => identity.slice('user/'.length));
+}
+
+function formatMentions(policy: Policy, user: string): string | undefined {
+  const places = findUserMentions(policy).get(user);
+  if (places === undefined) return undefined;
+  const more = places.length > MAX_MENTIONS ? ` and ${places.length - MAX_MENTIONS} more` : '';
+  return `${places.slice(0, MAX_MENTIONS).join(', ')}${more}`;
+}

@@ -1,0 +1,107 @@
+import type { MethodBinding } from '@xylem/grpc';
+import { isName, isNetworkHost, isPort, isTargetHost, normalizeGroupName, normalizeUserName } from '@xylem/base';
+import { formatLabels, getNodeLabels } from '@xylem/policy/labels';
+import { requiresMfaToLogIn } from '@xylem/policy';
+import { AdminService } from '@xylem/wire/admin';
+import type { admin } from '@xylem/wire/admin';
+import { RegistryRequestError } from '../errors.ts';
+import type { ActivePolicy } from './active-policy.ts';
+import type { PolicyStore, SetPolicyResult } from './policies.ts';
+import { RESERVED_NAMES } from '../users/users.ts';
+import { StoreDownError } from '../store/registry-store.ts';
+import { isMfaRequiredFor } from './unconfirmed-groups.ts';
+import type { RegistryAuthorizer } from '../api/authorizer.ts';
+import { adminMethod } from '../api/method.ts';
+
+/** Returns the handlers for GetPolicy, SetPolicy, ListPolicies and CheckPolicy. */
+export function policyMethods(
+  authorizer: RegistryAuthorizer,
+  policies: PolicyStore,
+  activePolicy: ActivePolicy,
+): readonly MethodBinding[] {
+  return [
+    adminMethod(authorizer, AdminService.getPolicy, async ({ version }) => {
+      const policy = await policies.get(Number(version));
+      return {
+        version: BigInt(policy.version),
+        yaml: policy.yaml,
+        setBy: policy.setBy,
+        setAtMs: BigInt(policy.setAtMs),
+      };
+    }),
+    adminMethod(authorizer, AdminService.setPolicy, async ({ yaml, expectedVersion, checkOnly }, actor) => {
+      const outcome = await policies.set(yaml, Number(expectedVersion), actor, checkOnly);
+      if (outcome.kind === 'set') await activePolicy.until(({ version }) => version >= outcome.version);
+      return outcomeToWire(outcome);
+    }),
+    adminMethod(authorizer, AdminService.listPolicies, async () => ({
+      versions: (await policies.history()).map(({ version, setBy, setAtMs }) => ({
+        version: BigInt(version),
+        setBy,
+        setAtMs: BigInt(setAtMs),
+      })),
+    })),
+    adminMethod(authorizer, AdminService.checkPolicy, async (request) =>
+      Promise.resolve(checkPolicy(activePolicy, request)),
+    ),
+  ];
+}
+
+/** Evaluates a hypothetical dial against this replica's active policy. Throws a RegistryRequestError for invalid input. */
+function checkPolicy(activePolicy: ActivePolicy, request: admin.CheckPolicyRequest): admin.CheckPolicyResponse {
+  if (!activePolicy.known) throw new StoreDownError('the registry has not loaded the policy yet; try again');
+  const { leaf, node, port } = request;
+  const user = normalizeUserName(request.user);
+  const groups = request.groups.map((group) => normalizeGroupName(group) ?? group);
+  if (user === undefined || (RESERVED_NAMES.has(user) && user !== 'anonymous'))
+    throw new RegistryRequestError('invalid', 'invalid user name');
+  if (!isName(leaf) || !isTargetHost(node))
+    throw new RegistryRequestError('invalid', 'a valid node name and site name are required');
+  if (!isPort(port)) throw new RegistryRequestError('invalid', 'invalid port: must be a number from 1 to 65535');
+  const version = BigInt(activePolicy.rules.version);
+  if (user === 'anonymous') {
+    return { allowed: false, rule: '', reason: 'every dial requires a login', version, logins: [] };
+  }
+  const record = activePolicy.user(user);
+  if (record?.disabled === true)
+    return { allowed: false, rule: '', reason: `user ${user} is disabled`, version, logins: [] };
+  const question = { user, leaf, node, port, isListedNode: activePolicy.isAddressListedAsNode(request) };
+  const { allowed, rule = '', reason, mfa } = activePolicy.decide(question, groups);
+  const logins = [...activePolicy.loginsFor(question, groups)];
+  const unknown = record === undefined ? `; user ${user} does not exist yet` : '';
+  const allGroups = [...activePolicy.getUserGroups(user), ...groups];
+  const atLogin =
+    allowed && needsMfaToLogIn(activePolicy, user, allGroups) ? '; logging in requires a second factor' : '';
+  const atAgent =
+    allowed && isNetworkHost(node) && !question.isListedNode
+      ? '; the agent also applies the restrictions on other names of this host'
+      : '';
+  const mfaMaxAgeSeconds = mfa && mfa.maxAgeMs / 1_000;
+  const labels = { pairs: formatLabels(getNodeLabels(activePolicy.rules.policy.siteLabels?.get(leaf), node)) };
+  return {
+    allowed,
+    rule,
+    reason: `${reason}${atAgent}${atLogin}${unknown}`,
+    mfaMaxAgeSeconds,
+    version,
+    logins,
+    labels,
+  };
+}
+
+function outcomeToWire(outcome: SetPolicyResult): admin.SetPolicyResponse {
+  switch (outcome.kind) {
+    case 'set':
+      return { version: BigInt(outcome.version), warnings: [...outcome.warnings], problems: [] };
+    case 'valid':
+      return { version: 0n, warnings: [...outcome.warnings], problems: [] };
+    case 'invalid':
+      return { version: 0n, warnings: [], problems: [...outcome.problems] };
+  }
+}
+
+/** `groups` may include some that the check only assumes, and the user need not exist. */
+function needsMfaToLogIn(activePolicy: ActivePolicy, user: string, groups: readonly string[]): boolean {
+  const [{ policy }, record] = [activePolicy.rules, activePolicy.user(user)];
+  return requiresMfaToLogIn(policy, user, groups) || (record !== undefined && isMfaRequiredFor(policy, record));
+}

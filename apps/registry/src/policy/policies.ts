@@ -1,0 +1,199 @@
+import { createHash, randomBytes } from 'node:crypto';
+import type { AuditLog } from '@xylem/audit';
+import { IDENTITIES_PREFIX, POLICY_KEY, USERS_PREFIX, decodeIdentity, compareUnchanged } from '@xylem/pki';
+import type { VersionedRecord } from '@xylem/pki';
+import { formatPolicyProblem, readNewPolicy, isAdmin } from '@xylem/policy';
+import type { KnownNames, Policy } from '@xylem/policy';
+import type { RegistryStore } from '../store/registry-store.ts';
+import { RegistryRequestError } from '../errors.ts';
+import { listPastLoginNames } from './name-reuse.ts';
+import { SiteLabelReader } from './site-labels.ts';
+import { runAudited } from '../store/audited-change.ts';
+import { MAX_HISTORY, decodePolicyRecord, encodePolicyRecord, policyTextKey } from './policy-record.ts';
+import type { PolicyRecord, PolicyVersion } from './policy-record.ts';
+import { decodeUser, getUserGroups } from '../users/user-record.ts';
+import type { UserRecord } from '../users/user-record.ts';
+
+export interface PolicyStoreDeps {
+  readonly store: RegistryStore;
+  readonly audit: AuditLog;
+  /** Returns the wall-clock time in milliseconds. */
+  readonly now: () => number;
+}
+
+/** A stored policy version. If no policy has been set, the version is 0 and the text is empty. */
+export interface StoredPolicy {
+  readonly version: number;
+  readonly yaml: string;
+  readonly setBy: string;
+  readonly setAtMs: number;
+}
+
+export type SetPolicyResult =
+  | { readonly kind: 'set'; readonly version: number; readonly warnings: readonly string[] }
+  /** The policy is valid, but was not stored because the request was a dry run. */
+  | { readonly kind: 'valid'; readonly warnings: readonly string[] }
+  | { readonly kind: 'invalid'; readonly problems: readonly string[] };
+
+/** Stays below etcd's default transaction limit of 1.5 MiB, with room for overhead. */
+const MAX_RECORD_BYTES = 1_400_000;
+const NONE: StoredPolicy = { version: 0, yaml: '', setBy: '', setAtMs: 0 };
+
+/** Stores the policy and its version history. Every method rejects with a RegistryRequestError or a StoreDownError. */
+export class PolicyStore {
+  readonly #deps: PolicyStoreDeps;
+
+  constructor(deps: PolicyStoreDeps) {
+    this.#deps = deps;
+  }
+
+  /** Returns the given policy version, or the active one if `version` is 0. */
+  async get(version = 0): Promise<StoredPolicy> {
+    const { record } = await this.#read();
+    if (version === 0) return record ?? NONE;
+    if (record?.version === version) return record;
+    const retained = record?.history.find((entry) => entry.version === version);
+    if (retained === undefined)
+      throw new RegistryRequestError(
+        'invalid',
+        `policy version ${version} not found; see the policy history for available versions`,
+      );
+    const text = await this.#deps.store.read(policyTextKey(retained.text), (value) => value);
+    if (text.record === undefined)
+      throw new RegistryRequestError('invalid', `the text of policy version ${version} is missing from the store`);
+    return { ...retained, yaml: text.record };
+  }
+
+  /** Returns the active version and the retained earlier ones, newest first. */
+  async history(): Promise<readonly PolicyVersion[]> {
+    const { record } = await this.#read();
+    return record === undefined ? [] : [record, ...record.history];
+  }
+
+  /**
+   * Replaces the policy if `expected` is the active version, and rejects with a `conflict` error otherwise. A policy
+   * without administrators is accepted with a warning, because each registry's local administrator keeps access.
+   */
+  async set(yaml: string, expected: number, actor: string, checkOnly = false): Promise<SetPolicyResult> {
+    const users = await this.#users();
+    const known = knownNames(users, this.#deps.now());
+    const removedUsers = new Set(listPastLoginNames(this.#deps.store.mirror).filter((name) => !known.users.has(name)));
+    const labels = new SiteLabelReader(this.#deps.store.mirror, () => undefined).read();
+    const outcome = readNewPolicy(yaml, { ...known, removedUsers, leaves: this.#leaves(), labels });
+    if (!outcome.ok) return { kind: 'invalid', problems: outcome.problems.map(formatPolicyProblem) };
+    const warnings = [...outcome.warnings, ...findLockoutWarnings(outcome.policy, users, actor, this.#deps.now())];
+    if (checkOnly) return { kind: 'valid', warnings };
+    const read = await this.#read();
+    if ((read.record?.version ?? 0) !== expected) throw conflict(read.record?.version ?? 0, expected);
+    const version = await this.#replace(read, yaml, actor);
+    return { kind: 'set', version, warnings };
+  }
+
+  /**
+   * Stores the initial policy. Returns false if a policy already exists; only `set` can replace it.
+   *
+   * @param source The author to record in the history, such as `policy.file`.
+   */
+  async initialise(yaml: string, source: string): Promise<boolean> {
+    const read = await this.#read();
+    if (read.record !== undefined) return false;
+    try {
+      await this.#replace(read, yaml, source);
+      return true;
+    } catch (error) {
+      if (error instanceof RegistryRequestError && error.code === 'conflict') return false;
+      throw error;
+    }
+  }
+
+  async #replace(read: VersionedRecord<PolicyRecord>, yaml: string, actor: string): Promise<number> {
+    const { store, audit, now } = this.#deps;
+    const before = read.record;
+    const version = (before?.version ?? 0) + 1;
+    const text = randomBytes(16).toString('hex');
+    const earlier = before === undefined ? [] : [toPolicyVersion(before), ...before.history];
+    const history = earlier.slice(0, MAX_HISTORY);
+    const value = encodePolicyRecord({ version, yaml, setBy: actor, setAtMs: now(), text, history });
+    if (Buffer.byteLength(value) > MAX_RECORD_BYTES) {
+      throw new RegistryRequestError(
+        'invalid',
+        'the policy is too long for the store; use groups and patterns to make it shorter',
+      );
+    }
+    // Write the text first, under a random key, so that the record never refers to a missing text.
+    const copy = { type: 'put' as const, key: policyTextKey(text), value: yaml, lease: 0n };
+    await store.commit({ compares: [], steps: [copy] });
+    const details = { version, before: version - 1, sha256: createHash('sha256').update(yaml).digest('hex') };
+    const put = { type: 'put' as const, key: POLICY_KEY, value, lease: 0n };
+    const plan = { compares: [compareUnchanged(read)], steps: [put] };
+    const done = await runAudited(audit, { kind: 'policy.set', actor, subject: 'policy', details }, () =>
+      store.commit(plan),
+    );
+    await this.#deleteTexts(done ? earlier.slice(MAX_HISTORY) : [{ text }]);
+    if (done) return version;
+    throw conflict(undefined, version - 1);
+  }
+
+  /** Deletes policy texts. Errors are ignored, because they only leave unreferenced texts behind. */
+  async #deleteTexts(entries: readonly { readonly text: string }[]): Promise<void> {
+    const steps = entries.map(({ text }) => ({ type: 'delete' as const, key: policyTextKey(text) }));
+    if (steps.length > 0) await this.#deps.store.commit({ compares: [], steps }).catch(() => false);
+  }
+
+  #read(): Promise<VersionedRecord<PolicyRecord>> {
+    return this.#deps.store.read(POLICY_KEY, decodePolicyRecord);
+  }
+
+  #leaves(): ReadonlySet<string> {
+    const identities = this.#deps.store.mirror.under(`${IDENTITIES_PREFIX}leaf/`).map(decodeIdentity);
+    const joined = identities.flatMap((record) => (record?.revoked === undefined ? (record?.identity ?? []) : []));
+    return new Set(joined.map((identity) => identity.split('/')[1] ?? ''));
+  }
+
+  async #users(): Promise<readonly UserRecord[]> {
+    const reads = await this.#deps.store.list(USERS_PREFIX, decodeUser);
+    return reads.flatMap(({ record }) => record ?? []);
+  }
+}
+
+function toPolicyVersion({ version, setBy, setAtMs, text }: PolicyVersion): PolicyVersion {
+  return { version, setBy, setAtMs, text };
+}
+
+function conflict(found: number | undefined, expected: number): RegistryRequestError {
+  const cause = found === undefined ? 'another version was set concurrently' : `the current version is ${found}`;
+  return new RegistryRequestError(
+    'conflict',
+    `policy version ${expected} is out of date: ${cause}; fetch the current policy and reapply your changes`,
+  );
+}
+
+function knownNames(users: readonly UserRecord[], nowMs: number): Omit<KnownNames, 'leaves'> {
+  return {
+    users: new Set(users.map(({ name }) => name)),
+    groups: new Set(users.flatMap((user) => getUserGroups(user, nowMs))),
+  };
+}
+
+function findLockoutWarnings(
+  policy: Policy,
+  users: readonly UserRecord[],
+  actor: string,
+  nowMs: number,
+): readonly string[] {
+  if (policy.admins.length === 0) return [];
+  const members = new Set([...policy.groups.values()].flat());
+  const named = policy.admins.flatMap((subject) => (subject.kind === 'user' ? [subject.user] : []));
+  const known = users.filter(({ disabled }) => !disabled);
+  const groups = new Map(known.map((user) => [user.name, getUserGroups(user, nowMs)]));
+  const hasKnownAdmin = [...new Set([...members, ...named, ...groups.keys()])].some((user) =>
+    isAdmin(policy, user, groups.get(user) ?? []),
+  );
+  if (!hasKnownAdmin)
+    return [
+      "no known user matches the policy's admins list, so only the registry's local administrator will have admin access",
+    ];
+  const user = actor.startsWith('user/') ? actor.slice('user/'.length) : undefined;
+  if (user === undefined || user.startsWith('admin@') || isAdmin(policy, user, groups.get(user) ?? [])) return [];
+  return [`you (${user}) are not an administrator under this policy`];
+}

@@ -1,0 +1,64 @@
+import assert from 'node:assert/strict';
+import { generateKeyPairSync, randomBytes } from 'node:crypto';
+import { test } from 'node:test';
+import type { TestContext } from 'node:test';
+import type { AuditLog } from '@xylem/audit';
+import { readPolicy } from '@xylem/policy';
+import { openRegistryStore } from '../store/registry-store.ts';
+import { embedded } from '../testing/world.ts';
+import { ActivePolicy } from './active-policy.ts';
+import { PasswordHasher } from '../users/passwords.ts';
+import { PolicyStore } from './policies.ts';
+import { SshCertificateIssuer } from '../grants/ssh-certificates.ts';
+import { findRuleOfRequest } from './temporary-rules.ts';
+import { UserStore } from '../users/users.ts';
+
+const TARGET = { user: 'alice', leaf: 'berlin', node: 'db', port: 22 };
+const audit: AuditLog = {
+  record: () => undefined,
+  commit: () => Promise.resolve(),
+  healthy: true,
+  close: () => Promise.resolve(),
+};
+
+async function openStore(t: TestContext) {
+  const store = openRegistryStore(await embedded(t), () => undefined);
+  t.after(() => store.close());
+  return store;
+}
+
+test('an approved request does not pass to the next single sign-on user with the same name', async (t) => {
+  let nowMs = Date.now();
+  const passwords = new PasswordHasher({ N: 1_024, r: 8, p: 1 });
+  const users = new UserStore({ store: await openStore(t), audit, passwords, userTtlMs: 3_600_000, now: () => nowMs });
+  const read = readPolicy(`rules:
+  - { name: on-call, allow: [alice], leaves: [berlin], nodes: [db], requestable: { approvers: [bob], maxDuration: 2h } }`);
+  assert.ok(read.ok);
+  const times = { durationMs: 60_000, requestedAtMs: nowMs, untilMs: nowMs + 60_000 };
+  const request = { ...TARGET, ...times, id: '1', status: 'approved', rule: 'on-call', reason: 'restore' } as const;
+  const signOn = async (subject: string): Promise<string | undefined> => {
+    const account = await users.recordExternal({ user: 'alice', issuer: 'https://id.example', subject, groups: [] });
+    nowMs += 1_000;
+    return findRuleOfRequest(request, { policy: read.policy, groups: new Map(), findUser: () => account, nowMs })?.name;
+  };
+  assert.deepEqual([await signOn('first'), await signOn('first')], ['on-call', 'on-call']);
+  await users.remove('alice', 'user/admin@r1');
+  assert.equal(await signOn('second'), undefined);
+});
+
+test('an SSH certificate expires with the temporary rule that grants one of its logins', async (t) => {
+  const store = await openStore(t);
+  const policy = new ActivePolicy(store.mirror, { onUnreadable: (detail) => assert.fail(detail), now: Date.now });
+  t.after(() => policy.close());
+  store.mirror.start();
+  const untilMs = Date.now() + 120_000;
+  const yaml = `rules:
+  - { name: always, allow: [alice], leaves: [berlin], nodes: [db], logins: [deploy] }
+  - { name: visit, allow: [alice], leaves: [berlin], nodes: [db], logins: [root], until: '${new Date(untilMs).toISOString()}' }`;
+  await new PolicyStore({ store, audit, now: Date.now }).set(yaml, 0, 'user/admin@r1');
+  await policy.until(({ version }) => version === 1);
+  const issuer = new SshCertificateIssuer({ keyring: { secrets: [randomBytes(32)] }, policy, audit });
+  const { publicKey: key } = generateKeyPairSync('ed25519');
+  const { logins, notAfterMs } = issuer.answer({ ...TARGET, key });
+  assert.deepEqual([logins, notAfterMs], [['deploy', 'root'], untilMs]);
+});

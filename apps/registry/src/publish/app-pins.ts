@@ -1,0 +1,111 @@
+import * as z from 'zod';
+import { formatTarget } from '@xylem/base';
+import type { AuditLog } from '@xylem/audit';
+import { AUTHORITY_PREFIX, compareUnchanged } from '@xylem/pki';
+import type { registry as wire } from '@xylem/wire/registry';
+import { runAudited } from '../store/audited-change.ts';
+import { StoreDownError } from '../store/registry-store.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
+import { RegistryRequestError } from '../errors.ts';
+import type { ActivePolicy } from '../policy/active-policy.ts';
+
+const PINS_PREFIX = `${AUTHORITY_PREFIX}app-pins/`;
+const FINGERPRINT = /^sha256:[0-9a-f]{64}$/;
+const MAX_ATTEMPTS = 3;
+
+const pinRecord = z.object({
+  host: z.string(),
+  /** The app's upstream, such as `pve.berlin:8006`. */
+  target: z.string(),
+  fingerprint: z.string().regex(FINGERPRINT),
+  /** The policy version that was active when the certificate was first seen. */
+  policyVersion: z.int().nonnegative(),
+});
+type PinRecord = z.output<typeof pinRecord>;
+
+export interface AppPinStoreDeps {
+  readonly store: RegistryStore;
+  readonly activePolicy: ActivePolicy;
+  readonly audit: AuditLog;
+}
+
+/**
+ * Stores the certificates that HTTPS apps presented on first use, so that all root proxies trust the same one. A pin is
+ * deleted when the policy removes its app, changes the upstream, or gives it a `ca` or `pin`.
+ */
+export class AppPinStore {
+  readonly #deps: AppPinStoreDeps;
+
+  constructor(deps: AppPinStoreDeps) {
+    this.#deps = deps;
+    // A failed deletion is tried again after the next change.
+    deps.activePolicy.onChange(() => void this.#deleteObsolete().catch(() => undefined));
+  }
+
+  /** Returns the pins for root proxies. */
+  list(): wire.AppPin[] {
+    return this.#records().map(({ host, target, fingerprint }) => ({ host, target, fingerprint }));
+  }
+
+  /**
+   * Stores a certificate fingerprint unless the app already has one, and resolves with the app's trusted fingerprint.
+   * Rejects with a RegistryRequestError, a RecordError or a StoreDownError.
+   */
+  async pin({ host, target, fingerprint }: wire.AppPin, proxy: string): Promise<string> {
+    const { store, audit, activePolicy } = this.#deps;
+    if (!FINGERPRINT.test(fingerprint)) throw new RegistryRequestError('invalid', 'invalid certificate fingerprint');
+    if (!this.#trustsOnFirstUse(host, target))
+      throw new RegistryRequestError('invalid', 'the active policy does not enable trust on first use for this app');
+    const key = pinKey(host, target);
+    const value = JSON.stringify({ host, target, fingerprint, policyVersion: activePolicy.rules.version });
+    const entry = {
+      kind: 'app.pinned',
+      actor: `proxy/${proxy}`,
+      subject: host,
+      details: { target, fingerprint },
+    } as const;
+    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
+      const read = await store.read(key, decodePin);
+      if (read.record !== undefined) return read.record.fingerprint;
+      const plan = { compares: [compareUnchanged(read)], steps: [{ type: 'put' as const, key, value, lease: 0n }] };
+      if (await runAudited(audit, entry, () => store.commit(plan))) return fingerprint;
+    }
+    throw new StoreDownError(`the certificate of ${host} could not be stored`);
+  }
+
+  #records(): readonly PinRecord[] {
+    return this.#deps.store.mirror.under(PINS_PREFIX).flatMap((text) => decodePin(text) ?? []);
+  }
+
+  #trustsOnFirstUse(host: string, target: string): boolean {
+    const app = this.#deps.activePolicy.rules.policy.apps?.get(host);
+    return app?.options?.trust?.kind === 'first-use' && formatTarget(app) === target;
+  }
+
+  #isObsolete({ host, target, policyVersion }: PinRecord): boolean {
+    const { version, policy } = this.#deps.activePolicy.rules;
+    // A replica that lags behind, or that cannot read the policy and so sees no rules, must not delete pins.
+    return version > policyVersion && policy.rules.length > 0 && !this.#trustsOnFirstUse(host, target);
+  }
+
+  async #deleteObsolete(): Promise<void> {
+    const { store } = this.#deps;
+    for (const { host, target } of this.#records().filter((record) => this.#isObsolete(record))) {
+      const read = await store.read(pinKey(host, target), decodePin);
+      if (read.record === undefined || !this.#isObsolete(read.record)) continue;
+      await store.commit({ compares: [compareUnchanged(read)], steps: [{ type: 'delete', key: read.key }] });
+    }
+  }
+}
+
+function pinKey(host: string, target: string): string {
+  return `${PINS_PREFIX}${host}/${target}`;
+}
+
+function decodePin(text: string): PinRecord | undefined {
+  try {
+    return pinRecord.safeParse(JSON.parse(text)).data;
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,75 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { TestContext } from 'node:test';
+import { revocationKey, signRequest, userKey } from '@xylem/pki';
+import { ACCOUNT_PATH, LOGOUT_PATH, PUBLISH_PATH } from '@xylem/api';
+import { API_KEY_LOGIN_PATH } from '@xylem/api/workloads';
+import { AdminService, WorkloadService, admin } from '@xylem/wire/admin';
+import { readAllRecords } from '../testing/records.ts';
+import { PASSWORD, changeRecords, eventually, openUserBench } from '../testing/user-bench.ts';
+import { embedded } from '../testing/world.ts';
+
+const POLICY = `rules: [{ name: all, allow: [everyone], leaves: ['*'], nodes: ['*'], publish: [20000-20099] }]`;
+const SSH_KEY = 'ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIOMqqnkVzrm0SdG6UOoqKLsabgH5C9okWi0dh2l9GKJl';
+
+async function openBench(t: TestContext) {
+  const store = await embedded(t);
+  const bench = await openUserBench(t, store);
+  await bench.setPolicy(POLICY);
+  const publish = async ({ certificate: cert, trust: ca, key }: Awaited<ReturnType<typeof bench.logIn>>) => {
+    const request = JSON.stringify({ at: '', to: 'web.berlin:80' });
+    const signed = signRequest(PUBLISH_PATH, { ca, cert, key: key.reveal() }, request);
+    await eventually(async () => (await bench.send(PUBLISH_PATH, signed)).status === 200);
+  };
+  const countStored = async (user: string): Promise<number> =>
+    JSON.parse((await readAllRecords(store)).get(userKey(user)) ?? '{}').published?.length ?? 0;
+  return { ...bench, store, publish, countStored };
+}
+
+test('A103: revoking an API key removes what its account has published, and rotating one does not', async (t) => {
+  const { call, enrol, publish, countStored } = await openBench(t);
+  await call(WorkloadService.addServiceAccount, { name: 'ci', groups: [] });
+  const { secret, key } = await call(WorkloadService.addApiKey, { account: 'ci', ttlSeconds: 0 });
+  const id = key?.id ?? '';
+  await publish(await enrol(API_KEY_LOGIN_PATH, { key: secret }));
+  await call(WorkloadService.rotateApiKey, { id, ttlSeconds: 0, graceSeconds: 60 });
+  assert.equal(await countStored('ci'), 1);
+  await call(WorkloadService.revokeApiKey, { id });
+  assert.equal(await countStored('ci'), 0);
+});
+
+test('a publication that an older registry has only blocked with a revocation is removed', async (t) => {
+  const { store, putUser, logIn, publish, countStored } = await openBench(t);
+  await putUser('alice');
+  await publish(await logIn('alice'));
+  const revocation = { identity: 'user/alice', beforeMs: Date.now() + 1, reason: 'an API key was revoked' };
+  await changeRecords(store, { [revocationKey('user/alice')]: revocation });
+  await eventually(async () => (await countStored('alice')) === 0);
+});
+
+test('each way of ending logins either removes the publications or keeps them', async (t) => {
+  const { call, send, putUser, logIn, publish, countStored } = await openBench(t);
+  const own = (accessToken: string, change: object) =>
+    send(ACCOUNT_PATH, { accessToken, currentPassword: PASSWORD, change });
+  const update = (change: Partial<admin.UpdateUserRequest>) =>
+    call(AdminService.updateUser, admin.UpdateUserRequest.fromPartial(change));
+  const ways: Record<string, [number, (name: string, accessToken: string) => Promise<unknown>]> = {
+    logout: [1, (_, accessToken) => send(LOGOUT_PATH, { accessToken })],
+    passwd: [1, (_, accessToken) => own(accessToken, { action: 'set-password', password: 'another one' })],
+    key: [1, (name) => update({ name, addSshKeys: [SSH_KEY] }).then(() => update({ name, removeSshKeys: [SSH_KEY] }))],
+    password: [0, (name) => update({ name, password: 'another one' })],
+    disable: [0, (name) => putUser(name, { disabled: true }).then(() => putUser(name, { disabled: false }))],
+    reset: [0, (name) => call(AdminService.resetUser, { name, ttlSeconds: 0 })],
+    'reset-mfa': [0, (name) => call(AdminService.resetUserMfa, { name })],
+    revoke: [0, (name) => call(AdminService.revoke, { identity: `user/${name}`, reason: '' })],
+    remove: [0, (name) => call(AdminService.removeUser, { name }).then(() => putUser(name))],
+  };
+  for (const [name, [expected, end]] of Object.entries(ways)) {
+    await putUser(name);
+    const login = await logIn(name);
+    await publish(login);
+    await end(name, login.accessToken);
+    await eventually(async () => (await send(ACCOUNT_PATH, { accessToken: login.accessToken })).code === 'revoked');
+    assert.equal(await countStored(name), expected, name);
+  }
+});

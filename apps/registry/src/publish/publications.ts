@@ -1,0 +1,180 @@
+import {
+  parseHostName,
+  formatPublishLocation,
+  formatDenial,
+  matchesPublishLocation,
+  mayPublish,
+  allowedPublishLocations,
+} from '@xylem/policy';
+import type { PolicyQuery, PublishLocation } from '@xylem/policy';
+import type { PublishResponse, PublishRequest } from '@xylem/api';
+import { formatTarget, isUdp, parsePort, formatPort, parseTarget } from '@xylem/base';
+import { RegistryRequestError } from '../errors.ts';
+import type { PublicationRecord } from '../users/user-record.ts';
+import type { ActivePolicy, UserPublication } from '../policy/active-policy.ts';
+import type { UserDirectory } from '../users/user-directory.ts';
+import type { UserStore } from '../users/users.ts';
+
+export interface PublicationServiceDeps {
+  readonly users: Pick<UserStore, 'changePublished'>;
+  readonly directory: Pick<UserDirectory, 'get' | 'findUnrevokedTime'>;
+  readonly activePolicy: ActivePolicy;
+  /** Host names of the web UI, with the root cluster's host name first. Empty if none is configured. */
+  readonly hosts: readonly string[];
+}
+
+interface ServedPublication extends UserPublication {
+  /**
+   * The login time for its sessions, which agents compare with revocations. A publication belongs to no login, so this is
+   * a time that none of the current revocations covers, and that the user's next revocation will.
+   */
+  readonly loginAtMs: number;
+}
+
+/**
+ * Manages the services that users expose publicly, on the ports and host names that the policy allows them.
+ * Every method rejects with a RegistryRequestError.
+ */
+export class PublicationService {
+  readonly #deps: PublicationServiceDeps;
+
+  constructor(deps: PublicationServiceDeps) {
+    this.#deps = deps;
+  }
+
+  /** @param issuedAtMs The issue time of the user's login. */
+  async answer(user: string, issuedAtMs: number, update: PublishRequest): Promise<PublishResponse> {
+    const { hosts, activePolicy } = this.#deps;
+    const at = 'to' in update ? await this.#publish(user, issuedAtMs, update.at, update.to) : '';
+    if ('remove' in update) await this.#remove(user, update.remove);
+    const all = [...activePolicy.rules.published.values()];
+    const visible = activePolicy.isAdmin(user) ? all : all.filter((publication) => publication.user === user);
+    return {
+      root: hosts[0] ?? '',
+      at,
+      published: visible.map((publication) => ({
+        at: publication.at,
+        to: formatTarget(publication),
+        user: publication.user,
+      })),
+    };
+  }
+
+  /** Returns the publication at a port or host name, or undefined if there is none or the policy now denies it. */
+  at(place: string): ServedPublication | undefined {
+    const { activePolicy, directory } = this.#deps;
+    const { policy, published } = activePolicy.rules;
+    const user = published.get(place)?.user;
+    // The active policy lags behind the mirror, and a root proxy asks as soon as it hears of a revocation.
+    const owner = user === undefined ? undefined : directory.get(user).record;
+    const publication = owner?.published.find(({ at }) => at === place);
+    if (owner?.disabled !== false || publication === undefined) return undefined;
+    return mayPublish(policy, this.#buildQuery(owner.name, publication), parsePort(place) ?? place)
+      ? { ...publication, user: owner.name, loginAtMs: directory.findUnrevokedTime(owner.name) }
+      : undefined;
+  }
+
+  async #publish(user: string, issuedAtMs: number, wanted: string, to: string): Promise<string> {
+    const parsed = parseTarget(to);
+    if (!parsed.ok) throw new RegistryRequestError('invalid', parsed.problem);
+    const { leaf, node, port } = parsed.target;
+    if (port === 0) throw new RegistryRequestError('invalid', `a port is required, for example ${node}.${leaf}:80`);
+    // Format 2 registries cannot read a user record that has such a name.
+    if (node.includes('.'))
+      throw new RegistryRequestError('invalid', `cannot publish the DNS name ${node}; list it as a node of the agent`);
+    const places = this.#placesFor(this.#buildQuery(user, parsed.target));
+    const at = wanted === '' ? this.#findFreePort(places, port) : canonicalPlace(wanted);
+    this.#check(user, at, places, port);
+    // Even if this replica's clock is slow, no revocation from before the login may cover the publication.
+    const published = { at, leaf, node, port, sinceMs: Math.max(Date.now(), issuedAtMs) };
+    const add = (own: readonly PublicationRecord[]): PublicationRecord[] => [
+      ...own.filter((publication) => publication.at !== at),
+      published,
+    ];
+    await this.#deps.users.changePublished(user, `user/${user}`, at, add, issuedAtMs);
+    await this.#deps.activePolicy.until((rules) => rules.published.get(at)?.sinceMs === published.sinceMs);
+    return at;
+  }
+
+  async #remove(user: string, place: string): Promise<void> {
+    const at = canonicalPlace(place);
+    const { users, activePolicy } = this.#deps;
+    const publication = activePolicy.rules.published.get(at);
+    if (publication === undefined || (publication.user !== user && !activePolicy.isAdmin(user)))
+      throw new RegistryRequestError('invalid', `you have not published anything at ${at}; see: xylem publish ls`);
+    await users.changePublished(publication.user, `user/${user}`, at, (own) => own.filter((each) => each.at !== at));
+    await activePolicy.until((rules) => rules.published.get(at)?.sinceMs !== publication.sinceMs);
+  }
+
+  #buildQuery(user: string, { leaf, node, port }: Pick<PolicyQuery, 'leaf' | 'node' | 'port'>): PolicyQuery {
+    const { activePolicy } = this.#deps;
+    const isListedNode = activePolicy.isNode({ leaf, node });
+    return { user, groups: activePolicy.getUserGroups(user), leaf, node, port, isListedNode, nowMs: Date.now() };
+  }
+
+  #placesFor(question: PolicyQuery): readonly PublishLocation[] {
+    const { activePolicy } = this.#deps;
+    const places = allowedPublishLocations(activePolicy.rules.policy, question);
+    if (places.length > 0) return places;
+    const decision = activePolicy.decide(question);
+    if (!decision.allowed) throw new RegistryRequestError('denied', formatDenial(decision, question));
+    if (decision.mfa !== undefined) {
+      const cause = `rule ${decision.mfa.rule} of the policy requires a second factor, which anonymous clients cannot present`;
+      throw new RegistryRequestError('denied', `cannot publish ${formatTarget(question)}: ${cause}`);
+    }
+    const remedy = `an administrator can add "publish: [20000-20099]" to rule ${decision.rule} of the policy`;
+    throw new RegistryRequestError(
+      'denied',
+      `the policy allows you to connect to ${formatTarget(question)} but not to publish it; ${remedy}`,
+    );
+  }
+
+  /** Returns the lowest allowed port that is not in use. */
+  #findFreePort(places: readonly PublishLocation[], port: number): string {
+    const { published } = this.#deps.activePolicy.rules;
+    for (const place of places) {
+      if (typeof place === 'string' || isUdp(place.from) !== isUdp(port)) continue;
+      for (let at = place.from; at <= place.to; at += 1) {
+        const name = String(formatPort(at));
+        if (!published.has(name)) return name;
+      }
+    }
+    throw new RegistryRequestError(
+      'denied',
+      `no free port is available; the policy allows publishing at ${formatPlaces(places)}`,
+    );
+  }
+
+  #check(user: string, at: string, places: readonly PublishLocation[], port: number): void {
+    const { policy, published } = this.#deps.activePolicy.rules;
+    const wanted = parsePort(at);
+    // Validate the host name, because it is added to the shared browser certificate.
+    const name = parseHostName(at);
+    if (wanted === undefined && !name.ok) throw new RegistryRequestError('invalid', name.why);
+    if (this.#deps.hosts.includes(at))
+      throw new RegistryRequestError('exists', `${at} is reserved for the Xylem web UI`);
+    if (isUdp(wanted ?? 0) !== isUdp(port))
+      throw new RegistryRequestError(
+        'invalid',
+        `protocol mismatch: ${at} and port ${formatPort(port)} must both be TCP or both be UDP`,
+      );
+    if (!places.some((place) => matchesPublishLocation(place, wanted ?? at)))
+      throw new RegistryRequestError(
+        'denied',
+        `the policy does not allow publishing at ${at}; allowed: ${formatPlaces(places)}`,
+      );
+    const holder = published.get(at)?.user ?? (policy.apps?.has(at) === true ? 'an app in the policy' : user);
+    if (holder !== user)
+      throw new RegistryRequestError('exists', `${at} is taken by ${holder}; choose another port or host name`);
+  }
+}
+
+function formatPlaces(places: readonly PublishLocation[]): string {
+  return places.map(formatPublishLocation).join(', ');
+}
+
+/** Normalizes a port or host name. Publications are keyed by it, so `80` and `80/tcp` must give the same key. */
+function canonicalPlace(place: string): string {
+  const port = parsePort(place);
+  return port === undefined ? place.toLowerCase() : String(formatPort(port));
+}

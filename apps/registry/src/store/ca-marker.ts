@@ -1,0 +1,50 @@
+import { existsSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { OperatingError } from '@xylem/service';
+import { hasIdentity, TRUST_KEY } from '@xylem/pki';
+import type { RegistryStore } from './registry-store.ts';
+
+const RECORDS_PREFIX = '/xylem/authority/';
+/** Stores that were moved aside by a migration or a restore. */
+const OLD_STORE = /^store\.db\.(?:moved|before-restore-\d+)$/;
+const MAX_NAMED = 5;
+
+/**
+ * Rejects with an OperatingError if the store has no CA but there is evidence that the deployment had one before.
+ * Creating a new CA would lock out every existing agent and user, while the registry would appear healthy.
+ */
+export async function assertNoEarlierCa(store: RegistryStore, dataDir: string): Promise<void> {
+  // Check the files before listing the store. A registry stores a new CA before it writes these files, so if another
+  // registry has just written them, the listing includes its CA.
+  const files = findCaFiles(dataDir);
+  const keys = (await store.list(RECORDS_PREFIX, () => true)).map(({ key }) => key);
+  // Another registry has just created the CA.
+  if (keys.includes(TRUST_KEY)) return;
+  const traces = [...files, ...keys.map((key) => `the record ${key}`)];
+  if (traces.length === 0) return;
+  const more = traces.length > MAX_NAMED ? ` and ${traces.length - MAX_NAMED} more` : '';
+  throw new OperatingError(
+    `refusing to create a new CA: the store has no CA, but data from an earlier CA exists: ${traces.slice(0, MAX_NAMED).join(', ')}${more}; ` +
+      'check the store settings, or run xylem restore with a backup; to start over, so that every machine must join again, ' +
+      'use an empty data directory and an empty store',
+  );
+}
+
+function findCaFiles(dataDir: string): readonly string[] {
+  const entries = existsSync(dataDir) ? readdirSync(dataDir, { withFileTypes: true }) : [];
+  return entries.flatMap((entry) => {
+    const path = join(dataDir, entry.name);
+    return OLD_STORE.test(entry.name) || (entry.isDirectory() && holdsCredentials(path)) ? [path] : [];
+  });
+}
+
+function holdsCredentials(directory: string): boolean {
+  try {
+    // Also look for individual files. A copy that followed symbolic links has no `current` link, and format 1 kept its
+    // CA keys in authority/roots.
+    return hasIdentity(directory) || ['identity.json', 'roots'].some((name) => existsSync(join(directory, name)));
+  } catch {
+    // Ignore directories that the registry cannot read, such as lost+found.
+    return false;
+  }
+}

@@ -1,0 +1,205 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { AUTHORITY_PREFIX, AUTHORITY_PREFIX_END, endOfPrefix } from '@xylem/pki';
+import type { TransactionPlan, TransactionStep, VersionedRecord } from '@xylem/pki';
+import type { KeyValue, StoreOperation, StoreResult, TxnStep } from '@xylem/store/types';
+import type { RecordStore, StoreClient } from '@xylem/store';
+import { StoreMirror } from './mirror.ts';
+
+/** The store is temporarily unable to complete an operation. The message is a single line. */
+export class StoreDownError extends Error {
+  constructor(detail: string) {
+    super(`the store is unavailable: ${detail}`);
+    this.name = 'StoreDownError';
+  }
+}
+
+/** A stored record is invalid. This is an error so that a corrupt record is never mistaken for a missing one. */
+export class RecordError extends Error {
+  constructor(key: string) {
+    super(
+      `invalid record in the store at ${key}; restore the store from a backup, or run the Xylem release that wrote it`,
+    );
+    this.name = 'RecordError';
+  }
+}
+
+/** Decodes a stored value, returning undefined if it is invalid. */
+export type RecordDecoder<Record> = (text: string) => Record | undefined;
+
+/**
+ * Access to the records that all replicas share. Reads are linearizable, and writes are compare-and-swap transactions.
+ * No operation waits longer than `BUDGET_MS`.
+ */
+export interface RegistryStore {
+  /** Reads one record. Rejects with a StoreDownError, or with a RecordError if the value is invalid. */
+  read<Record>(key: string, decode: RecordDecoder<Record>): Promise<VersionedRecord<Record>>;
+  /** Returns the records under a prefix that ends in `/`, in key order. Invalid records are skipped. */
+  list<Record>(prefix: string, decode: RecordDecoder<Record>): Promise<readonly VersionedRecord<Record>[]>;
+  /** Iterates over the keys under a prefix that sort after `prefix + after`, reading from the store on demand. */
+  scan(prefix: string, after: string): AsyncIterable<KeyValue>;
+  /**
+   * Commits a transaction. Resolves with false if a compared key has changed, in which case the caller should read
+   * again. Rejects with a StoreDownError if the outcome cannot be determined.
+   */
+  commit(plan: TransactionPlan): Promise<boolean>;
+  /** A watched copy that may lag slightly. Use it for data pushed to clients, never as the basis of a write. */
+  readonly mirror: StoreMirror;
+  /** Cancels the watch and all operations. Safe to call more than once. */
+  close(): void;
+}
+
+interface Range {
+  readonly kvs: readonly KeyValue[];
+  readonly revision: bigint;
+}
+
+const OPERATION_MS = 1_500;
+/** Total time allowed for one read or write, including retries. */
+const BUDGET_MS = 4_000;
+const RETRY_MS = 100;
+const PAGE_SIZE = 1_000;
+const MS_PER_SECOND = 1_000;
+
+export function openRegistryStore(store: RecordStore, onWatchLost: (detail: string) => void): RegistryStore {
+  return new Store(store, onWatchLost);
+}
+
+class Store implements RegistryStore {
+  readonly mirror: StoreMirror;
+  readonly #store: StoreClient;
+  #closed = false;
+
+  constructor(store: RecordStore, onWatchLost: (detail: string) => void) {
+    this.#store = store.connect({
+      watched: { start: AUTHORITY_PREFIX, end: AUTHORITY_PREFIX_END },
+      now: () => performance.now(),
+      onNotification: (notification) => this.mirror.handleWatchEvent(notification),
+    });
+    this.mirror = new StoreMirror({
+      list: () => this.#listRange(AUTHORITY_PREFIX, AUTHORITY_PREFIX_END),
+      openWatch: (watch, revision) => this.#store.openWatch(watch, revision),
+      onLost: onWatchLost,
+    });
+  }
+
+  async read<Record>(key: string, decode: RecordDecoder<Record>): Promise<VersionedRecord<Record>> {
+    const found = await this.#get(key);
+    if (found === undefined) return { key, record: undefined, modRevision: 0n, lease: 0n };
+    const record = decode(found.value);
+    if (record === undefined) throw new RecordError(key);
+    return { key, record, modRevision: found.modRevision, lease: found.lease };
+  }
+
+  async list<Record>(prefix: string, decode: RecordDecoder<Record>): Promise<readonly VersionedRecord<Record>[]> {
+    const { kvs } = await this.#listRange(prefix, endOfPrefix(prefix));
+    return kvs.flatMap(({ key, value, modRevision, lease }) => {
+      const record = decode(value);
+      return record === undefined ? [] : [{ key, record, modRevision, lease }];
+    });
+  }
+
+  async *scan(prefix: string, after: string): AsyncIterable<KeyValue> {
+    for await (const { kvs } of this.#pages(`${prefix}${after}\0`, endOfPrefix(prefix))) yield* kvs;
+  }
+
+  async commit(plan: TransactionPlan): Promise<boolean> {
+    const success: TxnStep[] = [];
+    for (const step of plan.steps) success.push(await this.#step(step));
+    const compares = plan.compares.map(({ key, modRevision }) => ({
+      key,
+      target: 'mod' as const,
+      equals: modRevision,
+    }));
+    const deadline = performance.now() + BUDGET_MS;
+    for (;;) {
+      const outcome = await this.#store.run({ type: 'txn', compares, success, failure: [] }, OPERATION_MS);
+      if (outcome.status === 'done') return outcome.result.type === 'txn' && outcome.result.succeeded;
+      if (outcome.status === 'unknown') return this.#wasApplied(success);
+      // An expired lease has deleted its record, so the comparisons would have failed too.
+      if (outcome.cause === 'lease-not-found') return false;
+      if (outcome.cause !== 'unavailable' || !this.#mayRetry(deadline)) throw new StoreDownError(outcome.detail);
+      await sleep(RETRY_MS);
+    }
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.mirror.close();
+    this.#store.close();
+  }
+
+  /**
+   * Checks whether a transaction with an unknown outcome was applied. The values that it writes are unique, so finding
+   * them in the store proves that it was. If they are absent, the transaction may still be in flight. Retrying is safe
+   * in that case, because the retry compares revisions and so at most one of the two transactions can succeed.
+   */
+  async #wasApplied(steps: readonly TxnStep[]): Promise<boolean> {
+    for (const step of steps) {
+      if (step.type === 'get') continue;
+      const found = await this.#get(step.key);
+      if (found?.value !== (step.type === 'put' ? step.value : undefined)) return false;
+    }
+    return true;
+  }
+
+  async #step(step: TransactionStep): Promise<TxnStep> {
+    switch (step.type) {
+      case 'delete':
+      case 'put':
+        return step;
+      case 'putFor': {
+        const ttlMs = Math.max(MS_PER_SECOND, step.ttlMs);
+        const granted = await this.#run({ type: 'leaseGrant', ttlMs });
+        if (granted.type !== 'leaseGrant') throw new StoreDownError('the store did not grant a lease');
+        return { type: 'put', key: step.key, value: step.value, lease: granted.lease };
+      }
+    }
+  }
+
+  async #get(key: string): Promise<KeyValue | undefined> {
+    const result = await this.#run({ type: 'txn', compares: [], success: [{ type: 'get', key }], failure: [] });
+    return result.type === 'txn' ? result.steps[0] : undefined;
+  }
+
+  async #listRange(start: string, end: string): Promise<Range> {
+    const pages: Range[] = [];
+    for await (const page of this.#pages(start, end)) pages.push(page);
+    return { kvs: pages.flatMap(({ kvs }) => kvs), revision: pages[0]?.revision ?? 0n };
+  }
+
+  async *#pages(start: string, end: string): AsyncIterable<Range> {
+    let revision = 0n;
+    for (let key = start; ;) {
+      const page = await this.#runWithRetry({ type: 'range', key, end, revision, limit: PAGE_SIZE });
+      if (page.result.type !== 'range') throw new StoreDownError('unexpected response to a range request');
+      // Read all pages at the revision of the first one.
+      if (revision === 0n) revision = page.header.revision;
+      yield { kvs: page.result.kvs, revision };
+      const last = page.result.kvs.at(-1);
+      if (!page.result.more || last === undefined) return;
+      key = `${last.key}\0`;
+    }
+  }
+
+  async #run(operation: StoreOperation): Promise<StoreResult> {
+    return (await this.#runWithRetry(operation)).result;
+  }
+
+  /** Retries an idempotent operation until it succeeds or the time budget runs out. */
+  async #runWithRetry(
+    operation: StoreOperation,
+  ): Promise<Extract<Awaited<ReturnType<StoreClient['run']>>, { status: 'done' }>> {
+    const deadline = performance.now() + BUDGET_MS;
+    for (;;) {
+      const outcome = await this.#store.run(operation, OPERATION_MS);
+      if (outcome.status === 'done') return outcome;
+      const final = outcome.status === 'failed' && outcome.cause !== 'unavailable';
+      if (final || !this.#mayRetry(deadline)) throw new StoreDownError(outcome.detail);
+      await sleep(RETRY_MS);
+    }
+  }
+
+  #mayRetry(deadline: number): boolean {
+    return !this.#closed && performance.now() + RETRY_MS <= deadline;
+  }
+}

@@ -1,0 +1,93 @@
+/**
+ * Who holds a user name, and which credentials of that name are valid.
+ *
+ * Certificates, tokens and older records identify a user by name and time. This record maps the two to an immutable ID.
+ * It never expires, and it is stored apart from the user, because older registries drop unknown fields when they rewrite
+ * a user. Those registries do not update it, so `resolveUserState` derives what they changed.
+ */
+import { createHash } from 'node:crypto';
+import { escapeUserName } from '@xylem/base';
+import { AUTHORITY_PREFIX } from '@xylem/pki';
+import type { RevocationRecord } from '@xylem/pki';
+import * as z from 'zod';
+import type { UserRecord } from './user-record.ts';
+
+export const USER_STATES_PREFIX = `${AUTHORITY_PREFIX}user-states/`;
+
+/** The reason that every release gives when it removes a user. It is the only trace that a format 2 registry leaves. */
+export const REMOVAL_REASON = 'the user was removed';
+
+const MS_PER_SECOND = 1_000;
+const instant = z.int().nonnegative();
+
+const userState = z.object({
+  name: z.string(),
+  id: z.string().regex(/^[0-9a-f]{32}$/),
+  /** Older data under this name belongs to an earlier user. 0 if the time was not recorded. */
+  createdAtMs: instant,
+  /** Credentials that were issued before this time are invalid. It never decreases, not even for the name's next user. */
+  revokedBeforeMs: instant,
+  isRemoved: z.boolean(),
+});
+
+/** The state of the current holder of a user name, or of the last one. Timestamps are in Unix milliseconds. */
+export type UserState = z.output<typeof userState>;
+
+/** The stored records of one user name. */
+export interface UserRecords {
+  readonly user: UserRecord | undefined;
+  readonly state: UserState | undefined;
+  readonly revocation: RevocationRecord | undefined;
+}
+
+export function userStateKey(user: string): string {
+  return `${USER_STATES_PREFIX}${escapeUserName(user)}`;
+}
+
+/** Returns undefined if the value is not a valid record. */
+export function decodeUserState(value: string): UserState | undefined {
+  try {
+    return userState.safeParse(JSON.parse(value)).data;
+  } catch {
+    return undefined;
+  }
+}
+
+/** Brings a stored state up to date with the user and their revocation. Returns undefined for a name never used. */
+export function resolveUserState(records: UserRecords, nowMs: number): UserState | undefined {
+  const { user, state, revocation } = records;
+  const revokedBeforeMs = Math.max(state?.revokedBeforeMs ?? 0, revocation?.beforeMs ?? 0);
+  if (user === undefined) {
+    if (state === undefined || state.isRemoved) return state;
+    return { ...state, isRemoved: true, revokedBeforeMs: Math.max(revokedBeforeMs, nowMs) };
+  }
+  const createdAtMs = findCreationTime(user, records);
+  const isSuccessor = state !== undefined && (state.isRemoved || state.createdAtMs !== createdAtMs);
+  return {
+    name: user.name,
+    id: state === undefined || isSuccessor ? createUserId(user.name, createdAtMs, state) : state.id,
+    createdAtMs,
+    revokedBeforeMs: Math.max(
+      revokedBeforeMs,
+      user.disabled ? user.changedAtMs : 0,
+      // Issue times are rounded down to a second, and the new user may log in at once.
+      isSuccessor ? createdAtMs - (createdAtMs % MS_PER_SECOND) : 0,
+    ),
+    isRemoved: false,
+  };
+}
+
+/** A format 2 registry neither records nor preserves the creation time. The last removal of the name stands in for it. */
+function findCreationTime(user: UserRecord, { state, revocation }: UserRecords): number {
+  if (user.createdAtMs !== undefined) return user.createdAtMs;
+  const removedAtMs = revocation?.reason === REMOVAL_REASON ? revocation.beforeMs : 0;
+  const isRemovalUnseen = removedAtMs > (state?.revokedBeforeMs ?? 0) && removedAtMs <= user.changedAtMs;
+  if (isRemovalUnseen) return removedAtMs;
+  return state?.isRemoved === true ? state.revokedBeforeMs : (state?.createdAtMs ?? 0);
+}
+
+/** The ID is derived, so that replicas agree on it before it is stored, and a backup from before that yields it too. */
+function createUserId(name: string, createdAtMs: number, previous: UserState | undefined): string {
+  const seed = JSON.stringify([name, createdAtMs, previous?.id ?? '']);
+  return createHash('sha256').update(seed).digest('hex').slice(0, 32);
+}

@@ -1,0 +1,121 @@
+/** Reads and writes the records of one user name together, so that they always agree. */
+import { isDeepStrictEqual } from 'node:util';
+import {
+  compareUnchanged,
+  decodeIdentity,
+  decodeRevocation,
+  identityKey,
+  putRevocation,
+  revocationKey,
+  userKey,
+} from '@xylem/pki';
+import type { TransactionPlan, TransactionStep } from '@xylem/pki';
+import { decodeFactors, factorKey, pendingPasskeyKey } from '../mfa/factor-record.ts';
+import type { FactorRecord } from '../mfa/factor-record.ts';
+import { sshKeyLoginKey } from './last-login.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
+import { decodeUser, encodeUser } from './user-record.ts';
+import type { UserRecord } from './user-record.ts';
+import { decodeUserState, resolveUserState, userStateKey } from './user-state-record.ts';
+import type { UserRecords, UserState } from './user-state-record.ts';
+
+/** A user and their resolved state. Only `state` is set for a removed user, and neither for a name never used. */
+export interface UserView {
+  readonly record: UserRecord | undefined;
+  readonly state: UserState | undefined;
+}
+
+/** A request to end all of a user's logins. */
+export interface UserRevocation {
+  readonly reason: string;
+  /** True if the user's logins are not suspected of compromise. Otherwise the user's publications are removed. */
+  readonly keepsPublications?: boolean;
+}
+
+/** A linearizable read of a user, from which one write can be planned. */
+export interface UserTransaction extends UserView {
+  /** Returns the writes that store `record`, or remove the user if it is undefined. Unchanged records are left alone. */
+  plan(record: UserRecord | undefined, revocation?: UserRevocation): TransactionPlan;
+}
+
+/** Resolves a user's state. A revocation removes the user's earlier publications, also if an older registry wrote it. */
+export function viewUser(records: UserRecords, nowMs: number): UserView {
+  const { user } = records;
+  const state = resolveUserState(records, nowMs);
+  const published = user?.published.filter(({ sinceMs }) => sinceMs >= (state?.revokedBeforeMs ?? 0)) ?? [];
+  const isUnchanged = user === undefined || published.length === user.published.length;
+  return { record: isUnchanged ? user : { ...user, published }, state };
+}
+
+/** Rejects with a StoreDownError or a RecordError. */
+export async function beginUserTransaction(
+  store: RegistryStore,
+  name: string,
+  now: () => number,
+): Promise<UserTransaction> {
+  const identity = `user/${name}`;
+  const reads = await Promise.all([
+    store.read(userKey(name), decodeUser),
+    store.read(userStateKey(name), decodeUserState),
+    store.read(revocationKey(identity), decodeRevocation),
+  ]);
+  const stored = { user: reads[0].record, state: reads[1].record, revocation: reads[2].record };
+  const before = viewUser(stored, now());
+  const plan: UserTransaction['plan'] = (record, request) => {
+    const nowMs = now();
+    // The replica that issued the newest certificate may have a fast clock.
+    const issuedAtMs = decodeIdentity(store.mirror.get(identityKey(identity)) ?? '')?.issuedAtMs ?? 0;
+    const beforeMs = Math.max(nowMs, issuedAtMs + 1, before.state?.revokedBeforeMs ?? 0);
+    const revocation = request && { identity, beforeMs, reason: request.reason };
+    const user = record && request ? applyToPublications(record, request, beforeMs) : record;
+    const records = { user, state: before.state, revocation: revocation ?? stored.revocation };
+    const after = viewUser(records, nowMs);
+    const leftovers = listLeftovers(name, stored, after, decodeFactors(store.mirror.get(factorKey(name)) ?? ''));
+    const steps = [
+      ...planRecords(name, stored, after),
+      ...leftovers.map((key) => ({ type: 'delete', key }) as const),
+      ...(revocation ? [putRevocation(revocation, nowMs)] : []),
+    ];
+    return { compares: reads.map(compareUnchanged), steps };
+  };
+  return { ...before, plan };
+}
+
+/** Kept publications are dated to the second after the revocation, which is also how older registries tell them apart. */
+function applyToPublications(record: UserRecord, { keepsPublications }: UserRevocation, beforeMs: number): UserRecord {
+  const sinceMs = Math.ceil(beforeMs / 1_000) * 1_000;
+  return {
+    ...record,
+    published: keepsPublications === true ? record.published.map((one) => ({ ...one, sinceMs })) : [],
+  };
+}
+
+function planRecords(name: string, stored: UserRecords, { record, state }: UserView): readonly TransactionStep[] {
+  const steps: TransactionStep[] = [];
+  const put = (key: string, value: string): void => void steps.push({ type: 'put', key, value, lease: 0n });
+  if (record !== stored.user) {
+    if (record === undefined) steps.push({ type: 'delete', key: userKey(name) });
+    else put(userKey(name), encodeUser(record));
+  }
+  if (!isDeepStrictEqual(state, stored.state)) put(userStateKey(name), JSON.stringify(state));
+  return steps;
+}
+
+/** Returns the keys of what must not outlast a revocation, or pass to the name's next user. */
+function listLeftovers(
+  name: string,
+  stored: UserRecords,
+  { record, state }: UserView,
+  factors: FactorRecord | undefined,
+): readonly string[] {
+  if (state === undefined) return [];
+  const all = [pendingPasskeyKey(name), sshKeyLoginKey(name), factorKey(name)];
+  if (record === undefined) return stored.state?.isRemoved === true && stored.user === undefined ? [] : all;
+  if (stored.user === undefined) return all;
+  if (stored.state === undefined || stored.state.id === state.id)
+    return state.revokedBeforeMs > (stored.state?.revokedBeforeMs ?? 0) ? [pendingPasskeyKey(name)] : [];
+  // An older registry replaced the user, who may have enrolled since. Only format 2 leaves the old factors behind.
+  const { totp } = factors ?? {};
+  const areFactorsOwn = totp === undefined ? record.createdAtMs !== undefined : totp.addedAtMs > state.createdAtMs;
+  return areFactorsOwn ? [pendingPasskeyKey(name)] : all;
+}

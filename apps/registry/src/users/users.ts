@@ -1,0 +1,396 @@
+import { GROUP_NAME_RULE, USER_NAME_RULE, isBasicGroupName, isGroupName } from '@xylem/base';
+import type { AuditEntry, AuditLog } from '@xylem/audit';
+import { USERS_PREFIX, userKey, isUserName } from '@xylem/pki';
+import type { TransactionStep, VersionedRecord } from '@xylem/pki';
+import { parseLogin } from '@xylem/policy';
+import { ADMIN_PREFIX } from '../ca/own-identity.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
+import { RegistryRequestError } from '../errors.ts';
+import type { PasswordHasher } from './passwords.ts';
+import { runAudited } from '../store/audited-change.ts';
+import { requireValidUser } from './callers.ts';
+import { readSshKeys } from './ssh-key.ts';
+import { applyUserEdit, checkMayHavePassword } from './user-edit.ts';
+import type { UserEdit } from './user-edit.ts';
+import { beginUserTransaction } from './user-transaction.ts';
+import type { UserRevocation, UserTransaction, UserView } from './user-transaction.ts';
+import { describeWithdrawals } from './user-withdrawals.ts';
+import { REMOVAL_REASON } from './user-state-record.ts';
+import { getServiceAccountId } from '../workloads/workload-records.ts';
+import { MAX_ENCODED_GROUP_BYTES, decodeUser, extractSshKey } from './user-record.ts';
+import type { Passkey, PasswordHash, PublicationRecord, UserRecord } from './user-record.ts';
+
+export interface UserStoreDeps {
+  readonly store: RegistryStore;
+  readonly passwords: PasswordHasher;
+  readonly audit: AuditLog;
+  /** Lifetime of user credentials. */
+  readonly userTtlMs: number;
+  /** Returns the wall-clock time in milliseconds. */
+  readonly now: () => number;
+  /** Removes what refers to a service account by name. It is called before the account is removed. */
+  readonly releaseServiceAccount?: (name: string, actor: string) => Promise<void>;
+  /** Called when a single sign-on has created a user. */
+  readonly onExternalUser?: (name: string) => void;
+}
+
+/** An administrator's request to create or update a user. */
+export interface UserUpdate {
+  readonly name: string;
+  /** The new groups, or undefined to leave them unchanged. */
+  readonly groups: readonly string[] | undefined;
+  /** The new per-user logins, or undefined to leave them unchanged. */
+  readonly logins?: readonly string[] | undefined;
+  /** The new password, or undefined to leave it unchanged. */
+  readonly password: string | undefined;
+  /** The new keys in `authorized_keys` format, or undefined to leave them unchanged. */
+  readonly sshKeys: readonly string[] | undefined;
+  /** Whether the user is disabled, or undefined to leave that unchanged. */
+  readonly disabled: boolean | undefined;
+  /** Whether an existing user may be updated. */
+  readonly replace: boolean;
+}
+
+type HashedUpdate = Omit<UserUpdate, 'password' | 'replace'> & { readonly password: PasswordHash | undefined };
+
+/** A user identity asserted by an OpenID provider. */
+export interface ExternalLogin {
+  readonly user: string;
+  readonly issuer: string;
+  readonly subject: string;
+  readonly groups: readonly string[];
+}
+
+interface Change {
+  readonly record: UserRecord;
+  /** Additional writes for the same transaction. */
+  readonly steps: readonly TransactionStep[];
+  /** Set if the change ends all of the user's logins. */
+  readonly revocation?: UserRevocation | undefined;
+  /** The audit entry, or undefined for logins, which are audited separately. */
+  readonly entry: Omit<AuditEntry, 'outcome'> | undefined;
+}
+
+const MIN_PASSWORD_CHARACTERS = 8;
+const MAX_PASSWORD_BYTES = 1_024;
+const MAX_GROUPS = 256;
+const MAX_SSH_KEYS = 32;
+const MAX_LOGINS = 32;
+const MAX_ATTEMPTS = 5;
+/** Current and former policy keywords, which cannot be used as user names. */
+export const RESERVED_NAMES: ReadonlySet<string> = new Set(['anonymous', 'everyone']);
+
+/** Manages user records. Every method rejects with a RegistryRequestError or a StoreDownError. */
+export class UserStore {
+  readonly #deps: UserStoreDeps;
+
+  constructor(deps: UserStoreDeps) {
+    this.#deps = deps;
+  }
+
+  find(user: string): Promise<VersionedRecord<UserRecord>> {
+    return this.#deps.store.read(userKey(user), decodeUser);
+  }
+
+  /** Reads a user and their state from the store, which unlike the mirror is never stale. */
+  read(name: string): Promise<UserTransaction> {
+    return beginUserTransaction(this.#deps.store, name, this.#deps.now);
+  }
+
+  /** Returns all users, sorted by name. */
+  async list(): Promise<readonly UserRecord[]> {
+    const reads = await this.#deps.store.list(USERS_PREFIX, decodeUser);
+    return reads.flatMap(({ record }) => record ?? []);
+  }
+
+  /** Creates or updates a user. Disabling a user revokes their credentials and closes their connections. */
+  async put(update: UserUpdate, actor: string): Promise<UserRecord> {
+    const { name } = update;
+    checkUserName(name);
+    const sshKeys = update.sshKeys && (await this.checkedSshKeys(name, update.sshKeys));
+    const password = await this.#hash(update.password);
+    return this.change(name, ({ record }) => {
+      if (record !== undefined && !update.replace)
+        throw new RegistryRequestError(
+          'exists',
+          `user ${name} already exists; replace the user or choose another name`,
+        );
+      return this.#planUpdate(record, { ...update, sshKeys, password }, actor);
+    });
+  }
+
+  /** Adds and removes single groups, logins and SSH keys of an existing user, so that concurrent edits all apply. */
+  async edit(edit: UserEdit, actor: string): Promise<UserRecord> {
+    const { name } = edit;
+    checkUserName(name);
+    const added = edit.sshKeys.add.length === 0 ? [] : await this.checkedSshKeys(name, edit.sshKeys.add);
+    const password = await this.#hash(edit.password);
+    return this.change(name, ({ record }) => {
+      if (record === undefined)
+        throw new RegistryRequestError('absent', `user ${name} not found`, 'see: xylem users ls');
+      if (password !== undefined) checkMayHavePassword(record);
+      const lists = applyUserEdit(record, { ...edit, sshKeys: { ...edit.sshKeys, add: added } });
+      if (lists.sshKeys.length > MAX_SSH_KEYS)
+        throw new RegistryRequestError('invalid', `a user can have at most ${MAX_SSH_KEYS} SSH keys`);
+      return this.#planUpdate(record, { name, ...lists, password, disabled: undefined }, actor);
+    });
+  }
+
+  async #hash(password: string | undefined): Promise<PasswordHash | undefined> {
+    return password === undefined ? undefined : this.#deps.passwords.hash(validatePassword(password));
+  }
+
+  #planUpdate(record: UserRecord | undefined, update: HashedUpdate, actor: string): Change {
+    const { now } = this.#deps;
+    const { name, password, disabled = record?.disabled ?? false } = update;
+    checkAssignableGroups(update.groups ?? []);
+    checkUserLogins(update.logins ?? []);
+    const passwordHash = password ?? record?.password;
+    const listed = [...(update.sshKeys ?? record?.sshKeys ?? [])];
+    const selfAddedKeys = record?.selfAddedKeys?.filter((key) => listed.some((line) => extractSshKey(line) === key));
+    const changed: UserRecord = {
+      ...(record ?? { createdAtMs: now() }),
+      name,
+      groups: [...new Set(update.groups ?? record?.groups ?? [])].sort(),
+      ...(passwordHash === undefined ? {} : { password: passwordHash }),
+      ...(update.logins === undefined ? {} : { logins: [...new Set(update.logins)] }),
+      invitation: password === undefined && !disabled ? record?.invitation : undefined,
+      // A password reset clears these, because an attacker who knew the old password may have added them.
+      ...(password === undefined ? { sshKeys: listed, selfAddedKeys } : withoutSelfAddedKeys(listed, selfAddedKeys)),
+      passkeys: password === undefined ? (record?.passkeys ?? []) : [],
+      published: password === undefined && !disabled ? (record?.published ?? []) : [],
+      disabled,
+      changedBy: actor,
+      changedAtMs: now(),
+    };
+    const details = {
+      groups: changed.groups.join(',').slice(0, 200),
+      disabled,
+      password: password === undefined ? 'kept' : 'set',
+      sshKeys: changed.sshKeys.length,
+      ...(update.logins === undefined ? {} : { logins: update.logins.join(',').slice(0, 200) }),
+    };
+    // Changing the password or removing an SSH key revokes existing credentials, in case it was compromised.
+    const keptKeys = changed.sshKeys.map(extractSshKey);
+    const isKeyGone = record?.sshKeys.some((line) => !keptKeys.includes(extractSshKey(line))) === true;
+    const mustRevoke = disabled || isKeyGone || (password !== undefined && record?.password !== undefined);
+    const credential = password === undefined ? 'an SSH key was removed' : 'the password was changed';
+    const reason = disabled ? 'the user was disabled' : credential;
+    const entry = { kind: 'user.put', actor, subject: `user/${name}`, details } as const;
+    // A login with an SSH key cannot publish, so removing a key puts no publication in doubt.
+    const revocation = mustRevoke ? { reason, keepsPublications: !disabled && password === undefined } : undefined;
+    return { record: changed, steps: [], revocation, entry };
+  }
+
+  /** Deletes a user and closes their connections. Returns false if the user does not exist. */
+  async remove(name: string, actor: string): Promise<boolean> {
+    const { store, audit } = this.#deps;
+    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
+      const read = await this.read(name);
+      if (read.record === undefined) return false;
+      if (getServiceAccountId(read.record) !== undefined) await this.#deps.releaseServiceAccount?.(name, actor);
+      const plan = read.plan(undefined, { reason: REMOVAL_REASON });
+      const entry = { kind: 'user.removed', actor, subject: `user/${name}` } as const;
+      if (await runAudited(audit, entry, () => store.commit(plan))) return true;
+    }
+    throw conflictError();
+  }
+
+  /**
+   * Creates or updates a user from an SSO login. A name stays bound to the first subject that used it, and users with
+   * a password cannot log in through SSO. Otherwise, a provider that lets people choose their names would allow
+   * account takeover.
+   */
+  async recordExternal(login: ExternalLogin): Promise<UserRecord> {
+    const { now, userTtlMs, onExternalUser } = this.#deps;
+    checkUserName(login.user);
+    checkGroups(login.groups);
+    let isNew = false;
+    const stored = await this.change(login.user, ({ record }) => {
+      isNew = record === undefined;
+      if (record?.disabled === true)
+        throw new RegistryRequestError('denied', 'the user is disabled; ask an administrator');
+      if (record?.password !== undefined) {
+        throw new RegistryRequestError(
+          'denied',
+          `user ${login.user} has a password and cannot use single sign-on; ask an administrator`,
+        );
+      }
+      const { issuer, subject } = record?.external ?? login;
+      if (issuer !== login.issuer || subject !== login.subject) {
+        throw new RegistryRequestError(
+          'denied',
+          `the name ${login.user} belongs to a different single sign-on account; ask an administrator`,
+        );
+      }
+      const groups = [...new Set(login.groups)].sort();
+      const changed: UserRecord = {
+        ...(record ?? { createdAtMs: now() }),
+        name: login.user,
+        groups: record?.groups ?? [],
+        external: { issuer, subject, groups, untilMs: now() + userTtlMs, complete: true },
+        sshKeys: record?.sshKeys ?? [],
+        passkeys: record?.passkeys ?? [],
+        published: record?.published ?? [],
+        disabled: false,
+        changedBy: record?.changedBy ?? 'single sign-on',
+        changedAtMs: record?.changedAtMs ?? now(),
+      };
+      return { record: changed, steps: [], entry: undefined };
+    });
+    if (isNew) onExternalUser?.(login.user);
+    return stored;
+  }
+
+  /** Updates a user's passkeys. `change` may throw a RegistryRequestError to reject the update. */
+  changePasskeys(
+    name: string,
+    change: (passkeys: readonly Passkey[]) => Passkey[],
+    actor = `user/${name}`,
+  ): Promise<UserRecord> {
+    return this.change(name, ({ record }) => {
+      if (record === undefined) throw new RegistryRequestError('denied', 'the user was removed');
+      const passkeys = change(record.passkeys);
+      const details = { passkeys: passkeys.length };
+      const entry = { kind: 'user.passkeys', actor, subject: `user/${name}`, details } as const;
+      return { record: { ...record, passkeys }, steps: [], entry };
+    });
+  }
+
+  /**
+   * Updates a user's publications. `subject` identifies the change in the audit log.
+   *
+   * @param issuedAtMs The issue time of the user's login, if the change must not outlast a concurrent revocation.
+   */
+  changePublished(
+    name: string,
+    actor: string,
+    subject: string,
+    change: (published: readonly PublicationRecord[]) => PublicationRecord[],
+    issuedAtMs = Infinity,
+  ): Promise<UserRecord> {
+    return this.change(name, (read) => {
+      const record = requireValidUser(read, issuedAtMs);
+      const published = change(record.published);
+      const details = { published: published.map(({ at }) => at).join(' ') };
+      const entry = { kind: 'user.published', actor, subject, details } as const;
+      return { record: { ...record, published }, steps: [], entry };
+    });
+  }
+
+  /** Removes what an attacker may have added or taken: publications, passkeys, self-added SSH keys and an unused link. */
+  async withdraw(name: string, actor: string): Promise<void> {
+    const { record } = await this.find(name);
+    if (record === undefined) return;
+    if (!record.disabled && record.published.length > 0)
+      await this.changePublished(name, actor, `user/${name}`, () => []);
+    if (record.passkeys.length > 0) await this.changePasskeys(name, () => [], actor);
+    if ((record.selfAddedKeys ?? []).length > 0) {
+      await this.#withdrawCredential(name, actor, 'remove-ssh-key', ({ sshKeys, selfAddedKeys }) =>
+        withoutSelfAddedKeys(sshKeys, selfAddedKeys),
+      );
+    }
+    if (record.invitation !== undefined)
+      await this.#withdrawCredential(name, actor, 'cancel-invitation', () => ({ invitation: undefined }));
+  }
+
+  #withdrawCredential(
+    name: string,
+    actor: string,
+    action: string,
+    change: (record: UserRecord) => Partial<UserRecord>,
+  ): Promise<UserRecord> {
+    return this.change(name, ({ record }) => {
+      if (record === undefined) throw conflictError();
+      const entry = { kind: 'user.credentials', actor, subject: `user/${name}`, details: { action } } as const;
+      return { record: { ...record, ...change(record) }, steps: [], entry };
+    });
+  }
+
+  /** Validates SSH keys. A key identifies its user at login, so two users cannot share one. */
+  async checkedSshKeys(name: string, lines: readonly string[], mayNameHolder = true): Promise<string[]> {
+    const keys = await readSshKeys(lines, MAX_SSH_KEYS);
+    const own = new Set(keys.map(extractSshKey));
+    const others = (await this.list()).filter((other) => other.name !== name);
+    const holder = others.find((other) => other.sshKeys.some((entry) => own.has(extractSshKey(entry))));
+    if (holder === undefined) return keys;
+    const who = mayNameHolder ? `user ${holder.name}` : 'another user';
+    throw new RegistryRequestError('exists', `this SSH key already belongs to ${who}`);
+  }
+
+  /** Writes the record that `decide` returns, calling it again if the user changed concurrently. */
+  async change(name: string, decide: (read: UserView) => Change): Promise<UserRecord> {
+    const { store, audit } = this.#deps;
+    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
+      const read = await this.read(name);
+      const { record, steps, revocation, entry: given } = decide(read);
+      const withdrawals = describeWithdrawals(read.record, record, revocation !== undefined);
+      const entry = given && { ...given, details: { ...given.details, ...withdrawals } };
+      const plan = read.plan(record, revocation);
+      const commit = (): Promise<boolean> => store.commit({ ...plan, steps: [...plan.steps, ...steps] });
+      if (await (entry === undefined ? commit() : runAudited(audit, entry, commit))) return record;
+    }
+    throw conflictError();
+  }
+}
+
+function withoutSelfAddedKeys(
+  lines: readonly string[],
+  selfAdded: readonly string[] = [],
+): Pick<UserRecord, 'sshKeys' | 'selfAddedKeys'> {
+  return { sshKeys: lines.filter((line) => !selfAdded.includes(extractSshKey(line))), selfAddedKeys: undefined };
+}
+
+/** Throws a RegistryRequestError unless every login is a valid account name. */
+export function checkUserLogins(logins: readonly string[]): void {
+  if (logins.length > MAX_LOGINS)
+    throw new RegistryRequestError('invalid', `a user can have at most ${MAX_LOGINS} logins`);
+  const invalid = logins.find((login) => login === '{user}' || !parseLogin(login).ok);
+  if (invalid === undefined) return;
+  const remedy = 'write the name of an account on the nodes, such as deploy';
+  throw new RegistryRequestError('invalid', `invalid login name ${JSON.stringify(invalid.slice(0, 60))}`, remedy);
+}
+
+export function checkUserName(name: string): void {
+  if (!isUserName(name)) throw new RegistryRequestError('invalid', `invalid user name; ${USER_NAME_RULE}`);
+  if (RESERVED_NAMES.has(name))
+    throw new RegistryRequestError('invalid', `${name} is a reserved word in policies; choose another name`);
+  if (name.startsWith(ADMIN_PREFIX)) {
+    throw new RegistryRequestError(
+      'invalid',
+      `names that begin with ${ADMIN_PREFIX} are reserved for the registries' local administrators`,
+    );
+  }
+}
+
+function checkGroups(groups: readonly string[]): void {
+  if (groups.length > MAX_GROUPS)
+    throw new RegistryRequestError('invalid', `a user can have at most ${MAX_GROUPS} groups`);
+  if (!groups.every(isGroupName)) {
+    throw new RegistryRequestError('invalid', `invalid group name; ${GROUP_NAME_RULE}`);
+  }
+}
+
+export function checkAssignableGroups(groups: readonly string[]): void {
+  checkGroups(groups);
+  const long = groups.find((group) => !isBasicGroupName(group) && Buffer.byteLength(group) > MAX_ENCODED_GROUP_BYTES);
+  if (long === undefined) return;
+  throw new RegistryRequestError(
+    'invalid',
+    `group name ${JSON.stringify(long)} is too long for a user record (${MAX_ENCODED_GROUP_BYTES} bytes); list the user under groups in the policy instead`,
+  );
+}
+
+export function validatePassword(password: string): string {
+  if (password.length < MIN_PASSWORD_CHARACTERS) {
+    throw new RegistryRequestError('invalid', `the password must have at least ${MIN_PASSWORD_CHARACTERS} characters`);
+  }
+  if (Buffer.byteLength(password) > MAX_PASSWORD_BYTES) {
+    throw new RegistryRequestError('invalid', `the password must have at most ${MAX_PASSWORD_BYTES} bytes`);
+  }
+  return password;
+}
+
+function conflictError(): RegistryRequestError {
+  return new RegistryRequestError('conflict', 'the user was modified concurrently; try again');
+}

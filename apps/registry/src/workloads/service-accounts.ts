@@ -1,0 +1,216 @@
+import { createHash, randomBytes, timingSafeEqual } from 'node:crypto';
+import type { AuditLog } from '@xylem/audit';
+import { Secret, compareUnchanged } from '@xylem/pki';
+import type { TransactionPlan, TransactionStep, VersionedRecord } from '@xylem/pki';
+import { API_KEY_FORMAT } from '@xylem/api/workloads';
+import { runAudited } from '../store/audited-change.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
+import { RegistryRequestError } from '../errors.ts';
+import type { UserRecord } from '../users/user-record.ts';
+import { API_KEYS_PREFIX, SERVICE_ACCOUNT_SALT, decodeApiKey, getServiceAccountId } from './workload-records.ts';
+import type { ApiKeyRecord } from './workload-records.ts';
+import type { PasswordHasher } from '../users/passwords.ts';
+import { checkAssignableGroups, checkUserName } from '../users/users.ts';
+import type { UserStore } from '../users/users.ts';
+
+export interface ServiceAccountStoreDeps {
+  readonly store: RegistryStore;
+  readonly users: UserStore;
+  readonly passwords: Pick<PasswordHasher, 'unusable'>;
+  readonly audit: AuditLog;
+}
+
+export interface CreatedApiKey {
+  readonly record: ApiKeyRecord;
+  readonly text: Secret<string>;
+}
+
+type StoredApiKey = VersionedRecord<ApiKeyRecord> & { readonly record: ApiKeyRecord };
+
+const DAY_S = 86_400;
+const DEFAULT_KEY_TTL_S = 90 * DAY_S;
+const MAX_KEY_TTL_S = 366 * DAY_S;
+/** An expired key stays in the store this long, so that a failing job is told why. */
+const EXPIRED_RETENTION_MS = 7 * DAY_S * 1_000;
+const MAX_KEYS_PER_ACCOUNT = 16;
+const LAST_USE_PRECISION_MS = 3_600_000;
+
+/** Manages service accounts and their API keys. Methods reject like those of `UserStore`. */
+export class ServiceAccountStore {
+  readonly #deps: ServiceAccountStoreDeps;
+
+  constructor(deps: ServiceAccountStoreDeps) {
+    this.#deps = deps;
+  }
+
+  async add(name: string, groups: readonly string[], actor: string): Promise<UserRecord> {
+    checkUserName(name);
+    checkAssignableGroups(groups);
+    return this.#deps.users.change(name, ({ record }) => {
+      if (record !== undefined)
+        throw new RegistryRequestError(
+          'exists',
+          `a user or service account named ${name} already exists`,
+          'choose another name',
+        );
+      const salt = `${SERVICE_ACCOUNT_SALT}${randomBytes(16).toString('base64url')}`;
+      const nowMs = Date.now();
+      const account: UserRecord = {
+        name,
+        groups: [...new Set(groups)].sort(),
+        password: { ...this.#deps.passwords.unusable(), salt },
+        sshKeys: [],
+        passkeys: [],
+        published: [],
+        disabled: false,
+        createdAtMs: nowMs,
+        changedBy: actor,
+        changedAtMs: nowMs,
+      };
+      const details = { groups: account.groups.join(',').slice(0, 200), serviceAccount: true };
+      return { record: account, steps: [], entry: { kind: 'user.put', actor, subject: `user/${name}`, details } };
+    });
+  }
+
+  async list(): Promise<readonly UserRecord[]> {
+    return (await this.#deps.users.list()).filter((record) => getServiceAccountId(record) !== undefined);
+  }
+
+  /** Removes a service account, which invalidates its keys and ends its logins. Returns false if there is none. */
+  async remove(name: string, actor: string): Promise<boolean> {
+    const { users } = this.#deps;
+    return getServiceAccountId((await users.find(name)).record) !== undefined && users.remove(name, actor);
+  }
+
+  /** Returns the keys of one service account, or of all if `account` is empty, oldest first. */
+  async listKeys(account: string): Promise<readonly ApiKeyRecord[]> {
+    const { store, users } = this.#deps;
+    const accounts = account === '' ? await users.list() : [await this.#requireAccount(account)];
+    const ids = new Set(accounts.map(getServiceAccountId));
+    return (await store.list(API_KEYS_PREFIX, decodeApiKey))
+      .flatMap(({ record }) => (record !== undefined && ids.has(record.accountId) ? [record] : []))
+      .sort((a, b) => a.createdAtMs - b.createdAtMs);
+  }
+
+  /** Creates a key. Only its hash is stored, so it cannot be retrieved later. */
+  async addKey(account: string, ttlSeconds: number, actor: string): Promise<CreatedApiKey> {
+    const owner = await this.#requireAccount(account);
+    await this.#checkKeyCount(account, MAX_KEYS_PER_ACCOUNT);
+    return this.#createKey(owner, ttlSeconds, actor, { compares: [], steps: [] }, {});
+  }
+
+  /** Creates a key's successor, and in the same transaction makes the key expire within the grace period. */
+  async rotateKey(
+    id: string,
+    { ttlSeconds, graceSeconds }: { readonly ttlSeconds: number; readonly graceSeconds: number },
+    actor: string,
+  ): Promise<CreatedApiKey & { readonly previous: ApiKeyRecord }> {
+    const read = await this.#readKey(id);
+    const owner = read && (await this.#deps.users.find(read.record.account)).record;
+    if (read === undefined || owner === undefined || getServiceAccountId(owner) !== read.record.accountId)
+      throw new RegistryRequestError('invalid', 'API key not found', 'see: xylem api-keys ls');
+    // An account at its limit can still rotate every key once.
+    await this.#checkKeyCount(owner.name, 2 * MAX_KEYS_PER_ACCOUNT);
+    const previous = {
+      ...read.record,
+      expiresAtMs: Math.min(read.record.expiresAtMs, Date.now() + graceSeconds * 1_000),
+    };
+    const plan = { compares: [compareUnchanged(read)], steps: [putKey(previous)] };
+    const details = { replaces: id, replacedExpiresAtMs: previous.expiresAtMs };
+    return { ...(await this.#createKey(owner, ttlSeconds, actor, plan, details)), previous };
+  }
+
+  /** Deletes a key, and the logins and publications of its account, which may come from it. False if there is none. */
+  async revokeKey(id: string, actor: string): Promise<boolean> {
+    const { store, users, audit } = this.#deps;
+    const read = await this.#readKey(id);
+    if (read === undefined) return false;
+    const { account, accountId } = read.record;
+    const steps: TransactionStep[] = [{ type: 'delete', key: read.key }];
+    const entry = { kind: 'api-key.revoked', actor, subject: `user/${account}`, details: { key: id } } as const;
+    if (getServiceAccountId((await users.find(account)).record) !== accountId)
+      return runAudited(audit, entry, () => store.commit({ compares: [], steps }));
+    await users.change(account, ({ record }) => {
+      if (record === undefined) throw new RegistryRequestError('conflict', `${account} was just removed`, 'try again');
+      return { record, steps, revocation: { reason: 'an API key was revoked' }, entry };
+    });
+    return true;
+  }
+
+  /** Returns the stored record of a key, which may have expired, or undefined if the key is wrong. */
+  async findKey(text: string): Promise<StoredApiKey | undefined> {
+    const [, id = '', secret = ''] = API_KEY_FORMAT.exec(text) ?? [];
+    const read = await this.#readKey(id);
+    return read && timingSafeEqual(Buffer.from(read.record.hash), Buffer.from(hashSecret(secret))) ? read : undefined;
+  }
+
+  /** Returns the writes that record a use of the key. They fail if the key has changed since it was read. */
+  planKeyUse(read: StoredApiKey): TransactionPlan {
+    const lastUsedAtMs = Date.now();
+    const value = JSON.stringify({ ...read.record, lastUsedAtMs });
+    const isRecent = lastUsedAtMs - read.record.lastUsedAtMs < LAST_USE_PRECISION_MS;
+    const steps = isRecent ? [] : [{ type: 'put', key: read.key, value, lease: read.lease } as const];
+    return { compares: [compareUnchanged(read)], steps };
+  }
+
+  async #createKey(
+    owner: UserRecord,
+    ttlSeconds: number,
+    actor: string,
+    { compares, steps }: TransactionPlan,
+    extraDetails: Readonly<Record<string, string | number>>,
+  ): Promise<CreatedApiKey> {
+    const { store, audit } = this.#deps;
+    if (ttlSeconds > MAX_KEY_TTL_S) {
+      const detail = `the lifetime of an API key must be at most ${MAX_KEY_TTL_S / DAY_S} days`;
+      throw new RegistryRequestError('invalid', detail, 'choose a shorter lifetime');
+    }
+    const [id, secret] = [randomBytes(6).toString('hex'), randomBytes(32).toString('base64url')];
+    const createdAtMs = Date.now();
+    const record: ApiKeyRecord = {
+      id,
+      hash: hashSecret(secret),
+      account: owner.name,
+      accountId: getServiceAccountId(owner) ?? '',
+      createdAtMs,
+      createdBy: actor,
+      expiresAtMs: createdAtMs + (ttlSeconds || DEFAULT_KEY_TTL_S) * 1_000,
+      lastUsedAtMs: 0,
+    };
+    const put = putKey(record);
+    const plan = { compares: [{ key: put.key, modRevision: 0n }, ...compares], steps: [put, ...steps] };
+    const details = { key: id, expiresAtMs: record.expiresAtMs, ...extraDetails };
+    const entry = { kind: 'api-key.added', actor, subject: `user/${owner.name}`, details } as const;
+    if (await runAudited(audit, entry, () => store.commit(plan)))
+      return { record, text: new Secret(`xylem-key.${id}.${secret}`) };
+    throw new RegistryRequestError('conflict', 'the API key was modified concurrently', 'try again');
+  }
+
+  async #checkKeyCount(account: string, limit: number): Promise<void> {
+    const valid = (await this.listKeys(account)).filter(({ expiresAtMs }) => expiresAtMs > Date.now());
+    if (valid.length < limit) return;
+    const detail = `${account} already has ${valid.length} API keys, which is the limit`;
+    throw new RegistryRequestError('invalid', detail, 'revoke one: xylem api-keys rm');
+  }
+
+  async #readKey(id: string): Promise<StoredApiKey | undefined> {
+    const read = await this.#deps.store.read(`${API_KEYS_PREFIX}${id}`, decodeApiKey);
+    return read.record && { ...read, record: read.record };
+  }
+
+  async #requireAccount(name: string): Promise<UserRecord> {
+    const { record } = await this.#deps.users.find(name);
+    if (record !== undefined && getServiceAccountId(record) !== undefined) return record;
+    const detail = `${JSON.stringify(name.slice(0, 128))} is not a service account`;
+    throw new RegistryRequestError('invalid', detail, 'see: xylem service-accounts ls');
+  }
+}
+
+function putKey(record: ApiKeyRecord): TransactionStep {
+  const ttlMs = record.expiresAtMs - Date.now() + EXPIRED_RETENTION_MS;
+  return { type: 'putFor', key: `${API_KEYS_PREFIX}${record.id}`, value: JSON.stringify(record), ttlMs };
+}
+
+function hashSecret(secret: string): string {
+  return createHash('sha256').update(secret).digest('hex');
+}

@@ -1,0 +1,85 @@
+/**
+ * The registry's JSON API as its clients see it: paths, schemas and calls. `joining/` enrols a machine, `renewal/` keeps
+ * its certificate current, and `users/` covers login, accounts, access requests and publishing.
+ */
+
+export { EnrolmentError } from './joining/enrolment-error.ts';
+export type { LoginMethods } from './joining/enrolment-exchange.ts';
+export { RENEW_PATH, joinByToken, renewIdentity } from './joining/enrolment.ts';
+export type { JoinIdentity } from './joining/enrolment.ts';
+export {
+  FLEET_JOIN_PATH,
+  MAX_HARDWARE_IDS,
+  generateFleetSecret,
+  isFleetSecret,
+  joinFleet,
+  readHardwareHashes,
+} from './joining/fleet-join.ts';
+export { AutoRenewingIdentity } from './renewal/auto-renewing-identity.ts';
+export { CredentialError, isCredentialProblem, openCredentials } from './renewal/credentials.ts';
+export { openFileCredentials } from './renewal/file-credentials.ts';
+export type { ServiceCredentials } from './renewal/file-credentials.ts';
+export { ACCESS_REQUESTS_PATH, accessCommandSchema, sendAccessCommand } from './users/access-requests.ts';
+export type {
+  AccessCommand,
+  AccessRequestList,
+  AccessRequestView,
+  AccessSummary,
+  RequestableNode,
+} from './users/access-requests.ts';
+export {
+  ACCOUNT_PATH,
+  INVITATION_PATH,
+  answerMfaChallenge,
+  sendAccountRequest,
+  startMfaChallenge,
+} from './users/account.ts';
+export type { AccountRequest, AccountSummary } from './users/account.ts';
+export { DEVICE_POLL_PATH, DEVICE_REVIEW_PATH, DEVICE_START_PATH, deviceLoginProof } from './users/device-login.ts';
+export {
+  ACCESS_TOKEN_FILE,
+  LOGINS_PATH,
+  LOGIN_PATH,
+  LOGOUT_PATH,
+  PASSKEYS_PATH,
+  PASSKEY_PATH,
+  isCaPin,
+  logIn,
+  logOut,
+  fetchUnverifiedRoot,
+  fetchPinnedRoot,
+  formatCaPin,
+  fetchLoginMethods,
+} from './users/login.ts';
+export type { LoginProof, StoredLogin } from './users/login.ts';
+export { MFA_PATH, mfaAnswerSchema, mfaChallengeSchema, readMfaProof } from './users/mfa.ts';
+export type { MfaAnswer, MfaChallenge, MfaPrompt } from './users/mfa.ts';
+export { APPROVE_PASSKEY_PATH, approvePasskey } from './users/passkeys.ts';
+export { PUBLISH_PATH, sendPublishRequest, publishRequestSchema, publicationLoginId } from './users/publish.ts';
+export type { PublishResponse, PublishRequest } from './users/publish.ts';
+export { SEALING_PATH, fetchSealRule } from './users/sealing.ts';
+export {
+  ID_TOKEN_LOGIN_PATH,
+  SIGN_ON_CALLBACK_PATH,
+  SIGN_ON_FINISH_PATH,
+  SIGN_ON_START_PATH,
+  SIGN_ON_TIMEOUT_MS,
+  SingleSignOnError,
+  SingleSignOnFlow,
+  cliCallbackUrl,
+  createCliCallback,
+  signOnFinishSchema,
+  signOnSecrets,
+  signOnStartSchema,
+  signOnStartedSchema,
+} from './users/sign-on.ts';
+export type { SignOnFinishRequest, SignOnStartRequest } from './users/sign-on.ts';
+export {
+  SSH_PATH,
+  SSH_SIGN_PATH,
+  portBoundSchema,
+  requestSshCertificate,
+  requestSshSignature,
+  sshSignRequestSchema,
+} from './users/ssh.ts';
+export type { SshCertificateResponse } from './users/ssh.ts';

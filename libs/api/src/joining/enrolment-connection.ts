@@ -1,0 +1,134 @@
+import { connect as startTls } from 'node:tls';
+import type { ConnectionOptions, TLSSocket } from 'node:tls';
+import { clientTransport, ConnectError, formatHostPort, openTls, WebSocketConnectError } from '@xylem/net';
+import type { ConnectReason } from '@xylem/net';
+import { EnrolmentError } from './enrolment-error.ts';
+import type { EnrolmentAddress } from '@xylem/pki';
+import { describeIdentity, computeRootPin, readVerifiedCertificate } from '@xylem/pki';
+
+/** Combined timeout for DNS, TCP and TLS. */
+const TIMEOUT_MS = 10_000;
+
+/** Error text for a pin mismatch, by the source of the pin. */
+const PIN_MISMATCH = {
+  token: { which: 'the pin in the join token', remedy: 'create a new token' },
+  person: { which: 'the given pin', remedy: 'ask an administrator for the pin' },
+} as const;
+
+/**
+ * Connects to a registry's enrolment listener, directly or through a relay. Rejects with an EnrolmentError unless the
+ * server's certificate chains to a trusted root and identifies a registry of the domain.
+ *
+ * @param ca The trusted roots, as PEM.
+ */
+export function connectVerified(target: EnrolmentAddress, domain: string, ca: string): Promise<TLSSocket> {
+  return connect(target, domain, {
+    ca,
+    rejectUnauthorized: true,
+    checkServerIdentity: (_host, { raw }) => checkRegistryIdentity(raw, domain),
+  });
+}
+
+/** Root CA pins and their source. */
+interface Pinned {
+  readonly pins: readonly string[];
+  readonly by: keyof typeof PIN_MISMATCH;
+}
+
+/**
+ * Fetches the root certificate (PEM) that a registry presents, without sending any application data. Rejects with an
+ * EnrolmentError.
+ *
+ * @param pinned The root must match one of these pins. If undefined, the root is unverified and the user must confirm
+ * its pin.
+ */
+export async function fetchRoot(target: EnrolmentAddress, domain: string, pinned: Pinned | undefined): Promise<string> {
+  const roots = new Map<TLSSocket, string>();
+  // The check is part of the dial, so that a server which intercepts TLS triggers the fallback to a WebSocket.
+  const verify = (socket: TLSSocket): void => void roots.set(socket, readRoot(socket, domain, pinned));
+  const socket = await connect(target, domain, { rejectUnauthorized: false }, verify);
+  socket.destroy();
+  return roots.get(socket) ?? '';
+}
+
+/** Returns the root certificate that a registry presented. Throws an EnrolmentError if it is not acceptable. */
+function readRoot(socket: TLSSocket, domain: string, pinned: Pinned | undefined): string {
+  const presented = socket.getPeerX509Certificate();
+  const problem = checkRegistryIdentity(presented?.raw, domain);
+  if (problem !== undefined) throw problem;
+  const root = presented?.issuerCertificate;
+  if (root === undefined) throw new EnrolmentError('the server presented no root certificate', { stage: 'tls' });
+  if (pinned === undefined || pinned.pins.includes(computeRootPin(root.raw))) return root.toString();
+  const { which, remedy } = PIN_MISMATCH[pinned.by];
+  throw new EnrolmentError(`the registry's root certificate does not match ${which}`, {
+    stage: 'tls',
+    remedy: `${remedy}; if that does not help, another server is intercepting connections to the registry`,
+  });
+}
+
+/** Returns an error unless the peer is a registry. Root proxies share its root CA but must not receive tokens. */
+function checkRegistryIdentity(der: Uint8Array | undefined, domain: string): EnrolmentError | undefined {
+  const verified = readVerifiedCertificate(der ?? new Uint8Array(), Date.now(), { domain, eku: 'server' });
+  const identity = verified.kind === 'problem' ? verified : verified.identity;
+  if (identity.kind === 'registry') return undefined;
+  if (identity.kind === 'problem') {
+    const remedy = "check the address, the domain (--domain) and this machine's clock";
+    return new EnrolmentError(`the server is not a registry of ${domain}: ${identity.detail}`, {
+      stage: 'tls',
+      remedy,
+    });
+  }
+  return new EnrolmentError(`the server is ${describeIdentity(identity)}, not a registry`, {
+    stage: 'tls',
+    remedy: 'use the public port of the root proxies (7200) or the enrolment port of a registry (7101)',
+  });
+}
+
+async function connect(
+  target: EnrolmentAddress,
+  domain: string,
+  options: Pick<ConnectionOptions, 'ca' | 'rejectUnauthorized' | 'checkServerIdentity'>,
+  verify?: (socket: TLSSocket) => void,
+): Promise<TLSSocket> {
+  const tls = {
+    minVersion: 'TLSv1.3',
+    ALPNProtocols: ['http/1.1'],
+    servername: `enrol.${domain}`,
+    ...options,
+  } as const;
+  const { via: proxy, transport = clientTransport(), timeoutMs = TIMEOUT_MS } = target;
+  const route = { address: formatHostPort(target), proxy, transport, timeoutMs };
+  try {
+    return await openTls(route, (socket) => startTls({ ...tls, socket }), verify);
+  } catch (error) {
+    if (!(error instanceof ConnectError)) throw error;
+    const { stage, reason, detail, cause } = error;
+    // The message of a blocked WebSocket ends with its own remedy.
+    const advised = error instanceof WebSocketConnectError ? 'other' : reason;
+    throw withAddress(
+      target,
+      cause instanceof EnrolmentError
+        ? cause
+        : new EnrolmentError(addDefaultPort(detail, advised), { stage, reason, cause, remedy: suggestRemedy(advised) }),
+    );
+  }
+}
+
+/** The hint is part of the message, because a remedy would be appended with a semicolon after the question mark. */
+function addDefaultPort(detail: string, reason: ConnectReason): string {
+  return reason === 'other-service' || reason === 'not-tls'
+    ? `${detail} (agents and users connect to port 7200 by default)`
+    : detail;
+}
+
+function suggestRemedy(reason: ConnectReason): string {
+  return reason === 'server-closed' ? 'this happens when the root proxy cannot reach a registry' : '';
+}
+
+/** Prefixes the message of an EnrolmentError with the address. */
+function withAddress(target: EnrolmentAddress, error: unknown): unknown {
+  if (!(error instanceof EnrolmentError)) return error;
+  const { stage, reason, code, remedy, final, cause } = error;
+  const where = `${formatHostPort(target)}${target.via === undefined ? '' : ` through ${target.via.name}`}`;
+  return new EnrolmentError(`${where}: ${error.message}`, { stage, reason, code, remedy, final, cause });
+}

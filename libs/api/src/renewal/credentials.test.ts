@@ -1,0 +1,272 @@
+import assert from 'node:assert/strict';
+import { lutimesSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, afterEach, before, describe, it } from 'node:test';
+import { openCredentials } from './credentials.ts';
+import type { CredentialEvent, CredentialOptions } from './credentials.ts';
+import { joinByToken } from '../joining/enrolment.ts';
+import { installIdentity, readIdentityDirectory, formatJoinToken } from '@xylem/pki';
+import type { EnrolmentAddress, Identity } from '@xylem/pki';
+import type { AutoRenewingIdentity } from './auto-renewing-identity.ts';
+import { DOMAIN, FakeEnrolmentServer } from '../testing/fake-enrolment-server.ts';
+
+const AGENT: Identity = { kind: 'agent', leaf: 'berlin', agent: 'a1' };
+const TIMEOUT_MS = 10_000;
+
+describe('credentials of a service', { timeout: 60_000 }, () => {
+  const root = mkdtempSync(join(tmpdir(), 'xylem-credentials-'));
+  const opened: AutoRenewingIdentity[] = [];
+  let registry: FakeEnrolmentServer;
+  let serial = 0;
+  let events: CredentialEvent[] = [];
+  let onNextEvent: ((item: CredentialEvent) => void) | undefined;
+
+  const folder = (): string => join(root, `f${(serial += 1)}`);
+  const open = async (
+    directory: string,
+    changed: Partial<CredentialOptions> & { readonly tokenFile?: string } = {},
+  ): Promise<AutoRenewingIdentity> => {
+    const { tokenFile, ...rest } = changed;
+    const credentials = await openCredentials({
+      domain: DOMAIN,
+      identity: AGENT,
+      folder: { directory, tokenFile, addresses: () => [registry.address], joinCommand: 'xylem join' },
+      onEvent: (item) => {
+        events.push(item);
+        onNextEvent?.(item);
+      },
+      ...rest,
+    });
+    opened.push(credentials);
+    return credentials;
+  };
+  const tokenFile = (text = formatJoinToken(registry.token()).reveal()): string => {
+    const path = join(root, `token${(serial += 1)}`);
+    writeFileSync(path, text, { mode: 0o600 });
+    return path;
+  };
+  const joined = async (): Promise<string> => {
+    const directory = folder();
+    const as = { role: 'agent', leaf: 'berlin', name: 'a1' } as const;
+    await joinByToken({ directory, addresses: [registry.address], domain: DOMAIN, token: registry.token(), as });
+    return directory;
+  };
+  /** Resolves with the next event of the given kind. */
+  const waitForEvent = (kind: CredentialEvent['kind']): Promise<CredentialEvent> =>
+    new Promise((resolve, reject) => {
+      const timer = setTimeout(() => reject(new Error(`no ${kind}, but ${JSON.stringify(events)}`)), TIMEOUT_MS);
+      onNextEvent = (item) => {
+        if (item.kind !== kind) return;
+        clearTimeout(timer);
+        resolve(item);
+      };
+    });
+
+  before(async () => {
+    registry = await FakeEnrolmentServer.start();
+  });
+  afterEach(() => {
+    for (const each of opened.splice(0)) each.close();
+    registry.reply = undefined;
+    registry.ttlMs = 3_600_000;
+    registry.seen.length = 0;
+    events = [];
+    onNextEvent = undefined;
+  });
+  after(() => {
+    registry.close();
+    rmSync(root, { recursive: true });
+  });
+
+  it('join with the token at first start, and not again at the next', async () => {
+    const directory = folder();
+    await open(directory, { tokenFile: tokenFile() });
+    await open(directory, { tokenFile: join(root, 'token is gone') });
+    assert.deepEqual(
+      registry.seen.map(({ path }) => path),
+      ['/v1/join'],
+    );
+    assert.deepEqual(
+      events.map(({ kind }) => kind),
+      ['joined'],
+    );
+  });
+
+  it('retry while no registry responds, and stop when one rejects the join', async () => {
+    const answers = [503, 503];
+    registry.reply = (granted) => {
+      const status = answers.shift();
+      if (status === undefined) return { status: 200, json: granted };
+      return { status, json: { code: 'unavailable', error: 'the store does not answer', remedy: '' } };
+    };
+    await open(folder(), { tokenFile: tokenFile() });
+    assert.deepEqual(
+      events.map(({ kind }) => kind),
+      ['join-failed', 'join-failed', 'joined'],
+    );
+    registry.reply = () => ({ status: 401, json: { code: 'token-refused', error: 'unknown token', remedy: 'ask' } });
+    await assert.rejects(open(folder(), { tokenFile: tokenFile() }), {
+      message: /^identity\.dir: .* holds no identity, and joining was refused: unknown token; ask$/,
+    });
+  });
+
+  it('report the command to run when there is no identity', async () => {
+    await assert.rejects(open(folder()), {
+      message:
+        /^identity\.dir: .* holds no identity; create a token on a registry \(xylem tokens add --site berlin\) and run: xylem join$/,
+    });
+    const missing = { tokenFile: join(root, 'nowhere') };
+    await assert.rejects(open(folder(), missing), /tokenFile .*nowhere does not exist; create a token/);
+    await assert.rejects(open(folder(), { tokenFile: tokenFile('hunter2') }), (error: Error) => {
+      assert.match(error.message, /does not contain a join token; tokens begin with "xylem-join\."$/);
+      return !error.message.includes('hunter2');
+    });
+  });
+
+  it('reject a directory that contains another identity', async () => {
+    const other: Identity = { kind: 'agent', leaf: 'berlin', agent: 'a2' };
+    await assert.rejects(open(await joined(), { identity: other }), {
+      message: /holds the certificate of agent berlin\/a1, but the configuration specifies agent berlin\/a2; correct/,
+    });
+  });
+
+  it('renew automatically at half their lifetime and notify listeners', async () => {
+    registry.ttlMs = 3_000;
+    const credentials = await open(await joined());
+    const first = credentials.current().cert;
+    const changed = new Promise<string>((resolve) => credentials.onChange(({ cert }) => resolve(cert)));
+    await waitForEvent('renewed');
+    assert.notEqual(await changed, first);
+    assert.equal(credentials.facts().generation, 2);
+  });
+
+  it('renew early for a new trust generation, but not for a known one', async () => {
+    registry.ttlMs = 10_000;
+    const [content, behind] = [await open(await joined()), await open(await joined())];
+    content.trustChanged(1);
+    behind.trustChanged(2);
+    await waitForEvent('renewed');
+    assert.deepEqual([content.facts().generation, behind.facts().generation], [1, 2]);
+  });
+
+  it('retry a failed renewal, and expire if it never succeeds', async () => {
+    registry.ttlMs = 4_000;
+    const directory = await joined();
+    registry.reply = () => ({ status: 503, json: { code: 'unavailable', error: 'no store', remedy: '' } });
+    await open(directory);
+    const failed = await waitForEvent('renewal-failed');
+    assert.ok(failed.kind === 'renewal-failed' && failed.detail === 'no store');
+    registry.reply = undefined;
+    await waitForEvent('renewed');
+    registry.reply = () => ({ status: 409, json: { code: 'replaced', error: 'a newer one', remedy: 'join' } });
+    const refused = await waitForEvent('renewal-refused');
+    assert.ok(refused.kind === 'renewal-refused' && refused.detail === 'a newer one; join');
+    assert.equal(events.at(-1)?.kind, 'alarm-raised', 'a refusal raises the alarm immediately');
+    await waitForEvent('expired');
+  });
+
+  it('raise the alarm at two thirds of the lifetime, and clear it with the renewal', async () => {
+    registry.ttlMs = 6_000;
+    const directory = await joined();
+    registry.reply = () => ({ status: 503, json: { code: 'unavailable', error: 'no store', remedy: '' } });
+    const credentials = await open(directory);
+    assert.equal(credentials.isAlarmed(), false);
+    const raised = await waitForEvent('alarm-raised');
+    assert.ok(raised.kind === 'alarm-raised' && raised.remainingMs <= 2_400, JSON.stringify(raised));
+    assert.equal(credentials.isAlarmed(), true);
+    registry.reply = undefined;
+    await waitForEvent('alarm-cleared');
+    assert.equal(credentials.isAlarmed(), false);
+    assert.equal(events.filter(({ kind }) => kind === 'alarm-raised').length, 1);
+  });
+
+  it('renew immediately when the wall clock jumps forward, and do not delay when it jumps back', async (t) => {
+    const wallNow = Date.now;
+    const directory = await joined();
+    await open(directory);
+    const early = waitForEvent('renewed');
+    t.mock.method(Date, 'now', () => wallNow() + 40 * 60_000);
+    lutimesSync(join(directory, 'current'), 0, 0);
+    await early;
+    t.mock.restoreAll();
+    registry.ttlMs = 3_000;
+    const other = await joined();
+    await open(other);
+    // By this clock, the registry's certificate is not yet valid.
+    const inTime = waitForEvent('renewal-failed');
+    t.mock.method(Date, 'now', () => wallNow() - 86_400_000);
+    lutimesSync(join(other, 'current'), 0, 0);
+    await inTime;
+  });
+
+  it('recover automatically when the certificate expired during downtime', async () => {
+    const directory = await joined();
+    const { facts, material } = readIdentityDirectory(directory);
+    installIdentity(directory, { facts: { ...facts, notAfterMs: Date.now() - 1 }, material });
+    registry.seen.length = 0;
+    const answers = [503, 503];
+    registry.reply = (granted) => {
+      const status = answers.shift();
+      if (status === undefined) return { status: 200, json: granted };
+      return { status, json: { code: 'unavailable', error: 'the store does not answer', remedy: '' } };
+    };
+    const credentials = await open(directory, { tokenFile: tokenFile() });
+    assert.ok(credentials.notAfterMs() > Date.now() + 3_000_000);
+    assert.deepEqual(new Set(registry.seen.map(({ path }) => path)), new Set(['/v1/renew']));
+  });
+
+  it('renew over an existing connection, and fall back to the enrolment addresses', async () => {
+    registry.ttlMs = 5_000;
+    const credentials = await open(await joined());
+    const bodies: string[] = [];
+    credentials.renewThrough((body) => {
+      bodies.push(body);
+      return Promise.reject(new Error('no tunnel'));
+    });
+    registry.seen.length = 0;
+    credentials.trustChanged(2);
+    await waitForEvent('renewed');
+    assert.equal(bodies.length, 1);
+    assert.deepEqual(JSON.parse(bodies[0] ?? ''), registry.seen[0]?.body);
+  });
+
+  it('load a version that another process installed in the directory', async () => {
+    const directory = await joined();
+    const credentials = await open(directory);
+    const replaced = waitForEvent('replaced');
+    const as = { role: 'agent', leaf: 'berlin', name: 'a1' } as const;
+    await joinByToken({ directory, addresses: [registry.address], domain: DOMAIN, token: registry.token(), as });
+    await replaced;
+    assert.deepEqual(credentials.current(), readIdentityDirectory(directory).material);
+  });
+
+  it('retain their identity when another identity joins in the same directory', async () => {
+    registry.ttlMs = 5_000;
+    const directory = await joined();
+    const other = await open(directory);
+    const broken = waitForEvent('folder-broken');
+    const as = { role: 'agent', leaf: 'berlin', name: 'a2' } as const;
+    await joinByToken({ directory, addresses: [registry.address], domain: DOMAIN, token: registry.token(), as });
+    other.trustChanged(99);
+    await broken;
+    await waitForEvent('renewal-failed');
+    assert.deepEqual(
+      registry.seen.filter(({ path, client }) => path === '/v1/renew' && client.endsWith('/a2')),
+      [],
+    );
+    assert.notEqual(other.current().cert, readIdentityDirectory(directory).material.cert);
+  });
+
+  it('retry at another address when one registry rejects their certificate', async () => {
+    const stale = await FakeEnrolmentServer.start({ authority: registry.authority });
+    stale.reply = () => ({ status: 401, json: { code: 'certificate-refused', error: 'not valid here', remedy: '' } });
+    registry.ttlMs = 3_000;
+    const directory = await joined();
+    const addresses = (): readonly EnrolmentAddress[] => [stale.address, registry.address];
+    await open(directory, { folder: { directory, tokenFile: undefined, addresses, joinCommand: '' } });
+    await waitForEvent('renewed');
+    assert.ok(stale.seen.length > 0);
+    stale.close();
+  });
+});

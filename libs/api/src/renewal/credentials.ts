@@ -1,0 +1,193 @@
+import { existsSync } from 'node:fs';
+import { joinByToken } from '../joining/enrolment.ts';
+import type { JoinIdentity } from '../joining/enrolment.ts';
+import { EnrolmentError } from '../joining/enrolment-error.ts';
+import {
+  hasIdentity,
+  readIdentityDirectory,
+  isFormat1Certificate,
+  describeIdentity,
+  parseIdentity,
+  parseJoinToken,
+  KeyFileError,
+  readSecret,
+  readUriSansFromPem,
+} from '@xylem/pki';
+import type { EnrolmentAddress, StoredIdentity, Identity } from '@xylem/pki';
+import { AutoRenewingIdentity } from './auto-renewing-identity.ts';
+import type { IdentityEvent } from './auto-renewing-identity.ts';
+import { Renewer } from './renewer.ts';
+
+/** Events of a service's credentials: the identity events, plus the outcome of joining. */
+export type CredentialEvent =
+  | IdentityEvent
+  /** The service joined at startup. */
+  | { readonly kind: 'joined'; readonly facts: StoredIdentity['facts'] }
+  | { readonly kind: 'join-failed'; readonly detail: string };
+
+/** Settings for an identity that joins with a token and renews automatically. */
+export interface CredentialDirectory {
+  readonly directory: string;
+  /** Path of the join token, or `-` for standard input. Read only if there is no identity or it cannot be renewed. */
+  readonly tokenFile: string | undefined;
+  /** Returns the enrolment addresses. Called before each attempt. */
+  readonly addresses: () => readonly EnrolmentAddress[];
+  /** The command for joining manually, quoted in error messages. */
+  readonly joinCommand: string;
+}
+
+/** Options for `openCredentials`. */
+export interface CredentialOptions {
+  readonly domain: string;
+  /** The identity that the configuration expects. */
+  readonly identity: Identity;
+  readonly folder: CredentialDirectory;
+  readonly onEvent: (event: CredentialEvent) => void;
+}
+
+/** Credentials could not be obtained. The one-line message gives the cause and the remedy. */
+export class CredentialError extends Error {
+  constructor(message: string, options?: ErrorOptions) {
+    super(message, options);
+    this.name = 'CredentialError';
+  }
+}
+
+/** Whether the error is caused by the credential configuration or files, so that a restart will not fix it. */
+export function isCredentialProblem(error: unknown): boolean {
+  return error instanceof CredentialError || error instanceof KeyFileError;
+}
+
+/** Backoff grows slowly, because after a power failure the registry is usually only seconds from being ready. */
+const RETRY = { minMs: 500, growth: 1.5, maxMs: 10_000 } as const;
+
+/**
+ * Opens a service's credentials, joining first if necessary and retrying until a registry responds. Rejects with a
+ * CredentialError or KeyFileError on a permanent failure, or if the files belong to another identity.
+ */
+export async function openCredentials(options: CredentialOptions): Promise<AutoRenewingIdentity> {
+  const { folder } = options;
+  const renewer = new Renewer(folder.directory);
+  await joinIfNeeded(options, renewer);
+  const renewing = new AutoRenewingIdentity({
+    renewer,
+    directory: folder.directory,
+    addresses: folder.addresses,
+    onEvent: options.onEvent,
+  });
+  const problem = describeMismatch(renewing.current().cert, options, `identity.dir: ${folder.directory} holds`);
+  if (problem !== undefined) {
+    renewing.close();
+    throw new CredentialError(problem);
+  }
+  return renewing;
+}
+
+/** Returns an error message if the certificate is not for the configured identity, since peers would reject it. */
+function describeMismatch(
+  cert: string,
+  { domain, identity: wanted }: CredentialOptions,
+  subject: string,
+): string | undefined {
+  const uris = readUriSansFromPem(cert);
+  const found = 'kind' in uris ? uris : parseIdentity(uris, domain);
+  if (found.kind === 'problem') return `${subject} a certificate that cannot be used: ${found.detail}`;
+  const [is, should] = [describeIdentity(found), describeIdentity(wanted)];
+  if (is === should) return undefined;
+  return `${subject} the certificate of ${is}, but the configuration specifies ${should}; correct the configured name or the directory`;
+}
+
+async function joinIfNeeded(options: CredentialOptions, renewer: Renewer): Promise<void> {
+  const { folder } = options;
+  const { directory, tokenFile, joinCommand } = folder;
+  const ended = describeUnusableIdentity(directory);
+  if (ended === undefined || (ended !== 'none' && (await renewExpired(options, renewer)))) return;
+  const what =
+    ended === 'none'
+      ? `identity.dir: ${directory} holds no identity`
+      : `identity.dir: the identity in ${directory} ${ended}`;
+  const remedy = `create a token on a registry (${tokenCommand(options.identity)}) and run: ${joinCommand}`;
+  if (tokenFile === undefined) throw new CredentialError(`${what}; ${remedy}`);
+  if (tokenFile !== '-' && !existsSync(tokenFile)) {
+    throw new CredentialError(`${what}, and identity.tokenFile ${tokenFile} does not exist; ${remedy}`);
+  }
+  const token = parseJoinToken((await readSecret(tokenFile, 'join token')).reveal());
+  if (token === undefined) {
+    throw new CredentialError(
+      `identity.tokenFile: ${tokenFile} does not contain a join token; tokens begin with "xylem-join."`,
+    );
+  }
+  const join = { directory, domain: options.domain, token, as: joinAs(options.identity) };
+  for (let failures = 0; ; failures += 1) {
+    try {
+      const { facts } = await joinByToken({ ...join, addresses: folder.addresses() });
+      return options.onEvent({ kind: 'joined', facts });
+    } catch (error) {
+      const detail = joinFailure(error, what);
+      options.onEvent({ kind: 'join-failed', detail });
+    }
+    await backOff(failures);
+  }
+}
+
+/** Renews an identity that expired while the service was down, with retries. Returns false on permanent rejection. */
+async function renewExpired({ onEvent, folder }: CredentialOptions, renewer: Renewer): Promise<boolean> {
+  for (let failures = 0; ; failures += 1) {
+    try {
+      const { facts } = await renewer.renew(folder.addresses());
+      onEvent({ kind: 'renewed', facts });
+      return true;
+    } catch (error) {
+      if (!(error instanceof EnrolmentError)) throw error;
+      const detail = error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`;
+      const isFormat1 = !error.final && isFormat1Certificate(readIdentityDirectory(folder.directory).material.cert);
+      const hint = isFormat1 ? '; this identity is from format 1: upgrade the registry first' : '';
+      onEvent({ kind: error.final ? 'renewal-refused' : 'renewal-failed', detail: `${detail}${hint}` });
+      if (error.final) return false;
+    }
+    await backOff(failures);
+  }
+}
+
+/**
+ * Returns why the stored identity needs renewal before use, 'none' if there is no identity, or undefined if it is
+ * usable.
+ */
+function describeUnusableIdentity(directory: string): string | undefined {
+  if (!hasIdentity(directory)) return 'none';
+  const { facts, material } = readIdentityDirectory(directory);
+  if (Date.now() >= facts.notAfterMs) return `expired at ${new Date(facts.notAfterMs).toISOString()}`;
+  // Peers verify signed statements against the root alone, without the intermediate CA of format 1.
+  return isFormat1Certificate(material.cert) ? 'is from format 1 and the registry refused to renew it' : undefined;
+}
+
+/** Returns the message of a retryable join failure. Throws for any other failure. */
+function joinFailure(error: unknown, what: string): string {
+  if (!(error instanceof EnrolmentError)) throw error;
+  const detail = error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`;
+  if (error.final) throw new CredentialError(`${what}, and joining was refused: ${detail}`, { cause: error });
+  return detail;
+}
+
+function joinAs(identity: Identity): JoinIdentity {
+  switch (identity.kind) {
+    case 'agent':
+      return { role: 'agent', leaf: identity.leaf, name: identity.agent };
+    case 'proxy':
+      return { role: 'proxy', name: identity.proxy };
+    case 'registry':
+    case 'user':
+      throw new Error(`assertion failed: a ${identity.kind} cannot join with a token`);
+  }
+}
+
+function tokenCommand(identity: Identity): string {
+  return identity.kind === 'agent'
+    ? `xylem tokens add --site ${identity.leaf}`
+    : `xylem tokens add --role ${identity.kind}`;
+}
+
+function backOff(failures: number): Promise<void> {
+  const ms = Math.min(RETRY.maxMs, RETRY.minMs * RETRY.growth ** failures);
+  return new Promise((resolve) => setTimeout(resolve, ms * (0.5 + 0.5 * Math.random())));
+}

@@ -1,0 +1,77 @@
+/** Requests for SSH certificates, and for signatures of logins to port-bound accounts. */
+import * as z from 'zod';
+import { readIdentityDirectory } from '@xylem/pki';
+import { sendSignedRequest } from '../joining/enrolment.ts';
+import type { HttpProxyResolver } from '../joining/enrolment.ts';
+
+/** HTTP path for requesting SSH certificates. */
+export const SSH_PATH = '/v1/ssh';
+
+const LINE = /^[\x20-\x7e]{0,4000}$/;
+const accounts = z.array(z.string().regex(/^[^\p{C}\p{Zl}\p{Zp}]{0,4000}$/u));
+
+/**
+ * The accounts that the user has on this port but not on the node's other SSH servers. A certificate from the node's CA
+ * would open them there too, so the user never holds the key of one.
+ */
+export const portBoundSchema = z.object({
+  logins: accounts,
+  /** For the user's own key, from the CA of this port. */
+  certificate: z.string().regex(LINE),
+  /** From the node's CA, for a key with which the registry signs logins to this port's server. See `SshLoginSigner`. */
+  signerCertificate: z.string().regex(LINE),
+});
+
+const responseSchema = z.object({
+  certificate: z.string().regex(LINE),
+  logins: accounts,
+  notAfterMs: z.int(),
+  authorities: z.array(z.string().regex(LINE)),
+  denial: z.string().regex(LINE),
+  /** The CA keys of this port alone. Older registries omit them. */
+  portAuthorities: z.array(z.string().regex(LINE)).optional(),
+  portBound: portBoundSchema.optional(),
+});
+
+/** The registry's response to an SSH certificate request for one node. */
+export type SshCertificateResponse = z.output<typeof responseSchema>;
+
+/**
+ * Requests an SSH certificate for the login key in `directory`. Rejects with an EnrolmentError, or with a KeyFileError
+ * if the user is not logged in.
+ *
+ * @param target The SSH server, such as `web.berlin:22`.
+ */
+export async function requestSshCertificate(
+  directory: string,
+  target: string,
+  proxyFor: HttpProxyResolver = () => undefined,
+): Promise<SshCertificateResponse> {
+  return sendSignedRequest(readIdentityDirectory(directory), SSH_PATH, target, responseSchema, proxyFor);
+}
+
+export const SSH_SIGN_PATH = '/v1/ssh/sign';
+
+export const sshSignRequestSchema = z.strictObject({
+  /** Such as `web.berlin:2222`. */
+  target: z.string().max(300),
+  /** The agent's attestation of the server's host key, and the nonce of the dial for which it was made. */
+  attestation: z.base64(),
+  nonce: z.base64().max(64),
+  /** The bytes to sign (RFC 4252, section 7). */
+  data: z.base64(),
+});
+
+export type SshSignRequest = z.output<typeof sshSignRequestSchema>;
+
+/** Asks a registry to sign a login. Rejects like `requestSshCertificate`. */
+export async function requestSshSignature(
+  directory: string,
+  request: SshSignRequest,
+  proxyFor: HttpProxyResolver,
+): Promise<Buffer> {
+  const response = z.object({ signature: z.base64() });
+  const identity = readIdentityDirectory(directory);
+  const { signature } = await sendSignedRequest(identity, SSH_SIGN_PATH, JSON.stringify(request), response, proxyFor);
+  return Buffer.from(signature, 'base64');
+}

@@ -1,0 +1,18 @@
+/**
+ * The audit log: event types, a hash-chained append-only file with rotation, upload to a bucket, search across files
+ * and services, and verification of the chain.
+ */
+
+export { searchAuditBucket } from './bucket-search.ts';
+export { describeGrant } from './grant.ts';
+export { openAudit } from './log.ts';
+export type { AuditSettings } from './log.ts';
+export { findAuditLogs, readAuditLog } from './read-logs.ts';
+export type { AuditLogFiles, AuditLogSummary, LocatedAuditLine } from './read-logs.ts';
+export { mergeAuditResults, searchAudit } from './search.ts';
+export { AuditError } from './types.ts';
+export type { AuditEntry, AuditKind, AuditLog } from './types.ts';
+export { AuditUploader } from './uploader.ts';
+export { verifyAuditSegments } from './verify-segments.ts';
+export { verifyAudit } from './verify.ts';
+export type { AuditReport } from './verify.ts';

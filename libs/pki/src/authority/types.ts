@@ -1,0 +1,109 @@
+import type { Labels } from '@xylem/policy/labels';
+
+/** The roles that can join with a token. Users log in instead. */
+export type JoinRole = 'agent' | 'proxy';
+
+/** The stored record of a join token. The secret itself is never stored. */
+export interface TokenRecord {
+  /** SHA-256 of the secret, lower-case hex. */
+  readonly hash: string;
+  readonly role: JoinRole;
+  /** The agent's leaf cluster. Empty for root proxy tokens. */
+  readonly leaf: string;
+  /** The only agent or root proxy name that may use the token, or empty to allow any. */
+  readonly name: string;
+  /** Expiry time in Unix milliseconds. */
+  readonly expiresAtMs: number;
+  readonly createdBy: string;
+  /** Allowed source addresses. If absent, the token works from any address. */
+  readonly sources?: TokenSources;
+  /** The trusted labels that the agent's leaf cluster receives when the agent joins. Absent if there are none. */
+  readonly labels?: Labels;
+  /** Creation time in Unix milliseconds. Only a token with labels has it, and not one from an earlier release. */
+  readonly createdAtMs?: number;
+  /** Set once the token is used. The record lasts until expiry, so that the client can retry after a lost response. */
+  readonly used: TokenUse | undefined;
+}
+
+export interface TokenSources {
+  /** One or more CIDR ranges. */
+  readonly ranges: readonly string[];
+  /**
+   * Whether the address of a relaying root proxy also matches. Set for format 1 tokens, because format 1 registries saw
+   * only that address.
+   */
+  readonly matchesRelay: boolean;
+}
+
+export interface TokenUse {
+  readonly identity: string;
+  /** Fingerprint of the key that the token was used with. */
+  readonly key: string;
+}
+
+/** The stored record of an identity that has joined or logged in. */
+export interface IdentityRecord {
+  /** The identity's SPIFFE path, such as `leaf/berlin/agent/a1`, `proxy/p1` or `user/alice`. */
+  readonly identity: string;
+  /** Incremented whenever a certificate is issued for a new key. */
+  readonly generation: number;
+  /** SHA-256 of the newest certificate's public key. This key may renew, even after the certificate expires. */
+  readonly key: string;
+  /** Fingerprint of the previous key, which may retry the last renewal. Empty after a join. */
+  readonly previousKey: string;
+  readonly issuedAtMs: number;
+  readonly notAfterMs: number;
+  /**
+   * When the last of the identity's certificates expires, which need not be the newest one. Absent if an earlier release
+   * wrote the record. Read it with `getLatestExpiry`.
+   */
+  readonly latestExpiryMs?: number;
+  /** Fingerprint of the root that signed the newest certificate. */
+  readonly root: string;
+  /** Generation of the trust bundle sent with the newest certificate. */
+  readonly trust: number;
+  /** Client address that requested the newest certificate, or empty if unknown. */
+  readonly address: string;
+  /** Set by an administrator, cleared by joining again. */
+  readonly revoked: IdentityRevocation | undefined;
+}
+
+export interface IdentityRevocation {
+  readonly atMs: number;
+  readonly reason: string;
+  /** Set if a registry revoked the identity by itself, as with `ephemeral-offline`. Earlier releases never set it. */
+  readonly code?: string;
+}
+
+/** Revokes the certificates issued to an identity before `beforeMs`. */
+export interface RevocationRecord {
+  /** The revoked identity, or a single user login (see `loginRevocationName`). */
+  readonly identity: string;
+  /** Cutoff in Unix milliseconds. */
+  readonly beforeMs: number;
+  readonly reason: string;
+  /** When the record expires. Absent if an earlier release wrote it, with a lifetime taken from its settings. */
+  readonly untilMs?: number;
+}
+
+/** The phase of a root CA rotation: none in progress, new root trusted, or new root signing. */
+export type RotationPhase = 'steady' | 'trusted' | 'signing';
+
+export interface TrustRoot {
+  /** SHA-256 of the certificate's DER, lower-case hex. */
+  readonly fingerprint: string;
+  readonly pem: string;
+  /** The root's private key, as PKCS #8 PEM. */
+  readonly key: string;
+  readonly notAfterMs: number;
+  readonly state: 'next' | 'active' | 'previous';
+}
+
+/** The root CAs of the trust domain. */
+export interface TrustRecord {
+  readonly phase: RotationPhase;
+  /** Incremented whenever the trusted roots or the active root change. */
+  readonly generation: number;
+  /** One root, or two during a rotation. Exactly one is active. */
+  readonly roots: readonly TrustRoot[];
+}

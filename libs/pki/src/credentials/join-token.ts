@@ -1,0 +1,87 @@
+import { createHash, randomBytes } from 'node:crypto';
+import { Secret } from './secret.ts';
+import type { EnrolmentAddress } from './identity-directory.ts';
+import { isDomain } from '../certificates/identity.ts';
+
+/** The credential that lets a machine join (docs/reference/protocol.md, "Enrolment"). */
+export interface JoinToken {
+  /** 32 random bytes in base64url: 43 characters. */
+  readonly secret: Secret<string>;
+  /** SHA-256 of the DER of each root that was trusted when the token was made, base64url; 1 to 4 of them. */
+  readonly pins: readonly string[];
+}
+
+const PREFIX = 'xylem-join';
+const PART = '[A-Za-z0-9_-]{43}';
+const MAX_PINS = 4;
+const TOKEN = new RegExp(`^${PREFIX}\\.(${PART})\\.(${PART}(?:,${PART}){0,${MAX_PINS - 1}})$`);
+const SECRET_BYTES = 32;
+
+/** Generates a token with the given root CA pins. Throws a RangeError unless there are 1 to 4. */
+export function generateJoinToken(pins: readonly string[]): JoinToken {
+  if (pins.length === 0 || pins.length > MAX_PINS)
+    throw new RangeError(`a join token must contain 1 to ${MAX_PINS} CA fingerprints (pins)`);
+  return { secret: new Secret(randomBytes(SECRET_BYTES).toString('base64url')), pins };
+}
+
+/** Serializes a token. The result is displayed once and never stored. */
+export function formatJoinToken({ secret, pins }: JoinToken): Secret<string> {
+  return new Secret(`${PREFIX}.${secret.reveal()}.${pins.join(',')}`);
+}
+
+/** Parses a token, ignoring whitespace, quotes and any role and address suffix. Returns undefined if it is invalid. */
+export function parseJoinToken(text: string): JoinToken | undefined {
+  const match = TOKEN.exec(withoutQuotes(text).trim().split('/', 1)[0] ?? '');
+  if (match === null) return undefined;
+  const [, secret = '', pins = ''] = match;
+  return { secret: new Secret(secret), pins: pins.split(',') };
+}
+
+/** Returns the hash under which a token is stored: SHA-256 of the secret, in lower-case hex. */
+export function joinTokenHash(secret: string): string {
+  return createHash('sha256').update(secret, 'ascii').digest('hex');
+}
+
+/** Returns the pin of a root certificate: SHA-256 of its DER, in base64url. */
+export function computeRootPin(der: Uint8Array): string {
+  return createHash('sha256').update(der).digest('base64url');
+}
+
+/** A join token as users paste it, with its role, enrolment address and domain. */
+export interface FullJoinToken {
+  readonly token: JoinToken;
+  readonly role: 'agent' | 'proxy';
+  /** Undefined if the registry has no public address configured. */
+  readonly address: EnrolmentAddress | undefined;
+  readonly domain: string;
+}
+
+const DEFAULT_DOMAIN = 'xylem.internal';
+const LINE = /^([^/]+)\/(agent|proxy)(?:@([A-Za-z0-9._:-]+):(\d{1,5}))?(?:\/([a-z0-9.-]+))?$/;
+
+/** Serializes a full join token as one word that needs no shell quoting. IPv6 addresses therefore have no brackets. */
+export function formatFullJoinToken({ token, role, address, domain }: FullJoinToken): Secret<string> {
+  const at = address === undefined ? '' : `@${address.host}:${address.port}`;
+  const within = domain === DEFAULT_DOMAIN ? '' : `/${domain}`;
+  return new Secret(`${formatJoinToken(token).reveal()}/${role}${at}${within}`);
+}
+
+/** Parses a full join token, ignoring quotes and line wrapping. Returns undefined if it is invalid or incomplete. */
+export function parseFullJoinToken(text: string): FullJoinToken | undefined {
+  const [, secret = '', role, host, digits, domain = DEFAULT_DOMAIN] =
+    LINE.exec(withoutQuotes(text).replace(/\s+/g, '')) ?? [];
+  const token = parseJoinToken(secret);
+  if (token === undefined || !isRole(role) || !isDomain(domain)) return undefined;
+  if (host === undefined) return { token, role, address: undefined, domain };
+  const port = Number(digits);
+  return port > 0 && port <= 65_535 ? { token, role, address: { host, port }, domain } : undefined;
+}
+
+/** Removes quotes, which cmd.exe echoes and chat applications turn into curly quotes. Tokens never contain them. */
+function withoutQuotes(text: string): string {
+  return text.replace(/["'`‘’‚“”„«»]/g, '');
+}
+
+function isRole(text: string | undefined): text is FullJoinToken['role'] {
+  return text === 'agent' || text === 'proxy';
+}

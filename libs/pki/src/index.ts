@@ -1,0 +1,148 @@
+/**
+ * Xylem's public key infrastructure.
+ *
+ * `certificates/` issues and verifies X.509 certificates with SPIFFE identities. `authority/` holds the CA's stored
+ * records and its I/O-free decisions on joining, renewal, revocation and root rotation. `credentials/` stores and
+ * reloads a process's own identity. `ssh/` issues SSH certificates and attests host keys.
+ */
+
+export { decideJoin, resolveJoinIdentity, planJoin } from './authority/join.ts';
+export type {
+  CertificateGrant,
+  IssuanceDetails,
+  TokenJoinRequest,
+  EnrolmentRejection,
+  EnrolmentRejectionCode,
+} from './authority/join.ts';
+export {
+  RevocationSet,
+  decodeIdentity,
+  decodeRevocation,
+  decodeToken,
+  decodeTrust,
+  encodeRecord,
+  compareUnchanged,
+} from './authority/records.ts';
+export type { TransactionPlan, TransactionStep, VersionedRecord } from './authority/records.ts';
+export {
+  WORKLOAD_KEY_PREFIX,
+  createUnknownIdentity,
+  decideRenewal,
+  planRenewal,
+  planRevocation,
+} from './authority/renew.ts';
+export { MAX_CREDENTIAL_LIFETIME_MS, getLatestExpiry, putRevocation } from './authority/retention.ts';
+export {
+  activeRoot,
+  findRotationBlockers,
+  createInitialTrust,
+  needsNewRoot,
+  rollBackRotation,
+  advanceRotation,
+  trustPem,
+  trustedRoots,
+} from './authority/rotation.ts';
+export type { RotationBlockers, CertificateHolder, NewRoot } from './authority/rotation.ts';
+export {
+  AUTHORITY_PREFIX,
+  AUTHORITY_PREFIX_END,
+  IDENTITIES_PREFIX,
+  LOGINS_PREFIX,
+  WEB_CERTIFICATE_PREFIX,
+  POLICY_KEY,
+  REVOCATIONS_PREFIX,
+  INVENTORY_PREFIX,
+  TOKENS_PREFIX,
+  TRUST_KEY,
+  USERS_PREFIX,
+  endOfPrefix,
+  identityKey,
+  loginId,
+  loginRevocationName,
+  revocationKey,
+  inventoryKey,
+  tokenKey,
+  userKey,
+} from './authority/store-keys.ts';
+export type {
+  IdentityRecord,
+  JoinRole,
+  RevocationRecord,
+  TokenRecord,
+  TrustRecord,
+  TrustRoot,
+} from './authority/types.ts';
+export { deriveP256Key, deriveSecret } from './certificates/derived-key.ts';
+export { isFormat1Certificate, findTrustedIntermediate } from './certificates/format-1.ts';
+export { describeIdentity, identityUri, isUserName, parseIdentity } from './certificates/identity.ts';
+export type { Identity } from './certificates/identity.ts';
+export { CertificateIssuer } from './certificates/issuer.ts';
+export type { IssuedCertificate, SignedCertificate } from './certificates/issuer.ts';
+export {
+  CsrError,
+  keyFingerprint,
+  generatePrivateKey,
+  createCsr,
+  csrKeyFingerprint,
+  derivePublicKey,
+  certificateFingerprint,
+} from './certificates/keys.ts';
+export type { KeyWithCsr } from './certificates/keys.ts';
+export { createLoopbackCertificate } from './certificates/loopback.ts';
+export { pemToDer, derToPem } from './certificates/pem.ts';
+export { createRootCa } from './certificates/root.ts';
+export type { RootKey } from './certificates/root.ts';
+export { readUriSans } from './certificates/uris.ts';
+export {
+  BACKDATE_MS,
+  readUriSansFromPem,
+  verifyCertificate,
+  readVerifiedCertificate,
+} from './certificates/verified-certificate.ts';
+export type { CaSigner } from './certificates/x509.ts';
+export { CookieCipher } from './credentials/cookie-cipher.ts';
+export { deviceFilePath, isClonedDevice, readDeviceFile, writeDeviceFile } from './credentials/device-file.ts';
+export {
+  deleteIdentity,
+  hasIdentity,
+  installIssuedCertificate,
+  readIdentityMetadata,
+  readIdentityDirectory,
+  installIdentity,
+  beginRenewal,
+  getOrCreateNextKey,
+  prepareIdentityDirectory,
+  deleteInactiveKeys,
+} from './credentials/identity-directory.ts';
+export type { EnrolmentAddress, StoredIdentity, IdentityMetadata } from './credentials/identity-directory.ts';
+export {
+  formatFullJoinToken,
+  joinTokenHash,
+  generateJoinToken,
+  parseFullJoinToken,
+  parseJoinToken,
+  computeRootPin,
+  formatJoinToken,
+} from './credentials/join-token.ts';
+export type { FullJoinToken, JoinToken } from './credentials/join-token.ts';
+export {
+  KeyFileError,
+  makePrivateDirectory,
+  readKeyFile,
+  readSecret,
+  writeCertificateFile,
+  writeKeyFile,
+} from './credentials/key-file.ts';
+export { Secret } from './credentials/secret.ts';
+export { signRequest, verifySignedRequest } from './credentials/signed-request.ts';
+export type { PresentedCertificate, SignedRequest } from './credentials/signed-request.ts';
+export type { TlsFiles, TlsMaterial } from './credentials/tls-material.ts';
+export { fileTlsSource, memoryTlsSource } from './credentials/tls-source.ts';
+export type { FileTlsSource, TlsSource } from './credentials/tls-source.ts';
+export { expandHome } from './files/home.ts';
+export { TextFileError, readTextFile } from './files/read-text.ts';
+export { SshNodeAuthority, sshGatewayKey } from './ssh/authority.ts';
+export { verifySshCertificate } from './ssh/certificate.ts';
+export { signHostKey, verifyHostKey } from './ssh/host-key.ts';
+export { parseHostBoundLogin, SshLoginSigner } from './ssh/login-signer.ts';
+export { sshKeyLine, sshString } from './ssh/wire.ts';

@@ -1,0 +1,86 @@
+import { createPrivateKey, createPublicKey, randomBytes, sign } from 'node:crypto';
+import type { KeyObject } from 'node:crypto';
+import { sshKeyFields, sshKeyLine, sshPublicKey, sshString } from './wire.ts';
+import { deriveP256Key, deriveSecret } from '../certificates/derived-key.ts';
+
+/** The contents of an SSH user certificate. */
+export interface SshCertificateOptions {
+  /** The user's public key, P-256 or Ed25519. */
+  readonly key: KeyObject;
+  /** User name for the key ID, which the SSH server logs. */
+  readonly user: string;
+  /** Accounts that the user may log in to. Must not be empty, because an empty list is valid for every account. */
+  readonly logins: readonly string[];
+  /** Start of validity in Unix milliseconds. */
+  readonly notBeforeMs: number;
+  readonly notAfterMs: number;
+}
+
+const SECRET_BYTES = 32;
+const USER_CERTIFICATE = 1;
+/** The PKCS #8 prefix that precedes the 32-byte seed of an Ed25519 key (RFC 8410, 7). */
+const ED25519_HEADER = Buffer.from('302e020100300506032b657004220420', 'hex');
+const EXTENSIONS = ['X11-forwarding', 'agent-forwarding', 'port-forwarding', 'pty', 'user-rc'];
+
+/** Derives the P-256 host key (SEC 1 PEM) that all root proxies present to plain SSH clients. */
+export function sshGatewayKey(secret: Uint8Array): string {
+  return deriveP256Key(secret, 'xylem-ssh-gateway').export({ type: 'sec1', format: 'pem' }).toString();
+}
+
+export function deriveEd25519Key(secret: Uint8Array, label: string): KeyObject {
+  const key = Buffer.concat([ED25519_HEADER, deriveSecret(secret, label)]);
+  return createPrivateKey({ key, format: 'der', type: 'pkcs8' });
+}
+
+/**
+ * The SSH CA of one node. Each node has its own CA, because an SSH user certificate cannot otherwise be restricted to
+ * one server.
+ */
+export class SshNodeAuthority {
+  readonly #key: KeyObject;
+  readonly #name: string;
+
+  /**
+   * @param node The node's full name, such as `web.berlin`.
+   * @param port If given, the CA is that of one of the node's SSH servers.
+   */
+  constructor(secret: Uint8Array, node: string, port?: number) {
+    this.#name = port === undefined ? node : `${node}:${port}`;
+    this.#key = deriveEd25519Key(secret, `xylem-ssh-node ${this.#name}`);
+  }
+
+  /** The line for the server's `TrustedUserCAKeys` file. */
+  get line(): string {
+    return sshKeyLine(sshPublicKey(createPublicKey(this.#key)), `xylem-${this.#name}`);
+  }
+
+  /** Issues a certificate in the one-line format of `id_ecdsa-cert.pub` (OpenSSH's PROTOCOL.certkeys). */
+  certify({ key, user, logins, notBeforeMs, notAfterMs }: SshCertificateOptions): string {
+    if (logins.length === 0)
+      throw new RangeError('an SSH certificate needs at least one login; without one it is valid for every account');
+    const { type, fields } = sshKeyFields(key);
+    const body = Buffer.concat([
+      sshString(`${type}-cert-v01@openssh.com`),
+      sshString(randomBytes(SECRET_BYTES)),
+      fields,
+      uint64(0n),
+      Buffer.of(0, 0, 0, USER_CERTIFICATE),
+      sshString(`${user}@${this.#name}`),
+      sshString(Buffer.concat(logins.map(sshString))),
+      uint64(BigInt(Math.floor(notBeforeMs / 1_000))),
+      uint64(BigInt(Math.floor(notAfterMs / 1_000))),
+      sshString(''),
+      sshString(Buffer.concat(EXTENSIONS.flatMap((name) => [sshString(`permit-${name}`), sshString('')]))),
+      sshString(''),
+      sshString(sshPublicKey(createPublicKey(this.#key))),
+    ]);
+    const signature = Buffer.concat([sshString('ssh-ed25519'), sshString(sign(null, body, this.#key))]);
+    return sshKeyLine(Buffer.concat([body, sshString(signature)]), `${user}@${this.#name}`);
+  }
+}
+
+function uint64(value: bigint): Buffer {
+  const bytes = Buffer.alloc(8);
+  bytes.writeBigUInt64BE(value);
+  return bytes;
+}

@@ -1,0 +1,214 @@
+import { deflateRawSync, inflateRawSync } from 'node:zlib';
+import {
+  addMfaLoginRules,
+  decodeMfaRules,
+  encodeMfaRules,
+  canonicalPolicy,
+  decodeDistributedPolicy,
+  encodeDistributedPolicy,
+  readCanonicalPolicy,
+  POLICY_LIMITS,
+} from '@xylem/policy';
+import type { Policy } from '@xylem/policy';
+import * as z from 'zod';
+import { isDomain, isUserName } from '../certificates/identity.ts';
+import { isName } from '@xylem/base';
+import { decodeExpiringRules, encodeExpiringRules } from './expiring-rules.ts';
+import type {
+  AccessToken,
+  LeafPolicy,
+  LeafPolicyForm,
+  MembershipStatement,
+  MfaStatement,
+  SessionStatement,
+} from './types.ts';
+import { upgradeOrderSchema } from './upgrade-order.ts';
+
+/** The issue and expiry times of a statement, in Unix seconds (RFC 7519, 4.1). */
+export interface StatementTimes {
+  readonly iat: number;
+  readonly exp: number;
+}
+
+/** A P-256 public key takes 124 characters in base64. */
+const MAX_KEY_CHARACTERS = 256;
+/** Long enough for a node name, a leaf cluster name and a port. */
+const MAX_TARGET_CHARACTERS = 230;
+const MS_PER_SECOND = 1_000;
+const MAX_UINT64 = 2n ** 64n - 1n;
+const seconds = z.int().min(0).max(1e11);
+const version = z.int().min(0);
+const text = z.string().min(1).max(128);
+const uint64 = z
+  .string()
+  .regex(/^(?:0|[1-9][0-9]{0,19})$/)
+  .transform(BigInt)
+  .refine((value) => value <= MAX_UINT64);
+const prefixed = (prefix: string, isValid: (rest: string) => boolean) =>
+  z
+    .string()
+    .refine((value) => value.startsWith(prefix) && isValid(value.slice(prefix.length)))
+    .transform((value) => value.slice(prefix.length));
+const audience = prefixed('leaf/', isName);
+const timed = { iat: seconds, exp: seconds };
+
+const policyText = (read: (text: string) => Policy | undefined) =>
+  z.string().transform((value, context): Policy => {
+    const policy = read(value);
+    if (policy !== undefined) return policy;
+    context.addIssue({ code: 'custom', message: 'invalid policy' });
+    return z.NEVER;
+  });
+
+const membershipClaims = z
+  .strictObject({
+    ...timed,
+    revision: uint64,
+    sha256: z.string().regex(/^[0-9a-f]{64}$/),
+  })
+  .transform((claims) => ({
+    frame: pickTimes(claims),
+    content: { revision: claims.revision, sha256: claims.sha256 } satisfies MembershipStatement,
+  }));
+
+/** A deflated, base64-encoded string. Policies are repetitive and compress to about a third. */
+const packed = z.base64().transform((value, context): string => {
+  try {
+    const options = { maxOutputLength: 2 * POLICY_LIMITS.bytes };
+    return inflateRawSync(Buffer.from(value, 'base64'), options).toString('utf8');
+  } catch {
+    context.addIssue({ code: 'custom', message: 'invalid deflate data' });
+    return z.NEVER;
+  }
+});
+
+const leafPolicyFrame = z.strictObject({
+  ...timed,
+  aud: audience,
+  rev: uint64,
+  pol: version,
+  revoked: z.array(z.tuple([z.string(), z.int().min(0)])),
+});
+
+const policyClaims = z
+  .union([
+    leafPolicyFrame.extend({ rules: packed.pipe(policyText(decodeDistributedPolicy)) }),
+    // Older registries sign only this form, and older root proxies request only this form.
+    leafPolicyFrame.extend({ policy: packed.pipe(policyText(readCanonicalPolicy)) }),
+  ])
+  .transform((claims) => ({
+    frame: pickTimes(claims),
+    content: {
+      leaf: claims.aud,
+      revision: claims.rev,
+      policyVersion: claims.pol,
+      policy: 'rules' in claims ? claims.rules : decodeMfaRules(decodeExpiringRules(claims.policy, claims.aud)),
+      revoked: new Map(claims.revoked),
+    } satisfies LeafPolicy,
+  }));
+
+const accessClaims = z
+  .strictObject({
+    ...timed,
+    sub: prefixed('user/', isUserName),
+    aud: z.string().refine(isDomain),
+    jti: text,
+    by: z.literal('ssh-key').optional(),
+  })
+  .transform((claims) => ({
+    frame: pickTimes(claims),
+    content: {
+      user: claims.sub,
+      domain: claims.aud,
+      login: claims.jti,
+      ...(claims.by === undefined ? {} : { by: claims.by }),
+    } satisfies AccessToken,
+  }));
+
+const sessionClaims = z
+  .strictObject({
+    ...timed,
+    sub: prefixed('user/', isUserName),
+    aud: prefixed('proxy/', isName),
+    jti: text,
+    auth_time: seconds,
+    key: z.base64().max(MAX_KEY_CHARACTERS),
+    only: z.string().max(MAX_TARGET_CHARACTERS).optional(),
+  })
+  .transform((claims) => ({
+    frame: pickTimes(claims),
+    content: {
+      user: claims.sub,
+      proxy: claims.aud,
+      login: claims.jti,
+      loginAtMs: claims.auth_time * MS_PER_SECOND,
+      key: Buffer.from(claims.key, 'base64'),
+      ...(claims.only === undefined ? {} : { only: claims.only }),
+    } satisfies SessionStatement,
+  }));
+
+const mfaClaims = z
+  .strictObject({ ...timed, sub: prefixed('user/', isUserName), jti: text, key: text, verified_ms: z.int().min(0) })
+  .transform((claims) => ({
+    frame: pickTimes(claims),
+    content: {
+      user: claims.sub,
+      login: claims.jti,
+      key: claims.key,
+      verifiedAtMs: claims.verified_ms,
+    } satisfies MfaStatement,
+  }));
+
+const upgradeClaims = upgradeOrderSchema
+  .extend(timed)
+  .transform(({ iat, exp, ...content }) => ({ frame: { iat, exp }, content }));
+
+/** Schemas that parse JWT claims into statement content. Any missing, malformed or unknown claim is an error. */
+export const CLAIM_SCHEMAS = {
+  membership: membershipClaims,
+  access: accessClaims,
+  policy: policyClaims,
+  session: sessionClaims,
+  mfa: mfaClaims,
+  upgrade: upgradeClaims,
+} as const;
+
+/** Functions that convert statement content to JWT claims. */
+export const CLAIM_ENCODERS = {
+  membership: ({ revision, sha256 }: MembershipStatement) => ({
+    revision: revision.toString(),
+    sha256,
+  }),
+  policy: ({ leaf, revision, policyVersion, policy, revoked }: LeafPolicy, form: LeafPolicyForm) => ({
+    aud: `leaf/${leaf}`,
+    rev: revision.toString(),
+    pol: policyVersion,
+    ...(form === 'legacy'
+      ? { policy: pack(canonicalPolicy(encodeExpiringRules(encodeMfaRules(addMfaLoginRules(policy)), leaf))) }
+      : { rules: pack(encodeDistributedPolicy(policy)) }),
+    revoked: [...revoked],
+  }),
+  session: ({ user, proxy, login, loginAtMs, key, only }: SessionStatement) => ({
+    sub: `user/${user}`,
+    aud: `proxy/${proxy}`,
+    jti: login,
+    auth_time: Math.floor(loginAtMs / MS_PER_SECOND),
+    key: key.toString('base64'),
+    only,
+  }),
+  mfa: ({ user, login, key, verifiedAtMs }: MfaStatement) => ({
+    sub: `user/${user}`,
+    jti: login,
+    key,
+    verified_ms: verifiedAtMs,
+  }),
+  access: ({ user, domain, login, by }: AccessToken) => ({ sub: `user/${user}`, aud: domain, jti: login, by }),
+} as const;
+
+function pack(json: string): string {
+  return deflateRawSync(json).toString('base64');
+}
+
+function pickTimes({ iat, exp }: StatementTimes): StatementTimes {
+  return { iat, exp };
+}

@@ -1,0 +1,133 @@
+import type { Policy } from '@xylem/policy';
+
+/** The JWS `typ` header of each kind of statement, which prevents one kind from being accepted as another. */
+export const STATEMENT_TYPE = {
+  membership: 'xylem-membership+jwt',
+  access: 'xylem-access+jwt',
+  policy: 'xylem-leaf-policy+jwt',
+  session: 'xylem-session+jwt',
+  mfa: 'xylem-mfa+jwt',
+  upgrade: 'xylem-upgrade+jwt',
+} as const;
+
+export type StatementKind = keyof typeof STATEMENT_TYPE;
+
+/**
+ * Maximum lifetime of a leaf policy. It bounds how long a root proxy can withhold a change from an agent that has no
+ * other tunnel.
+ */
+export const MAX_POLICY_LIFETIME_MS = 15 * 60_000;
+/** Maximum lifetime of a session. */
+export const MAX_SESSION_LIFETIME_MS = 15 * 60_000;
+/** Maximum lifetime of access tokens and membership statements, equal to that of a certificate. */
+export const MAX_ACCESS_LIFETIME_MS = 30 * 24 * 3_600_000;
+/**
+ * Allowed clock skew between signer and verifier, applied to both ends of a statement's validity. Edge devices often
+ * have inaccurate clocks; larger skew is reported as an error. Replays within this window are detected separately.
+ */
+export const CLOCK_TOLERANCE_MS = 60_000;
+/** Maximum length of a statement, chosen to fit in one 128 KiB control message. */
+export const MAX_STATEMENT_CHARACTERS = 120 * 1_024;
+
+/** A registry's attestation of the root proxy member list, which agents verify. */
+export interface MembershipStatement {
+  readonly revision: bigint;
+  /** SHA-256 of the canonical member list (docs/reference/protocol.md), in lower-case hex. */
+  readonly sha256: string;
+}
+
+/** How a leaf policy is encoded. `legacy` is for agents that lack the capability `rule-requirements`. */
+export type LeafPolicyForm = 'current' | 'legacy';
+
+/** The policy and revocations that the agents of one leaf cluster enforce. */
+export interface LeafPolicy {
+  readonly leaf: string;
+  /** Store revision. Higher is newer. */
+  readonly revision: bigint;
+  readonly policyVersion: number;
+  /** The subset of the policy for this leaf cluster, with all group memberships merged in. */
+  readonly policy: Policy;
+  /**
+   * Revocation times in Unix milliseconds, keyed by `proxy/p1`, `user/alice` or `login/<id>`. Credentials issued before
+   * that time are invalid.
+   */
+  readonly revoked: ReadonlyMap<string, number>;
+}
+
+/**
+ * A bearer token for tools that cannot present a client certificate. It carries identity but no permissions: groups are
+ * looked up in the registry's records for each decision.
+ */
+export interface AccessToken {
+  readonly user: string;
+  readonly domain: string;
+  /** Login ID, used for revocation and in the audit log. */
+  readonly login: string;
+  /**
+   * Set if the token was issued for a public-key login at the SSH gateway. Such a token is trusted less, because the
+   * root proxy sees the user's SSH signature and could replay it.
+   */
+  readonly by?: 'ssh-key' | undefined;
+}
+
+/** Authorizes a root proxy to sign dials with its own key on behalf of a connected user who cannot sign. */
+export interface SessionStatement {
+  readonly user: string;
+  readonly proxy: string;
+  /** Login ID of the access token that the user presented. */
+  readonly login: string;
+  /** Issue time of that access token, in Unix milliseconds. */
+  readonly loginAtMs: number;
+  /** The root proxy's P-256 signing key, as SubjectPublicKeyInfo in DER. */
+  readonly key: Buffer;
+  /** Restricts the session to one target that the user has published, such as `web.berlin:80`. */
+  readonly only?: string | undefined;
+}
+
+/** States when one login last presented a second factor. */
+export interface MfaStatement {
+  readonly user: string;
+  /** Login ID. */
+  readonly login: string;
+  /** Fingerprint of the key that signs the login's dials: that of the certificate, or of a root proxy's session. */
+  readonly key: string;
+  /** When the factor was presented, in Unix milliseconds. */
+  readonly verifiedAtMs: number;
+}
+
+/** A statement that was verified. */
+export interface VerifiedStatement<Content> {
+  readonly kind: 'verified';
+  readonly content: Content;
+  /** Issue time in Unix milliseconds, by the signer's clock. */
+  readonly issuedAtMs: number;
+  /** Expiry time in Unix milliseconds, by the signer's clock. */
+  readonly expiresAtMs: number;
+}
+
+/** A statement that failed verification. `detail` is one line and safe to log. */
+export interface RefusedStatement {
+  readonly kind: 'refused';
+  readonly detail: string;
+  /** It is authentic, but expired or not yet valid by this machine's clock. */
+  readonly isUntimely?: true;
+}
+
+/** Lifetime of an upgrade order. It bounds how long a root proxy can delay one. */
+export const UPGRADE_ORDER_LIFETIME_MS = 5 * 60_000;
+/** Allowed range of the time that a new version has to connect. */
+export const RECONNECT_TIMEOUT_LIMITS_MS = { min: 1_000, max: 3_600_000 } as const;
+
+/** Lets one agent install one release file. */
+export interface UpgradeOrderStatement {
+  readonly leaf: string;
+  readonly agent: string;
+  /** A random value that the agent chose and accepts only once, which prevents replay. */
+  readonly nonce: string;
+  readonly version: string;
+  readonly platform: string;
+  /** SHA-256 of the compressed release file, in lowercase hexadecimal. */
+  readonly sha256: string;
+  /** Time that the new version has to connect before the agent rolls back. */
+  readonly reconnectTimeoutMs: number;
+}

@@ -1,0 +1,200 @@
+/** Compares the access that two sets of rules give to one subject. */
+import { formatPortRange, isNetworkPattern, udpPort } from '@xylem/base';
+import type { PortRange } from '@xylem/base';
+import { matchesLabelSelector } from '../labels/selector.ts';
+import { coversTargetPattern } from '../rules/networks.ts';
+import { matchesPattern } from '../rules/pattern.ts';
+import { includesPort } from '../rules/ports.ts';
+import type { Rule, TargetPattern } from '../rules/types.ts';
+import { CONNECTION_GRANT, DEFAULT_LOGINS, KUBERNETES_GRANT_PREFIX, resolveGrants } from './grants.ts';
+import type { AccessGrant } from './grants.ts';
+import { containsRegion, findChangedRegions, formatRegion } from './regions.ts';
+import type { DiffBudget, NodeRegion } from './regions.ts';
+
+export interface AccessDifference {
+  /** `changes` means that the subject keeps the access, but under different conditions. */
+  readonly kind: 'gains' | 'loses' | 'changes';
+  /** The nodes, ports and logins, such as `db-*.berlin port 22 as postgres`. */
+  readonly access: string;
+  /** Conditions such as an expiry, or how they change. Empty if there are none. */
+  readonly conditions: string;
+}
+
+/** A difference in access within one region (a set of nodes; see `NodeRegion`). */
+interface RegionDifference extends Omit<AccessDifference, 'access'> {
+  readonly logins: readonly string[];
+  readonly ports: PortRange[];
+}
+
+interface ComparedRegion extends NodeRegion {
+  /** Keyed by content, so that equal differences in two regions have the same key. */
+  readonly differences: ReadonlyMap<string, RegionDifference>;
+}
+
+interface MatchingRule {
+  readonly rule: Rule;
+  readonly targets: readonly TargetPattern[];
+}
+
+const LAST_PORT = 65_535;
+const ALL_PORTS: readonly PortRange[] = [
+  { from: 1, to: LAST_PORT },
+  { from: udpPort(1), to: udpPort(LAST_PORT) },
+];
+const SSH_PORT = 22;
+const MAX_LISTED = 8;
+
+/**
+ * Returns the differences between two sets of rules that all apply to the same subject.
+ *
+ * @param changed The rules that are in only one of the sets.
+ */
+export function compareRuleSets(
+  [before, after]: readonly [readonly Rule[], readonly Rule[]],
+  changed: readonly Rule[],
+  budget: DiffBudget,
+): readonly AccessDifference[] {
+  const regions = findChangedRegions(changed, [...after, ...before], budget).map((region): ComparedRegion => {
+    const differences = compareRegion(
+      findMatching(before, region, budget),
+      findMatching(after, region, budget),
+      budget,
+    );
+    return { ...region, differences: new Map(differences.map((each) => [JSON.stringify(each), each])) };
+  });
+  const hasLabels = regions.some(({ labels }) => Object.keys(labels).length > 0);
+  const wildcards = regions.filter((region) => canEnclose(region, hasLabels));
+  const isInside = (inner: NodeRegion, outer: NodeRegion): boolean => {
+    budget.spend(1);
+    return containsRegion(outer, inner) && !containsRegion(inner, outer);
+  };
+  return regions.flatMap((region) =>
+    [...region.differences].flatMap(([key, difference]) => {
+      // Leave out a difference that the closest enclosing regions already report.
+      const enclosing = wildcards.filter((outer) => isInside(region, outer));
+      const closest = enclosing.filter((outer) => !enclosing.some((other) => isInside(other, outer)));
+      if (closest.length > 0 && closest.every(({ differences }) => differences.has(key))) return [];
+      const inner = canEnclose(region, hasLabels) ? regions.filter((each) => isInside(each, region)) : [];
+      const exceptions = inner.filter(({ differences }) => !differences.has(key));
+      const { kind, conditions } = difference;
+      return { kind, access: describeAccess(region, exceptions, difference), conditions };
+    }),
+  );
+}
+
+/** Whether a region can contain others. With labels, even a single node contains its labelled variants. */
+function canEnclose(region: NodeRegion, hasLabels: boolean): boolean {
+  return formatRegion(region).includes('*') || isNetworkPattern(region.node) || hasLabels;
+}
+
+/** Returns the rules that cover the whole region, each with its matching targets. */
+function findMatching(
+  rules: readonly Rule[],
+  { leaf, node, labels }: NodeRegion,
+  budget: DiffBudget,
+): readonly MatchingRule[] {
+  return rules.flatMap((rule) => {
+    budget.spend(rule.leaves.length + rule.targets.length);
+    if (!rule.leaves.some((pattern) => matchesPattern(pattern, leaf))) return [];
+    if (!matchesLabelSelector(rule.labels ?? [], labels)) return [];
+    const targets = rule.targets.filter((target) => coversTargetPattern(rule, target.node, node));
+    return targets.length === 0 ? [] : { rule, targets };
+  });
+}
+
+function compareRegion(
+  before: readonly MatchingRule[],
+  after: readonly MatchingRule[],
+  budget: DiffBudget,
+): readonly RegionDifference[] {
+  const targets = [...before, ...after].flatMap((matching) => matching.targets);
+  const cost = targets.reduce((sum, { ports = [] }) => sum + ports.length + 20, 0);
+  const found = new Map<string, RegionDifference>();
+  for (const range of splitPorts(targets)) {
+    budget.spend(cost);
+    const grants = (rules: readonly MatchingRule[]): ReadonlyMap<string, AccessGrant> => {
+      const matching = rules.filter((each) => each.targets.some((target) => includesPort(target, range.from)));
+      const resolved = resolveGrants(matching.map(({ rule }) => rule));
+      budget.spend(resolved.size * matching.length);
+      return resolved;
+    };
+    for (const difference of compareGrants(grants(before), grants(after))) {
+      const key = JSON.stringify(difference);
+      const entry = found.get(key) ?? { ...difference, ports: [] };
+      const from = entry.ports.at(-1)?.to === range.from - 1 ? entry.ports.pop()?.from : undefined;
+      entry.ports.push({ from: from ?? range.from, to: range.to });
+      found.set(key, entry);
+    }
+  }
+  return [...found.values()];
+}
+
+/** Splits all ports into ascending ranges within which every target matches either all ports or none. */
+function splitPorts(targets: readonly TargetPattern[]): readonly PortRange[] {
+  const specs = [...ALL_PORTS, ...targets.flatMap(({ ports = [] }) => ports)];
+  const edges = specs.flatMap((spec) => (typeof spec === 'number' ? [spec, spec + 1] : [spec.from, spec.to + 1]));
+  const sorted = [...new Set(edges)].sort((a, b) => a - b);
+  return sorted.flatMap((from, index) => {
+    const next = sorted[index + 1];
+    return next === undefined || from === udpPort(0) ? [] : { from, to: next - 1 };
+  });
+}
+
+/** Compares the grants on one port, and groups the logins that change in the same way. */
+function compareGrants(
+  before: ReadonlyMap<string, AccessGrant>,
+  after: ReadonlyMap<string, AccessGrant>,
+): readonly Omit<RegionDifference, 'ports'>[] {
+  const found = new Map<string, Omit<RegionDifference, 'ports'>>();
+  for (const login of [...new Set([...before.keys(), ...after.keys()])].sort()) {
+    const difference = compareGrant(before.get(login), after.get(login));
+    if (difference === undefined) continue;
+    const key = JSON.stringify(difference);
+    found.set(key, { ...difference, logins: [...(found.get(key)?.logins ?? []), login] });
+  }
+  return [...found.values()];
+}
+
+function compareGrant(
+  before: AccessGrant | undefined,
+  after: AccessGrant | undefined,
+): Omit<AccessDifference, 'access'> | undefined {
+  if (before === undefined) return after && { kind: 'gains', conditions: after.conditions };
+  if (after === undefined) return { kind: 'loses', conditions: before.conditions && `was ${before.conditions}` };
+  if (before.conditions === after.conditions) return undefined;
+  const kind = after.level > before.level ? 'gains' : after.level === 0 && before.level > 0 ? 'loses' : 'changes';
+  return {
+    kind,
+    conditions: `now ${after.conditions || 'unconditional'}; was ${before.conditions || 'unconditional'}`,
+  };
+}
+
+function describeAccess(
+  region: NodeRegion,
+  exceptions: readonly NodeRegion[],
+  { ports, logins }: RegionDifference,
+): string {
+  const except = exceptions.length === 0 ? '' : ` (except ${formatList(exceptions.map(formatRegion).sort())})`;
+  const groups = logins.filter((login) => login.startsWith(KUBERNETES_GRANT_PREFIX));
+  if (groups.length > 0) return `${groups.join(', ')} on ${formatRegion(region)}${except}`;
+  const target = `${formatRegion(region)}${except} ${describePorts(ports)}`;
+  const names = logins.filter((login) => login !== CONNECTION_GRANT);
+  if (!logins.includes(CONNECTION_GRANT))
+    return `SSH ${names.length === 1 ? 'login' : 'logins'} ${names.join(', ')} on ${target}`;
+  const hasSshPort = ports.some(({ from, to }) => from <= SSH_PORT && SSH_PORT <= to);
+  const isImplied = names.length === 0 || (!hasSshPort && names.join() === DEFAULT_LOGINS.join());
+  return isImplied ? target : `${target} as ${names.join(', ')}`;
+}
+
+function describePorts(ports: readonly PortRange[]): string {
+  const missing = splitPorts([{ node: '*', ports }]).filter(({ from }) => !includesPort({ node: '*', ports }, from));
+  if (missing.length === 0) return 'all ports';
+  if (missing.length < ports.length) return `all ports except ${missing.map(formatPortRange).join(', ')}`;
+  const isSingle = ports.length === 1 && ports[0]?.from === ports[0]?.to;
+  return `${isSingle ? 'port' : 'ports'} ${ports.map(formatPortRange).join(', ')}`;
+}
+
+function formatList(items: readonly string[]): string {
+  const more = items.length - MAX_LISTED;
+  return more <= 0 ? items.join(', ') : `${items.slice(0, MAX_LISTED).join(', ')} and ${more} more`;
+}

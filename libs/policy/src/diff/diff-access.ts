@@ -1,0 +1,192 @@
+/**
+ * Lists who gains and who loses access when one policy replaces another. It compares the rules' patterns rather than
+ * the nodes that are online, so the result also covers offline sites and sites that join later.
+ */
+import { hasRuleExpired } from '../rules/expiry.ts';
+import { listSubjectKeys, resolvePrincipals } from '../rules/principals.ts';
+import { getRuleIndex, subjectKey } from '../rules/rule-index.ts';
+import type { Policy, Rule } from '../rules/types.ts';
+import { compareRuleSets } from './compare-rules.ts';
+import type { AccessDifference } from './compare-rules.ts';
+import { DiffBudget, DiffBudgetError } from './regions.ts';
+
+export interface PolicyAccessChange extends AccessDifference {
+  /** `everyone`, `group:NAME` or `user:NAME`. */
+  readonly subject: string;
+  /** For a group or `everyone`, a truncated list of the known users to whom exactly this change applies. */
+  readonly users: string[];
+  /** The total number of users to whom the change applies, including those omitted from `users`. */
+  userCount: number;
+}
+
+export interface PolicyAccessDiff {
+  /** The changes, in this order: changes to the administrators, then changes for everyone, for groups and for users. */
+  readonly changes: readonly PolicyAccessChange[];
+  /** The number of changes that were found but not listed. */
+  readonly omitted: number;
+  /** Whether the comparison was stopped early, so that further changes may exist. */
+  readonly incomplete: boolean;
+}
+
+/** Limits of a comparison (docs/reference/limits.md). */
+const MAX_CHANGES = 500;
+const MAX_LISTED_USERS = 10;
+const MAX_STEPS = 5_000_000;
+const MAX_TEXT_LENGTH = 1_000;
+const EVERYONE = 'everyone';
+/** The policy's lists of subjects, and what it means to be added to or removed from each. */
+const SUBJECT_SETTINGS = [
+  {
+    key: 'admins',
+    added: { kind: 'gains', access: 'administrator rights', conditions: '' },
+    removed: { kind: 'loses', access: 'administrator rights', conditions: '' },
+  },
+  {
+    key: 'requireMfa',
+    added: { kind: 'changes', access: 'logging in', conditions: 'a second factor is now required' },
+    removed: { kind: 'changes', access: 'logging in', conditions: 'a second factor is no longer required' },
+  },
+] as const;
+
+/**
+ * A subject whose access is compared: a specific user, a generic member of a group, or a generic user without groups.
+ */
+interface SubjectProfile {
+  readonly subject: string;
+  /** The subject keys that match this subject under the old policy and under the new policy. */
+  readonly keys: readonly [readonly string[], readonly string[]];
+  /** The broader subjects that include this one, such as a user's groups. */
+  readonly parents: readonly string[];
+}
+
+type PolicyPair = readonly [before: Policy, after: Policy];
+
+/** @param groupsByUser Every user, with the groups from the registry's records. */
+export function diffPolicyAccess(
+  policies: PolicyPair,
+  groupsByUser: ReadonlyMap<string, readonly string[]>,
+  nowMs: number,
+): PolicyAccessDiff {
+  const list = new ChangeList();
+  const comparer = new SubjectComparer(policies, nowMs);
+  const subjects = policies.flatMap(({ admins, requireMfa = [], rules }) => [
+    ...admins,
+    ...requireMfa,
+    ...rules.flatMap((rule) => rule.subjects),
+  ]);
+  const groups = [...new Set(subjects.filter(({ kind }) => kind === 'group').map(subjectKey))].sort();
+  const names = new Set([
+    ...groupsByUser.keys(),
+    ...subjects.flatMap((subject) => (subject.kind === 'user' ? subject.user : [])),
+    ...policies.flatMap((policy) => [...policy.groups.values()].flat()),
+  ]);
+  const users = [...names].sort().map((name) => {
+    const own = groupsByUser.get(name) ?? [];
+    const [before = [], after = []] = policies.map((policy) => listSubjectKeys(resolvePrincipals(policy, name, own)));
+    return { subject: `user:${name}`, keys: [before, after] as const, parents: [...before, ...after] };
+  });
+  const everyone = { subject: EVERYONE, keys: [[EVERYONE], [EVERYONE]] as const, parents: [] };
+  const profiles: readonly SubjectProfile[] = [everyone, ...groups.map(buildGroupProfile), ...users];
+  for (const setting of SUBJECT_SETTINGS) {
+    const listed = policies.map((policy) => new Set(policy[setting.key]?.map(subjectKey)));
+    for (const { subject, keys, parents } of profiles) {
+      const [before, after] = listed.map((each, side) => keys[side]?.some((key) => each.has(key)));
+      if (before !== after) list.add(subject, parents, [after === true ? setting.added : setting.removed]);
+    }
+  }
+  try {
+    for (const { subject, keys, parents } of profiles) list.add(subject, parents, comparer.compare(keys));
+  } catch (error) {
+    if (!(error instanceof DiffBudgetError)) throw error;
+    return { ...list.result(), incomplete: true };
+  }
+  return { ...list.result(), incomplete: false };
+}
+
+function buildGroupProfile(subject: string): SubjectProfile {
+  const keys = [EVERYONE, subject];
+  return { subject, keys: [keys, keys], parents: [EVERYONE] };
+}
+
+/**
+ * Collects changes. A change for a user or group is merged into an identical change for a broader subject, such as
+ * `everyone`.
+ */
+class ChangeList {
+  readonly #changes = new Map<string, PolicyAccessChange>();
+  #omitted = 0;
+
+  add(subject: string, parents: readonly string[], differences: readonly AccessDifference[]): void {
+    for (const { kind, access, conditions } of differences) {
+      const key = `\n${kind}\n${access}\n${conditions}`;
+      const parent = parents.map((each) => this.#changes.get(each + key)).find((change) => change !== undefined);
+      if (parent !== undefined) {
+        if (!subject.startsWith('user:')) continue;
+        parent.userCount += 1;
+        if (parent.users.length < MAX_LISTED_USERS) parent.users.push(subject.slice('user:'.length));
+      } else if (this.#changes.size < MAX_CHANGES) {
+        const text = { access: truncate(access), conditions: truncate(conditions) };
+        this.#changes.set(subject + key, { subject, kind, ...text, users: [], userCount: 0 });
+      } else this.#omitted += 1;
+    }
+  }
+
+  result(): Omit<PolicyAccessDiff, 'incomplete'> {
+    return { changes: [...this.#changes.values()], omitted: this.#omitted };
+  }
+}
+
+function truncate(text: string): string {
+  return text.length > MAX_TEXT_LENGTH ? `${text.slice(0, MAX_TEXT_LENGTH)}...` : text;
+}
+
+/** Compares the access of subjects. Users to whom the same rules apply share one comparison. */
+class SubjectComparer {
+  readonly #policies: PolicyPair;
+  readonly #nowMs: number;
+  readonly #budget = new DiffBudget(MAX_STEPS);
+  readonly #results = new Map<string, readonly AccessDifference[]>();
+  readonly #contents = new Map<Rule, string>();
+
+  constructor(policies: PolicyPair, nowMs: number) {
+    this.#policies = policies;
+    this.#nowMs = nowMs;
+  }
+
+  /** @param keys The subject keys that match the subject under each policy. */
+  compare(keys: readonly [readonly string[], readonly string[]]): readonly AccessDifference[] {
+    const indexes = this.#policies.map((policy) => getRuleIndex(policy).bySubject);
+    const used = indexes.map((index, side) => (keys[side] ?? []).filter((key) => index.has(key)).sort());
+    const cacheKey = JSON.stringify(used);
+    let differences = this.#results.get(cacheKey);
+    if (differences === undefined) {
+      const [before = [], after = []] = indexes.map((index, side) =>
+        (used[side] ?? []).flatMap((key) => index.get(key) ?? []),
+      );
+      differences = this.#compareRules(this.#byContent(before), this.#byContent(after));
+      this.#results.set(cacheKey, differences);
+    }
+    this.#budget.spend(differences.length);
+    return differences;
+  }
+
+  #compareRules(before: ReadonlyMap<string, Rule>, after: ReadonlyMap<string, Rule>): readonly AccessDifference[] {
+    const changed = [...before, ...after].filter(([content]) => !before.has(content) || !after.has(content));
+    if (changed.length === 0) return [];
+    const rules = changed.map(([, rule]) => rule);
+    return compareRuleSets([[...before.values()], [...after.values()]], rules, this.#budget);
+  }
+
+  /** Indexes the unexpired rules by their content, ignoring rule names and subjects. */
+  #byContent(rules: readonly Rule[]): ReadonlyMap<string, Rule> {
+    this.#budget.spend(rules.length);
+    const active = rules.filter((rule) => !hasRuleExpired(rule, this.#nowMs));
+    return new Map(
+      active.map((rule) => {
+        const content = this.#contents.get(rule) ?? JSON.stringify({ ...rule, name: '', subjects: [] });
+        this.#contents.set(rule, content);
+        return [content, rule];
+      }),
+    );
+  }
+}

@@ -1,0 +1,94 @@
+/** Computes what a set of rules grants on one port of one node, and under which conditions. */
+import { formatPublishLocation } from '../file/grammar.ts';
+import { formatAccessDuration, formatExpiry } from '../rules/expiry.ts';
+import { subjectKey } from '../rules/rule-index.ts';
+import type { Rule } from '../rules/types.ts';
+
+export interface AccessGrant {
+  /** 0 if the grant is suspended by a deny rule that expires, 1 if it needs an approved request, and 2 otherwise. */
+  readonly level: number;
+  /** The conditions in words. Empty for permanent, unconditional access. */
+  readonly conditions: string;
+}
+
+/** The key of the grant for the connection itself. Every other key is an SSH login or a Kubernetes group. */
+export const CONNECTION_GRANT = '';
+/** Starts the key of a Kubernetes group. No SSH login can start with it. */
+export const KUBERNETES_GRANT_PREFIX = 'Kubernetes group ';
+export const DEFAULT_LOGINS: readonly string[] = ['{user}'];
+
+/**
+ * Returns the grants by SSH login, with the same precedence as `evaluatePolicy`.
+ *
+ * @param rules The unexpired rules that match the subject, the node and the port.
+ */
+export function resolveGrants(rules: readonly Rule[]): ReadonlyMap<string, AccessGrant> {
+  const deniedUntilMs = findLastExpiry(rules.filter(({ effect }) => effect === 'deny'));
+  const allows = rules.filter(({ effect, untilMs = Infinity }) => effect === 'allow' && untilMs > deniedUntilMs);
+  const recordedUntilMs = findLastExpiry(rules.filter(({ effect }) => effect === 'record'));
+  // The strictest second factor requirement applies, even if another rule allows the dial without one.
+  const [mfa] = allows
+    .filter(({ mfaMs, requestable }) => mfaMs !== undefined && requestable === undefined)
+    .sort((a, b) => (a.mfaMs ?? 0) - (b.mfaMs ?? 0));
+  const shared = [
+    ...(mfa?.mfaMs === undefined ? [] : [describeMfa(mfa.mfaMs)]),
+    ...(deniedUntilMs > 0 ? [`denied${formatUntil(deniedUntilMs)}`] : []),
+    ...(recordedUntilMs > 0 ? [`recorded shells only${formatUntil(recordedUntilMs)}`] : []),
+  ];
+  const byLogin = new Map<string, Rule[]>();
+  for (const rule of allows) {
+    const groups = rule.kubernetesGroups?.map((group) => KUBERNETES_GRANT_PREFIX + group);
+    for (const login of [CONNECTION_GRANT, ...(groups ?? rule.logins ?? DEFAULT_LOGINS)]) {
+      const granting = byLogin.get(login) ?? [];
+      granting.push(rule);
+      byLogin.set(login, granting);
+    }
+  }
+  const publishing = recordedUntilMs === Infinity || mfa !== undefined ? [] : describePublishing(allows);
+  return new Map(
+    [...byLogin].map(([login, granting]) => {
+      const level = deniedUntilMs > 0 ? 0 : granting.every(({ requestable }) => requestable !== undefined) ? 1 : 2;
+      const conditions = [...shared, describeAlternatives(granting), ...publishing].filter((text) => text !== '');
+      return [login, { level, conditions: conditions.join('; ') }];
+    }),
+  );
+}
+
+/** Returns when the last of the rules expires: Infinity if one is permanent, and 0 if there are none. */
+function findLastExpiry(rules: readonly Rule[]): number {
+  return rules.reduce((last, { untilMs = Infinity }) => Math.max(last, untilMs), 0);
+}
+
+function formatUntil(untilMs: number): string {
+  return untilMs === Infinity ? '' : ` until ${formatExpiry(untilMs)}`;
+}
+
+/** Describes the conditions of several allow rules, any one of which grants access. Redundant rules are omitted. */
+function describeAlternatives(rules: readonly Rule[]): string {
+  const unconditionalUntilMs = findLastExpiry(rules.filter((rule) => describeRequirements(rule) === ''));
+  const expiries = new Map<string, number>(unconditionalUntilMs > 0 ? [['', unconditionalUntilMs]] : []);
+  for (const rule of rules) {
+    const [text, untilMs] = [describeRequirements(rule), rule.untilMs ?? Infinity];
+    if (untilMs > unconditionalUntilMs) expiries.set(text, Math.max(untilMs, expiries.get(text) ?? 0));
+  }
+  return [...expiries]
+    .sort(([a], [b]) => (a < b ? -1 : 1))
+    .map(([text, untilMs]) => `${text}${formatUntil(untilMs)}`.trim())
+    .join(', or ');
+}
+
+function describeRequirements({ requestable, mfaMs }: Rule): string {
+  if (requestable === undefined) return '';
+  const approvers = requestable.approvers.map(subjectKey).sort().join(' or ');
+  const terms = `on request for up to ${formatAccessDuration(requestable.maxDurationMs)}, approved by ${approvers}`;
+  return mfaMs === undefined ? terms : `${terms}, ${describeMfa(mfaMs)}`;
+}
+
+function describeMfa(maxAgeMs: number): string {
+  return `with second-factor verification within the last ${formatAccessDuration(maxAgeMs)}`;
+}
+
+function describePublishing(allows: readonly Rule[]): readonly string[] {
+  const locations = new Set(allows.flatMap(({ publish = [] }) => publish.map(formatPublishLocation)));
+  return locations.size === 0 ? [] : [`may publish at ${[...locations].sort().join(', ')}`];
+}

@@ -1,0 +1,79 @@
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import type { Policy } from '../rules/types.ts';
+import { decodeAppsWithOptions, encodeAppsWithOptions } from './apps.ts';
+import { canonicalPolicy } from './canonical.ts';
+import { formatPolicyProblem, readNewPolicy } from './read-policy.ts';
+
+function parse(text: string): Policy {
+  const result = readNewPolicy(text);
+  assert.ok(result.ok, result.ok ? '' : result.problems.map(formatPolicyProblem).join('\n'));
+  return result.policy;
+}
+
+const POLICY = `apps:
+  old.example: wiki.berlin:3000
+  url.example: http://wiki.berlin/
+  pve.example: https://PVE.berlin:8006
+  all.example:
+    upstream: https://pve.berlin
+    pin: ${'AB:'.repeat(31)}AB
+    hostHeader: localhost:8006
+    requestHeaders: { X-Team: ops }
+    corsOrigins: https://UI.example:443
+`;
+
+describe('apps in a policy', () => {
+  it('may be written as a target, a URL or a mapping', () => {
+    const pve = { node: 'pve', leaf: 'berlin' };
+    const options = {
+      trust: { kind: 'pin', fingerprints: [`sha256:${'ab'.repeat(32)}`] },
+      hostHeader: 'localhost:8006',
+      requestHeaders: { 'X-Team': 'ops' },
+      corsOrigins: ['https://ui.example'],
+    };
+    assert.deepEqual(Object.fromEntries(parse(POLICY).apps ?? []), {
+      'old.example': { node: 'wiki', leaf: 'berlin', port: 3000 },
+      'url.example': { node: 'wiki', leaf: 'berlin', port: 80 },
+      'pve.example': { ...pve, port: 8006, options: { trust: { kind: 'first-use' } } },
+      'all.example': { ...pve, port: 443, options },
+    });
+  });
+
+  it('with options are sent apart from the canonical policy, which format 2 must be able to read', () => {
+    const policy = parse(POLICY);
+    assert.deepEqual(JSON.parse(canonicalPolicy(policy)).apps, {
+      'old.example': 'wiki.berlin:3000',
+      'url.example': 'wiki.berlin:80',
+    });
+    const { apps } = decodeAppsWithOptions(encodeAppsWithOptions(policy.apps));
+    assert.deepEqual([...apps], [...(policy.apps ?? [])].slice(2));
+  });
+
+  it('with an option from a later release are not served', () => {
+    const text = JSON.stringify([['a.example', { upstream: 'a.berlin:80', later: 'x' }]]);
+    assert.deepEqual(decodeAppsWithOptions(text), { apps: new Map(), unreadable: ['a.example'] });
+  });
+
+  const https = 'upstream: "https://a.berlin"';
+  for (const [app, message] of [
+    ['https://a.berlin/path', /URL without a path/],
+    ['ftp://a.berlin:21', /http:\/\/ or https:\/\//],
+    ['{ hostHeader: a }', /"upstream" is missing/],
+    [`{ ${https}, insecure: true }`, /unknown key "insecure"; valid keys are upstream, ca, pin/],
+    ['{ upstream: "a.berlin:80", ca: system }', /need HTTPS/],
+    [`{ ${https}, ca: system, pin: ${'a'.repeat(64)} }`, /both ca and pin/],
+    [`{ ${https}, ca: /etc/ca.pem }`, /invalid ca/],
+    [`{ ${https}, pin: abc }`, /invalid pin "abc"/],
+    [`{ ${https}, hostHeader: "a\\r\\nb: c" }`, /invalid hostHeader/],
+    [`{ ${https}, requestHeaders: { A: "b\\r\\nc: d" } }`, /invalid value for the header A/],
+    [`{ ${https}, requestHeaders: { Host: b } }`, /use hostHeader/],
+    [`{ ${https}, responseHeaders: { Content-Length: 1 } }`, /cannot be set/],
+    [`{ ${https}, corsOrigins: ["*"] }`, /invalid CORS origin/],
+  ] as const) {
+    it(`rejects ${app}`, () => {
+      const result = readNewPolicy(`apps:\n  a.example: ${app}\n`);
+      assert.match(result.ok ? '' : result.problems.map(formatPolicyProblem).join('\n'), message);
+    });
+  }
+});

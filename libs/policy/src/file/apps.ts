@@ -1,0 +1,172 @@
+/** Parses and serializes the entries of a policy's `apps` section. */
+import { X509Certificate } from 'node:crypto';
+import * as z from 'zod';
+import type { AppOptions, AppTrust, WebApp } from '../rules/types.ts';
+import { formatAppTarget, parseApp, quoteUntrusted } from './grammar.ts';
+
+const MAX_ENTRIES = 64;
+const MAX_HEADER_VALUE_LENGTH = 8_192;
+const UPSTREAM_URL = /^(https?):\/\/([^/:]+)(:[^/]*)?\/?$/i;
+const AUTHORITY = /^(?:[a-z0-9_](?:[a-z0-9_.-]{0,252})|\[[0-9a-f:.]{2,45}\])(?::[1-9]\d{0,4})?$/i;
+const HEADER_NAME = /^[!#$%&'*+.^_`|~0-9A-Za-z-]{1,256}$/;
+/** Headers that frame a message, apply to one connection, or identify the user. */
+const RESERVED_HEADER =
+  /^(?:host|content-length|transfer-encoding|connection|keep-alive|te|trailer|upgrade|expect|http2-settings|proxy-connection|xylem[-_].*)$/i;
+const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
+
+/**
+ * Returns a schema for a string that `convert` validates and normalizes. `convert` returns undefined for invalid input.
+ */
+function checked(what: string, remedy: string, convert: (text: string) => string | undefined) {
+  return z.string().transform((text, context) => {
+    const value = convert(text);
+    if (value !== undefined) return value;
+    context.addIssue({ code: 'custom', message: `invalid ${what} ${quoteUntrusted(text)}; ${remedy}` });
+    return z.NEVER;
+  });
+}
+
+/** Returns a schema for a list. A single value is accepted as a list of one element. */
+function listOf(element: z.ZodType<string, string>) {
+  return z.preprocess(
+    (value) => (typeof value === 'string' ? [value] : value),
+    z.array(element).min(1).max(MAX_ENTRIES),
+  );
+}
+
+function authority(what: string) {
+  return checked(what, 'write a host name or IP address with an optional port, such as localhost:3000', (text) =>
+    AUTHORITY.test(text) ? text.toLowerCase() : undefined,
+  );
+}
+
+const upstream = z.string().transform((text, context) => {
+  const [, scheme, host, port] = UPSTREAM_URL.exec(text) ?? [];
+  const isHttps = scheme?.toLowerCase() === 'https';
+  const target = parseApp(scheme === undefined ? text : `${host}${port ?? (isHttps ? ':443' : ':80')}`);
+  if (target.ok) return { target: target.value, isHttps };
+  const urlProblem = `invalid app target ${quoteUntrusted(text)}; write an http:// or https:// URL without a path, such as https://pve.berlin:8006`;
+  context.addIssue({ code: 'custom', message: text.includes('://') ? urlProblem : target.why });
+  return z.NEVER;
+});
+
+const pin = checked('pin', "write the certificate's SHA-256 fingerprint as sha256: and 64 hex digits", (text) => {
+  const digits = text.replace(/^sha256:/i, '').replaceAll(':', '');
+  return /^[0-9a-f]{64}$/i.test(digits) ? `sha256:${digits.toLowerCase()}` : undefined;
+});
+
+const ca = z.string().refine((text) => text === 'system' || isCertificateBundle(text), {
+  error: 'invalid ca; write system, or the CA certificates as PEM (after "ca: |") without a private key',
+});
+
+const origin = checked(
+  'CORS origin',
+  'write a scheme and host without a path, such as https://ui.apps.example',
+  (text) => {
+    const url = URL.parse(text);
+    const isOrigin = url !== null && /^https?:$/.test(url.protocol) && url.href === `${url.origin}/`;
+    return isOrigin && !text.includes('*') ? url.origin : undefined;
+  },
+);
+
+const headers = z.record(z.string(), z.string()).transform((fields, context) => {
+  const entries = Object.entries(fields);
+  const problems = entries.flatMap(([name, value]) => headerProblem(name, value) ?? []);
+  if (entries.length > MAX_ENTRIES) problems.push(`an app has more than ${MAX_ENTRIES} extra headers`);
+  for (const message of problems) context.addIssue({ code: 'custom', message });
+  return fields;
+});
+
+const appShape = {
+  upstream,
+  ca: ca.optional(),
+  pin: listOf(pin).optional(),
+  serverName: checked('serverName', 'write a host name or IP address without a port', (text) =>
+    /^(?:[a-z0-9_][a-z0-9_.-]{0,252}|[0-9a-f]*:[0-9a-f]*:[0-9a-f:.]*)$/i.test(text) ? text.toLowerCase() : undefined,
+  ).optional(),
+  protocol: z.enum(['http1', 'http2']).optional(),
+  hostHeader: authority('hostHeader').optional(),
+  requestHeaders: headers.optional(),
+  responseHeaders: headers.optional(),
+  corsOrigins: listOf(origin).optional(),
+  rewriteHosts: listOf(authority('entry in rewriteHosts')).optional(),
+};
+
+/** The keys of an app that is written as a mapping. */
+export const APP_KEYS: readonly string[] = Object.keys(appShape);
+
+/** An app, written as its upstream alone or as a mapping with options. */
+export const appSchema = z
+  .preprocess((value) => (typeof value === 'string' ? { upstream: value } : value), z.strictObject(appShape))
+  .transform(({ upstream: { target, isHttps }, ca: caText, pin: pins, ...rest }, context): WebApp => {
+    const name = formatAppTarget(target);
+    if (!isHttps && (caText ?? pins ?? rest.serverName) !== undefined) {
+      const message = `${name} has ca, pin or serverName, which need HTTPS; write upstream: https://${name}`;
+      context.addIssue({ code: 'custom', message });
+    }
+    if (caText !== undefined && pins !== undefined)
+      context.addIssue({ code: 'custom', message: `${name} has both ca and pin; keep one of them` });
+    const options: AppOptions = isHttps ? { ...rest, trust: toTrust(caText, pins) } : rest;
+    return Object.keys(options).length === 0 ? target : { ...target, options };
+  });
+
+function toTrust(caText: string | undefined, pins: readonly string[] | undefined): AppTrust {
+  if (caText !== undefined) return { kind: 'ca', pem: caText === 'system' ? undefined : caText };
+  return pins === undefined ? { kind: 'first-use' } : { kind: 'pin', fingerprints: pins };
+}
+
+function headerProblem(name: string, value: string): string | undefined {
+  if (!HEADER_NAME.test(name)) return `invalid header name ${quoteUntrusted(name)}; use letters, digits and hyphens`;
+  if (RESERVED_HEADER.test(name))
+    return `the header ${name} cannot be set${/^host$/i.test(name) ? '; use hostHeader' : ', because Xylem manages it'}`;
+  // Leave the header value out of the error message, because it may be a secret.
+  return /\p{Cc}/u.test(value) || value.length > MAX_HEADER_VALUE_LENGTH || value !== value.trim()
+    ? `invalid value for the header ${name}; write one line of at most ${MAX_HEADER_VALUE_LENGTH} characters, without surrounding spaces`
+    : undefined;
+}
+
+function isCertificateBundle(text: string): boolean {
+  const blocks = text.match(PEM_CERTIFICATE) ?? [];
+  try {
+    const certificates = blocks.map((block) => new X509Certificate(block));
+    return certificates.length > 0 && text.split('-----BEGIN').length === blocks.length + 1;
+  } catch {
+    return false;
+  }
+}
+
+/**
+ * Serializes the apps that use HTTPS or options. They are sent to root proxies separately from the canonical policy. An
+ * older root proxy therefore ignores these apps, but can still read the rest of the policy.
+ */
+export function encodeAppsWithOptions(apps: ReadonlyMap<string, WebApp> | undefined): string {
+  const entries = [...(apps ?? [])].flatMap(([host, app]) => {
+    if (app.options === undefined) return [];
+    const { trust, ...rest } = app.options;
+    const written = {
+      upstream: `${trust === undefined ? 'http' : 'https'}://${formatAppTarget(app)}`,
+      ...(trust?.kind === 'ca' ? { ca: trust.pem ?? 'system' } : {}),
+      ...(trust?.kind === 'pin' ? { pin: trust.fingerprints } : {}),
+    };
+    return [[host, { ...written, ...rest }]];
+  });
+  return entries.length === 0 ? '' : JSON.stringify(entries);
+}
+
+/** Parses the output of `encodeAppsWithOptions`. An app with options from a later release is listed as unreadable. */
+export function decodeAppsWithOptions(text: string): {
+  readonly apps: ReadonlyMap<string, WebApp>;
+  readonly unreadable: readonly string[];
+} {
+  const [apps, unreadable] = [new Map<string, WebApp>(), [] as string[]];
+  try {
+    for (const [host, written] of z.array(z.tuple([z.string(), z.unknown()])).parse(JSON.parse(text || '[]'))) {
+      const app = appSchema.safeParse(written).data;
+      if (app === undefined) unreadable.push(host);
+      else apps.set(host, app);
+    }
+  } catch {
+    unreadable.push('all apps with options');
+  }
+  return { apps, unreadable };
+}

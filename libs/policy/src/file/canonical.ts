@@ -1,0 +1,58 @@
+import { escapeUserName } from '@xylem/base';
+import { formatAccessDuration } from '../rules/expiry.ts';
+import { encodeSealRule } from '../rules/sealing.ts';
+import type { Policy } from '../rules/types.ts';
+import { formatAppTarget, formatPublishLocation, formatSubject, formatTargetPattern } from './grammar.ts';
+import { encodeKubernetesGroups } from './kubernetes-groups.ts';
+import { encodeNetworkTargets } from './networks.ts';
+import { formatRuleLabels } from './rule-labels.ts';
+import { formatTemporaryKeys } from './temporary.ts';
+
+/**
+ * Serializes a policy as canonical JSON for comparing, signing and hashing. The result is independent of the source's
+ * formatting and order, and is itself a valid policy document. Apps with options are left out; see
+ * `encodeAppsWithOptions`. Seal rules are encoded as deny rules and networks and Kubernetes groups as node
+ * patterns, which only `readCanonicalPolicy` restores.
+ */
+export function canonicalPolicy(policy: Policy): string {
+  const rules = policy.rules
+    .map(encodeSealRule)
+    .map(encodeKubernetesGroups)
+    .sort((a, b) => order(a.name, b.name));
+  const apps = [...(policy.apps ?? [])].filter(([, app]) => app.options === undefined).sort(byKey);
+  return JSON.stringify({
+    admins: sorted(policy.admins.map(formatSubject)),
+    ...(policy.apps === undefined
+      ? {}
+      : { apps: Object.fromEntries(apps.map(([host, app]) => [host, formatAppTarget(app)])) }),
+    cutOpenConnections: policy.cutOpenConnections,
+    groups: Object.fromEntries(
+      [...policy.groups].sort(byKey).map(([group, members]) => [group, sorted(members.map(escapeUserName))]),
+    ),
+    ...(policy.requireMfa && { requireMfa: sorted(policy.requireMfa.map(formatSubject)) }),
+    rules: rules.map(({ name, effect, subjects, leaves, targets, logins, publish, ...rest }) => ({
+      name,
+      [effect]: sorted(subjects.map(formatSubject)),
+      leaves: sorted(leaves),
+      nodes: sorted(encodeNetworkTargets({ effect, targets }).map(formatTargetPattern)),
+      ...(rest.labels && { labels: formatRuleLabels(rest.labels) }),
+      ...(logins === undefined ? {} : { logins: sorted(logins) }),
+      ...(publish === undefined ? {} : { publish: sorted(publish.map(formatPublishLocation)) }),
+      ...formatTemporaryKeys(rest),
+      ...(rest.mfaMs !== undefined && { mfa: formatAccessDuration(rest.mfaMs) }),
+    })),
+  });
+}
+
+function sorted(texts: readonly string[]): readonly string[] {
+  return [...new Set(texts)].sort(order);
+}
+
+function byKey([a]: readonly [string, unknown], [b]: readonly [string, unknown]): number {
+  return order(a, b);
+}
+
+/** Compares by UTF-16 code units, independently of the locale. */
+function order(a: string, b: string): number {
+  return a < b ? -1 : a > b ? 1 : 0;
+}

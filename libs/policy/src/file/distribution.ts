@@ -1,0 +1,106 @@
+/**
+ * The form in which registries send a policy to components with the capability `rule-requirements`.
+ *
+ * It is JSON with the keys of the policy document. Each rule also lists the capabilities that it `requires`, and says
+ * what a reader that lacks one must do `otherwise`: deny the rule's targets, or ignore the rule. A later release can
+ * therefore add a key without an older reader granting too much or rejecting the whole policy.
+ */
+import { escapeUserName, isNetworkPattern } from '@xylem/base';
+import * as z from 'zod';
+import { CAPABILITIES, listRequiredCapabilities } from '../rules/capabilities.ts';
+import { formatAccessDuration } from '../rules/expiry.ts';
+import { isRestrictingRule } from '../rules/networks.ts';
+import type { Policy, Rule } from '../rules/types.ts';
+import { formatAppTarget, formatPublishLocation, formatSubject, formatTargetPattern } from './grammar.ts';
+import { formatRuleLabels } from './rule-labels.ts';
+import { canonicalSchema, policySchema, ruleSchema } from './schema.ts';
+import { formatTemporaryKeys } from './temporary.ts';
+
+const texts = z.array(z.string());
+const distributedRule = z.looseObject({
+  effect: z.string(),
+  subjects: texts,
+  requires: texts.default([]),
+  otherwise: z.enum(['deny', 'ignore']).default('deny'),
+});
+const distributedPolicy = z.object({
+  admins: texts,
+  apps: z.array(z.tuple([z.string(), z.string()])).optional(),
+  cutOpenConnections: z.boolean(),
+  groups: z.array(z.tuple([z.string(), texts])),
+  userLogins: z.array(z.tuple([z.string(), texts])).optional(),
+  rules: z.array(distributedRule),
+});
+
+/** Serializes a policy. It omits `requireMfa`, which only registries enforce, and the apps with options. */
+export function encodeDistributedPolicy({
+  admins,
+  apps,
+  cutOpenConnections,
+  groups,
+  userLogins,
+  rules,
+}: Policy): string {
+  return JSON.stringify({
+    admins: admins.map(formatSubject),
+    apps: apps && [...apps].flatMap(([host, app]) => (app.options === undefined ? [[host, formatAppTarget(app)]] : [])),
+    cutOpenConnections,
+    groups: [...groups].map(([group, members]) => [group, members.map(escapeUserName)]),
+    userLogins: userLogins && [...userLogins],
+    rules: rules.map(encodeRule),
+  });
+}
+
+function encodeRule(source: Rule): object {
+  // A restriction applies until a registry sends a policy without it, so that a fast clock cannot lift it.
+  const { untilMs: _untilMs, ...lasting } = source;
+  const rule = source.effect === 'allow' ? source : lasting;
+  const { name, effect, subjects, leaves, labels, logins, kubernetesGroups, publish, mfaMs } = rule;
+  const targets = (isNetwork: boolean): readonly string[] | undefined => {
+    const matching = rule.targets.filter(({ node }) => isNetworkPattern(node) === isNetwork);
+    return matching.length === 0 || kubernetesGroups !== undefined ? undefined : matching.map(formatTargetPattern);
+  };
+  const requires = listRequiredCapabilities(rule);
+  const otherwise = isRestrictingRule(rule) && rule.requestable === undefined ? 'deny' : 'ignore';
+  return {
+    ...{ name, effect, subjects: subjects.map(formatSubject), leaves, nodes: targets(false), networks: targets(true) },
+    ...{ labels: labels && formatRuleLabels(labels), logins, kubernetesGroups },
+    publish: publish?.map(formatPublishLocation),
+    ...formatTemporaryKeys(rule),
+    mfa: mfaMs === undefined ? undefined : formatAccessDuration(mfaMs),
+    ...(requires.length > 0 && { requires, otherwise }),
+  };
+}
+
+/**
+ * Parses the output of `encodeDistributedPolicy`. Returns undefined if any part is invalid.
+ *
+ * @param capabilities What the reader can enforce.
+ */
+export function decodeDistributedPolicy(text: string, capabilities = CAPABILITIES): Policy | undefined {
+  let plain: unknown;
+  try {
+    plain = JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+  const { data } = distributedPolicy.safeParse(plain);
+  if (data === undefined) return undefined;
+  const { admins, apps, cutOpenConnections, groups, userLogins } = data;
+  const document = { admins, cutOpenConnections, groups: {}, ...(apps && { apps: Object.fromEntries(apps) }) };
+  const frame = policySchema.safeParse({ ...canonicalSchema.parse(document), groups }).data;
+  // The rules are parsed separately, because with approved requests they can exceed the limit of a document.
+  const rules = z.array(ruleSchema).safeParse(data.rules.flatMap((rule) => toDocumentRule(rule, capabilities))).data;
+  return frame && rules && { ...frame, rules, ...(userLogins && { userLogins: new Map(userLogins) }) };
+}
+
+function toDocumentRule(
+  { effect, subjects, requires, otherwise, ...keys }: z.output<typeof distributedRule>,
+  capabilities: readonly string[],
+): readonly object[] {
+  if (requires.every((name) => capabilities.includes(name))) return [{ ...keys, [effect]: subjects }];
+  if (otherwise === 'ignore') return [];
+  const { name, leaves, nodes, networks } = keys;
+  // A deny rule for every node also covers every network.
+  return [{ name, deny: subjects, leaves, nodes: networks === undefined ? (nodes ?? ['*']) : ['*'] }];
+}

@@ -1,0 +1,212 @@
+import { decodeSealRules } from '../rules/sealing.ts';
+import type { Policy } from '../rules/types.ts';
+import type * as z from 'zod';
+import { PolicyDocument, mappingToEntries } from './document.ts';
+import type { YamlValue, PolicyProblem } from './document.ts';
+import { canonicalPolicy } from './canonical.ts';
+import { decodeKubernetesGroups } from './kubernetes-groups.ts';
+import { decodeNetworkRules } from './networks.ts';
+import { POLICY_LIMITS, canonicalSchema, formatSchemaIssue, policySchema } from './schema.ts';
+import { findStrayPorts, withStrayPorts } from './stray-ports.ts';
+import { pathInRule, subjectPathsInRule } from './warning-paths.ts';
+import type { PolicyWarning } from './warning-paths.ts';
+import { findPolicyWarnings } from './warnings.ts';
+import type { KnownNames } from './warnings.ts';
+
+export type ReadPolicyResult =
+  | {
+      readonly ok: true;
+      readonly policy: Policy;
+      /** Likely mistakes that do not invalidate the policy, one line each. */
+      readonly warnings: readonly string[];
+      /** The same warnings, for `locatePolicyWarnings`. */
+      readonly warningsWithPaths: readonly PolicyWarning[];
+      /** The warnings about syntax whose meaning has changed. Log these when loading a stored policy. */
+      readonly notices: readonly string[];
+    }
+  /** Errors in document order, truncated after `MAX_PROBLEMS`. */
+  | { readonly ok: false; readonly problems: readonly PolicyProblem[] };
+
+/** Maximum number of errors listed. The rest are only counted. */
+const MAX_PROBLEMS = 50;
+/** Keys whose values are mappings from names that the author chooses. */
+const MAPPINGS: ReadonlySet<string> = new Set(['groups', 'apps']);
+
+/**
+ * Parses and validates a policy document, reporting all errors together. To keep it unambiguous, anchors, merge keys,
+ * tags and duplicate keys are rejected, and every scalar is a string.
+ *
+ * Accepts every policy that an earlier release could store. If a deny rule in such a policy is ambiguous, it denies the
+ * targets of both interpretations.
+ *
+ * @param known Names from the registry's records, used for warnings.
+ */
+export function readPolicy(text: string, known?: KnownNames): ReadPolicyResult {
+  return read(text, known, false);
+}
+
+/** Like `readPolicy`, but for a policy that is about to be stored. An ambiguous deny or record rule is an error. */
+export function readNewPolicy(text: string, known?: KnownNames): ReadPolicyResult {
+  return read(text, known, true);
+}
+
+function read(text: string, known: KnownNames | undefined, isNew: boolean): ReadPolicyResult {
+  if (Buffer.byteLength(text) > POLICY_LIMITS.bytes) {
+    const message = `the policy has more than ${POLICY_LIMITS.bytes} bytes; use groups and patterns to make it shorter`;
+    return { ok: false, problems: [{ line: 1, column: 1, message }] };
+  }
+  const document = new PolicyDocument(text);
+  const isYaml = document.problems.length === 0;
+  const plain = document.plain();
+  // After a syntax error, schema errors such as missing keys would be misleading.
+  if (!isYaml) return { ok: false, problems: ordered(document.problems) };
+  const problems = [...document.problems];
+  const parsed = policySchema.safeParse(withPairs(plain));
+  for (const issue of parsed.error?.issues ?? []) problems.push(issueToProblem(issue, document));
+  problems.push(...duplicateNames(plain, document));
+  if (isNew || !parsed.success) problems.push(...strayPortProblems(plain, document));
+  if (problems.length > 0 || !parsed.success) return { ok: false, problems: ordered(problems) };
+  const strays = coverStrayPorts(parsed.data, plain);
+  const { policy } = strays;
+  const notices = [...anonymousNotices(plain), ...strays.notices];
+  const warningsWithPaths = findPolicyWarnings(policy, known, notices);
+  return { ok: true, policy, warnings: messagesOf(warningsWithPaths), warningsWithPaths, notices: messagesOf(notices) };
+}
+
+function messagesOf(warnings: readonly PolicyWarning[]): readonly string[] {
+  return warnings.map(({ message }) => message);
+}
+
+/**
+ * Parses the output of `canonicalPolicy`, much faster than YAML. Returns undefined unless the text is exactly
+ * canonical, which rules out ambiguous input.
+ */
+export function readCanonicalPolicy(text: string): Policy | undefined {
+  let plain: unknown;
+  try {
+    plain = JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+  const outer = canonicalSchema.safeParse(plain);
+  const parsed = policySchema.safeParse(outer.data);
+  const withNetworks = parsed.data && decodeNetworkRules(decodeSealRules(parsed.data));
+  const policy = withNetworks && decodeKubernetesGroups(withNetworks);
+  return policy !== undefined && canonicalPolicy(policy) === text ? policy : undefined;
+}
+
+/** Formats an error as `line 4, column 9: ...`. */
+export function formatPolicyProblem({ line, column, message }: PolicyProblem): string {
+  return `line ${line}, column ${column}: ${message}`;
+}
+
+function withPairs(plain: YamlValue): unknown {
+  if (typeof plain === 'string' || isList(plain)) return plain;
+  const pairs = Object.entries(plain).filter(([key]) => MAPPINGS.has(key));
+  return { ...plain, ...Object.fromEntries(pairs.map(([key, value]) => [key, mappingToEntries(value)])) };
+}
+
+function issueToProblem(issue: z.core.$ZodIssue, document: PolicyDocument): PolicyProblem {
+  const { path } = issue;
+  const key = issue.code === 'unrecognized_keys' ? issue.keys[0] : undefined;
+  const place = key === undefined ? document.locate(path) : document.locateKey(path, key);
+  const last = path.at(-1);
+  if (issue.code === 'invalid_type' && !document.has(path)) {
+    return { ...place, message: `${formatPath(path.slice(0, -1))}the key ${JSON.stringify(last)} is missing; add it` };
+  }
+  return { ...place, message: `${formatPath(path)}${formatSchemaIssue(issue)}` };
+}
+
+/** Formats a path as a message prefix, such as `rules[2].leaves: `. Indexes start at 1. */
+function formatPath(path: readonly PropertyKey[]): string {
+  if (path.length === 0) return '';
+  const [first] = path;
+  if (typeof first === 'string' && MAPPINGS.has(first) && path.length > 1) return `${first}: `;
+  const steps = path.map((step, index) =>
+    typeof step === 'number' ? `[${step + 1}]` : `${index === 0 ? '' : '.'}${String(step)}`,
+  );
+  return `${steps.join('')}: `;
+}
+
+function duplicateNames(plain: YamlValue, document: PolicyDocument): readonly PolicyProblem[] {
+  const rules = getField(plain, 'rules');
+  if (rules === undefined || typeof rules === 'string' || !isList(rules)) return [];
+  const first = new Map<string, number>();
+  const problems: PolicyProblem[] = [];
+  for (const [index, rule] of rules.entries()) {
+    const name = getField(rule, 'name');
+    if (typeof name !== 'string') continue;
+    const earlier = first.get(name);
+    if (earlier === undefined) first.set(name, index);
+    else {
+      const { line } = document.locate(['rules', earlier, 'name']);
+      const message = `rules[${index + 1}].name: the rule on line ${line} has the same name; rule names must be unique`;
+      problems.push({ ...document.locate(['rules', index, 'name']), message });
+    }
+  }
+  return problems;
+}
+
+/**
+ * Returns errors for stray ports in deny and record rules. In an allow rule a stray port grants no access, so it is
+ * only a warning.
+ */
+function strayPortProblems(plain: YamlValue, document: PolicyDocument): readonly PolicyProblem[] {
+  return getList(plain, 'rules').flatMap((rule, position) => {
+    if (getField(rule, 'allow') !== undefined) return [];
+    return findStrayPorts(getList(rule, 'nodes')).map(({ index, message }) => {
+      const path = ['rules', position, 'nodes', index];
+      return { ...document.locate(path), message: `${formatPath(path)}${message}` };
+    });
+  });
+}
+
+function coverStrayPorts(policy: Policy, plain: YamlValue): { policy: Policy; notices: readonly PolicyWarning[] } {
+  const nodes = new Map(getList(plain, 'rules').map((rule) => [getField(rule, 'name'), getList(rule, 'nodes')]));
+  const notices: PolicyWarning[] = [];
+  const rules = policy.rules.map((rule) => {
+    const strays = findStrayPorts(nodes.get(rule.name) ?? []);
+    const effect = rule.effect === 'allow' ? 'the port is not allowed' : 'the rule covers the port too';
+    const paths = [pathInRule(rule.name, 'nodes')];
+    for (const { message } of strays)
+      notices.push({ message: `rule ${rule.name}: ${message} (until this is fixed, ${effect})`, paths });
+    return strays.length === 0 || rule.effect === 'allow' ? rule : withStrayPorts(rule, strays);
+  });
+  return { policy: { ...policy, rules }, notices };
+}
+
+function anonymousNotices(plain: YamlValue): readonly PolicyWarning[] {
+  return getList(plain, 'rules').flatMap((rule) => {
+    const name = getField(rule, 'name');
+    const subjects = ['allow', 'deny', 'record', 'seal'].flatMap((effect) => getList(rule, effect));
+    if (
+      typeof name !== 'string' ||
+      !subjects.some((subject) => typeof subject === 'string' && /^anonymous$/i.test(subject))
+    )
+      return [];
+    const message = `rule ${name}: "anonymous" matches no users, because every dial now requires a login; remove it, or write "everyone" for all logged-in users`;
+    return { message, paths: subjectPathsInRule(name, { spellings: ['anonymous'] }) };
+  });
+}
+
+function getList(plain: YamlValue, key: string): readonly YamlValue[] {
+  const value = getField(plain, key);
+  return value !== undefined && isList(value) ? value : [];
+}
+
+function getField(plain: YamlValue | undefined, key: string): YamlValue | undefined {
+  if (plain === undefined || typeof plain === 'string' || isList(plain)) return undefined;
+  return plain[key];
+}
+
+function isList(plain: YamlValue): plain is readonly YamlValue[] {
+  return Array.isArray(plain);
+}
+
+function ordered(problems: readonly PolicyProblem[]): readonly PolicyProblem[] {
+  const sorted = [...problems].sort((a, b) => a.line - b.line || a.column - b.column);
+  const more = sorted.length - MAX_PROBLEMS;
+  const last = sorted[MAX_PROBLEMS];
+  if (last === undefined) return sorted;
+  return [...sorted.slice(0, MAX_PROBLEMS), { ...last, message: `and ${more} more problems` }];
+}

@@ -1,0 +1,261 @@
+import { parseDuration } from '@xylem/base';
+import type { Policy, Rule } from '../rules/types.ts';
+import * as z from 'zod';
+import { APP_KEYS, appSchema } from './apps.ts';
+import {
+  parseAdmin,
+  parseGroupName,
+  parseHostName,
+  parseLogin,
+  parsePattern,
+  parsePublishLocation,
+  parseRuleName,
+  parseRuleSubject,
+  parseTargetPattern,
+  parseUserName,
+  quoteUntrusted,
+} from './grammar.ts';
+import type { PolicyParseResult } from './grammar.ts';
+import { KUBERNETES_TARGETS, MAX_KUBERNETES_GROUPS, parseKubernetesGroup } from './kubernetes-groups.ts';
+import { encodeNetworkTargets, parseNetworkTarget } from './networks.ts';
+import { ruleLabelsSchema } from './rule-labels.ts';
+import { REQUESTABLE_KEYS, parseApprover, parseMaxDuration, parseUntil } from './temporary.ts';
+
+/** Size limits of a policy document (docs/reference/limits.md). */
+export const POLICY_LIMITS = {
+  bytes: 1_048_576,
+  rules: 10_000,
+  /** Maximum entries in each list of a rule. */
+  names: 256,
+  /** Maximum number of groups, of members per group, and of administrators. */
+  members: 10_000,
+  apps: 1_000,
+} as const;
+
+/** Wraps a string parser as a schema. With YAML's failsafe schema, even `no`, `1e3` and `0755` arrive as strings. */
+function parsed<Value>(parse: (text: string) => PolicyParseResult<Value>) {
+  return z.string().transform((text, context): Value => {
+    const outcome = parse(text);
+    if (outcome.ok) return outcome.value;
+    context.addIssue({ code: 'custom', message: outcome.why });
+    return z.NEVER;
+  });
+}
+
+function names<Value>(parse: (text: string) => PolicyParseResult<Value>) {
+  return z.array(parsed(parse)).min(1).max(POLICY_LIMITS.names);
+}
+
+const MAX_MFA_AGE_MS = 30 * 24 * 3_600_000;
+
+function parseMfaAge(text: string): PolicyParseResult<number> {
+  const value = parseDuration(text) ?? 0;
+  if (value > 0 && value <= MAX_MFA_AGE_MS && value % 1_000 === 0) return { ok: true, value };
+  const remedy = 'write the maximum time since second-factor verification, from 1s to 30d, such as 10m';
+  return { ok: false, why: `invalid duration ${quoteUntrusted(text)}; ${remedy}` };
+}
+
+const EFFECTS = ['allow', 'deny', 'record', 'seal'] as const;
+/** Default port of a record rule. Only shells are recorded, so the rule must not block a node's other services. */
+const SSH_PORT = 22;
+const REQUESTABLE_SHAPE = 'must be a mapping, such as { approvers: [group:dba], maxDuration: 4h }';
+
+const EVERY_NODE = [{ node: '*', ports: undefined }];
+
+/** Lets a check for a missing key run even if the rule has other problems, so that all are reported together. */
+function isMapping({ value }: { readonly value: unknown }): boolean {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
+export const ruleSchema = z
+  .strictObject({
+    name: parsed(parseRuleName),
+    allow: names(parseRuleSubject).optional(),
+    deny: names(parseRuleSubject).optional(),
+    record: names(parseRuleSubject).optional(),
+    seal: names(parseRuleSubject).optional(),
+    leaves: names(parsePattern).optional(),
+    nodes: names(parseTargetPattern).optional(),
+    networks: names(parseNetworkTarget).optional(),
+    labels: ruleLabelsSchema.optional(),
+    logins: names(parseLogin).optional(),
+    kubernetesGroups: z.array(parsed(parseKubernetesGroup)).min(1).max(MAX_KUBERNETES_GROUPS).optional(),
+    publish: names(parsePublishLocation).optional(),
+    until: parsed(parseUntil).optional(),
+    mfa: parsed(parseMfaAge).optional(),
+    requestable: z
+      .strictObject({ approvers: names(parseApprover), maxDuration: parsed(parseMaxDuration) }, REQUESTABLE_SHAPE)
+      .transform(({ approvers, maxDuration }) => ({ approvers, maxDurationMs: maxDuration }))
+      .optional(),
+  })
+  .refine(({ leaves, labels }) => leaves !== undefined || labels !== undefined, {
+    message: 'the key "leaves" is missing; add it, or add "labels"',
+    when: isMapping,
+  })
+  .refine(
+    ({ nodes, networks, labels, kubernetesGroups }) => (nodes ?? networks ?? labels ?? kubernetesGroups) !== undefined,
+    {
+      message: 'the key "nodes" is missing; add it, or add "networks"',
+      when: isMapping,
+    },
+  )
+  .superRefine((written, context) => {
+    const other = (['nodes', 'networks', 'logins', 'publish'] as const).find((key) => written[key] !== undefined);
+    if (written.kubernetesGroups === undefined || other === undefined) return;
+    const message = `has both kubernetesGroups and ${other}; move kubernetesGroups to a rule of its own`;
+    context.addIssue({ code: 'custom', message });
+  })
+  .transform(({ name, labels, logins, kubernetesGroups, publish, until, requestable, mfa, ...rest }, context): Rule => {
+    // A rule with labels selects among all leaf clusters and nodes, unless it lists some.
+    const { leaves = ['*'], networks = [], nodes = networks.length === 0 ? EVERY_NODE : [] } = rest;
+    const [written, ...more] = EFFECTS.filter((effect) => rest[effect] !== undefined);
+    if (written === undefined || more.length > 0) {
+      const which = written === undefined ? 'none' : 'more than one';
+      context.addIssue({
+        code: 'custom',
+        message: `has ${which} of allow, deny, record and seal; specify exactly one`,
+      });
+      return z.NEVER;
+    }
+    // Reserve one entry in `leaves` for the marker that encodes seal and `mfa` rules for older components.
+    if ((written === 'seal' || mfa !== undefined) && leaves.length === POLICY_LIMITS.names) {
+      context.addIssue({ code: 'custom', message: `has more than ${POLICY_LIMITS.names - 1} leaves; use patterns` });
+      return z.NEVER;
+    }
+    const targets = [...nodes, ...networks].map(({ node, ports }) => ({
+      node,
+      ports: ports ?? (written === 'record' ? [SSH_PORT] : undefined),
+    }));
+    if (networks.length > 0 && encodeNetworkTargets({ effect: 'deny', targets }).length > POLICY_LIMITS.names) {
+      context.addIssue({ code: 'custom', message: 'has too many nodes and networks; split it into several rules' });
+      return z.NEVER;
+    }
+    const [given] =
+      Object.entries({ logins, kubernetesGroups, publish, requestable, mfa }).find(
+        ([, value]) => value !== undefined,
+      ) ?? [];
+    if (written !== 'allow' && given !== undefined) {
+      context.addIssue({ code: 'custom', message: `has ${given}, which is valid only in an allow rule` });
+      return z.NEVER;
+    }
+    return {
+      name,
+      effect: written,
+      subjects: (rest[written] ?? []).filter((subject) => subject !== undefined),
+      leaves,
+      targets,
+      ...(labels && { labels }),
+      ...(logins === undefined ? {} : { logins }),
+      ...(kubernetesGroups && { kubernetesGroups, targets: KUBERNETES_TARGETS }),
+      ...(publish === undefined ? {} : { publish }),
+      ...(until === undefined ? {} : { untilMs: until }),
+      ...(requestable === undefined ? {} : { requestable }),
+      ...(mfa === undefined ? {} : { mfaMs: mfa }),
+    };
+  });
+
+const flag = z
+  .string()
+  .toLowerCase()
+  .pipe(z.enum(['true', 'false']))
+  .transform((text) => text === 'true');
+
+/** Merges groups whose names are equal after normalization, such as composed and decomposed Unicode forms. */
+function mergeGroups(entries: readonly (readonly [string, readonly string[]])[]): Policy['groups'] {
+  const groups = new Map<string, readonly string[]>();
+  for (const [group, members] of entries) groups.set(group, [...new Set([...(groups.get(group) ?? []), ...members])]);
+  return groups;
+}
+
+/** Converts a parsed document to a policy. `groups` and `apps` must be lists of entries. */
+export const policySchema = z
+  .strictObject({
+    groups: z
+      .array(z.tuple([parsed(parseGroupName), z.array(parsed(parseUserName)).max(POLICY_LIMITS.members)]))
+      .max(POLICY_LIMITS.members)
+      .optional(),
+    admins: z.array(parsed(parseAdmin)).max(POLICY_LIMITS.members).optional(),
+    requireMfa: z.array(parsed(parseRuleSubject)).max(POLICY_LIMITS.members).optional(),
+    rules: z.array(ruleSchema).max(POLICY_LIMITS.rules).optional(),
+    apps: z
+      .array(z.tuple([parsed(parseHostName), appSchema]))
+      .max(POLICY_LIMITS.apps)
+      .optional(),
+    cutOpenConnections: flag.optional(),
+  })
+  .transform(({ groups, admins, requireMfa, rules, apps, cutOpenConnections }): Policy => ({
+    groups: mergeGroups(groups ?? []),
+    admins: admins ?? [],
+    ...(requireMfa && { requireMfa: requireMfa.filter((subject) => subject !== undefined) }),
+    // A rule that named only `anonymous` matches no users. Leaving it out keeps the canonical form readable by format 2.
+    rules: (rules ?? []).filter(({ subjects }) => subjects.length > 0),
+    ...(apps === undefined ? {} : { apps: new Map(apps) }),
+    cutOpenConnections: cutOpenConnections ?? true,
+  }));
+
+/** The keys of a policy document and of its rules, as they are written. */
+export type PolicyKey = keyof z.input<typeof policySchema>;
+export type RuleKey = keyof z.input<typeof ruleSchema>;
+
+/** Converts canonical JSON, which has real booleans and objects, to the input of `policySchema`. */
+export const canonicalSchema = z
+  .looseObject({
+    groups: z.record(z.string(), z.unknown()),
+    apps: z.record(z.string(), z.unknown()).optional(),
+    cutOpenConnections: z.boolean(),
+  })
+  .transform((plain) => ({
+    ...plain,
+    groups: Object.entries(plain.groups),
+    ...(plain.apps === undefined ? {} : { apps: Object.entries(plain.apps) }),
+    cutOpenConnections: String(plain.cutOpenConnections),
+  }));
+
+const KEYS = ['groups', 'admins', 'rules', 'apps', 'cutOpenConnections', 'requireMfa'];
+const RULE_KEYS = [
+  'name',
+  'allow',
+  'deny',
+  'record',
+  'seal',
+  'leaves',
+  'nodes',
+  'networks',
+  'labels',
+  'logins',
+  'kubernetesGroups',
+  'publish',
+  'until',
+  'requestable',
+  'mfa',
+];
+
+/** Formats a schema issue, without its position. */
+export function formatSchemaIssue(issue: z.core.$ZodIssue): string {
+  switch (issue.code) {
+    case 'unrecognized_keys': {
+      const ruleKeys = issue.path.at(-1) === 'requestable' ? REQUESTABLE_KEYS : RULE_KEYS;
+      const known = issue.path.length === 0 ? KEYS : issue.path[0] === 'apps' ? APP_KEYS : ruleKeys;
+      const unknown = issue.keys.slice(0, 3).map(quoteUntrusted).join(', ');
+      const more = issue.keys.length > 3 ? ` and ${issue.keys.length - 3} more` : '';
+      if (issue.keys[0] === 'ports' && known !== APP_KEYS)
+        return `unknown key ${unknown}; write ports after the node name, as in nodes: ['web:80,443']`;
+      if (known === RULE_KEYS && issue.keys.some((key) => key === 'sites' || key === 'site'))
+        return `unknown key ${unknown}${more}; the key for a rule's sites is leaves, as in leaves: [berlin]`;
+      return `unknown key ${unknown}${more}; valid keys are ${known.join(', ')}`;
+    }
+    case 'invalid_type':
+      if (issue.path[0] === 'rules' && issue.path.at(-1) === 'requestable') return REQUESTABLE_SHAPE;
+      return issue.expected === 'array' || issue.expected === 'tuple'
+        ? 'must be a list, such as [a, b] or one "- item" per line'
+        : `must be ${issue.expected === 'object' || issue.expected === 'record' ? 'a mapping of keys' : 'a string'}, or is missing`;
+    case 'too_big':
+      return `has more than ${issue.maximum} entries`;
+    case 'too_small':
+      return 'is empty; list at least one';
+    case 'invalid_value':
+      return `must be ${issue.values.join(' or ')}`;
+    default:
+      return issue.message;
+  }
+}

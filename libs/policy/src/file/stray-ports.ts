@@ -1,0 +1,42 @@
+import { parsePortRange } from '@xylem/base';
+import type { PortRange } from '@xylem/base';
+import { normalizePorts } from '../rules/ports.ts';
+import type { Rule } from '../rules/types.ts';
+import { quoteUntrusted } from './grammar.ts';
+
+/** A port that YAML split from its node: it reads `[db:5432,3306]` as two items, and `3306` is a valid node name. */
+export interface StrayPort {
+  /** Position in the rule's `nodes`. */
+  readonly index: number;
+  /** Position of the `node:port` item that it follows. */
+  readonly owner: number;
+  readonly range: PortRange;
+  /** States the problem and the remedy. */
+  readonly message: string;
+}
+
+export function findStrayPorts(nodes: readonly unknown[]): readonly StrayPort[] {
+  const found: StrayPort[] = [];
+  let owner: { readonly index: number; readonly text: string } | undefined;
+  for (const [index, text] of nodes.entries()) {
+    if (typeof text !== 'string') continue;
+    const range = parsePortRange(text);
+    if (range === undefined) owner = text.includes(':') ? { index, text } : undefined;
+    else if (owner !== undefined) {
+      const message =
+        `${quoteUntrusted(text)} after ${quoteUntrusted(owner.text)} is a separate list item, so YAML makes it a node name; ` +
+        `quote a port list, as in ${quoteUntrusted(`${owner.text},${text}`)}, or list a node with a numeric name first`;
+      found.push({ index, owner: owner.index, range, message });
+    }
+  }
+  return found;
+}
+
+/** Makes a rule cover both readings of its stray ports: as node names, and as ports of the preceding node. */
+export function withStrayPorts(rule: Rule, strays: readonly StrayPort[]): Rule {
+  const targets = rule.targets.map(({ node, ports }, index) => {
+    const more = strays.filter(({ owner }) => owner === index).map(({ range }) => range);
+    return { node, ports: ports && normalizePorts([...ports, ...more]) };
+  });
+  return { ...rule, targets };
+}

@@ -1,0 +1,53 @@
+/** The syntax of the rule keys for temporary access: `until` and `requestable`. */
+import { parseDuration } from '@xylem/base';
+import * as z from 'zod';
+import { formatAccessDuration, formatExpiry } from '../rules/expiry.ts';
+import type { Rule, Subject } from '../rules/types.ts';
+import { formatSubject, parseRuleSubject, quoteUntrusted } from './grammar.ts';
+import type { PolicyParseResult } from './grammar.ts';
+
+export const REQUESTABLE_KEYS = ['approvers', 'maxDuration'];
+
+const MIN_DURATION_MS = 1_000;
+const MAX_DURATION_MS = 365 * 24 * 3_600_000;
+const timestamp = z.iso.datetime({ offset: true });
+
+/** Parses an RFC 3339 time to Unix milliseconds. The seconds are optional, but the time zone is not. */
+export function parseUntil(text: string): PolicyParseResult<number> {
+  const full = text
+    .toUpperCase()
+    .replace(
+      /^([\d-]{10})[T ](\d\d:\d\d)(:\d\d(?:\.\d+)?)? ?/,
+      (_, date, time, rest = ':00') => `${date}T${time}${rest}`,
+    );
+  const value = timestamp.safeParse(full).success ? Date.parse(full) : Number.NaN;
+  if (value > 0 && new Date(value).getUTCFullYear() <= 9_999) return { ok: true, value };
+  const why = `invalid time ${quoteUntrusted(text)}; write a date, a time and a time zone, as in 2030-01-31T18:00:00Z or 2030-01-31T18:00+01:00`;
+  return { ok: false, why };
+}
+
+export function parseMaxDuration(text: string): PolicyParseResult<number> {
+  const value = parseDuration(text) ?? 0;
+  if (value >= MIN_DURATION_MS && value <= MAX_DURATION_MS && value % 1_000 === 0) return { ok: true, value };
+  return { ok: false, why: `invalid duration ${quoteUntrusted(text)}; use 1s to 365d, such as 30m or 4h` };
+}
+
+export function parseApprover(text: string): PolicyParseResult<Subject> {
+  const parsed = parseRuleSubject(text);
+  if (!parsed.ok) return parsed;
+  if (parsed.value !== undefined) return { ok: true, value: parsed.value };
+  return { ok: false, why: 'anonymous cannot approve requests; list users and groups' };
+}
+
+/** Returns a rule's `until` and `requestable` keys in canonical form. */
+export function formatTemporaryKeys({ untilMs, requestable }: Pick<Rule, 'untilMs' | 'requestable'>): object {
+  return {
+    ...(untilMs !== undefined && { until: formatExpiry(untilMs) }),
+    ...(requestable && {
+      requestable: {
+        approvers: [...new Set(requestable.approvers.map(formatSubject))].sort(),
+        maxDuration: formatAccessDuration(requestable.maxDurationMs),
+      },
+    }),
+  };
+}

@@ -1,0 +1,83 @@
+/**
+ * The access policy. `file/` parses and validates the YAML document and produces its canonical form. `rules/` decides
+ * whether a user may reach a target, and explains the decision. Nothing here performs I/O.
+ */
+
+export { decodeAppsWithOptions, encodeAppsWithOptions } from './file/apps.ts';
+export { canonicalPolicy } from './file/canonical.ts';
+export { decodeDistributedPolicy, encodeDistributedPolicy } from './file/distribution.ts';
+export {
+  parseHostName,
+  parseLogin,
+  formatPublishLocation,
+  formatSubject,
+  formatTargetPattern,
+} from './file/grammar.ts';
+export { formatPolicyProblem, readCanonicalPolicy, readNewPolicy, readPolicy } from './file/read-policy.ts';
+export { POLICY_LIMITS } from './file/schema.ts';
+export type { PolicyKey, RuleKey } from './file/schema.ts';
+export { findUserMentions } from './file/warnings.ts';
+export type { KnownNames } from './file/warnings.ts';
+export { CAPABILITIES, readsRuleRequirements, RULE_REQUIREMENTS } from './rules/capabilities.ts';
+export {
+  evaluatePolicy,
+  evaluatePolicyForAnyPort,
+  findMfaRequirement,
+  findRestrictingRule,
+  findSealRule,
+  matchesPublishLocation,
+  allowedSshLogins,
+  mayPublish,
+  allowedPublishLocations,
+} from './rules/decide.ts';
+export { readDenialReason, toDenial } from './rules/denial.ts';
+export type { Denial, DenialReason } from './rules/denial.ts';
+export { findNextExpiry, formatAccessDuration, formatExpiry, hasRuleExpired, isTemporaryRule } from './rules/expiry.ts';
+export {
+  evaluateGrant,
+  findPrivilegeExpiry,
+  listGrantRequests,
+  listPrivileges,
+  selectUserLogins,
+} from './rules/grant.ts';
+export type { AccessPath, Grant, GrantDenial, GrantRequest, Privilege } from './rules/grant.ts';
+export { isKubernetesSystemName, KUBERNETES_NODE, KUBERNETES_PORT } from './rules/kubernetes.ts';
+export { restoreLabelRules, toLabelFallback } from './rules/label-rules.ts';
+export {
+  decodeMfaRules,
+  encodeMfaRules,
+  findMfaDenial,
+  MFA_REMEDY,
+  requiresMfaToLogIn,
+  usesMfa,
+  addMfaLoginRules,
+} from './rules/mfa.ts';
+export {
+  evaluatePolicyWithAliases,
+  inferHostKind,
+  listAllowedNetworks,
+  listRestrictingRules,
+  mergeNetworks,
+} from './rules/network-access.ts';
+export type { NetworkPorts, TargetAlias } from './rules/network-access.ts';
+export { isRestrictingRule, matchesTargetHost } from './rules/networks.ts';
+export { matchesPattern } from './rules/pattern.ts';
+export { isAdmin } from './rules/principals.ts';
+export { formatDenial, permitsConnection } from './rules/reason.ts';
+export { buildApprovedRule, findRequestableRules, isApprover, isRequestableRule } from './rules/requests.ts';
+export { slicePolicyForLeaf, mergeGroupMembers } from './rules/rule-index.ts';
+export { listPortBoundLogins } from './rules/ssh-ports.ts';
+export type { ReportedPorts } from './rules/ssh-ports.ts';
+export { listLoginExpiries } from './rules/temporary-logins.ts';
+export type {
+  MfaRequirement,
+  PolicyDecision,
+  PolicyQuery,
+  PublishLocation,
+  Policy,
+  RequestableRule,
+  Rule,
+  Subject,
+  TargetPattern,
+  WebApp,
+} from './rules/types.ts';

@@ -1,0 +1,58 @@
+/**
+ * Validates an edited policy and compares it with the active one. The CLI and the web UI do this themselves, so it
+ * needs no support from the registry. Runs in Node and in browsers.
+ */
+import type { SiteLabelMap } from './labels/site-labels.ts';
+import { diffPolicyAccess } from './diff/diff-access.ts';
+import type { PolicyAccessDiff } from './diff/diff-access.ts';
+import type { PolicyProblem } from './file/document.ts';
+import { locatePolicyWarnings } from './file/locate-warnings.ts';
+import { readNewPolicy, readPolicy } from './file/read-policy.ts';
+import type { Policy } from './rules/types.ts';
+
+export type { PolicyAccessDiff };
+
+/** The users and identities that AdminService lists. */
+export interface PolicyReviewContext {
+  readonly users: readonly {
+    readonly name: string;
+    readonly groups: readonly string[];
+    readonly externalGroups: readonly string[];
+  }[];
+  readonly identities: readonly { readonly identity: string; readonly state: string }[];
+  /** The trusted labels. Absent if the registry predates labels. */
+  readonly labels?: SiteLabelMap | undefined;
+}
+
+export interface PolicyReview {
+  readonly errors: readonly PolicyProblem[];
+  /** A warning about the policy as a whole has line 0. */
+  readonly warnings: readonly PolicyProblem[];
+  /** Undefined if the policy has errors or was not compared. */
+  readonly access: PolicyAccessDiff | undefined;
+}
+
+const NO_POLICY: Policy = { groups: new Map(), admins: [], rules: [], cutOpenConnections: true };
+
+/** @param activeText The policy to compare with. If it is omitted, the text is only validated. */
+export function reviewPolicyText(text: string, context: PolicyReviewContext, activeText?: string): PolicyReview {
+  const users = new Map(context.users.map((user) => [user.name, [...user.groups, ...user.externalGroups]]));
+  const names = (kind: string, state: string): readonly string[] =>
+    context.identities
+      .filter((each) => each.identity.startsWith(`${kind}/`) && each.state === state)
+      .map(({ identity }) => identity.split('/')[1] ?? '');
+  const outcome = readNewPolicy(text, {
+    users: new Set(users.keys()),
+    groups: new Set([...users.values()].flat()),
+    removedUsers: new Set(names('user', 'removed')),
+    leaves: new Set(names('leaf', 'active')),
+    labels: context.labels,
+  });
+  if (!outcome.ok) return { errors: outcome.problems, warnings: [], access: undefined };
+  const warnings = locatePolicyWarnings(text, outcome.warningsWithPaths);
+  if (activeText === undefined) return { errors: [], warnings, access: undefined };
+  // A stored policy that cannot be read denies everything.
+  const active = readPolicy(activeText);
+  const access = diffPolicyAccess([active.ok ? active.policy : NO_POLICY, outcome.policy], users, Date.now());
+  return { errors: [], warnings, access };
+}

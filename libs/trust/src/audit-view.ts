@@ -1,6 +1,0 @@
-/** Describes, filters and exports audit lines. It has no I/O, so that services, the CLI and the web UI share it. */
-
-export { AUDIT_CSV_HEADER, formatAuditCsvRow } from './audit/csv.ts';
-export { AUDIT_TIME_FORMS, createAuditMatcher, parseAuditLine, parseAuditTime } from './audit/filter.ts';
-export { describeAuditDetail, describeAuditEvent } from './audit/wording.ts';
-export type { AuditLine } from './audit/wording.ts';

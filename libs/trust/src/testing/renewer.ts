@@ -1,8 +1,0 @@
-import { renewIdentity } from '../joining/enrolment.ts';
-import { readIdentityDirectory } from '../credentials/identity-directory.ts';
-
-/** Child process that renews the identity in a directory in a loop until it is killed. */
-const [, , directory = ''] = process.argv;
-const { enrol } = readIdentityDirectory(directory).facts;
-process.send?.('renewing');
-for (;;) await renewIdentity(directory, enrol);
