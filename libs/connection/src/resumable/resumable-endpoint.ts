@@ -75,7 +75,8 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
     // Without a lane to take over the caller's reference, it is never released, so the bytes stay valid.
     if (this.#missing.length > 0) this.#missing.push(...pieces);
     else if (this.#lane?.write(pieces, bytes, pooled) === false) this.#isLaneFull = true;
-    this.#isHeldBack = this.#mustHoldBack();
+    // A listener that was held back may still write what it had already read. It keeps waiting for `drained`.
+    if (this.#mustHoldBack()) this.#isHeldBack = true;
     return !this.#isHeldBack;
   }
 

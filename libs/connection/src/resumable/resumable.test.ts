@@ -153,6 +153,37 @@ test('A49: a user who resumes repeatedly without reading is sent only what each 
     side.attach({ ...NO_LANE, write }, 0);
     assert.ok(sentBytes > most && sentBytes < 1.5 * most, `${sentBytes}`);
   }
+  side.close();
+});
+
+test('a writer that was held back is woken even if it wrote again after the cause had gone', (t) => {
+  const drained = t.mock.fn();
+  const user = { read: nothing, ended: nothing, drained, flushed: nothing, confirmed: nothing, lost: nothing };
+  const write = (endpoint: ResumableEndpoint, bytes: number): boolean => endpoint.write([Buffer.alloc(bytes)], bytes);
+  const causes: Record<string, (side: ResumableEndpoint) => void> = {
+    'the full lane is lost': (side) => {
+      side.attach({ ...NO_LANE, write: () => false }, 0);
+      assert.equal(write(side, 1), false);
+      side.lost('tunnel-lost', '');
+      write(side, 1);
+      side.attach(NO_LANE, 2);
+    },
+    'another connection frees the shared buffer': (side) => {
+      const other = new ResumableEndpoint(NO_LANE);
+      write(other, 6_000_000);
+      assert.equal(write(side, 3_000_000), false);
+      other.close();
+      write(side, 1);
+      side.confirmed(3_000_001, false);
+    },
+  };
+  for (const [name, run] of Object.entries(causes)) {
+    drained.mock.resetCalls();
+    const side = new ResumableEndpoint(NO_LANE, nothing);
+    side.start(user);
+    run(side);
+    assert.equal(drained.mock.callCount(), 1, name);
+  }
 });
 
 describe('the invariant checks detect an implementation that', () => {
