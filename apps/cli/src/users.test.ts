@@ -112,7 +112,7 @@ describe('users, the policy and logins', LIMIT, () => {
     assert.match(shown.out, /the policy is valid/, 'the rule that the help shows');
     const wrong = await administer('policy', 'set', file('wrong.yaml', 'rules:\n  - {name: a, nodes: [x.y]}\n'));
     assert.equal(wrong.status, 2);
-    assert.match(wrong.err, /line 2, column 5: rules\[1\]: the key "leaves" is missing; add it/);
+    assert.match(wrong.err, /line 2, column 5: rules\[1\]: the key "sites" is missing; add it/);
     assert.match(wrong.err, /"x\.y" includes a site name/);
     const checked = await administer('policy', 'set', '--check', file('policy.yaml', POLICY));
     assert.match(

@@ -15,6 +15,7 @@ export {
 } from './file/grammar.ts';
 export { formatPolicyProblem, readCanonicalPolicy, readNewPolicy, readPolicy } from './file/read-policy.ts';
 export { POLICY_LIMITS } from './file/schema.ts';
+export { applyTextEdits, toPortablePolicy } from './file/portable-text.ts';
 export type { PolicyKey, RuleKey } from './file/schema.ts';
 export { findUserMentions } from './file/warnings.ts';
 export type { KnownNames } from './file/warnings.ts';

@@ -48,6 +48,7 @@ export const RULE_KEYS: Readonly<Record<RuleKey, keyof Rule | Rule['effect']>> =
   deny: 'deny',
   record: 'record',
   seal: 'seal',
+  sites: 'leaves',
   leaves: 'leaves',
   nodes: 'nodes',
   networks: 'networks',

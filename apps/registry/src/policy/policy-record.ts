@@ -1,4 +1,5 @@
 import { AUTHORITY_PREFIX } from '@xylem/pki';
+import { applyTextEdits, toPortablePolicy } from '@xylem/policy';
 import * as z from 'zod';
 
 const entry = z.object({
@@ -17,6 +18,11 @@ const policyRecord = z.object({
   history: z.array(entry),
 });
 
+/** In the store, `yaml` is in the spellings that every release reads, and `undo` restores the text as it was written. */
+const storedRecord = policyRecord
+  .extend({ undo: z.array(z.tuple([z.int().nonnegative(), z.int().nonnegative(), z.string()])).default([]) })
+  .transform(({ undo, ...record }) => ({ ...record, yaml: applyTextEdits(record.yaml, undo) }));
+
 /** One version of the policy, without its text. */
 export type PolicyVersion = z.output<typeof entry>;
 
@@ -34,13 +40,14 @@ export function policyTextKey(text: string): string {
 }
 
 export function encodePolicyRecord(record: PolicyRecord): string {
-  return JSON.stringify(record);
+  const { yaml, undo } = toPortablePolicy(record.yaml);
+  return JSON.stringify({ ...record, yaml, ...(undo.length > 0 && { undo }) });
 }
 
 /** Returns undefined if the value is not a valid policy record. */
 export function decodePolicyRecord(value: string): PolicyRecord | undefined {
   try {
-    return policyRecord.safeParse(JSON.parse(value)).data;
+    return storedRecord.safeParse(JSON.parse(value)).data;
   } catch {
     return undefined;
   }

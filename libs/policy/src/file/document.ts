@@ -16,6 +16,13 @@ export type YamlValue = string | readonly YamlValue[] | { readonly [key: string]
 
 export type YamlPath = readonly PropertyKey[];
 
+/** A scalar's value, and the offsets of its source, including any quotes. */
+export interface ScalarSource {
+  readonly text: string;
+  readonly start: number;
+  readonly end: number;
+}
+
 /** Maximum nesting depth, which exceeds that of any valid policy. */
 const MAX_DEPTH = 8;
 
@@ -54,6 +61,14 @@ export class PolicyDocument {
       if (node === undefined) return false;
     }
     return true;
+  }
+
+  /** Returns the text and offsets of a mapping's key, and of its value if that is a scalar. */
+  findEntry(path: YamlPath, key: string): Readonly<Record<'key' | 'value', ScalarSource | undefined>> {
+    let node = this.#root;
+    for (const step of path) node = getChild(node, step);
+    const pair = isMap(node) ? node.items.find((item) => keyText(item) === key) : undefined;
+    return { key: toScalarSource(pair?.key), value: toScalarSource(pair?.value) };
   }
 
   /** Returns the position of a mapping key. */
@@ -160,6 +175,12 @@ function getChild(node: unknown, step: PropertyKey): unknown {
     return node.items.find((item) => keyText(item) === step)?.value ?? undefined;
   }
   return isPairLike(node) ? (step === 0 ? node.key : (node.value ?? undefined)) : undefined;
+}
+
+function toScalarSource(node: unknown): ScalarSource | undefined {
+  return isScalar(node) && node.range
+    ? { text: String(node.value), start: node.range[0], end: node.range[1] }
+    : undefined;
 }
 
 function isPairLike(node: unknown): node is Pair {

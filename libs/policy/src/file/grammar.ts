@@ -103,7 +103,8 @@ export function parseTargetPattern(text: string): PolicyParseResult<TargetPatter
   if (parseSubnet(text) !== undefined || parseSubnet(node) !== undefined)
     return failure(`${quoteUntrusted(text)} is an IP address or subnet, not a node name; list it under networks`);
   if (more.length > 0) return failure(`${quoteUntrusted(text)} has more than one colon; write NODE or NODE:PORT,PORT`);
-  if (node.includes('.')) return failure(`${quoteUntrusted(text)} includes a site name; list sites under leaves`);
+  if (node.includes('.'))
+    return failure(`${quoteUntrusted(text)} includes a site name; put the site in the rule's sites list`);
   const pattern = parsePattern(node);
   if (!pattern.ok) return pattern;
   if (list === undefined) return success({ node: pattern.value, ports: undefined });

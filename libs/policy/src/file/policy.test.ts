@@ -222,7 +222,7 @@ rules:
       'line 3, column 10: admins[1]: everyone cannot be an administrator; list users and groups',
       'line 4, column 1: unknown key "rule"; valid keys are groups, admins, rules, apps, cutOpenConnections, requireMfa',
       'line 8, column 14: rules[1].leaves[1]: invalid name pattern "Ber_in"; use 1 to 63 letters, digits or hyphens, with * as a wildcard',
-      'line 9, column 13: rules[1].nodes[1]: "db.berlin" includes a site name; list sites under leaves',
+      'line 9, column 13: rules[1].nodes[1]: "db.berlin" includes a site name; put the site in the rule\'s sites list',
       'line 9, column 24: rules[1].nodes[2]: invalid port "0"; use ports from 1 to 65535, as in 80,443 or 8000-8100 or 53/udp, or omit the colon to match every port',
       'line 9, column 33: rules[1].nodes[3]: "a:b:c" has more than one colon; write NODE or NODE:PORT,PORT',
       'line 9, column 42: rules[1].nodes[4]: invalid name pattern "-x": names cannot begin or end with -',
@@ -236,7 +236,7 @@ rules:
   it('name what is missing', () => {
     assert.deepEqual(problemsOf('rules:\n  - allow: [everyone]\n    nodes: [web]\n'), [
       'line 2, column 5: rules[1]: the key "name" is missing; add it',
-      'line 2, column 5: rules[1]: the key "leaves" is missing; add it, or add "labels"',
+      'line 2, column 5: rules[1]: the key "sites" is missing; add it, or add "labels"',
     ]);
     assert.deepEqual(problemsOf('rules:\n  - { name: a, leaves: [a], nodes: [a] }\n'), [
       'line 2, column 5: rules[1]: has none of allow, deny, record and seal; specify exactly one',
@@ -387,9 +387,9 @@ describe('any text', () => {
   });
 });
 
-describe('a rule with a sites key', () => {
+describe('a rule with a site key', () => {
   it('is rejected with the name of the right key', () => {
-    const problems = problemsOf('rules:\n  - { name: web, allow: [alice], sites: [berlin], nodes: [web] }\n');
-    assert.match(problems.join('\n'), /unknown key "sites"; the key for a rule's sites is leaves/);
+    const problems = problemsOf('rules:\n  - { name: web, allow: [alice], site: berlin, nodes: [web] }\n');
+    assert.match(problems.join('\n'), /unknown key "site"; list a rule's sites under sites/);
   });
 });

@@ -6,6 +6,7 @@ import type { YamlValue, PolicyProblem } from './document.ts';
 import { canonicalPolicy } from './canonical.ts';
 import { decodeKubernetesGroups } from './kubernetes-groups.ts';
 import { decodeNetworkRules } from './networks.ts';
+import { toPortablePolicy } from './portable-text.ts';
 import { POLICY_LIMITS, canonicalSchema, formatSchemaIssue, policySchema } from './schema.ts';
 import { findStrayPorts, withStrayPorts } from './stray-ports.ts';
 import { pathInRule, subjectPathsInRule } from './warning-paths.ts';
@@ -31,6 +32,16 @@ export type ReadPolicyResult =
 const MAX_PROBLEMS = 50;
 /** Keys whose values are mappings from names that the author chooses. */
 const MAPPINGS: ReadonlySet<string> = new Set(['groups', 'apps']);
+const TOO_LONG: ReadPolicyResult = {
+  ok: false,
+  problems: [
+    {
+      line: 1,
+      column: 1,
+      message: `the policy has more than ${POLICY_LIMITS.bytes} bytes; use groups and patterns to make it shorter`,
+    },
+  ],
+};
 
 /**
  * Parses and validates a policy document, reporting all errors together. To keep it unambiguous, anchors, merge keys,
@@ -51,10 +62,7 @@ export function readNewPolicy(text: string, known?: KnownNames): ReadPolicyResul
 }
 
 function read(text: string, known: KnownNames | undefined, isNew: boolean): ReadPolicyResult {
-  if (Buffer.byteLength(text) > POLICY_LIMITS.bytes) {
-    const message = `the policy has more than ${POLICY_LIMITS.bytes} bytes; use groups and patterns to make it shorter`;
-    return { ok: false, problems: [{ line: 1, column: 1, message }] };
-  }
+  if (Buffer.byteLength(text) > POLICY_LIMITS.bytes) return TOO_LONG;
   const document = new PolicyDocument(text);
   const isYaml = document.problems.length === 0;
   const plain = document.plain();
@@ -66,6 +74,7 @@ function read(text: string, known: KnownNames | undefined, isNew: boolean): Read
   problems.push(...duplicateNames(plain, document));
   if (isNew || !parsed.success) problems.push(...strayPortProblems(plain, document));
   if (problems.length > 0 || !parsed.success) return { ok: false, problems: ordered(problems) };
+  if (isNew && Buffer.byteLength(toPortablePolicy(text, document).yaml) > POLICY_LIMITS.bytes) return TOO_LONG;
   const strays = coverStrayPorts(parsed.data, plain);
   const { policy } = strays;
   const notices = [...anonymousNotices(plain), ...strays.notices];
@@ -117,7 +126,7 @@ function issueToProblem(issue: z.core.$ZodIssue, document: PolicyDocument): Poli
   return { ...place, message: `${formatPath(path)}${formatSchemaIssue(issue)}` };
 }
 
-/** Formats a path as a message prefix, such as `rules[2].leaves: `. Indexes start at 1. */
+/** Formats a path as a message prefix, such as `rules[2].sites: `. Indexes start at 1. */
 function formatPath(path: readonly PropertyKey[]): string {
   if (path.length === 0) return '';
   const [first] = path;

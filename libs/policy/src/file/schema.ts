@@ -74,6 +74,7 @@ export const ruleSchema = z
     deny: names(parseRuleSubject).optional(),
     record: names(parseRuleSubject).optional(),
     seal: names(parseRuleSubject).optional(),
+    sites: names(parsePattern).optional(),
     leaves: names(parsePattern).optional(),
     nodes: names(parseTargetPattern).optional(),
     networks: names(parseNetworkTarget).optional(),
@@ -88,8 +89,12 @@ export const ruleSchema = z
       .transform(({ approvers, maxDuration }) => ({ approvers, maxDurationMs: maxDuration }))
       .optional(),
   })
-  .refine(({ leaves, labels }) => leaves !== undefined || labels !== undefined, {
-    message: 'the key "leaves" is missing; add it, or add "labels"',
+  .refine(({ sites, leaves, labels }) => (sites ?? leaves ?? labels) !== undefined, {
+    message: 'the key "sites" is missing; add it, or add "labels"',
+    when: isMapping,
+  })
+  .refine(({ sites, leaves }) => sites === undefined || leaves === undefined, {
+    message: 'has both sites and leaves, which are two names for the same key; list all sites under sites',
     when: isMapping,
   })
   .refine(
@@ -107,7 +112,7 @@ export const ruleSchema = z
   })
   .transform(({ name, labels, logins, kubernetesGroups, publish, until, requestable, mfa, ...rest }, context): Rule => {
     // A rule with labels selects among all leaf clusters and nodes, unless it lists some.
-    const { leaves = ['*'], networks = [], nodes = networks.length === 0 ? EVERY_NODE : [] } = rest;
+    const { sites = ['*'], leaves = sites, networks = [], nodes = networks.length === 0 ? EVERY_NODE : [] } = rest;
     const [written, ...more] = EFFECTS.filter((effect) => rest[effect] !== undefined);
     if (written === undefined || more.length > 0) {
       const which = written === undefined ? 'none' : 'more than one';
@@ -119,7 +124,7 @@ export const ruleSchema = z
     }
     // Reserve one entry in `leaves` for the marker that encodes seal and `mfa` rules for older components.
     if ((written === 'seal' || mfa !== undefined) && leaves.length === POLICY_LIMITS.names) {
-      context.addIssue({ code: 'custom', message: `has more than ${POLICY_LIMITS.names - 1} leaves; use patterns` });
+      context.addIssue({ code: 'custom', message: `has more than ${POLICY_LIMITS.names - 1} sites; use patterns` });
       return z.NEVER;
     }
     const targets = [...nodes, ...networks].map(({ node, ports }) => ({
@@ -187,7 +192,7 @@ export const policySchema = z
     groups: mergeGroups(groups ?? []),
     admins: admins ?? [],
     ...(requireMfa && { requireMfa: requireMfa.filter((subject) => subject !== undefined) }),
-    // A rule that named only `anonymous` matches no users. Leaving it out keeps the canonical form readable by format 2.
+    // A rule that named only `anonymous` matches no users. Leaving it out keeps the canonical form readable by 0.2.
     rules: (rules ?? []).filter(({ subjects }) => subjects.length > 0),
     ...(apps === undefined ? {} : { apps: new Map(apps) }),
     cutOpenConnections: cutOpenConnections ?? true,
@@ -218,7 +223,7 @@ const RULE_KEYS = [
   'deny',
   'record',
   'seal',
-  'leaves',
+  'sites',
   'nodes',
   'networks',
   'labels',
@@ -240,8 +245,8 @@ export function formatSchemaIssue(issue: z.core.$ZodIssue): string {
       const more = issue.keys.length > 3 ? ` and ${issue.keys.length - 3} more` : '';
       if (issue.keys[0] === 'ports' && known !== APP_KEYS)
         return `unknown key ${unknown}; write ports after the node name, as in nodes: ['web:80,443']`;
-      if (known === RULE_KEYS && issue.keys.some((key) => key === 'sites' || key === 'site'))
-        return `unknown key ${unknown}${more}; the key for a rule's sites is leaves, as in leaves: [berlin]`;
+      if (known === RULE_KEYS && issue.keys.some((key) => key === 'site' || key === 'leaf'))
+        return `unknown key ${unknown}${more}; list a rule's sites under sites, as in sites: [berlin]`;
       return `unknown key ${unknown}${more}; valid keys are ${known.join(', ')}`;
     }
     case 'invalid_type':

@@ -12,9 +12,14 @@ const MIN_DURATION_MS = 1_000;
 const MAX_DURATION_MS = 365 * 24 * 3_600_000;
 const timestamp = z.iso.datetime({ offset: true });
 
-/** Parses an RFC 3339 time to Unix milliseconds. The seconds are optional, but the time zone is not. */
+/** Replaces a date without a time by the last second of that day in UTC. Other text is unchanged. */
+export function expandPlainDate(text: string): string {
+  return /^\d{4}-\d\d-\d\d$/.test(text) ? `${text}T23:59:59Z` : text;
+}
+
+/** Parses a date or an RFC 3339 time to Unix milliseconds. In a time, the seconds are optional, but the zone is not. */
 export function parseUntil(text: string): PolicyParseResult<number> {
-  const full = text
+  const full = expandPlainDate(text)
     .toUpperCase()
     .replace(
       /^([\d-]{10})[T ](\d\d:\d\d)(:\d\d(?:\.\d+)?)? ?/,
@@ -22,7 +27,7 @@ export function parseUntil(text: string): PolicyParseResult<number> {
     );
   const value = timestamp.safeParse(full).success ? Date.parse(full) : Number.NaN;
   if (value > 0 && new Date(value).getUTCFullYear() <= 9_999) return { ok: true, value };
-  const why = `invalid time ${quoteUntrusted(text)}; write a date, a time and a time zone, as in 2030-01-31T18:00:00Z or 2030-01-31T18:00+01:00`;
+  const why = `invalid time ${quoteUntrusted(text)}; write a date, as in 2030-01-31, or a date, a time and a time zone, as in 2030-01-31T18:00+01:00`;
   return { ok: false, why };
 }
 

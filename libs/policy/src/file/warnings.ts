@@ -178,12 +178,14 @@ function checkSubject(
 }
 
 /** Warns about unknown leaf clusters. Wildcard patterns are skipped, because they may match future ones. */
+const SITE_KEYS = ['sites', 'leaves'];
+
 function leafWarnings(rules: readonly Rule[], known: ReadonlySet<string>): readonly PolicyWarning[] {
   return rules.flatMap(({ name, leaves }) => {
     const unknown = leaves.filter((leaf) => !leaf.includes('*') && !known.has(leaf));
     return unknown.map((leaf) => ({
       message: `rule ${name}: no agent of site ${leaf} has joined; check the spelling`,
-      paths: [pathInRule(name, 'leaves', { spellings: [leaf] }), pathInRule(name, 'name')],
+      paths: [...SITE_KEYS.map((key) => pathInRule(name, key, { spellings: [leaf] })), pathInRule(name, 'name')],
     }));
   });
 }

@@ -71,7 +71,7 @@ test('an agent that does not know the encoding of an expiring rule reads the pol
 
 test('invalid values of until and requestable are reported with a remedy', () => {
   for (const [keys, expected] of [
-    ['allow: [a], until: 2130-01-31', /a date, a time and a time zone/],
+    ['allow: [a], until: 2130-01', /a date, a time and a time zone/],
     [`allow: [a], until: '2130-01-31T18:00:00'`, /time zone/],
     [`allow: [a], until: '2130-02-30T18:00:00Z'`, /invalid time/],
     ['allow: [a], requestable: true', /must be a mapping, such as \{ approvers/],

@@ -170,7 +170,7 @@ Examples:
 
   - name: carol-web-access
     allow: [carol]
-    leaves: [tokyo]
+    sites: [tokyo]
     nodes: ['web:22,80']
 
   xylem policy diff policy.yaml

@@ -49,7 +49,7 @@ export async function createFirstUser(
  */
 function firstPolicy(user: string): string {
   const name = JSON.stringify(user);
-  const everywhere = "leaves: ['*']\n    nodes: ['*']\n    logins:";
+  const everywhere = "sites: ['*']\n    nodes: ['*']\n    logins:";
   return `admins: [${name}]
 rules:
   - name: first-user

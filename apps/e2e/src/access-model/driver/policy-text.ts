@@ -11,7 +11,7 @@ export const KEEPER = 'keeper';
 export const CANARY_PORTS = [1, 2] as const;
 export const APP_HOST = 'app.apps.test';
 const NETWORKS: Readonly<Record<string, string>> = { subnet: SUBNET, address: WEB_ADDRESS, elsewhere: '127.0.7.0/24' };
-const TIMES = { later: '2099-01-01T00:00:00Z', passed: '2020-01-01T00:00:00Z' } as const;
+const TIMES = { later: '2099-01-01', passed: '2020-01-01T00:00:00Z' } as const;
 const MFA_AGES = { long: '30d', short: '1s' } as const;
 
 export interface PolicyContext {
@@ -29,7 +29,7 @@ export function formatPolicy(
   const canaries = CANARY_PORTS.map((port) => ({
     name: `canary-${port}`,
     allow: [`group:canary-${port}`],
-    leaves: ['*'],
+    sites: ['*'],
     nodes: [`canary:${port}`],
   }));
   const written = rules.map((rule) => ({
@@ -47,10 +47,12 @@ export function formatPolicy(
 }
 
 function formatRule(rule: Rule, { nodes, places }: PolicyContext): object {
-  const { effect, subjects, until, mfa, publish, requestable, ...rest } = rule;
+  const { effect, subjects, leaves, until, mfa, publish, requestable, ...rest } = rule;
   return {
     ...rest,
     [effect]: subjects,
+    // Both names of the key occur in most policies.
+    [effect === 'allow' ? 'sites' : 'leaves']: leaves,
     nodes: rule.nodes?.map((entry) => formatEntry(entry, (service) => nodes.nodePort(service))),
     networks: rule.networks?.map((entry) => formatEntry(entry, (service) => nodes.realPort(service))),
     publish: publish && Object.values(places),

@@ -1,0 +1,59 @@
+/**
+ * Registries of 0.2 and 0.3 read the stored policy text, and deny all access if they cannot. The text is therefore
+ * stored in the spellings that they know, together with the edits that restore what its author wrote.
+ */
+import { PolicyDocument } from './document.ts';
+import type { ScalarSource } from './document.ts';
+import { expandPlainDate } from './temporary.ts';
+
+/** Replaces `length` UTF-16 code units at `offset` with `text`. */
+export type TextEdit = readonly [offset: number, length: number, text: string];
+
+export interface PortablePolicy {
+  readonly yaml: string;
+  /** Turns `yaml` into the original text; see `applyTextEdits`. */
+  readonly undo: readonly TextEdit[];
+}
+
+/** Rewrites `sites` as `leaves`, and a plain date in `until` as a time. Everything else is unchanged. */
+export function toPortablePolicy(text: string, parsed?: PolicyDocument): PortablePolicy {
+  // A quoted key can also be spelled with backslash escapes.
+  if (!/sites|until|\\/.test(text)) return { yaml: text, undo: [] };
+  const edits = listEdits(text, parsed ?? new PolicyDocument(text));
+  let shift = 0;
+  const undo = edits.map(([offset, length, replacement]): TextEdit => {
+    const start = offset + shift;
+    shift += replacement.length - length;
+    return [start, replacement.length, text.slice(offset, offset + length)];
+  });
+  return { yaml: applyTextEdits(text, edits), undo };
+}
+
+/** @param edits In ascending order, with offsets into the unedited text. */
+export function applyTextEdits(text: string, edits: readonly TextEdit[]): string {
+  let edited = '';
+  let position = 0;
+  for (const [offset, length, replacement] of edits) {
+    edited += text.slice(position, offset) + replacement;
+    position = offset + length;
+  }
+  return edited + text.slice(position);
+}
+
+function listEdits(text: string, document: PolicyDocument): readonly TextEdit[] {
+  const edits: TextEdit[] = [];
+  for (let index = 0; document.has(['rules', index]); index++) {
+    const sites = document.findEntry(['rules', index], 'sites').key;
+    if (sites !== undefined) edits.push(replaceScalar(text, sites, 'leaves'));
+    const until = document.findEntry(['rules', index], 'until').value;
+    if (until !== undefined && expandPlainDate(until.text) !== until.text)
+      edits.push(replaceScalar(text, until, expandPlainDate(until.text)));
+  }
+  return edits.sort(([a], [b]) => a - b);
+}
+
+/** Keeps the scalar's style, because a block scalar's source includes the line break that ends it. */
+function replaceScalar(source: string, { text, start, end }: ScalarSource, replacement: string): TextEdit {
+  const within = source.slice(start, end).lastIndexOf(text);
+  return within === -1 ? [start, end - start, JSON.stringify(replacement)] : [start + within, text.length, replacement];
+}
