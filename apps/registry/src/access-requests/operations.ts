@@ -9,7 +9,7 @@ import type { AccessServices } from '../access/open-access.ts';
 import { listRequestableNodes } from './request-view.ts';
 import type { OfferedNodes } from './request-view.ts';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
-import { EnrolmentHttpError } from '../http-error.ts';
+import { RegistryRequestError } from '../errors.ts';
 import { StoreDownError } from '../store/registry-store.ts';
 import { parseBody } from '../join/operations.ts';
 import type { EnrolmentRoute } from '../join/operations.ts';
@@ -43,7 +43,7 @@ export function accessRequestRoute(deps: AccessRequestRouteDeps): EnrolmentRoute
       const { user, command } = await authenticate(deps, parseBody(bodySchema, body, SHAPE));
       if (!(await activePolicy.waitUntilLoaded(LOAD_TIMEOUT_MS))) throw new StoreDownError('the policy is not loaded');
       if (user.startsWith(ADMIN_PREFIX))
-        throw new EnrolmentHttpError(403, 'denied', 'a local administrator has no access requests', 'run: xylem login');
+        throw new RegistryRequestError('denied', 'a local administrator has no access requests', 'run: xylem login');
       return runCommand(deps, user, command);
     },
   };
@@ -59,14 +59,13 @@ async function authenticate(
   }
   const { content, issuedAtMs } = await verifyAccessToken(deps, input.accessToken);
   if (content.by === 'ssh-key')
-    throw new EnrolmentHttpError(
-      403,
+    throw new RegistryRequestError(
       'denied',
       'you cannot manage access requests when logged in with an SSH key',
       'run: xylem login',
     );
   if (input.command.action === 'approve' && Date.now() - issuedAtMs >= RECENT_LOGIN_MS)
-    throw new EnrolmentHttpError(403, 'login-too-old', 'approving requires a sign-in within the last 15 minutes', '');
+    throw new RegistryRequestError('login-too-old', 'approving requires a sign-in within the last 15 minutes');
   return { user: content.user, command: input.command };
 }
 

@@ -15,7 +15,7 @@ import type { AccessRequestRecord } from './access-request-record.ts';
 import { runAudited } from '../store/audited-change.ts';
 import { StoreDownError } from '../store/registry-store.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
-import { RegistryRequestError } from '../errors.ts';
+import { RegistryRequestError, notFoundError } from '../errors.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
 import { buildRequestRecord, readRequestText } from './request-input.ts';
 import type { NewRequestInput } from './request-input.ts';
@@ -197,7 +197,7 @@ export class AccessRequestService {
       : undefined;
     if (read?.record !== undefined && listPermittedActions(read.record, user, activePolicy.requestContext).length > 0)
       return { ...read, record: read.record };
-    throw new RegistryRequestError('invalid', 'no access request with that ID is visible to you; run: xylem access ls');
+    throw notFoundError('invalid', 'no access request with that ID is visible to you; run: xylem access ls');
   }
 
   async #write(read: VersionedRecord<AccessRequestRecord>, next: AccessRequestRecord, user: string): Promise<boolean> {

@@ -1,10 +1,9 @@
 import type { JoinOrigin } from '../ca/token-sources.ts';
-import { EnrolmentHttpError, MfaRequiredError, toEnrolmentHttpError } from '../http-error.ts';
+import { RegistryRequestError, toRequestError } from '../errors.ts';
 import type { EnrolmentRoute } from '../join/operations.ts';
 
 /** Deadline for handling a request. Clients time out after 6 s. */
 export const RESPONSE_TIMEOUT_MS = 5_000;
-const RETRY_AFTER_S = 2;
 
 export interface EnrolmentHandlerOptions {
   readonly routes: readonly EnrolmentRoute[];
@@ -64,26 +63,31 @@ export class EnrolmentHandler {
     try {
       return { code: 'ok', status: 200, retryAfter: undefined, text: JSON.stringify(await this.#handle(request)) };
     } catch (error) {
-      const { status, code, message, remedy, retryAfter } =
-        toEnrolmentHttpError(error) ?? this.#internalError(where, error);
-      const mfa = error instanceof MfaRequiredError ? error.challenge : undefined;
+      const {
+        status,
+        code,
+        message,
+        remedy,
+        retryAfter,
+        challenge: mfa,
+      } = toRequestError(error) ?? this.#internalError(where, error);
       return { code, status, retryAfter, text: JSON.stringify({ code, error: message, remedy, mfa }) };
     }
   }
 
   async #handle({ method, path, address, origin, body, isRelayed = false }: EnrolmentApiRequest): Promise<object> {
     const at = this.#options.routes.filter((route) => route.path === path);
-    if (at.length === 0) throw new EnrolmentHttpError(404, 'unknown', 'path not found', '');
+    if (at.length === 0) throw new RegistryRequestError('unknown', 'path not found');
     const route = at.find((each) => each.method === method);
-    if (route === undefined) throw new EnrolmentHttpError(405, 'unknown', 'method not allowed', '');
+    if (route === undefined) throw new RegistryRequestError('unknown', 'method not allowed', '', { status: 405 });
     const input = method === 'POST' ? await body() : undefined;
     const request: RouteRequest = { address, origin, body: input, isRelayed };
     return withDeadline(route.handle(request), route.timeoutMs ?? RESPONSE_TIMEOUT_MS);
   }
 
-  #internalError(where: string, cause: unknown): EnrolmentHttpError {
+  #internalError(where: string, cause: unknown): RegistryRequestError {
     this.#options.onError(where, cause);
-    return new EnrolmentHttpError(500, 'internal', 'internal error', 'see the registry log');
+    return new RegistryRequestError('internal', 'internal error', 'see the registry log');
   }
 }
 
@@ -93,7 +97,7 @@ export class EnrolmentHandler {
  */
 async function withDeadline<T>(answer: Promise<T>, timeoutMs: number): Promise<T> {
   const late = Promise.withResolvers<never>();
-  const problem = new EnrolmentHttpError(503, 'unavailable', 'the store timed out', 'try again', RETRY_AFTER_S);
+  const problem = new RegistryRequestError('unavailable', 'the store timed out', 'try again');
   const timer = setTimeout(() => late.reject(problem), timeoutMs);
   try {
     return await Promise.race([answer, late.promise]);

@@ -4,7 +4,7 @@ import type { MethodBinding } from '@xylem/grpc';
 import type { AuditLog } from '@xylem/audit';
 import { AdminService } from '@xylem/wire/admin';
 import type { RegistryAuthorizer } from '../api/authorizer.ts';
-import { toRegistryStatusError } from '../api/method.ts';
+import { toStatusError } from '../errors.ts';
 import { BackupError, encodeBackup } from './archive.ts';
 import type { Backup } from './archive.ts';
 
@@ -44,9 +44,7 @@ export function backupMethod(
         if (!stream.send({ chunk: bytes.subarray(at, at + CHUNK_BYTES) })) await stream.drained();
       }
     } catch (error) {
-      throw error instanceof BackupError
-        ? new StatusError(Status.UNAVAILABLE, error.message)
-        : toRegistryStatusError(error);
+      throw error instanceof BackupError ? new StatusError(Status.UNAVAILABLE, error.message) : toStatusError(error);
     } finally {
       clearTimeout(limit);
       running -= 1;

@@ -1,7 +1,7 @@
 import type { AuditLog } from '@xylem/audit';
 import { runAudited } from '../store/audited-change.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
-import { RegistryRequestError } from '../errors.ts';
+import { RegistryRequestError, notFoundError } from '../errors.ts';
 import { decodeFleetDevice, decodeFleetToken, fleetDeviceKey, fleetTokenKey, planFleetWrite } from './records.ts';
 import type { FleetDeviceRecord } from './records.ts';
 
@@ -22,11 +22,7 @@ export async function decideFleetDevice(
 ): Promise<FleetDeviceRecord> {
   const read = DEVICE_ID.test(id) ? await store.read(fleetDeviceKey(id), decodeFleetDevice) : undefined;
   if (read?.record === undefined)
-    throw new RegistryRequestError(
-      'invalid',
-      `device ${JSON.stringify(id.slice(0, 64))} not found`,
-      'see: xylem devices ls',
-    );
+    throw notFoundError('invalid', `device ${JSON.stringify(id.slice(0, 64))} not found`, 'see: xylem devices ls');
   const { leaf, agent, state, token: hash } = read.record;
   if (state === 'joined')
     throw new RegistryRequestError(

@@ -2,7 +2,7 @@ import { isName } from '@xylem/base';
 import { FLEET_JOIN_PATH, MAX_HARDWARE_IDS, isFleetSecret } from '@xylem/api';
 import * as z from 'zod';
 import type { FleetJoinService } from './joins.ts';
-import { EnrolmentHttpError } from '../http-error.ts';
+import { RegistryRequestError } from '../errors.ts';
 import { buildEnrolmentResponse, parseBody } from '../join/operations.ts';
 import type { EnrolmentRoute } from '../join/operations.ts';
 
@@ -33,13 +33,9 @@ export function fleetJoinRoute(joins: FleetJoinService, domain: string): Enrolme
         return { ...buildEnrolmentResponse(result.enrolment, domain), isEphemeral: ephemeralMs > 0 };
       const why = isReflashed ? `, because its hardware has already joined site ${leaf}` : '';
       const remedy = `an administrator can run: xylem devices approve ${id}${isReflashed ? ' --replace' : ''}`;
-      throw new EnrolmentHttpError(
-        503,
-        'approval-pending',
-        `device ${id} is waiting for approval${why}`,
-        remedy,
-        POLL_AFTER_S,
-      );
+      throw new RegistryRequestError('approval-pending', `device ${id} is waiting for approval${why}`, remedy, {
+        retryAfter: POLL_AFTER_S,
+      });
     },
   };
 }

@@ -5,7 +5,7 @@ import { isName, upgradeRequiredMessage } from '@xylem/base';
 import type { EnrolmentResult } from '../ca/enrolments.ts';
 import type { CaService } from '../ca/ca-service.ts';
 import type { JoinOrigin } from '../ca/token-sources.ts';
-import { EnrolmentHttpError } from '../http-error.ts';
+import { RegistryRequestError } from '../errors.ts';
 
 /** An HTTP route of the enrolment API. */
 export interface EnrolmentRoute {
@@ -15,7 +15,7 @@ export interface EnrolmentRoute {
   /** Overrides the default deadline, for a route that also waits for a service other than the store. */
   readonly timeoutMs?: number;
   /**
-   * Resolves with the JSON body of a 200 response. Rejects with an EnrolmentHttpError, a RegistryRequestError or a
+   * Resolves with the JSON body of a 200 response. Rejects with a RegistryRequestError, a RegistryRequestError or a
    * StoreDownError. Any other error is internal, and is hidden from the client.
    *
    * @param request `body` is the parsed JSON of a POST, and `address` is the client IP address.
@@ -95,13 +95,13 @@ export function enrolmentRoutes({
       path: RENEW_PATH,
       handle: async ({ body, address }) => {
         if (format1RenewBody.safeParse(body).success) {
-          throw new EnrolmentHttpError(503, 'upgrade-required', upgradeRequiredMessage('service'), '');
+          throw new RegistryRequestError('upgrade-required', upgradeRequiredMessage('service'));
         }
         const input = parseBody(renewBody, body, RENEW_SHAPE);
         const intermediate = findTrustedIntermediate(input.certificate, keyring.issuer.ca);
         const presented = verifySignedRequest(RENEW_PATH, input, intermediate ?? keyring.issuer.ca, domain);
         if (presented.kind === 'problem')
-          throw new EnrolmentHttpError(401, 'certificate-refused', presented.detail, 'join again with a new token');
+          throw new RegistryRequestError('certificate-refused', presented.detail, 'join again with a new token');
         const certificate = { ...presented, isFormat1: intermediate !== undefined };
         return buildEnrolmentResponse(
           await enrolments.renew(certificate, input.generation, input.request, address),
@@ -112,14 +112,14 @@ export function enrolmentRoutes({
   ];
 }
 
-/** Validates a request body. Throws an EnrolmentHttpError that describes the expected shape without echoing values. */
+/** Validates a request body. Throws a RegistryRequestError that describes the expected shape without echoing values. */
 export function parseBody<Schema extends z.ZodType>(schema: Schema, body: unknown, shape: string): z.output<Schema> {
   const parsed = schema.safeParse(body);
   if (parsed.success) return parsed.data;
   const keys = new Set(parsed.error.issues.map(({ path }) => path[0]).filter((key) => typeof key === 'string'));
   const known = [...keys].filter((key) => /^[a-z]{1,20}$/i.test(key)).sort();
   const which = known.length === 0 ? 'the body' : known.join(', ');
-  throw new EnrolmentHttpError(400, 'invalid', `invalid request: check ${which}`, shape);
+  throw new RegistryRequestError('invalid', `invalid request: check ${which}`, shape);
 }
 
 /** Builds the response body for a successful join, renewal or login. */

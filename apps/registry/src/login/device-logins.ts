@@ -9,7 +9,7 @@ import { runAudited } from '../store/audited-change.ts';
 import { DeviceLoginStore, hashDeviceCode } from './device-login-records.ts';
 import type { DeviceLoginRecord, StoredDeviceLogin } from './device-login-records.ts';
 import { hashAccessToken } from '../mfa/mfa-sessions.ts';
-import { EnrolmentHttpError } from '../http-error.ts';
+import { RegistryRequestError } from '../errors.ts';
 import type { LoginService } from './logins.ts';
 import type { PresentedToken } from '../mfa/mfa.ts';
 
@@ -71,12 +71,14 @@ export class DeviceLoginService {
     const { root } = this.#deps;
     takePermit(this.#starts, addressLimitKey(address), 'login codes were requested from your network');
     const key = await csrKeyFingerprint(device.request).catch((error: unknown) => {
-      throw error instanceof CsrError ? new EnrolmentHttpError(400, 'invalid', error.message, '') : error;
+      throw error instanceof CsrError ? new RegistryRequestError('invalid', error.message) : error;
     });
     const login = { ...device, key, address, startedAtMs: Date.now() };
     const codes = this.#records.size < MAX_STORED ? await this.#records.add(login, RETENTION_MS) : undefined;
     if (codes === undefined)
-      throw new EnrolmentHttpError(503, 'unavailable', 'too many logins are waiting for approval', 'try again', 60);
+      throw new RegistryRequestError('unavailable', 'too many logins are waiting for approval', 'try again', {
+        retryAfter: 60,
+      });
     // The link omits the code. Users must type it, which makes a link from someone else less useful for phishing.
     const url = root === '' ? undefined : `${root.startsWith('localhost:') ? 'http' : 'https'}://${root}/device`;
     return { ...codes, url, expiresInMs: LIFETIME_MS, intervalMs: POLL_INTERVAL_MS };
@@ -114,17 +116,12 @@ export class DeviceLoginService {
       loginId(user, verified.issuedAtMs) !== token.content.login ||
       token.content.by !== undefined
     ) {
-      throw new EnrolmentHttpError(403, 'denied', 'this sign-in was not made for this code', 'sign in again');
+      throw new RegistryRequestError('denied', 'this sign-in was not made for this code', 'sign in again');
     }
     const { issuedAtMs, notAfterMs } = verified;
     if (device.user !== undefined && device.user !== user) {
       await logins.end(user, issuedAtMs, notAfterMs, address);
-      throw new EnrolmentHttpError(
-        403,
-        'denied',
-        'the terminal asked to log in as another user',
-        'sign in as that user',
-      );
+      throw new RegistryRequestError('denied', 'the terminal asked to log in as another user', 'sign in as that user');
     }
     const { sessions } = logins.mfa;
     const mfaAtMs = (await sessions.has(token.text)) ? await sessions.read(token.text) : undefined;
@@ -145,7 +142,7 @@ export class DeviceLoginService {
     if (read?.record.deviceCodeHash !== hashDeviceCode(deviceCode)) throw codeExpiredError();
     const { approval, isDenied, collectedAtMs, key } = read.record;
     takePermit(this.#polls, read.key, 'polls');
-    if (isDenied === true) throw new EnrolmentHttpError(403, 'denied', 'the login was denied in the web UI', '');
+    if (isDenied === true) throw new RegistryRequestError('denied', 'the login was denied in the web UI');
     if (approval === undefined) {
       if (hasExpired(read.record)) throw codeExpiredError();
       return { isPending: true };
@@ -165,7 +162,7 @@ export class DeviceLoginService {
     const { user, certificate, issuedAtMs, notAfterMs, mfaAtMs } = approval;
     if (notAfterMs <= Date.now()) throw codeExpiredError();
     const refusal = this.#deps.refusal(`user/${user}`, issuedAtMs);
-    if (refusal !== undefined) throw new EnrolmentHttpError(403, 'revoked', refusal.detail, refusal.remedy);
+    if (refusal !== undefined) throw new RegistryRequestError('revoked', refusal.detail, refusal.remedy);
     const login = loginId(user, issuedAtMs);
     const accessToken = signer.accessToken({ user, domain, login }, notAfterMs - issuedAtMs, issuedAtMs);
     if (mfaAtMs !== undefined) await logins.mfa.sessions.record(hashAccessToken(accessToken), mfaAtMs, notAfterMs);
@@ -197,7 +194,7 @@ export class DeviceLoginService {
       const [actor, subject] = ['anonymous', 'anonymous'];
       this.#deps.audit.record({ kind: 'user.login-refused', actor, subject, outcome: 'denied', details });
       const remedy = 'check it against your terminal, or run xylem login again';
-      throw new EnrolmentHttpError(404, 'code-unknown', 'the code is incorrect', remedy);
+      throw new RegistryRequestError('code-unknown', 'the code is incorrect', remedy);
     }
     this.#networkGuesses.refund(network);
     this.#allGuesses.refund('');
@@ -219,13 +216,13 @@ function takePermit(quota: RateQuota, key: string, what: string): void {
   const permit = quota.take(key, performance.now());
   if (permit.kind === 'granted') return;
   const seconds = Math.ceil(permit.retryAfterMs / 1_000);
-  throw new EnrolmentHttpError(429, 'too-many', `too many ${what}`, `try again in ${seconds} s`, seconds);
+  throw new RegistryRequestError('too-many', `too many ${what}`, `try again in ${seconds} s`, { retryAfter: seconds });
 }
 
-function codeExpiredError(): EnrolmentHttpError {
-  return new EnrolmentHttpError(410, 'code-expired', 'the code has expired', LOG_IN_AGAIN);
+function codeExpiredError(): RegistryRequestError {
+  return new RegistryRequestError('code-expired', 'the code has expired', LOG_IN_AGAIN);
 }
 
-function codeUsedError(): EnrolmentHttpError {
-  return new EnrolmentHttpError(410, 'code-used', 'the code has already been used', LOG_IN_AGAIN);
+function codeUsedError(): RegistryRequestError {
+  return new RegistryRequestError('code-used', 'the code has already been used', LOG_IN_AGAIN);
 }

@@ -4,7 +4,7 @@ import { DEVICE_POLL_PATH, DEVICE_REVIEW_PATH, DEVICE_START_PATH } from '@xylem/
 import * as z from 'zod';
 import { DeviceLoginService } from './device-logins.ts';
 import type { DeviceLoginDeps } from './device-logins.ts';
-import { EnrolmentHttpError } from '../http-error.ts';
+import { RegistryRequestError } from '../errors.ts';
 import { parseBody } from '../join/operations.ts';
 import type { EnrolmentRoute } from '../join/operations.ts';
 import { verifyAccessToken } from './operations.ts';
@@ -71,5 +71,5 @@ export function deviceLoginRoutes(deps: DeviceLoginRouteDeps): readonly Enrolmen
 
 function refuseDisabled(): Promise<never> {
   const message = 'login with a code is turned off for this root cluster';
-  return Promise.reject(new EnrolmentHttpError(403, 'device-login-off', message, 'use --user NAME or --oidc'));
+  return Promise.reject(new RegistryRequestError('device-login-off', message, 'use --user NAME or --oidc'));
 }

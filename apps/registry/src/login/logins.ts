@@ -18,7 +18,7 @@ import type { UserRecord } from '../users/user-record.ts';
 import type { UserStore } from '../users/users.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import type { EnrolmentResult, EnrolmentService } from '../ca/enrolments.ts';
-import { EnrolmentHttpError, MfaRequiredError } from '../http-error.ts';
+import { RegistryRequestError } from '../errors.ts';
 import { MfaService } from '../mfa/mfa.ts';
 import type { ChallengePurpose } from '../mfa/mfa-challenges.ts';
 import { readProviderMfa } from '../sso/provider-mfa.ts';
@@ -140,7 +140,7 @@ export class LoginService {
     const { record } = read;
     const matches = await this.#deps.passwords.matches(password, record?.password, device !== undefined);
     if (record === undefined || !matches) {
-      const problem = new EnrolmentHttpError(401, 'login-refused', 'incorrect user name or password', '');
+      const problem = new RegistryRequestError('login-refused', 'incorrect user name or password');
       throw this.#refused(user, address, record === undefined ? 'unknown user' : 'wrong password', problem);
     }
     await this.#requireSecondFactor(record, { kind: 'login', by: 'password', request, ...client }, address);
@@ -154,11 +154,11 @@ export class LoginService {
     return this.#issueCredentials(read, read.record, request, address);
   }
 
-  /** Rejects with an MfaRequiredError if the login must first answer a challenge. */
+  /** Rejects with the code `mfa-required` if the login must first answer a challenge. */
   async #requireSecondFactor(record: UserRecord, purpose: ChallengePurpose, address: string): Promise<void> {
     if (record.disabled) return;
     const challenge = await this.#deps.mfa.challengeLogin(record, purpose, address).catch((error: unknown) => {
-      throw error instanceof EnrolmentHttpError ? this.#refused(record.name, address, error.message, error) : error;
+      throw error instanceof RegistryRequestError ? this.#refused(record.name, address, error.message, error) : error;
     });
     if (challenge === undefined) return;
     // The first factor was correct. If no `user.mfa` entry follows this audit entry, the credential may have been
@@ -171,7 +171,9 @@ export class LoginService {
       outcome: 'done',
       details: { address, by },
     });
-    throw new MfaRequiredError(challenge);
+    // Only clients that do not support challenges display this message.
+    const message = 'this login needs a second factor, which this version of Xylem does not support';
+    throw new RegistryRequestError('mfa-required', message, 'upgrade it', { challenge });
   }
 
   /** Starts single sign-on and returns the provider's URL. `isWeb` is set if a root proxy sent the request. */
@@ -232,8 +234,7 @@ export class LoginService {
       const mfaAtMs = passkeys.challengeTime(response);
       return { ...(await this.#issueCredentials(read, read.record, request, address)), isFromWeb: true, mfaAtMs };
     }
-    const problem = new EnrolmentHttpError(
-      401,
+    const problem = new RegistryRequestError(
       'login-refused',
       'the passkey was not recognized',
       'use another sign-in method',
@@ -288,14 +289,14 @@ export class LoginService {
     const read = await this.#deps.users.read(user);
     const refusal = findUserRefusal(read, issuedAtMs);
     if (refusal === undefined && read.record !== undefined) return read.record;
-    throw new EnrolmentHttpError(401, 'revoked', refusal ?? '', chooseLoginRemedy(read));
+    throw new RegistryRequestError('revoked', refusal ?? '', chooseLoginRemedy(read), { status: 401 });
   }
 
   /** Checks the password of a user who is already logged in. Attempts are limited per user, from all networks. */
   async confirmPassword({ name, password: stored }: UserRecord, password: string, address: string): Promise<void> {
     this.#take(this.#rate, `confirm ${name}`, name, address);
     if (await this.#deps.passwords.matches(password, stored)) return;
-    const problem = new EnrolmentHttpError(403, 'wrong-password', 'the current password is incorrect', '');
+    const problem = new RegistryRequestError('wrong-password', 'the current password is incorrect');
     throw this.#refused(name, address, 'wrong current password', problem);
   }
 
@@ -326,8 +327,7 @@ export class LoginService {
   async #withProvider<T>(address: string, step: (oidc: OidcRelyingParty) => Promise<T>): Promise<T> {
     const { oidc } = this.#deps;
     if (oidc === undefined)
-      throw new EnrolmentHttpError(
-        404,
+      throw new RegistryRequestError(
         'no-single-sign-on',
         'single sign-on is not configured',
         'xylem login --user NAME',
@@ -336,8 +336,8 @@ export class LoginService {
       return await step(oidc);
     } catch (error) {
       if (!(error instanceof OidcError)) throw error;
-      const [status, code] = error.kind === 'unavailable' ? [503, 'unavailable'] : [401, 'login-refused'];
-      throw this.#refused(undefined, address, error.message, new EnrolmentHttpError(status, code, error.message, ''));
+      const code = error.kind === 'unavailable' ? 'unavailable' : 'login-refused';
+      throw this.#refused(undefined, address, error.message, new RegistryRequestError(code, error.message));
     }
   }
 
@@ -350,7 +350,7 @@ export class LoginService {
   ): Promise<UserLoginResult> {
     const user = record.name;
     if (record.disabled) {
-      const problem = new EnrolmentHttpError(403, 'user-disabled', 'the user is disabled', 'ask an administrator');
+      const problem = new RegistryRequestError('user-disabled', 'the user is disabled', 'ask an administrator');
       throw this.#refused(user, address, 'disabled', problem);
     }
     await this.#waitPastRevocation(user);
@@ -395,12 +395,19 @@ export class LoginService {
     const waitMs = Math.ceil((state?.revokedBeforeMs ?? 0) / MS_PER_SECOND) * MS_PER_SECOND - Date.now();
     if (waitMs > MAX_SKEW_MS) {
       const problem = "the registries' clocks are out of sync";
-      throw new EnrolmentHttpError(503, 'unavailable', problem, 'try again', Math.ceil(waitMs / MS_PER_SECOND));
+      throw new RegistryRequestError('unavailable', problem, 'try again', {
+        retryAfter: Math.ceil(waitMs / MS_PER_SECOND),
+      });
     }
     if (waitMs > 0) await sleep(waitMs);
   }
 
-  #refused(user: string | undefined, address: string, cause: string, problem: EnrolmentHttpError): EnrolmentHttpError {
+  #refused(
+    user: string | undefined,
+    address: string,
+    cause: string,
+    problem: RegistryRequestError,
+  ): RegistryRequestError {
     this.#record(user, address, cause);
     return problem;
   }
@@ -412,18 +419,18 @@ export class LoginService {
   }
 }
 
-function rateLimitError(waitMs: number): EnrolmentHttpError {
+function rateLimitError(waitMs: number): RegistryRequestError {
   const seconds = Math.ceil(waitMs / MS_PER_SECOND);
   const remedy = `try again in ${seconds} s; devices that have logged in before are not affected`;
-  return new EnrolmentHttpError(429, 'too-many', 'too many login attempts for this user', remedy, seconds);
+  return new RegistryRequestError('too-many', 'too many login attempts for this user', remedy, { retryAfter: seconds });
 }
 
-function sshKeyError(): EnrolmentHttpError {
-  return new EnrolmentHttpError(401, 'login-refused', 'the SSH key was not accepted', '');
+function sshKeyError(): RegistryRequestError {
+  return new RegistryRequestError('login-refused', 'the SSH key was not accepted');
 }
 
-function userRemovedError(): EnrolmentHttpError {
-  return new EnrolmentHttpError(401, 'login-refused', 'the user was removed during login', '');
+function userRemovedError(): RegistryRequestError {
+  return new RegistryRequestError('login-refused', 'the user was removed during login');
 }
 
 interface LoginOptions {

@@ -27,7 +27,7 @@ import type { LoginRefusal } from '../users/callers.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
 import type { PublicationService } from '../publish/publications.ts';
 import type { RouteRequest } from '../api/request-handler.ts';
-import { EnrolmentHttpError } from '../http-error.ts';
+import { RegistryRequestError } from '../errors.ts';
 import { buildEnrolmentResponse, parseBody } from '../join/operations.ts';
 import type { EnrolmentRoute } from '../join/operations.ts';
 import { hashAccessToken } from '../mfa/mfa-sessions.ts';
@@ -173,16 +173,14 @@ export function loginRoutes(deps: LoginRouteDeps): readonly EnrolmentRoute[] {
         const input = parseBody(logoutBody, body, LOGOUT_SHAPE);
         if ('accessToken' in input) {
           const token = await verifier.accessToken(input.accessToken);
-          if (token.kind === 'refused') throw new EnrolmentHttpError(401, 'token-refused', token.detail, '');
+          if (token.kind === 'refused') throw new RegistryRequestError('token-refused', token.detail);
           const { content, issuedAtMs, expiresAtMs } = token;
           await logins.end(content.user, issuedAtMs, expiresAtMs, address);
           return {};
         }
         const presented = verifySignedRequest(LOGOUT_PATH, input, trust(), domain);
-        if (presented.kind === 'problem')
-          throw new EnrolmentHttpError(401, 'certificate-refused', presented.detail, '');
-        if (presented.identity.kind !== 'user')
-          throw new EnrolmentHttpError(400, 'invalid', 'only users can log out', '');
+        if (presented.kind === 'problem') throw new RegistryRequestError('certificate-refused', presented.detail);
+        if (presented.identity.kind !== 'user') throw new RegistryRequestError('invalid', 'only users can log out');
         await logins.end(presented.identity.user, presented.issuedAtMs, presented.notAfterMs, address);
         return {};
       },
@@ -238,15 +236,15 @@ function singleSignOnRoutes(deps: LoginRouteDeps): readonly EnrolmentRoute[] {
   ];
 }
 
-/** Verifies an access token. Rejects with an EnrolmentHttpError if it is invalid, expired or revoked. */
+/** Verifies an access token. Rejects with a RegistryRequestError if it is invalid, expired or revoked. */
 export async function verifyAccessToken(
   { verifier, refusal }: Pick<LoginRouteDeps, 'verifier' | 'refusal'>,
   accessToken: string,
 ): Promise<VerifiedStatement<AccessToken>> {
   const token = await verifier.accessToken(accessToken);
-  if (token.kind === 'refused') throw new EnrolmentHttpError(401, 'token-refused', token.detail, LOG_IN);
+  if (token.kind === 'refused') throw new RegistryRequestError('token-refused', token.detail, LOG_IN);
   const revoked = refusal(`user/${token.content.user}`, token.issuedAtMs);
-  if (revoked !== undefined) throw new EnrolmentHttpError(401, 'revoked', revoked.detail, revoked.remedy);
+  if (revoked !== undefined) throw new RegistryRequestError('revoked', revoked.detail, revoked.remedy, { status: 401 });
   return token;
 }
 
@@ -254,10 +252,10 @@ export async function verifyAccessToken(
 export function checkMayChangeCredentials(record: UserRecord, { by }: Pick<AccessToken, 'by'>): void {
   if (by === 'ssh-key') {
     const message = 'you cannot change credentials when logged in with an SSH key or as a service account';
-    throw new EnrolmentHttpError(403, 'denied', message, LOG_IN);
+    throw new RegistryRequestError('denied', message, LOG_IN);
   }
   if (record.invitation !== undefined)
-    throw new EnrolmentHttpError(403, 'denied', 'your credentials were reset', 'use the link from your administrator');
+    throw new RegistryRequestError('denied', 'your credentials were reset', 'use the link from your administrator');
 }
 
 /** Returns the route that adds or removes a signed-in user's passkey and lists their passkeys. */
@@ -275,14 +273,14 @@ function passkeysRoute(deps: LoginRouteDeps): EnrolmentRoute {
       // Require a recent login. Otherwise, a root proxy could use one of the access tokens that it holds for hours to
       // gain permanent access through a passkey.
       if ((add ?? remove) !== undefined && Date.now() - issuedAtMs >= FRESH_MS) {
-        throw new EnrolmentHttpError(403, 'login-too-old', 'Sign in again to change your passkeys.', '');
+        throw new RegistryRequestError('login-too-old', 'Sign in again to change your passkeys.');
       }
       if ((add ?? remove) !== undefined) await deps.logins.mfa.authorizeFactorChange(user, accessToken, 'passkey');
       if (remove !== undefined) await passkeys.remove(user, remove);
       if (add !== undefined) {
         // Respond with an error status, because the web UI of a format 2 root proxy displays only error messages.
         const message = `To finish adding the passkey, run: xylem passkeys approve ${await passkeys.propose(user, add.name, add.response)}`;
-        throw new EnrolmentHttpError(428, 'approval-required', message, '');
+        throw new RegistryRequestError('approval-required', message);
       }
       const pendingCode = await passkeys.pendingCode(user);
       return { user, passkeys: await passkeys.of(user), pendingCode, question: passkeys.question() };
@@ -304,7 +302,7 @@ function approvePasskeyRoute(deps: LoginRouteDeps): EnrolmentRoute {
       const presented = verifyRequestCertificate(deps, APPROVE_PASSKEY_PATH, input);
       const user = requireUser(deps, presented);
       if (!(await deps.logins.listLogins(user)).some(({ approverKey }) => approverKey === presented.key)) {
-        throw new EnrolmentHttpError(403, 'denied', 'only a new command line login can approve a passkey', LOG_IN);
+        throw new RegistryRequestError('denied', 'only a new command line login can approve a passkey', LOG_IN);
       }
       checkMayChangeCredentials(await deps.logins.readAccount(user, presented.issuedAtMs), {});
       return { user, name: await passkeys.approve(user, input.request) };
@@ -363,14 +361,14 @@ function sshSignRoute(deps: LoginRouteDeps): EnrolmentRoute {
       const user = requireUser(deps, verifyRequestCertificate(deps, SSH_SIGN_PATH, input));
       const request = parseBody(sshSignRequestSchema, parseJson(input.request), SSH_SIGN_SHAPE);
       const parsed = parseTarget(request.target, 'required');
-      if (!parsed.ok) throw new EnrolmentHttpError(400, 'invalid', 'invalid target', SSH_SIGN_SHAPE);
+      if (!parsed.ok) throw new RegistryRequestError('invalid', 'invalid target', SSH_SIGN_SHAPE);
       const dial = { ...parsed.target, nonce: Buffer.from(request.nonce, 'base64') };
       const hostKey = verifyHostKey(Buffer.from(request.attestation, 'base64'), deps.trust(), deps.domain, dial);
       const signed =
         typeof hostKey === 'string'
           ? hostKey
           : deps.ssh.signLogin({ ...parsed.target, user }, hostKey, Buffer.from(request.data, 'base64'));
-      if (typeof signed === 'string') throw new EnrolmentHttpError(403, 'denied', signed, '');
+      if (typeof signed === 'string') throw new RegistryRequestError('denied', signed);
       return { signature: signed.toString('base64') };
     },
   };
@@ -394,7 +392,7 @@ export function sealingRoute(deps: LoginRouteDeps, policy: ActivePolicy): Enrolm
       const input = parseBody(sealingBody, body, SSH_SHAPE);
       const user = requireUser(deps, verifyRequestCertificate(deps, SEALING_PATH, input));
       const parsed = parseTarget(input.request);
-      if (!parsed.ok) throw new EnrolmentHttpError(400, 'invalid', 'invalid target', SSH_SHAPE);
+      if (!parsed.ok) throw new RegistryRequestError('invalid', 'invalid target', SSH_SHAPE);
       return { rule: policy.sealRuleFor({ ...parsed.target, user }) ?? '' };
     },
   };
@@ -421,21 +419,20 @@ export function verifyRequestCertificate(
   input: SignedRequest,
 ): PresentedCertificate {
   const presented = verifySignedRequest(path, input, trust(), domain);
-  if (presented.kind === 'problem') throw new EnrolmentHttpError(401, 'certificate-refused', presented.detail, LOG_IN);
+  if (presented.kind === 'problem') throw new RegistryRequestError('certificate-refused', presented.detail, LOG_IN);
   return presented;
 }
 
-/** Returns the certificate's user name. Throws an EnrolmentHttpError unless it belongs to a valid user login. */
+/** Returns the certificate's user name. Throws a RegistryRequestError unless it belongs to a valid user login. */
 export function requireUser({ refusal }: LoginRouteDeps, presented: PresentedCertificate): string {
   const { identity, issuedAtMs, notAfterMs } = presented;
-  if (identity.kind !== 'user')
-    throw new EnrolmentHttpError(400, 'invalid', 'this request requires a user certificate', '');
+  if (identity.kind !== 'user') throw new RegistryRequestError('invalid', 'this request requires a user certificate');
   const { user } = identity;
   const ended =
     notAfterMs < Date.now()
       ? { detail: 'your login has expired', remedy: LOG_IN }
       : refusal(`user/${user}`, issuedAtMs);
-  if (ended !== undefined) throw new EnrolmentHttpError(403, 'revoked', ended.detail, ended.remedy);
+  if (ended !== undefined) throw new RegistryRequestError('revoked', ended.detail, ended.remedy);
   return user;
 }
 

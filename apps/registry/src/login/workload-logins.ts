@@ -15,7 +15,7 @@ import { formatWorkloadOwner } from '../ca/workload-owner.ts';
 import { LoginTimeAllocator } from '../users/login-times.ts';
 import { USED_ID_TOKENS_PREFIX, getServiceAccountId } from '../workloads/workload-records.ts';
 import type { WorkloadRuleRecord } from '../workloads/workload-records.ts';
-import { EnrolmentHttpError } from '../http-error.ts';
+import { RegistryRequestError } from '../errors.ts';
 import type { UserLoginResult } from './logins.ts';
 import { WorkloadTokenVerifier } from '../workloads/workload-tokens.ts';
 import type { MatchedIdToken } from '../workloads/workload-tokens.ts';
@@ -76,8 +76,7 @@ export class WorkloadLoginService {
         read === undefined ||
         getServiceAccountId((await users.find(read.record.account)).record) !== read.record.accountId
       )
-        throw new EnrolmentHttpError(
-          401,
+        throw new RegistryRequestError(
           'login-refused',
           'the API key is incorrect or was revoked',
           'see: xylem api-keys ls',
@@ -85,7 +84,7 @@ export class WorkloadLoginService {
       const { id, expiresAtMs } = read.record;
       if (expiresAtMs > Date.now()) return read;
       const message = `API key ${id} expired at ${new Date(expiresAtMs).toISOString()}`;
-      throw new EnrolmentHttpError(401, 'login-refused', message, `create a new one: xylem api-keys rotate ${id}`);
+      throw new RegistryRequestError('login-refused', message, `create a new one: xylem api-keys rotate ${id}`);
     };
     return this.#guard('user.login-refused', input.address, async () => {
       const { account, id } = (await verify()).record;
@@ -123,7 +122,9 @@ export class WorkloadLoginService {
   ): Promise<{ readonly token: MatchedIdToken; readonly rule: WorkloadRuleRecord }> {
     const { workloadRules, activePolicy } = this.#deps.access;
     if (!(await activePolicy.waitUntilLoaded(1_000)))
-      throw new EnrolmentHttpError(503, 'unavailable', 'the registry has not loaded its rules yet', 'try again', 1);
+      throw new RegistryRequestError('unavailable', 'the registry has not loaded its rules yet', 'try again', {
+        retryAfter: 1,
+      });
     const [noun, flag] = grant === 'leaf' ? ['site', '--site'] : ['service account', '--service-account'];
     const candidates = workloadRules.cached.filter(
       (rule) => rule[grant] !== '' && rule[grant] === (wanted ?? rule[grant]),
@@ -136,7 +137,7 @@ export class WorkloadLoginService {
     const choices = [...new Set(token.rules.map((rule) => rule[grant]))];
     if (choices.length === 1) return { token, rule: token.rules[0] };
     const message = toPrintableAscii(`the ID token matches more than one ${noun}: ${choices.join(', ')}`, 300);
-    throw new EnrolmentHttpError(400, 'invalid', message, `choose one with ${flag}`);
+    throw new RegistryRequestError('invalid', message, `choose one with ${flag}`);
   }
 
   /**
@@ -152,12 +153,13 @@ export class WorkloadLoginService {
     const { caService, access } = this.#deps;
     const current = await access.workloadRules.read(rule.name);
     if (!isDeepStrictEqual(current.record, rule))
-      throw new EnrolmentHttpError(503, 'unavailable', 'the workload rule has just changed', 'try again', 1);
+      throw new RegistryRequestError('unavailable', 'the workload rule has just changed', 'try again', {
+        retryAfter: 1,
+      });
     const used = await caService.store.read(`${USED_ID_TOKENS_PREFIX}${token.hash}`, (text) => text);
     if (used.record !== undefined && used.record !== key && used.record !== previousKey) {
       const remedy = 'request a new token, or keep the identity directory between runs';
-      throw new EnrolmentHttpError(
-        401,
+      throw new RegistryRequestError(
         'id-token-replayed',
         'the ID token has already been used by another client',
         remedy,
@@ -188,7 +190,7 @@ export class WorkloadLoginService {
         const read = await access.users.find(user);
         if (getServiceAccountId(read.record) === undefined || read.record?.disabled !== false) {
           const message = toPrintableAscii(`service account ${user} was removed or disabled`, 300);
-          throw new EnrolmentHttpError(403, 'user-disabled', message, 'ask an administrator');
+          throw new RegistryRequestError('user-disabled', message, 'ask an administrator');
         }
         return combinePlans(await authorize(key), { compares: [compareUnchanged(read)], steps: [] });
       },
@@ -210,19 +212,15 @@ export class WorkloadLoginService {
   ): Promise<Result> {
     const network = addressLimitKey(address);
     if (this.#failures.take(network, performance.now()).kind !== 'granted')
-      throw new EnrolmentHttpError(
-        429,
-        'too-many',
-        'too many failed attempts from your network',
-        'try again in 1 s',
-        1,
-      );
+      throw new RegistryRequestError('too-many', 'too many failed attempts from your network', 'try again in 1 s', {
+        retryAfter: 1,
+      });
     try {
       const result = await attempt();
       this.#failures.refund(network);
       return result;
     } catch (error) {
-      if (!(error instanceof EnrolmentHttpError)) throw error;
+      if (!(error instanceof RegistryRequestError)) throw error;
       const [actor, subject] = kind === 'identity.refused' ? [address, 'id-token'] : ['anonymous', 'anonymous'];
       const details = { address, code: error.code, cause: error.message };
       this.#deps.audit.record({ kind, actor, subject, outcome: 'denied', details });
@@ -244,16 +242,11 @@ function checkAgentName(
   if (existing.revoked !== undefined) {
     if (rule.createdAtMs > existing.revoked.atMs) return;
     const remedy = 'use another name, or remove the workload rule and add it again';
-    throw new EnrolmentHttpError(403, 'revoked', `${existing.identity} was revoked by an administrator`, remedy);
+    throw new RegistryRequestError('revoked', `${existing.identity} was revoked by an administrator`, remedy);
   }
   // Generation 0 marks an agent that was found after a restore. Its owner is unknown, and may be this workload.
   if (existing.generation === 0 || existing.notAfterMs <= Date.now() || ownKeys.includes(existing.key)) return;
-  throw new EnrolmentHttpError(
-    409,
-    'name-taken',
-    `${existing.identity} belongs to another machine`,
-    'use another name',
-  );
+  throw new RegistryRequestError('name-taken', `${existing.identity} belongs to another machine`, 'use another name');
 }
 
 function auditDetails(token: MatchedIdToken, { name }: WorkloadRuleRecord): WorkloadIssuance['details'] {

@@ -31,9 +31,8 @@ import type { RegistryInventory } from './inventory.ts';
 import type { EnrolmentHandler } from '../api/request-handler.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
 import type { Keyring } from '../ca/keyring.ts';
-import { EnrolmentHttpError, MfaRequiredError } from '../http-error.ts';
+import { RegistryRequestError, toStatusError } from '../errors.ts';
 import type { LoginService } from '../login/logins.ts';
-import { toRegistryStatusError } from '../api/method.ts';
 
 /** Returns the handlers that issue signed statements. A session is always bound to the calling root proxy. */
 export function grantMethods(permission: GrantIssuer, authorizer: RegistryAuthorizer): readonly MethodBinding[] {
@@ -170,12 +169,12 @@ export function sshGatewayMethods(deps: SshGatewayMethodDeps): readonly MethodBi
       } catch (error) {
         // Return the challenge without an access token. An older root proxy ignores the challenge, but still rejects
         // the login because the token is missing.
-        if (error instanceof MfaRequiredError)
+        if (error instanceof RegistryRequestError && error.challenge !== undefined)
           return { user, accessToken: '', mfaChallenge: JSON.stringify(error.challenge) };
-        if (error instanceof EnrolmentHttpError && error.code === 'mfa-missing')
+        if (error instanceof RegistryRequestError && error.code === 'mfa-missing')
           throw new StatusError(Status.FAILED_PRECONDITION, `${error.message}; ${error.remedy}`);
-        if (error instanceof EnrolmentHttpError) throw new StatusError(Status.PERMISSION_DENIED, error.message);
-        throw toRegistryStatusError(error);
+        if (error instanceof RegistryRequestError) throw new StatusError(Status.PERMISSION_DENIED, error.message);
+        throw toStatusError(error);
       }
     }),
   ];

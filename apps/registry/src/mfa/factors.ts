@@ -7,7 +7,7 @@ import { runAudited } from '../store/audited-change.ts';
 import { NO_FACTORS, decodeFactors, factorKey } from './factor-record.ts';
 import type { FactorRecord } from './factor-record.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
-import { RegistryRequestError } from '../errors.ts';
+import { RegistryRequestError, notFoundError } from '../errors.ts';
 import type { UserStore } from '../users/users.ts';
 
 export interface FactorStoreDeps {
@@ -139,8 +139,7 @@ export class FactorStore {
   async reset(name: string, actor: string): Promise<void> {
     const { users } = this.#deps;
     await users.change(name, ({ record }) => {
-      if (record === undefined)
-        throw new RegistryRequestError('absent', `user ${name} not found`, 'see: xylem users ls');
+      if (record === undefined) throw notFoundError('absent', `user ${name} not found`, 'see: xylem users ls');
       return {
         record: { ...record, passkeys: [], published: [] },
         steps: [{ type: 'delete', key: factorKey(name) }],

@@ -3,7 +3,7 @@ import { AUTHORITY_PREFIX, compareUnchanged } from '@xylem/pki';
 import type { VersionedRecord } from '@xylem/pki';
 import * as z from 'zod';
 import type { RegistryStore } from '../store/registry-store.ts';
-import { EnrolmentHttpError } from '../http-error.ts';
+import { RegistryRequestError } from '../errors.ts';
 
 const purpose = z.discriminatedUnion('kind', [
   /** A login that has passed its first factor. `request` is the PEM-encoded certificate request. */
@@ -59,7 +59,7 @@ export class MfaChallengeStore {
     return ticket;
   }
 
-  /** Rejects with an EnrolmentHttpError if the challenge has expired or was answered. */
+  /** Rejects with a RegistryRequestError if the challenge has expired or was answered. */
   async get(id: string): Promise<StoredChallenge> {
     const read = await this.#store.read(`${PREFIX}${id}`, (text) => challengeRecord.safeParse(JSON.parse(text)).data);
     if (read.record === undefined || Date.now() - read.record.startedAtMs > LIFETIME_MS) throw challengeExpiredError();
@@ -84,7 +84,7 @@ export function challengeId(ticket: string): string {
   return createHash('sha256').update(ticket).digest('base64url').slice(0, ID_CHARACTERS);
 }
 
-export function challengeExpiredError(): EnrolmentHttpError {
+export function challengeExpiredError(): RegistryRequestError {
   const message = 'the request for a second factor has expired or was already answered';
-  return new EnrolmentHttpError(403, 'mfa-expired', message, 'start again');
+  return new RegistryRequestError('mfa-expired', message, 'start again');
 }

@@ -16,7 +16,7 @@ import { isMfaRequiredFor } from '../policy/unconfirmed-groups.ts';
 import { MfaSessionStore, hashAccessToken } from './mfa-sessions.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import type { UserRecord } from '../users/user-record.ts';
-import { EnrolmentHttpError } from '../http-error.ts';
+import { RegistryRequestError } from '../errors.ts';
 import { MfaChallengeStore, challengeExpiredError, challengeId } from './mfa-challenges.ts';
 import type { ChallengePurpose, ChallengeRecord } from './mfa-challenges.ts';
 import type { PasskeyService } from './passkeys.ts';
@@ -95,7 +95,9 @@ export class MfaService {
   ): Promise<MfaChallenge | undefined> {
     const { activePolicy, factors } = this.#deps.access;
     if (!(await activePolicy.waitUntilLoaded(1_000)))
-      throw new EnrolmentHttpError(503, 'unavailable', 'the registry has not loaded the policy yet', 'try again', 1);
+      throw new RegistryRequestError('unavailable', 'the registry has not loaded the policy yet', 'try again', {
+        retryAfter: 1,
+      });
     const isPassword = purpose.kind === 'login' && purpose.by === 'password';
     const hasTotp = (await factors.of(record.name)).totp !== undefined;
     if (!this.isRequired(record) && !(isPassword && hasTotp)) return undefined;
@@ -171,7 +173,7 @@ export class MfaService {
     if (!hasTotp && !(passkeysCount && hasPasskey)) return;
     if (Date.now() - (await this.sessions.read(accessToken)) < RECENT_MS) return;
     const message = 'second factor required: this change requires verification within the last 15 minutes';
-    throw new EnrolmentHttpError(403, 'mfa-stale', message, 'run: xylem mfa verify');
+    throw new RegistryRequestError('mfa-stale', message, 'run: xylem mfa verify');
   }
 
   async #hasFactor({ name, passkeys }: UserRecord): Promise<boolean> {
@@ -235,7 +237,7 @@ export class MfaService {
   ): Promise<AcceptedFactor> {
     const { access, passkeys, audit } = this.#deps;
     const { enrolment, purpose } = challenge;
-    const refuse = (error: EnrolmentHttpError): never => {
+    const refuse = (error: RegistryRequestError): never => {
       const [identity, details] = [`user/${user.name}`, { address, purpose: purpose.kind, cause: error.message }];
       audit.record({ kind: 'user.mfa', actor: identity, subject: identity, outcome: 'denied', details });
       throw error;
@@ -253,7 +255,7 @@ export class MfaService {
     if (challenge.approvedAtMs !== undefined) return { method: 'passkey' };
     if (passkey !== undefined) {
       if (await passkeys.verifyAssertion(user, passkey, challenge.nonce)) return { method: 'passkey' };
-      return refuse(new EnrolmentHttpError(403, 'mfa-refused', 'the passkey was not recognized', 'try again'));
+      return refuse(new RegistryRequestError('mfa-refused', 'the passkey was not recognized', 'try again'));
     }
     const verdict = await access.factors.spend(user.name, code ?? '', purpose.kind);
     if (verdict.kind === 'totp') return { method: 'totp' };
@@ -262,24 +264,24 @@ export class MfaService {
   }
 }
 
-function codeError(verdict: CodeVerdict): EnrolmentHttpError {
+function codeError(verdict: CodeVerdict): RegistryRequestError {
   if (verdict.kind === 'throttled') return throttledError('incorrect codes', verdict.waitMs);
   return verdict.kind === 'replayed'
-    ? new EnrolmentHttpError(403, 'mfa-refused', 'this code has already been used', 'wait for the next one')
-    : new EnrolmentHttpError(403, 'mfa-refused', 'the code is incorrect', "check it, and your device's clock");
+    ? new RegistryRequestError('mfa-refused', 'this code has already been used', 'wait for the next one')
+    : new RegistryRequestError('mfa-refused', 'the code is incorrect', "check it, and your device's clock");
 }
 
-function throttledError(what: string, waitMs: number): EnrolmentHttpError {
+function throttledError(what: string, waitMs: number): RegistryRequestError {
   const seconds = Math.ceil(waitMs / 1_000);
-  return new EnrolmentHttpError(429, 'too-many', `too many ${what}`, `try again in ${seconds} s`, seconds);
+  return new RegistryRequestError('too-many', `too many ${what}`, `try again in ${seconds} s`, { retryAfter: seconds });
 }
 
-function reauthenticateError(): EnrolmentHttpError {
+function reauthenticateError(): RegistryRequestError {
   const message = 'your single sign-on provider must verify your second factor again';
-  return new EnrolmentHttpError(403, 'mfa-reauthenticate', message, 'run: xylem login --oidc --reauthenticate');
+  return new RegistryRequestError('mfa-reauthenticate', message, 'run: xylem login --oidc --reauthenticate');
 }
 
-function noFactorError(): EnrolmentHttpError {
+function noFactorError(): RegistryRequestError {
   const remedy = 'add one in the web UI under Your account, or run: xylem mfa add';
-  return new EnrolmentHttpError(403, 'mfa-missing', 'a second factor is required, but you have not set one up', remedy);
+  return new RegistryRequestError('mfa-missing', 'a second factor is required, but you have not set one up', remedy);
 }

@@ -3,7 +3,7 @@ import type { AuthenticationResponseJSON } from '@simplewebauthn/server';
 import { loginId, verifySignedRequest } from '@xylem/pki';
 import { MFA_PATH } from '@xylem/api';
 import * as z from 'zod';
-import { EnrolmentHttpError } from '../http-error.ts';
+import { RegistryRequestError } from '../errors.ts';
 import type { PassedChallenge } from './mfa.ts';
 import { parseBody } from '../join/operations.ts';
 import type { EnrolmentRoute } from '../join/operations.ts';
@@ -79,7 +79,7 @@ async function completeChallenge(
     presented.identity.user !== user ||
     loginId(user, presented.issuedAtMs) !== loginId(user, purpose.issuedAtMs)
   ) {
-    throw new EnrolmentHttpError(403, 'denied', 'the certificate belongs to another login', 'run: xylem login');
+    throw new RegistryRequestError('denied', 'the certificate belongs to another login', 'run: xylem login');
   }
   return { mfaProof: logins.mfa.prove(user, purpose.issuedAtMs, presented.key, verifiedAtMs) };
 }

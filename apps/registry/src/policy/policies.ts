@@ -5,7 +5,7 @@ import type { VersionedRecord } from '@xylem/pki';
 import { formatPolicyProblem, readNewPolicy, isAdmin } from '@xylem/policy';
 import type { KnownNames, Policy } from '@xylem/policy';
 import type { RegistryStore } from '../store/registry-store.ts';
-import { RegistryRequestError } from '../errors.ts';
+import { RegistryRequestError, notFoundError } from '../errors.ts';
 import { listPastLoginNames } from './name-reuse.ts';
 import { SiteLabelReader } from './site-labels.ts';
 import { runAudited } from '../store/audited-change.ts';
@@ -54,7 +54,7 @@ export class PolicyStore {
     if (record?.version === version) return record;
     const retained = record?.history.find((entry) => entry.version === version);
     if (retained === undefined)
-      throw new RegistryRequestError(
+      throw notFoundError(
         'invalid',
         `policy version ${version} not found; see the policy history for available versions`,
       );

@@ -2,7 +2,7 @@ import { handleUnary } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
 import { RegistryService } from '@xylem/wire/registry';
 import type { AppPinStore } from './app-pins.ts';
-import { toRegistryStatusError } from '../api/method.ts';
+import { toStatusError } from '../errors.ts';
 import type { RegistryAuthorizer } from '../api/authorizer.ts';
 
 /** Handles PinAppCertificate, which a root proxy calls when it first connects to an HTTPS app. */
@@ -12,7 +12,7 @@ export function appPinMethod(pins: AppPinStore, authorizer: RegistryAuthorizer):
     try {
       return { fingerprint: await pins.pin(request, proxy) };
     } catch (error) {
-      throw toRegistryStatusError(error);
+      throw toStatusError(error);
     }
   });
 }

@@ -9,7 +9,7 @@ import {
 import type { PolicyQuery, PublishLocation } from '@xylem/policy';
 import type { PublishResponse, PublishRequest } from '@xylem/api';
 import { formatTarget, isUdp, parsePort, formatPort, parseTarget } from '@xylem/base';
-import { RegistryRequestError } from '../errors.ts';
+import { RegistryRequestError, notFoundError } from '../errors.ts';
 import type { PublicationRecord } from '../users/user-record.ts';
 import type { ActivePolicy, UserPublication } from '../policy/active-policy.ts';
 import type { UserDirectory } from '../users/user-directory.ts';
@@ -101,7 +101,7 @@ export class PublicationService {
     const { users, activePolicy } = this.#deps;
     const publication = activePolicy.rules.published.get(at);
     if (publication === undefined || (publication.user !== user && !activePolicy.isAdmin(user)))
-      throw new RegistryRequestError('invalid', `you have not published anything at ${at}; see: xylem publish ls`);
+      throw notFoundError('invalid', `you have not published anything at ${at}; see: xylem publish ls`);
     await users.changePublished(publication.user, `user/${user}`, at, (own) => own.filter((each) => each.at !== at));
     await activePolicy.until((rules) => rules.published.get(at)?.sinceMs !== publication.sinceMs);
   }

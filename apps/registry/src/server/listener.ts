@@ -15,7 +15,7 @@ import { FairAcceptor } from './acceptor.ts';
 import type { RemoteAdminServer } from './admin-listener.ts';
 import { ID_TOKEN_LOGIN_PATH } from '@xylem/api';
 import { WORKLOAD_JOIN_PATH, WORKLOAD_LOGIN_PATH } from '@xylem/api/workloads';
-import { EnrolmentHttpError } from '../http-error.ts';
+import { RegistryRequestError } from '../errors.ts';
 
 const MAX_BODY_BYTES = 8 * 1024;
 /** Requests to these paths carry a provider's code or ID token, which may list hundreds of groups. */
@@ -190,7 +190,7 @@ function createTlsContext({ cert, key }: EnrolmentListenerOptions['tls']): Secur
 async function readJson(request: IncomingMessage): Promise<unknown> {
   const { headers } = request;
   if (headers['content-type']?.toLowerCase() !== 'application/json') {
-    throw new EnrolmentHttpError(400, 'invalid', 'the body is not JSON', 'send Content-Type: application/json');
+    throw new RegistryRequestError('invalid', 'the body is not JSON', 'send Content-Type: application/json');
   }
   const contentLength = headers['content-length'];
   if (
@@ -198,20 +198,19 @@ async function readJson(request: IncomingMessage): Promise<unknown> {
     !/^[0-9]{1,9}$/.test(contentLength) ||
     headers['transfer-encoding'] !== undefined
   ) {
-    throw new EnrolmentHttpError(
-      400,
+    throw new RegistryRequestError(
       'invalid',
       'missing or invalid Content-Length',
       'send Content-Length and do not use chunked encoding',
     );
   }
   if (headers.expect !== undefined)
-    throw new EnrolmentHttpError(400, 'invalid', 'the Expect header is not supported', 'omit it');
+    throw new RegistryRequestError('invalid', 'the Expect header is not supported', 'omit it');
   const maxBytes = ID_TOKEN_PATHS.some((path) => request.url?.startsWith(path))
     ? MAX_ID_TOKEN_BODY_BYTES
     : MAX_BODY_BYTES;
   if (Number(contentLength) > maxBytes) {
-    throw new EnrolmentHttpError(413, 'too-large', `the request body must be at most ${maxBytes} bytes`, '');
+    throw new RegistryRequestError('too-large', `the request body must be at most ${maxBytes} bytes`);
   }
   const chunks: Buffer[] = [];
   const timer = setTimeout(() => request.destroy(), REQUEST_MS);
@@ -221,7 +220,7 @@ async function readJson(request: IncomingMessage): Promise<unknown> {
     }
     return JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(Buffer.concat(chunks)));
   } catch {
-    throw new EnrolmentHttpError(400, 'invalid', 'the body is not JSON', '');
+    throw new RegistryRequestError('invalid', 'the body is not JSON');
   } finally {
     clearTimeout(timer);
   }

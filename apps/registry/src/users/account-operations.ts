@@ -13,7 +13,7 @@ import type { AccessServices } from '../access/open-access.ts';
 import { fingerprintSshKey } from './ssh-key.ts';
 import type { AccountOwner } from './own-credentials.ts';
 import { isEnabledAdmin } from './user-warnings.ts';
-import { EnrolmentHttpError } from '../http-error.ts';
+import { RegistryRequestError } from '../errors.ts';
 import type { PresentedToken } from '../mfa/mfa.ts';
 import { getUserGroups, hasUsablePassword } from './user-record.ts';
 import type { UserRecord } from './user-record.ts';
@@ -122,8 +122,8 @@ async function authorizeChange(
   const isRecent = Date.now() - issuedAtMs < RECENT_LOGIN_MS;
   if (isRecent && !(hasPassword && action === 'set-password')) return undefined;
   throw hasPassword
-    ? new EnrolmentHttpError(403, 'password-required', 'this change requires your current password', '')
-    : new EnrolmentHttpError(403, 'login-too-old', 'this change requires a recent login; sign in again', '');
+    ? new RegistryRequestError('password-required', 'this change requires your current password')
+    : new RegistryRequestError('login-too-old', 'this change requires a recent login; sign in again');
 }
 
 /** The updated user record, and any new secrets, which are returned only once. */
@@ -150,7 +150,7 @@ async function applyChange(
       return { record };
     case 'new-recovery-codes':
       if (record.passkeys.length === 0 && (await factors.of(record.name)).totp === undefined)
-        throw new EnrolmentHttpError(400, 'invalid', 'recovery codes require a second factor', 'run: xylem mfa add');
+        throw new RegistryRequestError('invalid', 'recovery codes require a second factor', 'run: xylem mfa add');
       return { record, recoveryCodes: await factors.renewRecoveryCodes(record.name, address) };
     case 'add-passkey':
       await logins.passkeys.propose(owner.record.name, change.name, change.response);

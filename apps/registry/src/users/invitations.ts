@@ -3,7 +3,7 @@ import { RateQuota, isUserName } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import { addressLimitKey } from '@xylem/service';
 import { factorKey } from '../mfa/factor-record.ts';
-import { RegistryRequestError } from '../errors.ts';
+import { RegistryRequestError, notFoundError } from '../errors.ts';
 import type { Invitation, Passkey, UserRecord } from './user-record.ts';
 import type { PasswordHasher } from './passwords.ts';
 import { checkAssignableGroups, checkUserLogins, checkUserName, validatePassword } from './users.ts';
@@ -181,7 +181,7 @@ export class InvitationService {
 
 function requireResettable(name: string, record: UserRecord | undefined): UserRecord {
   if (record === undefined)
-    throw new RegistryRequestError('absent', `user ${name} not found`, `to add them, run: xylem users invite ${name}`);
+    throw notFoundError('absent', `user ${name} not found`, `to add them, run: xylem users invite ${name}`);
   if (record.disabled)
     throw new RegistryRequestError('absent', `user ${name} is disabled`, `first run: xylem users enable ${name}`);
   if (record.external !== undefined && record.password === undefined) {

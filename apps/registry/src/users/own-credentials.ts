@@ -1,4 +1,4 @@
-import { RegistryRequestError } from '../errors.ts';
+import { RegistryRequestError, notFoundError } from '../errors.ts';
 import { extractSshKey } from './user-record.ts';
 import type { UserRecord } from './user-record.ts';
 import type { PasswordHasher } from './passwords.ts';
@@ -55,7 +55,7 @@ export class OwnCredentials {
   removeSshKey(owner: AccountOwner, fingerprint: string): Promise<UserRecord> {
     const change = ({ sshKeys, selfAddedKeys }: UserRecord): Partial<UserRecord> => {
       const line = sshKeys.find((each) => fingerprintSshKey(each) === fingerprint);
-      if (line === undefined) throw new RegistryRequestError('invalid', 'you have no SSH key with this fingerprint');
+      if (line === undefined) throw notFoundError('invalid', 'you have no SSH key with this fingerprint');
       return {
         sshKeys: sshKeys.filter((each) => each !== line),
         selfAddedKeys: selfAddedKeys?.filter((key) => key !== extractSshKey(line)),

@@ -5,7 +5,7 @@ import type { TransactionStep, VersionedRecord } from '@xylem/pki';
 import { parseLogin } from '@xylem/policy';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
-import { RegistryRequestError } from '../errors.ts';
+import { RegistryRequestError, notFoundError } from '../errors.ts';
 import type { PasswordHasher } from './passwords.ts';
 import { runAudited } from '../store/audited-change.ts';
 import { requireValidUser } from './callers.ts';
@@ -126,8 +126,7 @@ export class UserStore {
     const added = edit.sshKeys.add.length === 0 ? [] : await this.checkedSshKeys(name, edit.sshKeys.add);
     const password = await this.#hash(edit.password);
     return this.change(name, ({ record }) => {
-      if (record === undefined)
-        throw new RegistryRequestError('absent', `user ${name} not found`, 'see: xylem users ls');
+      if (record === undefined) throw notFoundError('absent', `user ${name} not found`, 'see: xylem users ls');
       if (password !== undefined) checkMayHavePassword(record);
       const lists = applyUserEdit(record, { ...edit, sshKeys: { ...edit.sshKeys, add: added } });
       if (lists.sshKeys.length > MAX_SSH_KEYS)

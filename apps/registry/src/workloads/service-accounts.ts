@@ -5,7 +5,7 @@ import type { TransactionPlan, TransactionStep, VersionedRecord } from '@xylem/p
 import { API_KEY_FORMAT } from '@xylem/api/workloads';
 import { runAudited } from '../store/audited-change.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
-import { RegistryRequestError } from '../errors.ts';
+import { RegistryRequestError, notFoundError } from '../errors.ts';
 import type { UserRecord } from '../users/user-record.ts';
 import { API_KEYS_PREFIX, SERVICE_ACCOUNT_SALT, decodeApiKey, getServiceAccountId } from './workload-records.ts';
 import type { ApiKeyRecord } from './workload-records.ts';
@@ -108,7 +108,7 @@ export class ServiceAccountStore {
     const read = await this.#readKey(id);
     const owner = read && (await this.#deps.users.find(read.record.account)).record;
     if (read === undefined || owner === undefined || getServiceAccountId(owner) !== read.record.accountId)
-      throw new RegistryRequestError('invalid', 'API key not found', 'see: xylem api-keys ls');
+      throw notFoundError('invalid', 'API key not found', 'see: xylem api-keys ls');
     // An account at its limit can still rotate every key once.
     await this.#checkKeyCount(owner.name, 2 * MAX_KEYS_PER_ACCOUNT);
     const previous = {

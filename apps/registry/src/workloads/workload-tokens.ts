@@ -4,7 +4,8 @@ import { decodeJwt, errors } from 'jose';
 import type { JWTPayload } from 'jose';
 import { findClaimMismatches } from './workload-claims.ts';
 import type { WorkloadRuleRecord } from './workload-records.ts';
-import { EnrolmentHttpError } from '../http-error.ts';
+import { RegistryRequestError } from '../errors.ts';
+import type { RegistryErrorCode } from '../errors.ts';
 import { ID_TOKEN_ALGORITHMS, verifyWithAnyKey } from '../sso/id-token.ts';
 import { OidcError } from '../sso/oidc-error.ts';
 import { IssuerKeyCache } from './workload-issuers.ts';
@@ -32,7 +33,7 @@ export class WorkloadTokenVerifier {
   readonly #keys = new IssuerKeyCache();
 
   /**
-   * Rejects with an EnrolmentHttpError unless the token satisfies at least one rule. Errors quote the token's own
+   * Rejects with a RegistryRequestError unless the token satisfies at least one rule. Errors quote the token's own
    * claims, and never the values that a rule expects.
    *
    * @param purpose Describes what the candidate rules grant, such as `for site berlin`.
@@ -119,7 +120,7 @@ function isUnknownKey(error: unknown): boolean {
 }
 
 function toRefusal(error: unknown): unknown {
-  if (error instanceof OidcError) return new EnrolmentHttpError(503, 'unavailable', error.message, '');
+  if (error instanceof OidcError) return new RegistryRequestError('unavailable', error.message);
   if (error instanceof errors.JWTExpired)
     return refusal('the ID token has expired', "request a new one, and check the registry's clock", 'id-token-expired');
   if (error instanceof errors.JWTClaimValidationFailed)
@@ -138,6 +139,6 @@ function quote(value: unknown): string {
   return JSON.stringify(Array.isArray(value) && value.length === 1 ? value[0] : value).slice(0, 110);
 }
 
-function refusal(message: string, remedy: string, code = 'id-token-refused'): EnrolmentHttpError {
-  return new EnrolmentHttpError(401, code, toPrintableAscii(message, MAX_MESSAGE), remedy);
+function refusal(message: string, remedy: string, code: RegistryErrorCode = 'id-token-refused'): RegistryRequestError {
+  return new RegistryRequestError(code, toPrintableAscii(message, MAX_MESSAGE), remedy);
 }
