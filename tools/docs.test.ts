@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { listFiles } from './checks/workspace.ts';
 
 const ROOT = join(import.meta.dirname, '..');
-const PAGES = ['README.md', 'CONTRIBUTING.md', ...globSync('docs/**/*.md', { cwd: ROOT })];
+const PAGES = [...globSync('*.md', { cwd: ROOT }), ...globSync('docs/**/*.md', { cwd: ROOT })];
 
 test('every file and every test that a page names exists', () => {
   for (const page of PAGES) {
@@ -27,6 +27,15 @@ test('every link between pages points to an existing page and heading', () => {
       assert.ok(existsSync(join(ROOT, target)), `${page} links to ${target}, which does not exist`);
       const anchors = anchor === undefined ? [] : headings(target).map(toAnchor);
       assert.ok(anchor === undefined || anchors.includes(anchor), `${page} links to #${anchor}, which ${target} lacks`);
+    }
+  }
+});
+
+test('every page that a message, a comment or a chart names exists', () => {
+  for (const file of listFiles(ROOT).filter((name) => !/\.test\.ts$|\.png$/.test(name))) {
+    for (const [, page = '', anchor] of read(file).matchAll(/(?<![\w/])(docs\/[\w/-]+\.md)(?:#([\w-]+))?/g)) {
+      assert.ok(existsSync(join(ROOT, page)), `${file} names ${page}, which does not exist`);
+      assert.ok(anchor === undefined || headings(page).map(toAnchor).includes(anchor), `${page} lacks #${anchor}`);
     }
   }
 });

@@ -111,7 +111,7 @@ async function runQuickStart(t: TestContext, { machine, root, environment, token
   assert.equal(received.digest('hex'), expected.digest('hex'));
 }
 
-/** Returns the nginx configuration of docs/operate/websocket.md, for this test's addresses. */
+/** Returns the nginx configuration of docs/operate/connectivity.md, for this test's addresses. */
 function nginxConfig(home: string, root: string, backends: readonly string[]): string {
   const { cert, key } = writeLoopbackCertificate(home);
   const temporary = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(

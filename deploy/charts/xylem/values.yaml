@@ -17,7 +17,7 @@ service:
   externalTrafficPolicy: Local
 
 # An Ingress for the host name in `address`. Agents and the CLI connect through it with WebSockets; see
-# docs/operate/websocket.md. Set service.type to ClusterIP if the Ingress is the only way in.
+# docs/operate/connectivity.md. Set service.type to ClusterIP if the Ingress is the only way in.
 ingress:
   enabled: false
   className: '' # default: the cluster's default ingress class

@@ -1,4 +1,4 @@
-/** What each action changes. "Manage users" in docs/operate/users-and-sso.md is the source for most of it. */
+/** What each action changes. "Manage users" in docs/operate/users.md is the source for most of it. */
 import { findRequestable, grantingRules, isRestricted, mayDial, mustPresentFactor } from './rules.ts';
 import { createState, findLoggedIn, holderOf, isLoginValid, userNameOf } from './state.ts';
 import type { SinceBackup, State, User, Verdict } from './state.ts';

@@ -40,7 +40,7 @@ export interface SignOrderRequest {
 }
 
 export interface SignOrderResponse {
-  /** Compact JWS (docs/operate/upgrade-agents.md), valid for five minutes. */
+  /** Compact JWS (docs/operate/upgrade.md), valid for five minutes. */
   order: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
