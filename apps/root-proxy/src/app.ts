@@ -13,7 +13,7 @@ import { parseIdentity } from '@xylem/pki';
 import type { ServiceCredentials } from '@xylem/api';
 import { defaultRootConfig, ProxyRunner, RegistryLink, RootDiscovery } from '@xylem/control';
 import type { ProxyRegistrationInfo, RegistryLinkStatus, RootStatus, LivenessConfig } from '@xylem/control';
-import { parseHostPort, formatHostPort } from '@xylem/net';
+import { formatHostPort, parseHostPort, withDeadline } from '@xylem/net';
 import {
   OperatingError,
   auditHooks,
@@ -767,11 +767,4 @@ async function waitUntilNoPeerIsReady(self: string, link: ProxyComponents['link'
       ?.members()
       .some(({ record }) => record.id !== self && record.state === 'ready') !== false;
   while (!signal.aborted && others()) await delay(PEER_POLL_MS, undefined, { signal }).catch(() => undefined);
-}
-
-async function withDeadline(work: Promise<unknown>, deadlineMs: number): Promise<void> {
-  const { promise, resolve } = Promise.withResolvers<void>();
-  const timer = setTimeout(resolve, deadlineMs);
-  await Promise.race([work, promise]);
-  clearTimeout(timer);
 }

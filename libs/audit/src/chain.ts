@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import type { Hash } from 'node:crypto';
 import { constants } from 'node:fs';
 import { open } from 'node:fs/promises';
+import { parseJson } from '@xylem/base';
 import * as z from 'zod';
 
 /** The last line of a hash chain. */
@@ -126,12 +127,4 @@ export async function* readLines(path: string, start = 0, flags: number = consta
     yield* lines.map(cut);
   }
   if (rest !== '') yield rest;
-}
-
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
-  }
 }

@@ -1,18 +1,24 @@
 import type { Instant, Random } from './time.ts';
 
-/** Lower and upper bound of the backoff ceiling, in milliseconds. */
+/** The first and the longest delay of an exponential backoff, in milliseconds. */
 export interface BackoffLimits {
   readonly minMs: number;
   readonly maxMs: number;
+  /** The factor by which each delay exceeds the one before. Defaults to 2. */
+  readonly growth?: number;
+}
+
+/** Returns the delay of an exponential backoff, without jitter. It is `minMs` when `attempts` is 0. */
+export function backoffMs(attempts: number, { minMs, maxMs, growth = 2 }: BackoffLimits): number {
+  return Math.min(maxMs, minMs * growth ** Math.min(attempts, 30));
 }
 
 /**
- * Returns a random delay in [0, ceiling], where the ceiling doubles with each attempt. Full jitter spreads simultaneous
- * retries most evenly (AWS Architecture Blog, "Exponential Backoff And Jitter").
+ * Returns a random delay in [0, `backoffMs`]. Full jitter spreads simultaneous retries most evenly
+ * (AWS Architecture Blog, "Exponential Backoff And Jitter").
  */
 export function fullJitterMs(attempts: number, limits: BackoffLimits, random: Random, site: string): number {
-  const ceiling = Math.min(limits.maxMs, limits.minMs * 2 ** Math.min(attempts, 30));
-  return Math.floor(random.next(site) * (ceiling + 1));
+  return Math.floor(random.next(site) * (backoffMs(attempts, limits) + 1));
 }
 
 /** Returns a uniformly random delay in [low, high) milliseconds. */

@@ -6,7 +6,7 @@
 
 export { formatAccessChange, formatAccessDiffLimits, formatAffectedUsers } from './access-change.ts';
 export { assert, unreachable } from './assert.ts';
-export { earliest, fullJitterMs, randomDelayMs } from './backoff.ts';
+export { backoffMs, earliest, fullJitterMs, randomDelayMs } from './backoff.ts';
 export { BoundedMap } from './bounded-map.ts';
 export { CloserStack } from './closer-stack.ts';
 export { Deadlines } from './deadlines.ts';
@@ -15,6 +15,7 @@ export { parseDuration } from './duration.ts';
 export { decodeText, EncodingError } from './encoding.ts';
 export { PreAuthLimiter } from './pre-auth-limiter.ts';
 export { Heap } from './heap.ts';
+export { parseJson } from './json.ts';
 export { lineDiff } from './line-diff.ts';
 export {
   foldCase,
@@ -66,6 +67,6 @@ export { formatSshPublicKey, parseSshPublicKeys } from './ssh-public-keys.ts';
 export { formatTarget, parseTarget } from './target.ts';
 export type { Target } from './target.ts';
 export { errorMessage, toPrintableAscii, escapeUnprintable } from './text.ts';
-export { roundDown } from './time.ts';
+export { MAX_TIMER_MS, roundDown } from './time.ts';
 export type { Clock, Instant, Random } from './time.ts';
 export { upgradeRequiredMessage } from './upgrade.ts';

@@ -1,6 +1,9 @@
 /** Milliseconds on a monotonic clock with an arbitrary origin. Unaffected by wall-clock changes. */
 export type Instant = number;
 
+/** The longest delay that `setTimeout` accepts, about 24.8 days. A longer one overflows and fires at once. */
+export const MAX_TIMER_MS = 2 ** 31 - 1;
+
 /** A monotonic clock, either real or simulated. */
 export interface Clock {
   now(): Instant;

@@ -1,10 +1,8 @@
+import { MAX_TIMER_MS } from '@xylem/base';
 import type { SessionPeer } from '@xylem/connection';
 import type { SessionLifetimeOptions } from './api.ts';
 
 const LIFETIME = { graceMs: 30_000, lastWordsMs: 500 } as const;
-
-/** Maximum timer delay. setTimeout overflows above 2^31 - 1 ms. */
-const LONGEST_WAIT_MS = 2 ** 31 - 1;
 
 /** The operations needed to shut down a session. */
 export interface ClosableSession {
@@ -70,7 +68,7 @@ export class SessionLifetime {
       this.#end(`the certificate expired at ${new Date(notAfterMs).toISOString()}`, wordsMs, true);
       return;
     }
-    this.#timer = setTimeout(() => this.#watch(), Math.min(remainingMs, LONGEST_WAIT_MS));
+    this.#timer = setTimeout(() => this.#watch(), Math.min(remainingMs, MAX_TIMER_MS));
     this.#timer.unref();
   }
 

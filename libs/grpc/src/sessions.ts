@@ -1,6 +1,7 @@
 import { constants } from 'node:http2';
 import type { ServerHttp2Session } from 'node:http2';
 import type { TLSSocket } from 'node:tls';
+import { withDeadline } from '@xylem/net';
 import { ServerCredentials } from '@grpc/grpc-js';
 import type { ConnectionInjector, Server } from '@grpc/grpc-js';
 import type { StreamPeer, SessionPeer, SecuredConnection } from '@xylem/connection';
@@ -134,10 +135,7 @@ export class Http2Sessions {
       (session) => new Promise<void>((resolve) => void session.once('close', () => resolve())),
     );
     for (const session of this.#open.keys()) session.close();
-    const limit = Promise.withResolvers<void>();
-    const timer = setTimeout(limit.resolve, limitMs);
-    await Promise.race([Promise.all(closed), limit.promise]);
-    clearTimeout(timer);
+    await withDeadline(Promise.all(closed), limitMs);
     for (const [session, socket] of this.#open) {
       session.destroy();
       // Destroying only the session would wait for the peer to read the remaining data.

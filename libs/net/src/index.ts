@@ -1,13 +1,15 @@
 /**
  * Network primitives: address parsing, listening, TLS dialling with failover across addresses and through HTTP proxies,
  * the WebSocket transport, a proxy-aware fetch, the PROXY protocol, ClientHello parsing,
- * and connection errors that state a cause and a remedy.
+ * deadlines and size limits for reads, and connection errors that state a cause and a remedy.
  */
 export { MAX_CLIENT_HELLO_BYTES, peekClientHello } from './client-hello.ts';
 export type { ClientHello } from './client-hello.ts';
 export { ConnectError, serverClosedError, toConnectError, connectTimeoutError } from './connect-error.ts';
 export type { ConnectReason, ConnectStage } from './connect-error.ts';
+export { withDeadline } from './deadline.ts';
 export { raceConnections } from './race-connections.ts';
+export { readBody } from './read-body.ts';
 export { formatHostPort, parseAddress, parseHostPort, quoteAddress, readHostPort } from './host-port.ts';
 export type { HostPort } from './host-port.ts';
 export { HttpProxy } from './http-proxy.ts';

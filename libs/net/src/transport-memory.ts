@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { toPrintableAscii } from '@xylem/base';
+import { backoffMs, toPrintableAscii } from '@xylem/base';
 import { replaceFile } from '@xylem/platform';
 
 /** The record of an address that needed the WebSocket transport. */
@@ -17,7 +17,7 @@ export interface TransportFallback {
 const FILE = 'transport.json';
 const MAX_ADDRESSES = 64;
 /** The first retry is immediate, because one failure may be an accident. The delay then doubles up to the maximum. */
-const RETRY_MS = { second: 5_000, max: 300_000 } as const;
+const RETRY = { minMs: 5_000, maxMs: 300_000 } as const;
 
 /**
  * Remembers the addresses that need the WebSocket transport, and when to try direct TLS again. The file is only a
@@ -58,7 +58,7 @@ export class TransportMemory {
     const known = this.get(address);
     if (known === undefined) return false;
     const { triedAtMs, retries } = known;
-    const delayMs = retries === 0 ? 0 : Math.min(RETRY_MS.second * 2 ** (retries - 1), RETRY_MS.max);
+    const delayMs = retries === 0 ? 0 : backoffMs(retries - 1, RETRY);
     // The absolute value keeps a clock that was set back from postponing the retry.
     if (Math.abs(Date.now() - triedAtMs) < delayMs) return false;
     this.#fallbacks.set(address, { ...known, triedAtMs: Date.now(), retries: retries + 1 });

@@ -1,6 +1,7 @@
 import { writeSync } from 'node:fs';
 import { constants } from 'node:os';
 import { errorMessage, escapeUnprintable } from '@xylem/base';
+import { withDeadline } from '@xylem/net';
 import { serviceStopSignals } from '@xylem/platform';
 import type { ConfigResult } from './config/config.ts';
 
@@ -66,13 +67,10 @@ export async function runService<Config>(options: ServiceOptions<Config>): Promi
 }
 
 async function stop(name: string, service: RunningService, deadlineMs: number): Promise<never> {
-  const deadline = Promise.withResolvers<'late'>();
-  const timer = setTimeout(() => deadline.resolve('late'), deadlineMs);
   const text = `${name}: waiting up to ${Math.ceil(deadlineMs / 1_000)} s for open connections to close; press Ctrl-C again to exit now\n`;
   setTimeout(() => process.stderr.write(text), STOP_NOTICE_MS).unref();
   try {
-    const result = await Promise.race([service.stop(), deadline.promise]);
-    clearTimeout(timer);
+    const result = await withDeadline(service.stop(), deadlineMs, () => 'late');
     if (result === 'late') return exitWithMessage(EXIT.operating, 2, `${name}: did not stop within ${deadlineMs} ms\n`);
   } catch (error) {
     return failed(name, error);

@@ -1,10 +1,9 @@
+import { MAX_TIMER_MS } from '@xylem/base';
 import type { FileTlsSource } from '@xylem/pki';
 
 const WARNING_MS = 600_000;
 /** Minimum delay before the warning, so that short commands never print it. */
 const SETTLED_MS = 5_000;
-/** Longer delays overflow setTimeout. */
-const LONGEST_WAIT_MS = 2 ** 31 - 1;
 
 /**
  * Warns ten minutes before the login expires, and again for each later login. Returns a function that cancels the
@@ -26,7 +25,7 @@ export function warnBeforeLoginExpiry(
   const arm = (): void => {
     clearTimeout(timer);
     const waitMs = Math.max(SETTLED_MS, tls.notAfterMs() - Date.now() - WARNING_MS);
-    timer = setTimeout(warn, Math.min(waitMs, LONGEST_WAIT_MS)).unref();
+    timer = setTimeout(warn, Math.min(waitMs, MAX_TIMER_MS)).unref();
   };
   arm();
   const stop = tls.onChange(arm);

@@ -1,5 +1,6 @@
 /** Reads JSON from HTTP responses, within size limits. */
 import type { IncomingMessage } from 'node:http';
+import { readBody } from '@xylem/net';
 
 const MAX_DOCUMENT_BYTES = 32 * 1_024 * 1_024;
 /** etcd limits a Kubernetes object to 1.5 MiB. */
@@ -7,14 +8,8 @@ const MAX_LINE_LENGTH = 4 * 1_024 * 1_024;
 
 /** Reads a response that holds one JSON document. Rejects if it is too large, truncated or not JSON. */
 export async function readJsonResponse(response: IncomingMessage): Promise<unknown> {
-  const chunks: Buffer[] = [];
-  let bytes = 0;
-  for await (const chunk of response as AsyncIterable<Buffer>) {
-    bytes += chunk.length;
-    if (bytes > MAX_DOCUMENT_BYTES) throw new Error(`the response is larger than ${MAX_DOCUMENT_BYTES} bytes`);
-    chunks.push(chunk);
-  }
-  return JSON.parse(Buffer.concat(chunks).toString('utf8'));
+  const tooLarge = (): Error => new Error(`the response is larger than ${MAX_DOCUMENT_BYTES} bytes`);
+  return JSON.parse(String(await readBody(response, MAX_DOCUMENT_BYTES, tooLarge)));
 }
 
 /** Yields the values of a response that holds one JSON document per line, as they arrive. */

@@ -3,7 +3,7 @@ import type { ProxyRecord, MembershipSnapshot } from '@xylem/control';
 import { membershipDigest } from '@xylem/pki/statements';
 import type { StatementVerifier } from '@xylem/pki/statements';
 import { tunnel } from '@xylem/wire';
-import { isIncarnation, isProxyId } from '@xylem/base';
+import { backoffMs, isIncarnation, isProxyId } from '@xylem/base';
 
 /** Parses gossip, then verifies that a registry signed exactly this member list at this revision. */
 export async function verifyGossip(
@@ -55,8 +55,7 @@ function readRecords(proxies: readonly tunnel.ProxyInfo[]): ProxyRecord[] | stri
   return records;
 }
 
-const FIRST_PAUSE_MS = 1_000;
-const MAX_PAUSE_MS = 60_000;
+const PAUSE = { minMs: 1_000, maxMs: 60_000 } as const;
 
 /**
  * Exponential backoff for a tunnel that sent an invalid statement. Its statements are ignored during the backoff, so a
@@ -72,7 +71,7 @@ export class VerificationBackoff {
   }
 
   refused(now: number): void {
-    this.#until = now + Math.min(MAX_PAUSE_MS, FIRST_PAUSE_MS * 2 ** Math.min(this.#refusals, 10));
+    this.#until = now + backoffMs(this.#refusals, PAUSE);
     this.#refusals += 1;
   }
 

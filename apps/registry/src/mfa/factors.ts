@@ -1,5 +1,6 @@
 import { createHash, randomBytes, randomUUID } from 'node:crypto';
 import type { AuditEntry, AuditLog } from '@xylem/audit';
+import { backoffMs } from '@xylem/base';
 import { compareUnchanged } from '@xylem/pki';
 import { Secret, TOTP } from 'otpauth';
 import { encode } from 'uqr';
@@ -80,7 +81,7 @@ export class FactorStore {
     return this.#change<CodeVerdict>(user, (record) => {
       const nowMs = this.#deps.now();
       const { [counter]: { count, lastAtMs } = { count: 0, lastAtMs: 0 }, ...others } = record.failures;
-      const delayMs = Math.min(FIRST_DELAY_MS * 2 ** (count - FREE_FAILURES), MAX_DELAY_MS[kind]);
+      const delayMs = backoffMs(count - FREE_FAILURES, { minMs: FIRST_DELAY_MS, maxMs: MAX_DELAY_MS[kind] });
       const waitMs = count < FREE_FAILURES ? 0 : lastAtMs + delayMs - nowMs;
       if (waitMs > 0) return { result: { kind: 'throttled', waitMs } };
       const { result, record: spent } = kind === 'totp' ? spendTotp(record, code, nowMs) : spendRecovery(record, code);

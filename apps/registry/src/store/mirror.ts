@@ -1,4 +1,4 @@
-import { errorMessage } from '@xylem/base';
+import { backoffMs, errorMessage } from '@xylem/base';
 import type { KeyValue, StoreNotification } from '@xylem/store/types';
 
 export interface StoreMirrorDeps {
@@ -9,8 +9,7 @@ export interface StoreMirrorDeps {
   readonly onLost: (detail: string) => void;
 }
 
-const RETRY_MIN_MS = 100;
-const RETRY_MAX_MS = 2_000;
+const RETRY = { minMs: 100, maxMs: 2_000 } as const;
 
 /**
  * An in-memory copy of the registry's records, updated by a store watch. When the watch is lost, all records are
@@ -129,7 +128,7 @@ export class StoreMirror {
     if (this.#closed) return;
     this.#lostAt ??= performance.now();
     this.#deps.onLost(detail);
-    const pause = Math.min(RETRY_MAX_MS, RETRY_MIN_MS * 2 ** Math.min(this.#failures, 10));
+    const pause = backoffMs(this.#failures, RETRY);
     this.#failures += 1;
     clearTimeout(this.#retry);
     this.#retry = setTimeout(() => void this.#loadAndWatch(), pause);

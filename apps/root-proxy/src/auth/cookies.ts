@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
+import { MAX_TIMER_MS } from '@xylem/base';
 import { extractHost, isLoopback } from '../net/listen.ts';
 
 /** The `__Host-` prefix prevents other sites and plain HTTP responses from setting the cookie. */
@@ -10,7 +11,6 @@ const BEARER = /^Bearer ([A-Za-z0-9_-]+\.[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+)$/i;
 const MS_PER_SECOND = 1_000;
 /** How long a connection may outlive its access token. */
 const GRACE_MS = 30_000;
-const LONGEST_TIMER_MS = 2 ** 31 - 1;
 
 type Headers = IncomingMessage['headers'];
 
@@ -89,6 +89,6 @@ export function signOnCookie(headers: Headers): { readonly value: string; readon
 
 /** Calls `end` a grace period after `notAfterMs` (Unix milliseconds). Returns a function that cancels the timer. */
 export function scheduleLoginExpiry(notAfterMs: number, end: () => void): () => void {
-  const timer = setTimeout(end, Math.min(notAfterMs + GRACE_MS - Date.now(), LONGEST_TIMER_MS));
+  const timer = setTimeout(end, Math.min(notAfterMs + GRACE_MS - Date.now(), MAX_TIMER_MS));
   return () => clearTimeout(timer);
 }

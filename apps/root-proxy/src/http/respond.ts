@@ -1,6 +1,8 @@
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import type { Readable, Transform } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
+import { parseJson } from '@xylem/base';
+import { readBody } from '@xylem/net';
 import { status as Status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
 import type { RateQuota } from '@xylem/base';
@@ -107,31 +109,18 @@ function refusalOf(error: unknown): HttpStatusError | undefined {
 }
 
 /** Reads the whole body. Rejects with HttpStatusError if it is too large, and with another error on timeout. */
-export async function readBody(request: IncomingMessage, mostBytes = MAX_BODY_BYTES): Promise<Buffer> {
-  const pieces: Buffer[] = [];
-  let bytes = 0;
-  const body: AsyncIterable<Buffer> = request;
+export function readRequestBody(request: IncomingMessage, mostBytes = MAX_BODY_BYTES): Promise<Buffer> {
   const late = setTimeout(() => request.destroy(), BODY_MS);
-  try {
-    for await (const piece of body) {
-      bytes += piece.length;
-      if (bytes > mostBytes)
-        throw new HttpStatusError(413, `The request body exceeds the limit of ${mostBytes} bytes.`);
-      pieces.push(piece);
-    }
-  } finally {
-    clearTimeout(late);
-  }
-  return Buffer.concat(pieces, bytes);
+  return readBody(request, mostBytes, () => bodyTooLarge(mostBytes)).finally(() => clearTimeout(late));
 }
 
-/** Parses a body, and returns undefined if it is not valid JSON. */
-export function parseJson(body: Buffer): unknown {
-  try {
-    return JSON.parse(body.toString('utf8'));
-  } catch {
-    return undefined;
-  }
+/** Like `readRequestBody`, but parses the body. Resolves with undefined if it is not valid JSON. */
+export async function readJsonBody(request: IncomingMessage, mostBytes?: number): Promise<unknown> {
+  return parseJson(String(await readRequestBody(request, mostBytes)));
+}
+
+export function bodyTooLarge(mostBytes: number): HttpStatusError {
+  return new HttpStatusError(413, `The request body exceeds the limit of ${mostBytes} bytes.`);
 }
 
 /**

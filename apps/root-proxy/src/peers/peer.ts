@@ -1,5 +1,6 @@
+import { withDeadline } from '@xylem/net';
 import type { MethodDefinition } from '@grpc/grpc-js';
-import { errorMessage } from '@xylem/base';
+import { backoffMs, errorMessage } from '@xylem/base';
 import { IdleLanePool, openLane } from '@xylem/connection';
 import type { Lane } from '@xylem/connection';
 import { GrpcChannel } from '@xylem/grpc';
@@ -28,7 +29,7 @@ export interface PeerDeps {
 }
 
 /** Full-jitter backoff between attempts to connect to an unreachable member. */
-const BACKOFF = { firstMs: 100, greatestMs: 5_000 } as const;
+const BACKOFF = { minMs: 100, maxMs: 5_000 } as const;
 
 /**
  * Health check settings. Two consecutive failures detect a dead host within 10 s. The interval is jittered so that
@@ -157,12 +158,7 @@ export class Peer {
   }
 
   async #ready(withinMs: number): Promise<GrpcChannel | undefined> {
-    if (this.#channel === undefined) {
-      const { promise, resolve } = Promise.withResolvers<void>();
-      const timer = setTimeout(resolve, withinMs);
-      await Promise.race([this.#attempt, promise]);
-      clearTimeout(timer);
-    }
+    if (this.#channel === undefined) await withDeadline(this.#attempt, withinMs);
     return this.#channel;
   }
 
@@ -232,7 +228,7 @@ export class Peer {
   #failed(detail: string): void {
     if (this.#closed) return;
     if (this.#failures === 0) this.#deps.recorder.peerLost(this.at.proxy, detail);
-    const ceilingMs = Math.min(BACKOFF.greatestMs, BACKOFF.firstMs * 2 ** this.#failures);
+    const ceilingMs = backoffMs(this.#failures, BACKOFF);
     this.#failures += 1;
     this.#retry = setTimeout(() => this.#connect(), Math.random() * ceilingMs);
   }

@@ -1,6 +1,6 @@
 import { status as Status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
-import { formatTarget, errorMessage, parseTarget } from '@xylem/base';
+import { errorMessage, formatTarget, MAX_TIMER_MS, parseTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { RegistryService } from '@xylem/wire/registry';
 import type { AuthContext, Connection as SshConnection, KeyboardAuthContext, PublicKeyAuthContext } from 'ssh2';
@@ -50,7 +50,6 @@ const MAX_TRIES = 20;
 const LOGIN_MS = 300_000;
 /** How long a connection may outlive its access token. */
 const GRACE_MS = 30_000;
-const LONGEST_TIMER_MS = 2 ** 31 - 1;
 /** A second factor that was verified within this time counts as verified during the current SSH login. */
 const JUST_VERIFIED_MS = 5_000;
 const NOTHING = Buffer.alloc(0);
@@ -283,7 +282,7 @@ export class SshClientConnection {
   #accept(attempt: AuthContext, { notAfterMs }: UserPrincipal, node: NodeLogin | string): void {
     if (this.#gone.signal.aborted || this.#attempt !== attempt) return;
     clearTimeout(this.#timer);
-    this.#timer = setTimeout(() => this.end(), Math.min(notAfterMs + GRACE_MS - Date.now(), LONGEST_TIMER_MS));
+    this.#timer = setTimeout(() => this.end(), Math.min(notAfterMs + GRACE_MS - Date.now(), MAX_TIMER_MS));
     attempt.accept();
     const { transport: client, end } = this.#deps;
     new SshRelay({ client, node, end, dial: (...forward) => this.#dial(...forward) }).start();

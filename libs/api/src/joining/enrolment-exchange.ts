@@ -1,6 +1,8 @@
 import { request } from 'node:http';
 import type { IncomingMessage } from 'node:http';
 import type { TLSSocket } from 'node:tls';
+import { parseJson } from '@xylem/base';
+import { readBody, withDeadline } from '@xylem/net';
 import * as z from 'zod';
 import { EnrolmentError } from './enrolment-error.ts';
 
@@ -73,21 +75,12 @@ export async function sendEnrolmentRequest<Answer>(
   shape: z.ZodType<Answer>,
   timeoutMs = RESPONSE_TIMEOUT_MS,
 ): Promise<Answer> {
-  const late = Promise.withResolvers<never>();
-  const timer = setTimeout(() => {
-    late.reject(new EnrolmentError(`no response within ${timeoutMs} ms`, { stage: 'http' }));
-    socket.destroy();
-  }, timeoutMs);
   try {
-    return parseEnrolmentResponse(
-      await Promise.race([
-        send(socket, path, host, body === undefined ? undefined : JSON.stringify(body)),
-        late.promise,
-      ]),
-      shape,
-    );
+    const sent = send(socket, path, host, body === undefined ? undefined : JSON.stringify(body));
+    const response = await withDeadline(sent, timeoutMs);
+    if (response === undefined) throw new EnrolmentError(`no response within ${timeoutMs} ms`, { stage: 'http' });
+    return parseEnrolmentResponse(response, shape);
   } finally {
-    clearTimeout(timer);
     socket.destroy();
   }
 }
@@ -117,7 +110,7 @@ function send(socket: TLSSocket, path: string, host: string, body: string | unde
       },
     });
     outgoing.once('error', fail);
-    outgoing.once('response', (response) => void readBody(response).then(resolve, fail));
+    outgoing.once('response', (response) => void readResponse(response).then(resolve, fail));
     outgoing.end(body);
   });
 }
@@ -129,19 +122,12 @@ function describeConnectionError(error: Error): string {
   return code === 'ECONNRESET' ? 'the connection was closed without a response' : error.message;
 }
 
-async function readBody(response: IncomingMessage): Promise<RawResponse> {
-  const chunks: Buffer[] = [];
-  let bytes = 0;
-  for await (const chunk of response) {
-    const piece = Buffer.isBuffer(chunk) ? chunk : Buffer.from(String(chunk));
-    bytes += piece.length;
-    if (bytes > MAX_RESPONSE_BYTES) throw new Error(`the response is longer than ${MAX_RESPONSE_BYTES} bytes`);
-    chunks.push(piece);
-  }
+async function readResponse(response: IncomingMessage): Promise<RawResponse> {
+  const text = String(await readBody(response, MAX_RESPONSE_BYTES));
   const { statusCode: status = 0, headers } = response;
   const seconds = Number(headers['retry-after'] ?? 0);
   const retryAfterMs = Number.isSafeInteger(seconds) && seconds > 0 ? seconds * 1_000 : 0;
-  return { status, retryAfterMs, text: Buffer.concat(chunks).toString('utf8') };
+  return { status, retryAfterMs, text };
 }
 
 /** Parses a response. Throws an EnrolmentError unless it has status 200 and matches the schema. */
@@ -149,7 +135,7 @@ export function parseEnrolmentResponse<Answer>(
   { status, retryAfterMs, text }: RawResponse,
   shape: z.ZodType<Answer>,
 ): Answer {
-  const json = parse(text);
+  const json = parseJson(text);
   if (status === 200) {
     const answer = shape.safeParse(json);
     if (answer.success) return answer.data;
@@ -167,14 +153,6 @@ export function parseEnrolmentResponse<Answer>(
     retryAfterMs,
     body: json,
   });
-}
-
-function parse(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
-  }
 }
 
 /** Error codes for which a retry, later or at another registry, may succeed. */

@@ -3,6 +3,7 @@ import { createHash, randomBytes } from 'node:crypto';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { backoffMs } from '@xylem/base';
 import { readHardwareIds } from '@xylem/platform';
 import * as z from 'zod';
 import {
@@ -105,7 +106,7 @@ export async function joinFleet(options: FleetJoinOptions): Promise<StoredIdenti
       return stored;
     }
     onRetry(outcome);
-    await sleep(Math.min(RETRY.maxMs, RETRY.minMs * RETRY.growth ** failures) * (0.5 + 0.5 * Math.random()));
+    await sleep(backoffMs(failures, RETRY) * (0.5 + 0.5 * Math.random()));
   }
 }
 

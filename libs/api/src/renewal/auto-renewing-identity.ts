@@ -1,4 +1,4 @@
-import { errorMessage } from '@xylem/base';
+import { backoffMs, errorMessage } from '@xylem/base';
 import { assertSameIdentity } from '../joining/enrolment.ts';
 import type { RenewalTransport } from '../joining/enrolment.ts';
 import { EnrolmentError } from '../joining/enrolment-error.ts';
@@ -56,7 +56,7 @@ const ALARM_FRACTION = 1 / 3;
 /** A service that starts with an old certificate has this long to renew it before the alarm. */
 const ALARM_GRACE_MS = 10_000;
 /** Initial and maximum delay of the exponential backoff after a failed renewal. */
-const RETRY_MS = { first: 500, last: 30_000 } as const;
+const RETRY = { minMs: 500, maxMs: 30_000 } as const;
 /**
  * Minimum interval and jitter for renewals triggered by a trust change, so that a malicious peer cannot force constant
  * renewals.
@@ -237,7 +237,7 @@ export class AutoRenewingIdentity implements TlsSource {
     this.#reportUnsaved();
     if (wasUnsaved && this.#renewer.unsaved === undefined) onEvent({ kind: 'saved' });
     // Enforce a minimum delay: with a wrong wall clock, the new certificate may already appear expired.
-    this.#renewAt = Math.max(this.#renewAt ?? 0, performance.now() + this.#capDelay(RETRY_MS.last));
+    this.#renewAt = Math.max(this.#renewAt ?? 0, performance.now() + this.#capDelay(RETRY.maxMs));
     if (this.#isTrustChangePending) this.#renewEarly();
     this.#isTrustChangePending = false;
     this.#poll();
@@ -260,11 +260,11 @@ export class AutoRenewingIdentity implements TlsSource {
       this.#raiseAlarm();
     } else {
       onEvent({ kind: 'renewal-failed', detail });
-      const ceilingMs = Math.min(this.#capDelay(RETRY_MS.last), RETRY_MS.first * 2 ** this.#failures);
+      const ceilingMs = backoffMs(this.#failures, { ...RETRY, maxMs: this.#capDelay(RETRY.maxMs) });
       // Wait at least half the ceiling, so that immediate failures cannot cause a busy loop.
       const pauseMs = ceilingMs * (0.5 + 0.5 * Math.random());
       const requestedMs =
-        error instanceof EnrolmentError ? this.#capDelay(Math.min(error.retryAfterMs, RETRY_MS.last)) : 0;
+        error instanceof EnrolmentError ? this.#capDelay(Math.min(error.retryAfterMs, RETRY.maxMs)) : 0;
       this.#renewAt = performance.now() + Math.max(pauseMs, requestedMs);
       this.#failures += 1;
     }

@@ -1,4 +1,5 @@
 import { existsSync } from 'node:fs';
+import { backoffMs } from '@xylem/base';
 import { joinByToken } from '../joining/enrolment.ts';
 import type { JoinIdentity } from '../joining/enrolment.ts';
 import { EnrolmentError } from '../joining/enrolment-error.ts';
@@ -188,6 +189,6 @@ function tokenCommand(identity: Identity): string {
 }
 
 function backOff(failures: number): Promise<void> {
-  const ms = Math.min(RETRY.maxMs, RETRY.minMs * RETRY.growth ** failures);
+  const ms = backoffMs(failures, RETRY);
   return new Promise((resolve) => setTimeout(resolve, ms * (0.5 + 0.5 * Math.random())));
 }

@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { backoffMs } from '@xylem/base';
 import { AutoRenewingIdentity } from '../renewal/auto-renewing-identity.ts';
 import { CredentialError } from '../renewal/credentials.ts';
 import type { CredentialEvent } from '../renewal/credentials.ts';
@@ -59,6 +60,6 @@ async function joinWithRetries({ agent, directory, addresses, onEvent }: Workloa
       if (!mayRetry) throw new CredentialError(`cannot join with an ID token: ${detail}`, { cause: error });
       onEvent({ kind: 'join-failed', detail });
     }
-    await sleep(Math.min(RETRY.maxMs, RETRY.minMs * RETRY.growth ** failures) * (0.5 + 0.5 * Math.random()));
+    await sleep(backoffMs(failures, RETRY) * (0.5 + 0.5 * Math.random()));
   }
 }

@@ -1,4 +1,4 @@
-import { fullJitterMs, randomDelayMs } from '@xylem/base';
+import { backoffMs, fullJitterMs, randomDelayMs } from '@xylem/base';
 import type { DialId, Instant, ProxyId } from '@xylem/base';
 import type { LeafDiscoveryContext } from './context.ts';
 import type { DiscoveryDial } from './dial-permits.ts';
@@ -9,9 +9,8 @@ export type RelayState = 'stays' | 'leaves' | 'unknown';
 
 /** Period over which agents spread out replacing the tunnels of a draining relay. It is shorter than the drain. */
 const REROUTE_SPREAD_MS = 1_000;
-/** Initial delay before trying for a direct tunnel. It doubles after each attempt, up to MAX_DOUBLINGS times. */
-const DIRECT_RETRY_MS = 30_000;
-const MAX_DOUBLINGS = 7;
+/** Backoff between attempts to get a direct tunnel. */
+const DIRECT_RETRY = { minMs: 30_000, maxMs: 64 * 60_000 } as const;
 /** Minimum delay between quick upgrades (see RelayScheduler). Jitter makes the delay up to twice as long. */
 const QUICK_RETRY_MS = 1_000;
 /** A quick upgrade that cannot start within this time is dropped, because the root proxies may be busy by then. */
@@ -65,8 +64,8 @@ export class RelayScheduler {
   /** Schedules the next attempt to replace a relayed tunnel with a direct one. */
   postponeUpgrade(entry: ProxyPoolEntry, now: Instant): void {
     const { random } = this.#context;
-    const attempts = entry.upgrade === undefined ? 0 : Math.min(entry.upgrade.attempts + 1, MAX_DOUBLINGS);
-    const wait = DIRECT_RETRY_MS * 2 ** attempts;
+    const attempts = entry.upgrade === undefined ? 0 : entry.upgrade.attempts + 1;
+    const wait = backoffMs(attempts, DIRECT_RETRY);
     const at = now + randomDelayMs(wait, 2 * wait, random, `direct:${entry.proxy}`);
     entry.upgrade = { at, attempts, quickAttempts: entry.upgrade?.quickAttempts ?? 0 };
   }

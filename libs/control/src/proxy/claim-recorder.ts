@@ -8,7 +8,7 @@
  * If the store applies a write late, the record appears in the registry's view and is released at that point. Results
  * of abandoned requests (after a lost session or a new incarnation) are ignored.
  */
-import { assert, randomDelayMs } from '@xylem/base';
+import { assert, backoffMs, randomDelayMs } from '@xylem/base';
 import type { Deadlines, AgentId, FencingToken, Incarnation, LeafId, TunnelId, Instant, Random } from '@xylem/base';
 import type { ClaimKey, MemberClaim } from './registry-types.ts';
 import type { RecordedClaim, RootEffect } from './types.ts';
@@ -21,9 +21,8 @@ import type { RootDeadline } from './tunnels.ts';
 const MAX_IN_FLIGHT = 64;
 /** Time after which an unanswered request is treated as having an unknown outcome. */
 const ANSWER_TIMEOUT_MS = 10_000;
-/** Initial retry delay after an unknown outcome. It doubles up to MAX_DOUBLINGS times. */
-const RETRY_MS = 250;
-const MAX_DOUBLINGS = 4;
+/** Backoff after an unknown outcome. */
+const RETRY = { minMs: 250, maxMs: 4_000 } as const;
 
 /** One grant of a claim to one tunnel. */
 export interface ClaimGrant {
@@ -317,7 +316,7 @@ export class ClaimRecorder {
 
   #retryLater(entry: Entry, now: Instant): void {
     this.#ready.delete(entry);
-    const wait = RETRY_MS * 2 ** Math.min(entry.attempts - 1, MAX_DOUBLINGS);
+    const wait = backoffMs(entry.attempts - 1, RETRY);
     const at = now + randomDelayMs(wait / 2, wait, this.#deps.random, `record:${entry.leaf}`);
     this.#deps.deadlines.set(`record:${entry.leaf}`, at);
   }

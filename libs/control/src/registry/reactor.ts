@@ -1,4 +1,4 @@
-import { Deadlines, Queue } from '@xylem/base';
+import { backoffMs, Deadlines, Queue } from '@xylem/base';
 import type { Instant } from '@xylem/base';
 import type { KeyValue, StoreOperation, StoreOutcome, StoreResult, TxnOperation, TxnStep } from '@xylem/store/types';
 import type { RegistryConfig, RegistryEffect, RegistryReport } from './types.ts';
@@ -6,8 +6,7 @@ import type { RegistryConfig, RegistryEffect, RegistryReport } from './types.ts'
 /** Deadline of one store operation. */
 const OPERATION_TIMEOUT_MS = 2_000;
 /** Initial and maximum delays of the exponential backoff for failed store operations. */
-const RETRY_MIN_MS = 50;
-const RETRY_MAX_MS = 1_000;
+const RETRY = { minMs: 50, maxMs: 1_000 } as const;
 
 interface PendingOperation {
   readonly request: StoreOperation;
@@ -85,7 +84,7 @@ export class Reactor {
 
   /** Returns the delay before retry number `attempt` (starting at 1) of a store operation. */
   retryDelay(attempt: number): number {
-    return Math.min(RETRY_MAX_MS, RETRY_MIN_MS * 2 ** Math.min(attempt - 1, 16));
+    return backoffMs(attempt - 1, RETRY);
   }
 
   // ---- store -------------------------------------------------------------------------------------------------------

@@ -1,4 +1,4 @@
-import { isName, isProxyName } from '@xylem/base';
+import { isName, isProxyName, parseJson } from '@xylem/base';
 import type { AgentId, InstanceNonce, LeafId, ProxyId } from '@xylem/base';
 import type { ClaimKey } from '../proxy/registry-types.ts';
 
@@ -60,12 +60,8 @@ export function decodeClaim(text: string): ClaimRecord | undefined {
 type Fields = Readonly<Record<string, unknown>>;
 
 function decodeObject(text: string): Fields {
-  try {
-    const value: unknown = JSON.parse(text);
-    return isFields(value) ? value : {};
-  } catch {
-    return {};
-  }
+  const value = parseJson(text);
+  return isFields(value) ? value : {};
 }
 
 function isFields(value: unknown): value is Fields {

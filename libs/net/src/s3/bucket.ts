@@ -1,6 +1,8 @@
 import { createHash } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
+import { backoffMs } from '@xylem/base';
 import { AwsV4Signer } from 'aws4fetch';
+import { readBody } from '../read-body.ts';
 import { createProxiedFetch, proxiedFetch } from '../proxied-fetch.ts';
 import { BucketError, networkError, responseError } from './errors.ts';
 import { childElements, childText, parseXmlRoot } from './xml.ts';
@@ -46,7 +48,7 @@ interface BucketRequest {
 
 const TIMEOUT_MS = 30_000;
 const ATTEMPTS = 3;
-const RETRY_MS = 100;
+const RETRY = { minMs: 200, maxMs: 400 } as const;
 /**
  * Maximum object size. Callers store large files as segments of a few MiB, so multipart uploads and ranged reads are
  * never needed.
@@ -140,7 +142,7 @@ export class Bucket {
           if (signal.aborted) throw networkError(action, 'the request timed out');
           const failure = error instanceof BucketError ? error : networkError(action, error);
           if (!failure.isTransient || attempt === ATTEMPTS) throw failure;
-          await delay(Math.random() * RETRY_MS * 2 ** attempt);
+          await delay(Math.random() * backoffMs(attempt - 1, RETRY));
         }
       }
     } finally {
@@ -168,7 +170,8 @@ export class Bucket {
     // A signature is valid for one host only, so a redirect is reported instead of followed.
     const init = { method, headers, signal, redirect: 'manual', ...(body && { body: new Uint8Array(body) }) } as const;
     const response = await this.#fetch(url, init);
-    const content = await readBody(response, action);
+    const tooLarge = (): Error => new BucketError(`cannot ${action}: the response is larger than 64 MiB`);
+    const content = await readBody(response.body, MAX_OBJECT_BYTES, tooLarge);
     if (!response.ok) throw responseError(action, response, content);
     return content;
   }
@@ -182,16 +185,4 @@ function bucketUrl({ bucket, region, endpoint, addressing }: BucketOptions): URL
   const path = url.pathname.replace(/\/?$/, '/');
   const isVirtual = addressing === undefined ? prefersHost : addressing === 'virtual-host';
   return new URL(isVirtual ? `${url.protocol}//${bucket}.${url.host}${path}` : `${url.origin}${path}${bucket}/`);
-}
-
-async function readBody({ body }: Response, action: string): Promise<Buffer> {
-  const chunks: Uint8Array[] = [];
-  let bytes = 0;
-  const stream: AsyncIterable<Uint8Array> | readonly Uint8Array[] = body ?? [];
-  for await (const chunk of stream) {
-    bytes += chunk.length;
-    if (bytes > MAX_OBJECT_BYTES) throw new BucketError(`cannot ${action}: the response is larger than 64 MiB`);
-    chunks.push(chunk);
-  }
-  return Buffer.concat(chunks);
 }

@@ -1,3 +1,4 @@
+import { parseJson } from '@xylem/base';
 import { formatLabels, parseLabels } from '@xylem/policy/labels';
 import type { Labels } from '@xylem/policy/labels';
 import type {
@@ -93,11 +94,7 @@ export function decodeTrust(text: string): TrustRecord | undefined {
 type Fields = Readonly<Record<string, unknown>>;
 
 function parseFields(text: string): Fields | undefined {
-  try {
-    return asObject(JSON.parse(text));
-  } catch {
-    return undefined;
-  }
+  return asObject(parseJson(text));
 }
 
 function asObject(value: unknown): Fields | undefined {

@@ -1,4 +1,5 @@
 import type { X509Certificate } from 'node:crypto';
+import { parseJson } from '@xylem/base';
 
 /**
  * Returns the URI SANs of an end-entity certificate. Returns none if they are malformed, or for a CA certificate, which
@@ -35,10 +36,6 @@ export function parseUriSans(text: string): readonly string[] {
 
 function unquoted(value: string): string | undefined {
   if (!value.startsWith('"')) return value;
-  try {
-    const parsed: unknown = JSON.parse(value);
-    return typeof parsed === 'string' ? parsed : undefined;
-  } catch {
-    return undefined;
-  }
+  const parsed = parseJson(value);
+  return typeof parsed === 'string' ? parsed : undefined;
 }

@@ -1,7 +1,7 @@
 import { verify } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import * as z from 'zod';
-import { BoundedMap } from '@xylem/base';
+import { BoundedMap, parseJson } from '@xylem/base';
 import { CLAIM_SCHEMAS } from './claims.ts';
 import type { StatementTimes } from './claims.ts';
 import { verifyRegistryKey } from './registry-key.ts';
@@ -198,11 +198,7 @@ function verifyJws<Content>(
 
 /** Decodes base64url JSON. Returns undefined if it is malformed. */
 function decodeJson(part: string): unknown {
-  try {
-    return JSON.parse(Buffer.from(part, 'base64url').toString('utf8'));
-  } catch {
-    return undefined;
-  }
+  return parseJson(Buffer.from(part, 'base64url').toString('utf8'));
 }
 
 function checkValidityPeriod(

@@ -5,7 +5,7 @@
  * what a reader that lacks one must do `otherwise`: deny the rule's targets, or ignore the rule. A later release can
  * therefore add a key without an older reader granting too much or rejecting the whole policy.
  */
-import { escapeUserName, isNetworkPattern } from '@xylem/base';
+import { escapeUserName, isNetworkPattern, parseJson } from '@xylem/base';
 import * as z from 'zod';
 import { CAPABILITIES, listRequiredCapabilities } from '../rules/capabilities.ts';
 import { formatAccessDuration } from '../rules/expiry.ts';
@@ -78,12 +78,8 @@ function encodeRule(source: Rule): object {
  * @param capabilities What the reader can enforce.
  */
 export function decodeDistributedPolicy(text: string, capabilities = CAPABILITIES): Policy | undefined {
-  let plain: unknown;
-  try {
-    plain = JSON.parse(text);
-  } catch {
-    return undefined;
-  }
+  const plain = parseJson(text);
+  if (plain === undefined) return undefined;
   const { data } = distributedPolicy.safeParse(plain);
   if (data === undefined) return undefined;
   const { admins, apps, cutOpenConnections, groups, userLogins } = data;

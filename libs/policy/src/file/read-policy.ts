@@ -1,3 +1,4 @@
+import { parseJson } from '@xylem/base';
 import { decodeSealRules } from '../rules/sealing.ts';
 import type { Policy } from '../rules/types.ts';
 import type * as z from 'zod';
@@ -91,12 +92,8 @@ function messagesOf(warnings: readonly PolicyWarning[]): readonly string[] {
  * canonical, which rules out ambiguous input.
  */
 export function readCanonicalPolicy(text: string): Policy | undefined {
-  let plain: unknown;
-  try {
-    plain = JSON.parse(text);
-  } catch {
-    return undefined;
-  }
+  const plain = parseJson(text);
+  if (plain === undefined) return undefined;
   const outer = canonicalSchema.safeParse(plain);
   const parsed = policySchema.safeParse(outer.data);
   const withNetworks = parsed.data && decodeNetworkRules(decodeSealRules(parsed.data));

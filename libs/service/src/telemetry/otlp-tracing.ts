@@ -1,3 +1,4 @@
+import { withDeadline } from '@xylem/net';
 import {
   DiagLogLevel,
   ROOT_CONTEXT,
@@ -85,11 +86,8 @@ export function createTracing(options: OtlpTracingOptions): Tracing {
       };
     },
     async shutdown(deadlineMs) {
-      const { promise, resolve } = Promise.withResolvers<void>();
-      const timer = setTimeout(resolve, deadlineMs);
       // An unreachable collector must not block shutdown.
-      await Promise.race([provider.shutdown().catch(globalErrorHandler), promise]);
-      clearTimeout(timer);
+      await withDeadline(provider.shutdown().catch(globalErrorHandler), deadlineMs);
     },
   };
 }

@@ -2,7 +2,7 @@
 import { createPrivateKey, createPublicKey } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { errorMessage } from '@xylem/base';
-import { proxiedFetch } from '@xylem/net';
+import { proxiedFetch, readBody } from '@xylem/net';
 import { VERSION } from '@xylem/service/version';
 import { FlattenedSign, calculateJwkThumbprint } from 'jose';
 import * as z from 'zod';
@@ -149,7 +149,9 @@ export class AcmeClient {
     let text: string;
     try {
       response = await proxiedFetch(url, { method, headers, signal, body: body ?? null });
-      text = await readBody(response.body);
+      text = String(
+        await readBody(response.body, MAX_RESPONSE_BYTES, () => new Error('the response is larger than 1 MiB')),
+      );
     } catch (error) {
       const cause = error instanceof Error && error.cause !== undefined ? error.cause : error;
       throw new Error(`request to ${url} failed: ${errorMessage(cause)}`, { cause: error });
@@ -165,17 +167,6 @@ export class AcmeClient {
     const detail = problem.detail === '' ? `${url} returned HTTP ${response.status}` : problem.detail;
     throw new AcmeError({ ...problem, detail }, retryAfterMs);
   }
-}
-
-async function readBody(body: AsyncIterable<Uint8Array> | null): Promise<string> {
-  const chunks: Uint8Array[] = [];
-  let bytes = 0;
-  for await (const chunk of body ?? []) {
-    bytes += chunk.length;
-    if (bytes > MAX_RESPONSE_BYTES) throw new Error('the response is larger than 1 MiB');
-    chunks.push(chunk);
-  }
-  return Buffer.concat(chunks).toString();
 }
 
 /** Retry-After holds either a number of seconds or an HTTP date. */

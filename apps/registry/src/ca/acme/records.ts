@@ -1,4 +1,5 @@
 /** The ACME state that all registries share through the store. */
+import { parseJson } from '@xylem/base';
 import { WEB_CERTIFICATE_PREFIX } from '@xylem/pki';
 import * as z from 'zod';
 import type { StoreMirror } from '../../store/mirror.ts';
@@ -62,9 +63,5 @@ export function readAcmeCertificate(mirror: Pick<StoreMirror, 'get'>): AcmeCerti
 
 /** Returns undefined if the text is not JSON or does not match the schema. */
 export function parseAcmeJson<Schema extends z.ZodType>(schema: Schema, text: string): z.output<Schema> | undefined {
-  try {
-    return schema.safeParse(JSON.parse(text)).data;
-  } catch {
-    return undefined;
-  }
+  return schema.safeParse(parseJson(text)).data;
 }

@@ -1,4 +1,5 @@
 /** Decides when to order a certificate, for which names, and when to retry after a failure. It performs no I/O. */
+import { backoffMs } from '@xylem/base';
 import type { AcmeCertificate, AcmeFailure } from './records.ts';
 
 export interface AcmeState {
@@ -78,8 +79,8 @@ export function nextAcmeFailure(
   now: number,
 ): AcmeFailure {
   const count = (failures.find((failure) => failure.name === name)?.count ?? 0) + 1;
-  const capMs = name === ORDER_FAILURE_NAME || name === wanted[0] ? MAX_BLOCKING_RETRY_MS : MAX_RETRY_MS;
-  const delayMs = Math.max(Math.min(FIRST_RETRY_MS * 2 ** (count - 1), capMs), Math.min(retryAfterMs, WEEK_MS));
+  const maxMs = name === ORDER_FAILURE_NAME || name === wanted[0] ? MAX_BLOCKING_RETRY_MS : MAX_RETRY_MS;
+  const delayMs = Math.max(backoffMs(count - 1, { minMs: FIRST_RETRY_MS, maxMs }), Math.min(retryAfterMs, WEEK_MS));
   return {
     name,
     count,

@@ -1,4 +1,5 @@
 /** Authenticates requests for apps, and moves a browser's login from the web UI to an app's host name. */
+import { readBody, withDeadline } from '@xylem/net';
 import type { DialAuthorizer } from '../../auth/authorizer.ts';
 import { checkSecondFactor } from '../../auth/mfa-check.ts';
 import type { BrowserSessions } from '../../auth/browser-sessions.ts';
@@ -6,7 +7,7 @@ import { formatExpiredCookie, formatSessionCookie, splitCookies } from '../../au
 import type { TokenSessions } from '../../auth/token-sessions.ts';
 import { HttpStatusError } from '../../net/http-error.ts';
 import { parseProxyAuthorization } from '../connect/proxy-authorization.ts';
-import { MAX_FORM_BYTES } from '../respond.ts';
+import { bodyTooLarge, MAX_FORM_BYTES } from '../respond.ts';
 import { isForbiddenCrossOrigin, isNavigation } from './cors.ts';
 import type { AppRequest } from './types.ts';
 
@@ -83,21 +84,10 @@ export async function redeemSignInPass(request: AppRequest, deps: AppSignInDeps)
 }
 
 async function readForm({ exchange }: AppRequest): Promise<URLSearchParams> {
-  const read = async (): Promise<URLSearchParams> => {
-    let text = '';
-    for await (const chunk of exchange.body?.chunks ?? []) {
-      text += chunk.toString('latin1');
-      if (text.length > MAX_FORM_BYTES)
-        throw new HttpStatusError(413, `The request body exceeds the limit of ${MAX_FORM_BYTES} bytes.`);
-    }
-    return new URLSearchParams(Buffer.from(text, 'latin1').toString());
-  };
-  const { promise: timeout, reject } = Promise.withResolvers<never>();
-  const timer = setTimeout(
-    () => reject(new HttpStatusError(408, 'Timed out reading the request body.')),
-    FORM_TIMEOUT_MS,
-  );
-  return Promise.race([read(), timeout]).finally(() => clearTimeout(timer));
+  const read = readBody(exchange.body?.chunks ?? null, MAX_FORM_BYTES, () => bodyTooLarge(MAX_FORM_BYTES));
+  const body = await withDeadline(read, FORM_TIMEOUT_MS);
+  if (body === undefined) throw new HttpStatusError(408, 'Timed out reading the request body.');
+  return new URLSearchParams(String(body));
 }
 
 /** Redirects a browser to the sign-in page, and gives other clients instructions. */

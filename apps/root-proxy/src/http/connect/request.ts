@@ -1,4 +1,4 @@
-import { parseTarget } from '@xylem/base';
+import { MAX_TIMER_MS, parseTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { resetSocket } from '@xylem/connection';
 import type { Socket } from 'node:net';
@@ -79,9 +79,6 @@ function valuesOf(rawHeaders: readonly string[], name: string): string[] {
   return values;
 }
 
-/** The longest delay that setTimeout accepts without overflowing. */
-const LONGEST_WAIT_MS = 2 ** 31 - 1;
-
 /**
  * Resets a connection when its login expires, because HTTP/1.1 cannot present a new token. The remaining time is
  * measured on the monotonic clock.
@@ -95,7 +92,7 @@ export function closeAtLoginExpiry(socket: Duplex, tcp: Socket | undefined, endM
   const wait = (): void => {
     const leftMs = end - performance.now();
     if (leftMs > 0) {
-      timer = setTimeout(wait, Math.min(leftMs, LONGEST_WAIT_MS));
+      timer = setTimeout(wait, Math.min(leftMs, MAX_TIMER_MS));
       return;
     }
     resetSocket(socket, tcp);

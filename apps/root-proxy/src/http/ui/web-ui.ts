@@ -14,19 +14,19 @@ import {
   SIGN_ON_CALLBACK_PATH,
   cliCallbackUrl,
 } from '@xylem/api';
-import { RateQuota, parseTarget } from '@xylem/base';
+import { parseJson, parseTarget, RateQuota } from '@xylem/base';
 import type { TokenSessions } from '../../auth/token-sessions.ts';
 import { extractHost } from '../../net/listen.ts';
 import type { WebAppProxy } from '../apps/apps.ts';
 import {
-  sendResponse,
   contentSecurityPolicy,
+  enforceRateLimit,
+  MAX_FORM_BYTES,
+  readJsonBody,
+  readRequestBody,
   sendErrorResponse,
   sendJsonResponse,
-  MAX_FORM_BYTES,
-  parseJson,
-  readBody,
-  enforceRateLimit,
+  sendResponse,
 } from '../respond.ts';
 import type { BrowserSessions } from '../../auth/browser-sessions.ts';
 import type { BrowserRpcBridge } from './rpc-bridge.ts';
@@ -247,7 +247,7 @@ export class WebUiServer {
     }
     if (request.method === 'POST' && path.startsWith(`${RPC}/`)) {
       const principal = await this.#enter(request, source);
-      const body = await this.#deps.calls.call(path.slice(RPC.length), await readBody(request), principal);
+      const body = await this.#deps.calls.call(path.slice(RPC.length), await readRequestBody(request), principal);
       return sendResponse(response, 200, body, { 'Content-Type': 'application/octet-stream' });
     }
     if (isReading && !path.startsWith('/api/')) return sendFile(path, request, response, this.#formsTo(path, request));
@@ -286,7 +286,7 @@ export class WebUiServer {
 
   async #appPass(request: IncomingMessage, response: ServerResponse, source: string): Promise<void> {
     const principal = await this.#enter(request, source);
-    const parsed = wantedApp.safeParse(parseJson(await readBody(request)));
+    const parsed = wantedApp.safeParse(await readJsonBody(request));
     sendJsonResponse(response, { pass: await this.#deps.apps.passFor(parsed.data?.host ?? '', principal) });
   }
 
@@ -296,7 +296,7 @@ export class WebUiServer {
   async #secondFactor(path: string, request: IncomingMessage, response: ServerResponse, source: string): Promise<void> {
     const forwarded = path.endsWith('/start')
       ? { accessToken: (await this.#enter(request, source)).token }
-      : parseJson(await readBody(request, MAX_FORM_BYTES));
+      : await readJsonBody(request, MAX_FORM_BYTES);
     const { status, body } = await this.#deps.signIn.secondFactor(forwarded, extractHost(source));
     const answer = status === 200 ? body : JSON.stringify({ ...JSON.parse(body), error: formatFactorRefusal(body) });
     sendResponse(response, status, answer, { 'Content-Type': 'application/json' });
@@ -310,7 +310,7 @@ export class WebUiServer {
   }
 
   async #signIn(request: IncomingMessage, response: ServerResponse, source: string): Promise<void> {
-    const parsed = credentials.safeParse(parseJson(await readBody(request, MAX_FORM_BYTES)));
+    const parsed = credentials.safeParse(await readJsonBody(request, MAX_FORM_BYTES));
     if (!parsed.success) throw new HttpStatusError(400, 'Enter your name and your password.');
     const { proxy, browsers } = this.#deps;
     const login = await this.#signedIn(parsed.data, request, source).catch((error: unknown) => {
@@ -360,7 +360,7 @@ export class WebUiServer {
   /** Applies the requested change to the user's account and responds with the account data. */
   async #ofUser(path: string, request: IncomingMessage, response: ServerResponse, source: string): Promise<void> {
     const { token } = await this.#enter(request, source);
-    const parsed = parseJson(await readBody(request));
+    const parsed = await readJsonBody(request);
     const change = typeof parsed === 'object' ? { ...parsed } : {};
     const { status, body } = await this.#deps.signIn.ofUser(path, token, change, extractHost(source));
     sendResponse(response, status, body, { 'Content-Type': 'application/json' });
@@ -369,11 +369,11 @@ export class WebUiServer {
   /** Inspects or redeems an invitation. The holder of a valid one also learns where to download the client. */
   async #invitation(request: IncomingMessage, response: ServerResponse, source: string): Promise<void> {
     const { signIn, program, proxy } = this.#deps;
-    const asked = parseJson(await readBody(request, MAX_FORM_BYTES));
+    const asked = await readJsonBody(request, MAX_FORM_BYTES);
     const issuedAtMs = Date.now();
     const { status, body } = await signIn.invitation(asked, extractHost(source));
     if (status !== 200) return sendResponse(response, status, body, { 'Content-Type': 'application/json' });
-    const invitation = parseJson(Buffer.from(body));
+    const invitation = parseJson(body);
     const { user } = invitedUser.parse(invitation);
     const offer = await program.describe({ user, issuedAtMs, notAfterMs: issuedAtMs + INVITED_DOWNLOAD_MS });
     sendJsonResponse(response, { invitation, proxy, ...offer });

@@ -4,7 +4,7 @@ import { Readable } from 'node:stream';
 import { errorMessage, parseTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import * as z from 'zod';
-import { sendJsonResponse, sendStreamResponse, parseJson, readBody } from '../../respond.ts';
+import { readJsonBody, sendJsonResponse, sendStreamResponse } from '../../respond.ts';
 import { nodeAnswersSchema, nodeCredentialSchema } from '../terminals/viewer.ts';
 import { Archive } from './archive.ts';
 import { assertPathIsFree, DirectoryDeletion, resolveEntryPath } from './file-changes.ts';
@@ -139,7 +139,7 @@ export class FilesApi {
     response: ServerResponse,
     principal: UserPrincipal,
   ): Promise<void> {
-    const asked = logIn.safeParse(parseJson(await readBody(request)));
+    const asked = logIn.safeParse(await readJsonBody(request));
     if (!asked.success) throw new HttpStatusError(400, 'Provide a login name and a password or key.');
     sendJsonResponse(response, await this.#deps.logins.logIn(principal, target, asked.data));
   }

@@ -1,4 +1,5 @@
 import { once } from 'node:events';
+import { parseJson } from '@xylem/base';
 import type { TerminalClientMessage, TerminalServerMessage } from '@xylem/web';
 import type { WebSocket } from 'ws';
 import * as z from 'zod';
@@ -139,7 +140,7 @@ export class Viewer {
   }
 
   #onMessage(data: Buffer): void {
-    const received = message.safeParse(parse(data));
+    const received = message.safeParse(parseJson(data.toString()));
     if (!received.success) return this.#socket.close(1_008, 'invalid terminal message');
     const control = received.data;
     switch (control.kind) {
@@ -164,13 +165,5 @@ export class Viewer {
   #settle(answer: undefined): void {
     const [settle] = this.#answers.values();
     settle?.(answer);
-  }
-}
-
-function parse(data: Buffer): unknown {
-  try {
-    return JSON.parse(data.toString('utf8'));
-  } catch {
-    return undefined;
   }
 }

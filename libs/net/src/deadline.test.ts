@@ -1,0 +1,26 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { withDeadline } from './deadline.ts';
+
+test('work that finishes in time gives its outcome and cancels the deadline', async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const onTimeout = t.mock.fn();
+  assert.equal(await withDeadline(Promise.resolve(7), 100, onTimeout), 7);
+  await assert.rejects(withDeadline(Promise.reject(new Error('failed')), 100, onTimeout), /failed/);
+  t.mock.timers.tick(100);
+  await nextTurn();
+  assert.equal(onTimeout.mock.callCount(), 0);
+});
+
+test('late work gives the outcome of the handler, and its own failure is ignored', async () => {
+  const work = Promise.withResolvers<never>();
+  assert.equal(await withDeadline(work.promise, 1), undefined);
+  assert.equal(await withDeadline(work.promise, 1, () => 'late'), 'late');
+  await assert.rejects(
+    withDeadline(work.promise, 1, () => assert.fail('timed out')),
+    /timed out/,
+  );
+  work.reject(new Error('too late'));
+  await nextTurn();
+});
