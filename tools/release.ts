@@ -13,12 +13,18 @@ import { readReleases, RELEASES_FILE } from '@xylem/testkit/releases';
 import { runChild } from './launcher/child.mjs';
 import { releaseChangelog } from './shipping/changelog.ts';
 import { parseReleaseUrl } from './shipping/installers.ts';
+import { assertNewerVersion } from './shipping/release-order.ts';
 import { run } from './shipping/run.ts';
 
 const root = dirname(import.meta.dirname);
 const CHANGELOG = join(root, 'CHANGELOG.md');
 /** Git pathspecs of the files other than package.json that contain the version. */
-const VERSIONED_FILES = ['libs/service/src/version.ts', 'docs/operate/install.md', 'deploy/charts/*/Chart.yaml'];
+const VERSIONED_FILES = [
+  'libs/service/src/version.ts',
+  'docs/operate/install.md',
+  'docs/getting-started.md',
+  'deploy/charts/*/Chart.yaml',
+];
 
 async function release(version: string, url: string | undefined): Promise<void> {
   if (!/^\d+\.\d+\.\d+$/.test(version))
@@ -27,6 +33,7 @@ async function release(version: string, url: string | undefined): Promise<void> 
   if (git('status', '--porcelain') !== '')
     throw new Error('The working tree has uncommitted changes. Commit or stash them first.');
   if (git('tag', '--list', `v${version}`) !== '') throw new Error(`v${version} is already released.`);
+  assertNewerVersion(version, readReleases(root));
   try {
     const day = new Date().toISOString().slice(0, 10);
     writeFileSync(CHANGELOG, releaseChangelog(readFileSync(CHANGELOG, 'utf8'), version, day));

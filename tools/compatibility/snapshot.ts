@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
 export const SNAPSHOT_FILE = 'tools/compatibility/surface.txt';
-/** Entries of format 1 whose subject no longer exists, each with the reason. */
+/** Entries of 0.1 whose subject no longer exists, each with the reason. */
 const RETIRED_FILE = 'tools/compatibility/retired.json';
 
 export function splitSnapshotLines(text: string): readonly string[] {

@@ -178,7 +178,7 @@ test('agents and users can join, log in and connect through a corporate HTTP pro
   assert.doesNotMatch(agent.text, /secret/);
   await agent.stop();
 
-  // Format 2 added https:// to a proxy URL that had no scheme, so the `http-proxy` file does not require TLS.
+  // Release 0.2 added https:// to a proxy URL that had no scheme, so the `http-proxy` file does not require TLS.
   // Everywhere else, https:// means that the password is sent only over TLS.
   const url = `https://bob:secret@${address}`;
   const agentConfig = join(directory, 'office', 'leaf-agent.yaml');

@@ -330,8 +330,8 @@ function createTransportSelector(config: AgentConfig, { log, metrics }: Telemetr
 /** Returns the HTTP proxy to connect through, if any. Rejects with CredentialError or KeyFileError if it is invalid. */
 async function openHttpProxy({ proxyFile, root }: AgentConfig): Promise<HttpProxy | undefined> {
   const url = proxyFile === undefined ? undefined : await readSecret(proxyFile, 'URL of an HTTP proxy');
-  // In format 2, `xylem join` added https:// to a proxy URL without a scheme when it wrote this file, even though the
-  // proxy does not use TLS.
+  // In release 0.2, `xylem join` added https:// to a proxy URL without a scheme when it wrote this file, even though
+  // the proxy does not use TLS.
   const allowPlainCredentials = basename(proxyFile ?? '') === 'http-proxy';
   try {
     return url === undefined ? httpProxyFor(root) : new HttpProxy(url.reveal(), { allowPlainCredentials });

@@ -1,7 +1,7 @@
 import { LEGACY_TLS_KEYS } from '@xylem/service';
 import type { LegacyKeys } from '@xylem/service';
 
-/** Leaf agent keys of format 1. Documented in docs/reference/compatibility.md. */
+/** Leaf agent keys of 0.1. Documented in docs/reference/compatibility.md. */
 export const AGENT_LEGACY_KEYS: LegacyKeys = {
   ...LEGACY_TLS_KEYS,
   steering: {

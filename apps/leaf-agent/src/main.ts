@@ -55,7 +55,7 @@ function restart(agent: RunningAgent, config: AgentConfig): void {
 }
 
 async function startAgent(config: AgentConfig): Promise<RunningService> {
-  // With the `tls` keys of format 1, only the whole configuration supplies `identity.dir`.
+  // With the `tls` keys of 0.1, only the whole configuration supplies `identity.dir`.
   if (config.upgrade.enabled && role === undefined) return supervise(config);
   const supervision = { isTrial: role === 'trial', restart: (): void => restart(agent, config) };
   const agent: RunningAgent = await start(config, config.upgrade.enabled ? { supervision } : {});

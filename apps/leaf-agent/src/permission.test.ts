@@ -192,7 +192,7 @@ describe('an agent with a malicious root proxy', { timeout: 60_000 }, () => {
     assert.equal(code, CONNECTED);
     assert.equal((await outcomeFor(request, asked)).code, DENIED);
     await withinTestTimeout(agent.log.has({ event: 'dial.unproven', cause: 'replay' }), 'the first replay');
-    await withinTestTimeout(agent.log.has({ event: 'grant.refused', cause: 'replay' }), 'the format 1 event');
+    await withinTestTimeout(agent.log.has({ event: 'grant.refused', cause: 'replay' }), 'the 0.1 event');
     assert.deepEqual((await outcomeFor(wanted(), asked)).detail, 'replayed dial: its nonce was already used');
     lane?.fail('cancelled', 'by its user');
     await withinTestTimeout(agent.log.has({ event: 'connection.closed' }), 'the end of the connection');

@@ -94,7 +94,7 @@ it('refuses to renew a revoked identity, which can rejoin only with a token for 
     (await admin.unary(AdminService.unlock, { identity }, DEADLINE_MS)).unlocked;
   assert.equal(await unlock(), false);
   await admin.unary(AdminService.revoke, { identity, reason: 'laptop lost' }, DEADLINE_MS);
-  assert.equal(await unlock(), true, 'the format 1 method answers, and leaves the revocation in place');
+  assert.equal(await unlock(), true, 'the 0.1 method answers, and leaves the revocation in place');
   await assert.rejects(renewIdentity(directory, getEnrolmentAddresses(registry)), refusedWith('revoked'));
   await assert.rejects(enrol(t, registry, await makeToken(registry)), refusedWith('name-taken'));
   const again = await enrol(t, registry, await makeToken(registry, { name: 'a1' }));

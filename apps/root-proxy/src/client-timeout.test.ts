@@ -31,7 +31,7 @@ test(
   async () => {
     const script = fileURLToPath(import.meta.resolve('./testing/vanishing-clients.ts'));
     const { stdout } = await promisify(execFile)('unshare', ['--map-root-user', '--net', process.execPath, script]);
-    const expected = { 'slow reader': 'open', 'HTTP CONNECT': 'ECONNRESET', 'format 2 client': 'ECONNRESET' };
+    const expected = { 'slow reader': 'open', 'HTTP CONNECT': 'ECONNRESET', '0.2 client': 'ECONNRESET' };
     assert.deepEqual(JSON.parse(stdout), expected);
   },
 );

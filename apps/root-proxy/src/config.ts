@@ -96,7 +96,7 @@ const web = z
   })
   .describe('web UI settings');
 
-/** Returns the schema of an additional listener from format 1, which serves the same protocols as `listen`. */
+/** Returns the schema of an additional listener from 0.1, which serves the same protocols as `listen`. */
 function extraListener(example: string) {
   return z.strictObject({ listen: listenAddress(example).describe('additional public address') }).optional();
 }

@@ -16,13 +16,13 @@ function listeners(...input: Parameters<typeof load>): readonly (string | undefi
   return [listen, access?.listen, frontDoor?.listen];
 }
 
-test('a format 1 configuration keeps its default ports', () => {
+test('a 0.1 configuration keeps its default ports', () => {
   const defaults = ['[::]:7200', '0.0.0.0:7202', '127.0.0.1:7280'];
   assert.deepEqual(listeners('tunnel: { advertise: "p1:7200" }'), defaults);
   assert.deepEqual(listeners('', { XYLEM_TUNNEL_ADVERTISE: 'p1:7200' }), defaults);
 });
 
-test('a format 1 configuration keeps its explicit ports', () => {
+test('a 0.1 configuration keeps its explicit ports', () => {
   const file = 'tunnel: { listen: "10.0.0.1:443" }\nfrontDoor: { listen: "0.0.0.0:3128", anonymous: never }';
   assert.deepEqual(listeners(file), ['10.0.0.1:443', '0.0.0.0:7202', '0.0.0.0:3128']);
 });

@@ -6,7 +6,7 @@ const MOVE_CLIENTS =
 const KEEP_PORTS =
   'when you remove the tunnel keys, set access.listen and frontDoor.listen if clients still use ports 7202 and 7280';
 
-/** Root proxy keys of format 1. Documented in docs/reference/compatibility.md. */
+/** Root proxy keys of 0.1. Documented in docs/reference/compatibility.md. */
 export const LEGACY_KEYS: LegacyKeys = {
   ...LEGACY_TLS_KEYS,
   'tunnel.listen': { status: 'aliased', replacement: 'listen', advice: `use listen; ${KEEP_PORTS}` },
@@ -32,7 +32,7 @@ export const LEGACY_KEYS: LegacyKeys = {
 };
 
 /**
- * Returns the format 1 defaults (mainly listen addresses) for a format 1 configuration. Such a configuration is
+ * Returns the 0.1 defaults (mainly listen addresses) for a 0.1 configuration. Such a configuration is
  * recognized by `tunnel.listen` or `tunnel.advertise`: it always sets one of them, and later formats have neither.
  */
 export function legacyDefaults(used: ReadonlySet<string>): Readonly<Record<string, unknown>> {

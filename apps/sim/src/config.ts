@@ -1,5 +1,6 @@
 import { loadConfig } from '@xylem/service';
 import type { ConfigInput, ConfigResult } from '@xylem/service';
+import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';
 
 const schema = z.strictObject({
@@ -25,5 +26,5 @@ export type SimConfig = z.output<typeof schema>;
 
 export function readSimConfig(input: ConfigInput): ConfigResult<SimConfig> {
   const summary = 'Simulates deployments with faults in virtual time and checks every invariant after each step.';
-  return loadConfig({ service: 'npm run sim --', version: '0.1.0', summary, schema }, input);
+  return loadConfig({ service: 'npm run sim --', version: VERSION, summary, schema }, input);
 }

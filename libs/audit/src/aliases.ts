@@ -1,12 +1,12 @@
 import type { AuditEntry, AuditKind, AuditLog } from './types.ts';
 
-/** Events that format 1 recorded under another kind. Alerts may match either name. */
+/** Events that release 0.1 recorded under another kind. Alerts may match either name. */
 const FORMAT_1_KINDS: Partial<Record<AuditKind, AuditKind>> = {
   'identity.rivals': 'identity.locked',
   'dial.unproven': 'grant.refused',
 };
 
-/** Records each renamed event a second time under its format 1 kind, marked with `aliasOf`. */
+/** Records each renamed event a second time under its 0.1 kind, marked with `aliasOf`. */
 export function withFormat1Kinds(log: AuditLog): AuditLog {
   return {
     get healthy() {

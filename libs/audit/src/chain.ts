@@ -38,7 +38,7 @@ export function computeChainHash(previous: string, body: string): string {
 }
 
 /**
- * Appends `sequence` and `chain` to a JSON object. `time` stays the first field, because the audit search in format 2
+ * Appends `sequence` and `chain` to a JSON object. `time` stays the first field, because the audit search in 0.2
  * expects it there.
  */
 export function chainLine(previous: ChainHead, json: string): { readonly text: string; readonly head: ChainHead } {
@@ -48,7 +48,7 @@ export function chainLine(previous: ChainHead, json: string): { readonly text: s
   return { text: `${unclosed},"chain":"${chain}"}`, head: { sequence, chain } };
 }
 
-/** Parses a chained line. Returns undefined if the line has no hash, because format 2 wrote it or it is corrupt. */
+/** Parses a chained line. Returns undefined if the line has no hash, because release 0.2 wrote it or it is corrupt. */
 export function parseChainedLine(text: string): ChainedLine | undefined {
   const [, unclosed, chain] = (text.length <= MAX_LINE_CHARACTERS ? CHAINED.exec(text) : null) ?? [];
   if (unclosed === undefined || chain === undefined) return undefined;

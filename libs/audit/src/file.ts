@@ -10,7 +10,7 @@ import { AuditError } from './types.ts';
 const MODE = 0o600;
 /** Suffix of a rotated file: its rotation time in Unix milliseconds. */
 const ROTATED_SUFFIX = /^\d{13}$/;
-/** Format 1 named rotated files by their last sequence number, and never deleted them. */
+/** Release 0.1 named rotated files by their last sequence number, and never deleted them. */
 const FORMAT_1_ROTATED_SUFFIX = /^\d{12}$/;
 /** Number of rotated files (64 MiB each) to retain. A full disk would block audit writes, and therefore joins. */
 const MAX_ROTATED_FILES = 64;

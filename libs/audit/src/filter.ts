@@ -7,7 +7,7 @@ import type { AuditLine } from './wording.ts';
 export const AUDIT_TIME_FORMS = 'a duration such as 2h or 7d, or a time such as 2026-03-01 or 2026-03-01T14:30Z';
 
 const ABSOLUTE_TIME = /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?) ?(Z|UTC|[+-]\d\d:?\d\d)?)?$/;
-/** Lines of format 1 start with their sequence number. */
+/** Lines of 0.1 start with their sequence number. */
 const LINE_TIME = /^\{(?:"sequence":\d+,)?"time":"([^"]{24})"/;
 const DAYS_AGO: ReadonlyMap<string, number> = new Map([
   ['TODAY', 0],

@@ -94,8 +94,8 @@ class FileAuditLog implements AuditLog {
   }
 
   /**
-   * Resumes the hash chain after a partially written line, or after lines that format 2 wrote without a hash. A failure
-   * raises the alarm and is retried.
+   * Resumes the hash chain after a partially written line, or after lines that release 0.2 wrote without a hash. A
+   * failure raises the alarm and is retried.
    */
   async closeGap(): Promise<void> {
     const { lines, tornBytes, sha256 } = this.#file.unchained;

@@ -18,7 +18,7 @@ export type AuditKind =
   | 'identity.renewed'
   /** Two machines hold keys for the same identity. */
   | 'identity.rivals'
-  /** This is the format 1 name of `identity.rivals`, recorded as a copy of each such entry. */
+  /** This is the 0.1 name of `identity.rivals`, recorded as a copy of each such entry. */
   | 'identity.locked'
   /** An administrator revoked an identity. */
   | 'identity.revoked'
@@ -120,7 +120,7 @@ export type AuditKind =
   | 'request.denied'
   /** An agent rejected a dial from a root proxy because it lacked valid proof that a user requested it. */
   | 'dial.unproven'
-  /** This is the format 1 name of `dial.unproven`, recorded as a copy of each such entry. */
+  /** This is the 0.1 name of `dial.unproven`, recorded as a copy of each such entry. */
   | 'grant.refused'
   /** An agent rejected a member list that no registry had signed. */
   | 'gossip.refused'

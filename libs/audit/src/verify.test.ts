@@ -12,11 +12,11 @@ import { searchAudit } from './search.ts';
 import type { AuditEntry } from './types.ts';
 import { verifyAudit } from './verify.ts';
 
-/** Three lines written by a format 1 registry. */
+/** Three lines written by a 0.1 registry. */
 const FORMAT_1 = readFileSync(join(import.meta.dirname, 'fixtures/format-1.audit'), 'utf8');
 const WRITER = { service: 'registry', instance: 'r1', onAlarm: () => undefined };
 const entry = (subject: string): AuditEntry => ({ kind: 'user.put', actor: 'user/admin', subject, outcome: 'done' });
-const format2 = (count: number): string => `${formatAuditLine(0, WRITER, entry('user/two'))}\n`.repeat(count);
+const unchained = (count: number): string => `${formatAuditLine(0, WRITER, entry('user/two'))}\n`.repeat(count);
 
 let directory = '';
 let path = '';
@@ -43,7 +43,7 @@ async function verify(expected?: string) {
 
 const SOUND = { firstSequence: 1, lost: 0, unchained: 0, restarts: 0, faults: [] };
 
-test('the chain of format 1 continues across restarts and rotation', async () => {
+test('the chain of 0.1 continues across restarts and rotation', async () => {
   writeFileSync(`${path}.000000000003`, FORMAT_1);
   await write(2);
   await write(3, { maxFileBytes: 1 });
@@ -51,8 +51,8 @@ test('the chain of format 1 continues across restarts and rotation', async () =>
   assert.deepEqual(await verify(), { ...SOUND, lines: 9, last: 9 });
 });
 
-test('format 2 lines between chained lines are counted, and later changes to them are detected', async () => {
-  writeFileSync(path, FORMAT_1 + format2(2_000));
+test('lines of 0.2 between chained lines are counted, and later changes to them are detected', async () => {
+  writeFileSync(path, FORMAT_1 + unchained(2_000));
   await write(1);
   assert.deepEqual(await verify(), { ...SOUND, lines: 5, last: 5, unchained: 2_000 });
   edit((lines) => lines.with(5, lines[5]?.replace('user/two', 'user/eve') ?? ''));
@@ -61,16 +61,16 @@ test('format 2 lines between chained lines are counted, and later changes to the
   assert.deepEqual((await verify()).faults, [4]);
 });
 
-test('the chain restarts after a whole file of format 2', async () => {
+test('the chain restarts after a whole file of 0.2', async () => {
   writeFileSync(`${path}.000000000003`, FORMAT_1);
-  writeFileSync(`${path}.1700000000000`, format2(3));
-  writeFileSync(path, format2(2));
+  writeFileSync(`${path}.1700000000000`, unchained(3));
+  writeFileSync(path, unchained(2));
   await write(1);
   assert.deepEqual(await verify(), { ...SOUND, lines: 5, last: 2, unchained: 5, restarts: 1 });
 });
 
 test('unchained lines at the end are never reported as verified', async () => {
-  writeFileSync(path, FORMAT_1 + format2(2));
+  writeFileSync(path, FORMAT_1 + unchained(2));
   assert.deepEqual(await verify(), { ...SOUND, lines: 3, last: 3, unchained: 2, faults: [4] });
 });
 
@@ -78,7 +78,7 @@ for (const [what, change, faults] of [
   ['changed', (lines) => lines.with(1, lines[1]?.replace('u1', 'u9') ?? ''), [2]],
   ['removed', (lines) => lines.toSpliced(1, 1), [2]],
   ['repeated', (lines) => lines.toSpliced(1, 0, lines[0] ?? ''), [2]],
-  ['inserted without a hash', (lines) => lines.toSpliced(1, 0, format2(1).trim()), [2]],
+  ['inserted without a hash', (lines) => lines.toSpliced(1, 0, unchained(1).trim()), [2]],
   ['stripped of its hash', (lines) => lines.with(1, lines[1]?.replace(/,"sequence".*/, '}') ?? ''), [2, 3]],
 ] as const satisfies readonly (readonly [string, (lines: string[]) => string[], readonly number[]])[]) {
   test(`a line that was ${what} is a fault`, async () => {
@@ -109,7 +109,7 @@ test('a line torn by a crash counts as lost, and a missing line feed loses nothi
   assert.deepEqual(await verify(), { ...SOUND, lines: 5, last: 5, lost: 1 });
 });
 
-test('search finds format 1 lines, also in files that format 1 rotated', async () => {
+test('search finds 0.1 lines, also in files that release 0.1 rotated', async () => {
   writeFileSync(`${path}.000000000003`, FORMAT_1);
   writeFileSync(path, FORMAT_1);
   const { lines } = await searchAudit('r1', path, {
@@ -122,7 +122,7 @@ test('search finds format 1 lines, also in files that format 1 rotated', async (
   assert.deepEqual(lines, [FORMAT_1.split('\n')[1], FORMAT_1.split('\n')[1]]);
 });
 
-test('renamed events are also recorded under their format 1 kinds', async () => {
+test('renamed events are also recorded under their 0.1 kinds', async () => {
   const log = await openAudit({ file: path, ...WRITER, onEntry: () => undefined });
   for (const kind of ['identity.rivals', 'dial.unproven', 'user.put'] as const) log.record({ ...entry('x'), kind });
   await log.close();

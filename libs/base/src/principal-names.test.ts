@@ -20,7 +20,7 @@ test('user names may be e-mail addresses in any letter case', () => {
   }
 });
 
-test('an escaped user name is valid in format 2, reversible, and not available as a name', () => {
+test('an escaped user name is valid in 0.2, reversible, and not available as a name', () => {
   assert.equal(escapeUserName('a_27b'), 'a_27b');
   for (const name of ["o'brien@x.com", 'a+b_27', 'a+_5f']) {
     const escaped = escapeUserName(name);

@@ -2,7 +2,7 @@
 
 const MAX_USER_LENGTH = 128;
 const MAX_GROUP_LENGTH = 512;
-/** Matches the user names that releases of formats 1 and 2 accept. */
+/** Matches the user names that releases 0.1 and 0.2 accept. */
 const BASIC_USER = /^[a-z0-9._@-]+$/;
 const BASIC_GROUP = /^(?!__)[A-Za-z0-9._@/+: -]{1,128}$/;
 /**
@@ -37,10 +37,10 @@ export function normalizeUserName(text: string): string | undefined {
 }
 
 /**
- * Escapes a user name so that it contains only characters that format 2 accepts. User records and the canonical policy
- * store the escaped form.
+ * Escapes a user name so that it contains only characters that release 0.2 accepts. User records and the canonical
+ * policy store the escaped form.
  *
- * Without escaping, a format 2 component would drop the user's record, including the groups that deny rules match, or
+ * Without escaping, a 0.2 component would drop the user's record, including the groups that deny rules match, or
  * reject the whole policy because of one group member's name.
  */
 export function escapeUserName(name: string): string {
@@ -73,7 +73,7 @@ export function normalizeGroupName(text: string): string | undefined {
     : name;
 }
 
-/** Whether format 2 accepts this group name. */
+/** Whether release 0.2 accepts this group name. */
 export function isBasicGroupName(name: string): boolean {
   return BASIC_GROUP.test(name);
 }

@@ -167,7 +167,7 @@ export class Lane implements DialTransport {
     return this.#isClosed ? Promise.resolve() : (this.#done ??= Promise.withResolvers()).promise;
   }
 
-  /** Whether the peer sends heartbeats, so that a long silence indicates a dead peer. Format 2 clients send none. */
+  /** Whether the peer sends heartbeats, so that a long silence indicates a dead peer. Clients of 0.2 send none. */
   get peerSendsHeartbeats(): boolean {
     return this.#peerSendsHeartbeats;
   }

@@ -6,10 +6,11 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 
 export interface Release {
+  /** The version, such as `0.2`. */
   readonly name: string;
   /** A commit or a tag. */
   readonly ref: string;
-  /** Format of its stored data. Services of format 2 and later work with each other, but differ in features. */
+  /** Format of its stored data. Services of the same format work with each other, but differ in features. */
   readonly format: number;
 }
 

@@ -1,7 +1,7 @@
 import { BinaryReader, WireType } from '@bufbuild/protobuf/wire';
 
 /**
- * A decoded message that may contain fields that only format 1 sends. Their field numbers are now reserved, so the
+ * A decoded message that may contain fields that only 0.1 sends. Their field numbers are now reserved, so the
  * decoder stores them as unknown fields, keyed by tag.
  */
 interface Decoded {
@@ -12,12 +12,12 @@ function unknownField({ _unknownFields: fields }: Decoded, field: number): reado
   return fields?.[(field << 3) | WireType.LengthDelimited] ?? [];
 }
 
-/** Returns the `sources` of a format 1 AddTokenRequest. Ignoring them would create a token that works from anywhere. */
+/** Returns the `sources` of a 0.1 AddTokenRequest. Ignoring them would create a token that works from anywhere. */
 export function format1TokenSources(request: Decoded): readonly string[] {
   return unknownField(request, 5).map((bytes) => new BinaryReader(bytes).string());
 }
 
-/** Whether an Open frame has the `proof` of a format 1 client. */
+/** Whether an Open frame has the `proof` of a 0.1 client. */
 export function isFormat1Open(open: Decoded): boolean {
   return unknownField(open, 6).length > 0;
 }

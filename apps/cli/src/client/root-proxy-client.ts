@@ -56,7 +56,7 @@ function readLogin(directory: string): FileTlsSource {
 /** Logins whose certificate format has been checked. Parsing a certificate costs more than the rest of a warm dial. */
 const currentFormatLogins = new WeakSet<TlsMaterial>();
 
-/** Throws a CommandError if the login has expired or uses a format 1 certificate. */
+/** Throws a CommandError if the login has expired or uses a 0.1 certificate. */
 export function assertLoggedIn(tls: FileTlsSource): void {
   const overMs = Date.now() - tls.notAfterMs();
   const material = tls.current();

@@ -1,6 +1,7 @@
 /** `npm run model` runs the model test of access. It exits with 1 on a disagreement, and with 2 on a usage error. */
 import { errorMessage } from '@xylem/base';
 import { loadConfig } from '@xylem/service';
+import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';
 import { DEADLINE_MS } from './driver/channel.ts';
 import { canCreateAccounts } from './driver/nodes.ts';
@@ -52,7 +53,7 @@ async function main(config: z.output<typeof schema>): Promise<boolean> {
 const summary =
   "Compares every access path of a real deployment with the manual's rules. By default, it runs every opening and seed 1.";
 const input = { argv: process.argv.slice(2), env: {} };
-const outcome = loadConfig({ service: 'npm run model --', version: '0.1.0', summary, schema }, input);
+const outcome = loadConfig({ service: 'npm run model --', version: VERSION, summary, schema }, input);
 if (outcome.kind === 'shown') {
   console.log(outcome.text);
 } else if (outcome.kind !== 'loaded' || !canCreateAccounts()) {

@@ -8,7 +8,7 @@ import { hasIdentity, parseJoinToken } from '@xylem/pki';
 import { joinFleet } from '@xylem/api';
 import { JoinedDeployment } from '../support/joined-deployment.ts';
 
-const release = findRelease('format 2');
+const release = findRelease('0.2');
 
 test(
   `${release.name} joins with a fleet token as a client, and refuses it as a registry`,

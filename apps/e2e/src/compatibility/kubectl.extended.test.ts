@@ -11,7 +11,7 @@ const POLICY = `rules:
   - { name: kubernetes, allow: [tester], leaves: [old], kubernetesGroups: [developers] }
 `;
 
-const release = findRelease('format 2');
+const release = findRelease('0.2');
 
 test(`A89: an agent of ${release.name} grants nothing for kubernetesGroups`, { timeout: 400_000 }, async (t) => {
   const released = await releaseCommand(release);

@@ -28,7 +28,7 @@ async function listReachable(root: string, site: string): Promise<readonly strin
   return (await Promise.all(attempts)).flat();
 }
 
-const release = findRelease('format 2');
+const release = findRelease('0.2');
 
 test(`A71: no component of ${release.name} ignores a label rule`, { timeout: 400_000 }, async (t) => {
   const [released, current] = [await releaseCommand(release), xylemCommand()];

@@ -16,7 +16,7 @@ const POLICY = `rules:
   - { name: sensitive, allow: [everyone], leaves: ['*'], nodes: [db], mfa: 10m }
 `;
 
-const release = findRelease('format 2');
+const release = findRelease('0.2');
 
 test(`${release.name} refuses dials and logins that need a second factor`, { timeout: 300_000 }, async (t) => {
   const [released, current] = [await releaseCommand(release), xylemCommand()];

@@ -1,4 +1,4 @@
-/** Every release from format 2 on works with this checkout, in every combination of client and services. */
+/** Every release from 0.2 on works with this checkout, in every combination of client and services. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { EVENT } from '@xylem/service';

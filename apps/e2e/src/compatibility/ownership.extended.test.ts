@@ -159,60 +159,56 @@ async function populate(site: CompatibilityDeployment, user: User, port: string)
 }
 
 for (const store of ['the embedded store', 'etcd']) {
-  test(
-    `after an upgrade from dc621306 on ${store}, everything belongs to its owner`,
-    { timeout: 900_000 },
-    async (t) => {
-      const release = findRelease('dc621306');
-      const [etcd, sshd] = [store === 'etcd' ? await startEtcd() : undefined, await startSshd()];
-      const site = await CompatibilityDeployment.create(await releaseCommand(release), release.format, etcd?.endpoint);
-      t.after(() => site.close().then(() => Promise.all([etcd?.dispose(), sshd.dispose()])));
-      const addresses = [await freeAddress(), await freeAddress()];
-      const [alicePort = '', bobPort = ''] = addresses.map((address) => address.split(':')[1]);
-      const [alice, bob, boss] = [new User(site, 'alice'), new User(site, 'bob'), new User(site, 'boss')];
-      await startServices(site, sshd, [alicePort, bobPort]);
-      await boss.add();
-      writeFileSync(join(sshd.directory, 'authorities'), await boss.run(['ssh-authority', 'shell.berlin']));
-      const [approved, pending] = await Promise.all([populate(site, alice, alicePort), populate(site, bob, bobPort)]);
-      await boss.run(['access', 'approve', approved]);
-      const recoveryCode = await alice.addFactor();
-      const before = await Promise.all([alice.belongings(), bob.belongings()]);
-      for (const [index, { hasFactor, ...lists }] of before.entries()) {
-        assert.equal(hasFactor, OWNERS[index] === 'alice');
-        for (const [kind, list] of Object.entries(lists)) assert.equal(list.length, 1, `${OWNERS[index]}: ${kind}`);
-      }
-      const recording = `/${String(before[0].recordings[0])}.cast`;
+  test(`after an upgrade from 0.3 on ${store}, everything belongs to its owner`, { timeout: 900_000 }, async (t) => {
+    const release = findRelease('0.3');
+    const [etcd, sshd] = [store === 'etcd' ? await startEtcd() : undefined, await startSshd()];
+    const site = await CompatibilityDeployment.create(await releaseCommand(release), release.format, etcd?.endpoint);
+    t.after(() => site.close().then(() => Promise.all([etcd?.dispose(), sshd.dispose()])));
+    const addresses = [await freeAddress(), await freeAddress()];
+    const [alicePort = '', bobPort = ''] = addresses.map((address) => address.split(':')[1]);
+    const [alice, bob, boss] = [new User(site, 'alice'), new User(site, 'bob'), new User(site, 'boss')];
+    await startServices(site, sshd, [alicePort, bobPort]);
+    await boss.add();
+    writeFileSync(join(sshd.directory, 'authorities'), await boss.run(['ssh-authority', 'shell.berlin']));
+    const [approved, pending] = await Promise.all([populate(site, alice, alicePort), populate(site, bob, bobPort)]);
+    await boss.run(['access', 'approve', approved]);
+    const recoveryCode = await alice.addFactor();
+    const before = await Promise.all([alice.belongings(), bob.belongings()]);
+    for (const [index, { hasFactor, ...lists }] of before.entries()) {
+      assert.equal(hasFactor, OWNERS[index] === 'alice');
+      for (const [kind, list] of Object.entries(lists)) assert.equal(list.length, 1, `${OWNERS[index]}: ${kind}`);
+    }
+    const recording = `/${String(before[0].recordings[0])}.cast`;
 
-      await site.stop();
-      site.program = xylemCommand();
-      for (const service of ['registry', 'root-proxy', 'leaf-agent'] as const) await site.start(service);
-      assert.deepEqual(await Promise.all([alice.belongings(), bob.belongings()]), before);
-      for (const port of [alicePort, bobPort]) await pollUntilMatch(() => echoAt(port), /^echoed$/);
-      assert.match(await (await alice.fetchRecordings(recording)).text(), /by alice/);
-      assert.equal((await bob.fetchRecordings(recording)).status, 404);
-      assert.equal(await alice.run(['connect', 'vault.berlin:80'], 'approved'), 'approved');
-      assert.equal(await bob.status(['connect', 'vault.berlin:80']), DENIED);
-      await boss.run(['access', 'approve', pending]);
-      await alice.run(['mfa', 'verify', '--code-file', '-'], recoveryCode);
-      await bob.run(bob.login);
-      assert.equal(await bob.run(['connect', 'vault.berlin:80'], 'approved later'), 'approved later');
-      assert.match(await bob.shell('echo again'), /^again/m);
-      const bobs = await bob.belongings();
-      assert.equal(bobs.recordings.length, 2, 'a new login sees the recordings from before and after the upgrade');
+    await site.stop();
+    site.program = xylemCommand();
+    for (const service of ['registry', 'root-proxy', 'leaf-agent'] as const) await site.start(service);
+    assert.deepEqual(await Promise.all([alice.belongings(), bob.belongings()]), before);
+    for (const port of [alicePort, bobPort]) await pollUntilMatch(() => echoAt(port), /^echoed$/);
+    assert.match(await (await alice.fetchRecordings(recording)).text(), /by alice/);
+    assert.equal((await bob.fetchRecordings(recording)).status, 404);
+    assert.equal(await alice.run(['connect', 'vault.berlin:80'], 'approved'), 'approved');
+    assert.equal(await bob.status(['connect', 'vault.berlin:80']), DENIED);
+    await boss.run(['access', 'approve', pending]);
+    await alice.run(['mfa', 'verify', '--code-file', '-'], recoveryCode);
+    await bob.run(bob.login);
+    assert.equal(await bob.run(['connect', 'vault.berlin:80'], 'approved later'), 'approved later');
+    assert.match(await bob.shell('echo again'), /^again/m);
+    const bobs = await bob.belongings();
+    assert.equal(bobs.recordings.length, 2, 'a new login sees the recordings from before and after the upgrade');
 
-      await site.administer('users', 'rm', 'alice');
-      const successor = new User(site, 'alice', 'successor');
-      await successor.add();
-      const nothing = { sshKeys: [], hasFactor: false, requests: [], published: [], recordings: [] };
-      assert.deepEqual(await successor.belongings(), nothing);
-      assert.equal((await successor.fetchRecordings(recording)).status, 404);
-      assert.equal(await successor.status(['connect', 'vault.berlin:80']), DENIED);
-      assert.equal(await successor.run(['connect', 'web.berlin:80'], 'by name'), 'by name');
-      await assert.rejects(successor.shell('true'), /Permission denied/);
-      assert.equal(await alice.status(['connect', 'web.berlin:80']), DENIED);
-      assert.equal((await alice.fetchRecordings()).status, 401);
-      await pollUntilMatch(() => echoAt(alicePort), /ECONNREFUSED/);
-      assert.deepEqual([await bob.belongings(), await echoAt(bobPort)], [bobs, 'echoed']);
-    },
-  );
+    await site.administer('users', 'rm', 'alice');
+    const successor = new User(site, 'alice', 'successor');
+    await successor.add();
+    const nothing = { sshKeys: [], hasFactor: false, requests: [], published: [], recordings: [] };
+    assert.deepEqual(await successor.belongings(), nothing);
+    assert.equal((await successor.fetchRecordings(recording)).status, 404);
+    assert.equal(await successor.status(['connect', 'vault.berlin:80']), DENIED);
+    assert.equal(await successor.run(['connect', 'web.berlin:80'], 'by name'), 'by name');
+    await assert.rejects(successor.shell('true'), /Permission denied/);
+    assert.equal(await alice.status(['connect', 'web.berlin:80']), DENIED);
+    assert.equal((await alice.fetchRecordings()).status, 401);
+    await pollUntilMatch(() => echoAt(alicePort), /ECONNREFUSED/);
+    assert.deepEqual([await bob.belongings(), await echoAt(bobPort)], [bobs, 'echoed']);
+  });
 }

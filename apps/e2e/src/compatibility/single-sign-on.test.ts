@@ -1,9 +1,9 @@
-/** A format 2 single sign-on configuration keeps working while clients, root proxies and registries are upgraded. */
+/** A 0.2 single sign-on configuration keeps working while clients, root proxies and registries are upgraded. */
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { LocalOidcProvider, readReleases, releaseCommand, simulateBrowserLogin } from '@xylem/testkit';
+import { LocalOidcProvider, findRelease, releaseCommand, simulateBrowserLogin } from '@xylem/testkit';
 import { JoinedDeployment } from '../support/joined-deployment.ts';
 import { startCliLogin, startWebLogin } from '../support/single-sign-on.ts';
 import type { PendingCliLogin } from '../support/single-sign-on.ts';
@@ -26,8 +26,8 @@ async function assertWebLogin(proxy: string): Promise<void> {
   assert.equal(status, 200, text);
 }
 
-test('single sign-on works across format 2 and the current version', { timeout: 240_000 }, async (t) => {
-  const released = await releaseCommand(readReleases().find(({ format }) => format === 2) ?? assert.fail());
+test('single sign-on works across 0.2 and the current version', { timeout: 240_000 }, async (t) => {
+  const released = await releaseCommand(findRelease('0.2'));
   const groups: string[] = [];
   const client = { redirect_uris: ['http://127.0.0.1/callback', 'http://127.0.0.1/signed-in'] };
   const provider = await LocalOidcProvider.start(groups, { client });
@@ -43,7 +43,7 @@ test('single sign-on works across format 2 and the current version', { timeout: 
   deployment.program = released;
   const releasedProxy = (await deployment.startProxy('p2')).addresses.public;
 
-  // These groups make the ID token larger than a format 2 registry accepts.
+  // These groups make the ID token larger than a 0.2 registry accepts.
   groups.push(...Array.from({ length: 200 }, () => randomUUID()));
   await assertCliLogin(await startCliLogin(t, deployment, currentProxy, { command: released }));
   await assertWebLogin(releasedProxy);

@@ -34,7 +34,7 @@ rules:
 /** Creates users, agents, a revocation, two policy versions and an unused token with the released version. */
 async function populate(site: CompatibilityDeployment, isEmbedded: boolean): Promise<{ pin: string; token: string }> {
   const { format, addresses } = site;
-  // Format 1's embedded store always listened; this keeps it off the default port.
+  // Release 0.1's embedded store always listened; this keeps it off the default port.
   await site.start('registry', format === 1 && isEmbedded ? ['--store-listen', addresses.store] : []);
   site.write('p1.token', await site.administer('tokens', 'add', '--role', 'proxy'));
   await site.start('root-proxy');
@@ -107,7 +107,7 @@ export function testStoredData(release: Release, store: 'the embedded store' | '
     assert.deepEqual(await visibleState(site), before);
 
     if (release.format === 1) {
-      // Certificates of format 1 logins are not accepted, so users log in once more, with the same password and pin.
+      // Certificates of 0.1 logins are not accepted, so users log in once more, with the same password and pin.
       assert.match((await site.tryXylem(['connect', 'web.berlin:80'])).err, /run: xylem login/);
       await site.xylem(site.login('alice', pin));
     }

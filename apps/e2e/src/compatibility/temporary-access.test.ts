@@ -30,7 +30,7 @@ async function listReachable(root: string, site: string): Promise<readonly strin
   return (await Promise.all(attempts)).flat();
 }
 
-const release = findRelease('format 2');
+const release = findRelease('0.2');
 
 test(`${release.name} grants nothing from temporary rules`, { timeout: 300_000 }, async (t) => {
   const [released, current] = [await releaseCommand(release), xylemCommand()];

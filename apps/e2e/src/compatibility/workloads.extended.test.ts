@@ -1,4 +1,4 @@
-/** Tests that a format 2 registry on the same store grants workloads nothing, and preserves their records. */
+/** Tests that a 0.2 registry on the same store grants workloads nothing, and preserves their records. */
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -9,7 +9,7 @@ import { renewIdentity } from '@xylem/api';
 import { joinByIdToken } from '@xylem/api/workloads';
 import { JoinedDeployment } from '../support/joined-deployment.ts';
 
-const release = findRelease('format 2');
+const release = findRelease('0.2');
 
 test(
   `${release.name} renews no workload's certificate, and keeps service accounts`,

@@ -1,4 +1,4 @@
-/** Tests web apps with real processes: alongside format 2 components, after a restore, and with grpcurl. */
+/** Tests web apps with real processes: alongside 0.2 components, after a restore, and with grpcurl. */
 import assert from 'node:assert/strict';
 import { execFile, execFileSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -15,7 +15,7 @@ import type { TestContext } from 'node:test';
 import { promisify } from 'node:util';
 import { xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
-import { installCondaPackage, readReleases, releaseCommand } from '@xylem/testkit';
+import { installCondaPackage, findRelease, releaseCommand } from '@xylem/testkit';
 import { parseDocument } from 'yaml';
 import { JoinedDeployment } from '../support/joined-deployment.ts';
 import { pollUntilMatch, Machine } from '../support/machine.ts';
@@ -43,7 +43,7 @@ async function openApp(proxy: string, app: string, token: string): Promise<strin
   return `${response.statusCode} ${await text(response)}`;
 }
 
-test('a format 2 root proxy serves the apps without options, and never the others', LIMIT, async (t) => {
+test('a 0.2 root proxy serves the apps without options, and never the others', LIMIT, async (t) => {
   const policy = `apps:
   plain.apps.example: web.berlin:80
   url.apps.example: http://web.berlin:80
@@ -64,9 +64,9 @@ ${RULES}`;
   ];
   await deployment.startRegistry();
   const current = (await deployment.startProxy('current')).addresses.public;
-  deployment.program = await releaseCommand(readReleases().find(({ format }) => format === 2) ?? assert.fail());
+  deployment.program = await releaseCommand(findRelease('0.2'));
   const released = (await deployment.startProxy('released')).addresses.public;
-  // The format 2 agent reaches the current root proxy through the format 2 root proxy.
+  // The 0.2 agent reaches the current root proxy through the 0.2 root proxy.
   await deployment.joinAgent('berlin', 'a1', released);
   await deployment.startAgent('berlin', 'a1', released, { nodes });
   deployment.program = xylemCommand();

@@ -16,7 +16,7 @@ import { after, before, test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { childEnvironment, openConnect } from '@xylem/harness';
-import { readReleases, releaseCommand, startSshd } from '@xylem/testkit';
+import { findRelease, releaseCommand, startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
 import { JoinedDeployment } from '../support/joined-deployment.ts';
 import { NamespaceSite } from './namespace-site.ts';
@@ -236,8 +236,8 @@ test('A76: a rule for every node grants no address or DNS name', async () => {
   );
 });
 
-test('A76: a format 2 agent refuses the dials that a subnet rule could deny', LONG, async () => {
-  const program = await releaseCommand(readReleases().find(({ format }) => format === 2) ?? assert.fail());
+test('A76: a 0.2 agent refuses the dials that a subnet rule could deny', LONG, async () => {
+  const program = await releaseCommand(findRelease('0.2'));
   const joinFlags = ['--node', 'lab=10.0.0.200:7', '--node', 'db=10.0.0.10:5432'];
   const old = await startSite('old', { program, joinFlags });
   assert.equal(await dial('db.old:5432'), 'old 10.0.0.10 5432');

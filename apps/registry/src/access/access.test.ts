@@ -330,14 +330,14 @@ describe('a deny rule for an SSO group', () => {
     assert.deepEqual(await reachable(t, 'interns', { untilMs: 1 }), ['db', 'web']);
   });
 
-  it('applies to a login at a format 2 registry, if that would have dropped the group', async (t) => {
+  it('applies to a login at a 0.2 registry, if that would have dropped the group', async (t) => {
     assert.deepEqual(await reachable(t, 'R&D', {}), ['db', 'web']);
     assert.deepEqual(await reachable(t, 'R&D', { complete: undefined }), ['web']);
     assert.deepEqual(await reachable(t, 'interns', { complete: undefined }), ['db', 'web']);
   });
 });
 
-test('a user record with new kinds of names stays valid for a format 2 registry', async (t) => {
+test('a user record with new kinds of names stays valid for a 0.2 registry', async (t) => {
   const { users, store } = await openBench(t, { name: 'embedded store', open: embedded });
   const [name, groups] = ["o'brien@example.com", ['CN=Ops,OU=G', 'R&D', 'contractors', 'ü'.repeat(46)]];
   await users.put({ ...ALICE, name, groups }, ADMIN);

@@ -112,8 +112,8 @@ export class RegistryAuthorizer {
 
   /** Authorizes a Session stream. Only a root proxy may open one, under the name in its certificate. */
   session(peer: StreamPeer): SessionIdentity {
-    // Reject format 1 root proxies by their certificate, because the hello message does not reveal the format. Newer
-    // root proxies replace a format 1 certificate before they connect.
+    // Reject 0.1 root proxies by their certificate, because the hello message does not reveal the release. Newer
+    // root proxies replace a 0.1 certificate before they connect.
     if (isFormat1Certificate(peer.certificate)) return { kind: 'denied', detail: upgradeRequiredMessage('root proxy') };
     try {
       return { kind: 'proxy', proxy: this.proxy('/xylem.registry.v1.RegistryService/Session', peer) };

@@ -6,7 +6,7 @@ function load(...argv: string[]) {
   return loadRegistryConfig({ argv: ['--id=r2', '--store-kind=embedded', '--store-data-dir=/data', ...argv], env: {} });
 }
 
-test('the identity of a registry that joined in format 1 is ignored with a warning', () => {
+test('the identity of a registry that joined in 0.1 is ignored with a warning', () => {
   const outcome = load('--identity-dir=/id', '--identity-token-file=/token', '--identity-enrol=r1:7101');
   assert.ok(outcome.kind === 'loaded');
   assert.equal(outcome.warnings?.filter((line) => line.includes('registries no longer join')).length, 3);

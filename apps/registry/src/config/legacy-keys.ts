@@ -3,7 +3,7 @@ import type { LegacyKeys } from '@xylem/service';
 
 const NO_JOIN = 'registries no longer join, because they get their certificates from the shared store; remove it';
 
-/** Registry keys of format 1. Documented in docs/reference/compatibility.md. */
+/** Registry keys of 0.1. Documented in docs/reference/compatibility.md. */
 export const REGISTRY_LEGACY_KEYS: LegacyKeys = {
   ...LEGACY_TLS_KEYS,
   'identity.dir': { status: 'ignored', reason: NO_JOIN },

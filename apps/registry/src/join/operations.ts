@@ -52,7 +52,7 @@ const renewBody = z.strictObject({
   signature: z.base64().min(1).max(MAX_SIGNATURE_TEXT),
 });
 
-/** Format 1 authenticated renewals by a TLS client certificate. */
+/** Release 0.1 authenticated renewals by a TLS client certificate. */
 const format1RenewBody = z.strictObject({ generation: z.int(), request: certificateRequest });
 
 const JOIN_SHAPE =

@@ -278,7 +278,7 @@ function passkeysRoute(deps: LoginRouteDeps): EnrolmentRoute {
       if ((add ?? remove) !== undefined) await deps.logins.mfa.authorizeFactorChange(user, accessToken, 'passkey');
       if (remove !== undefined) await passkeys.remove(user, remove);
       if (add !== undefined) {
-        // Respond with an error status, because the web UI of a format 2 root proxy displays only error messages.
+        // Respond with an error status, because the web UI of a 0.2 root proxy displays only error messages.
         const message = `To finish adding the passkey, run: xylem passkeys approve ${await passkeys.propose(user, add.name, add.response)}`;
         throw new RegistryRequestError('approval-required', message);
       }

@@ -21,7 +21,7 @@ const factorRecord = z.object({
 });
 
 /**
- * A user's authenticator app and recovery codes. They are stored apart from the user, because a format 2 registry drops
+ * A user's authenticator app and recovery codes. They are stored apart from the user, because a 0.2 registry drops
  * unknown fields when it rewrites a user.
  */
 export type FactorRecord = z.output<typeof factorRecord>;

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { userKey } from '@xylem/pki';
 import { ACCOUNT_PATH, PASSKEYS_PATH } from '@xylem/api';
-import { changeRecords, openUserBench, readAsFormat2 } from '../testing/user-bench.ts';
+import { changeRecords, openUserBench, readAsOldRegistry } from '../testing/user-bench.ts';
 import { embedded } from '../testing/world.ts';
 
 test('A109: /v1/passkeys refuses what /v1/account refuses, also at a registry whose mirror is behind', async (t) => {
@@ -17,7 +17,7 @@ test('A109: /v1/passkeys refuses what /v1/account refuses, also at a registry wh
   assert.deepEqual(await removePasskey(), [200, 200]);
   t.mock.method(registry.authority.store.mirror, 'handleWatchEvent', () => undefined);
 
-  const record = await readAsFormat2(store, 'alice');
+  const record = await readAsOldRegistry(store, 'alice');
   const invitation = { purpose: 'reset', hash: '0'.repeat(64), expiresAtMs: Date.now() + 60_000 };
   await changeRecords(store, { [userKey('alice')]: { ...record, invitation } });
   assert.deepEqual(await removePasskey(), [403, 403]);

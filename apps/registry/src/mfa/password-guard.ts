@@ -18,7 +18,7 @@ export interface PasswordGuardDeps {
 const SWEEP_DELAY_MS = 500;
 
 /**
- * Marks the password hash of every user who must present a second factor. A format 2 registry on the same store does
+ * Marks the password hash of every user who must present a second factor. A 0.2 registry on the same store does
  * not support second factors and would accept the password alone. Marking prevents this, because such a registry
  * rejects every password for a marked hash. Returns a function that stops the guard.
  */

@@ -6,7 +6,7 @@ import { admin } from '@xylem/wire/admin';
 import { RegistryAuthorizer } from '../api/authorizer.ts';
 import fixture from './fixtures/format-1.json' with { type: 'json' };
 
-test('a root proxy with a format 1 certificate is refused with the upgrade step', () => {
+test('a root proxy with a 0.1 certificate is refused with the upgrade step', () => {
   const audit = { record: () => undefined };
   const authorizer = new RegistryAuthorizer({
     domain: 'xylem.internal',
@@ -24,10 +24,10 @@ test('a root proxy with a format 1 certificate is refused with the upgrade step'
   };
   const session = authorizer.session(peer);
   assert.ok(session.kind === 'denied');
-  assert.match(session.detail, /format 1.*install the current xylem release/);
+  assert.match(session.detail, /0\.1.*install the current xylem release/);
 });
 
-test('the fields that only format 1 clients send are recognised', () => {
+test('the fields that only 0.1 clients send are recognised', () => {
   const request = Buffer.concat([Buffer.from([0x2a, 10]), Buffer.from('10.0.0.0/8')]);
   assert.deepEqual(format1TokenSources(admin.AddTokenRequest.decode(request)), ['10.0.0.0/8']);
   assert.equal(isFormat1Open(carry.Open.decode(Buffer.from([0x32, 0]))), true);

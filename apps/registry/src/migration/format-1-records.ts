@@ -43,7 +43,7 @@ export const addRevoked: RecordConversion = ({ key, value, lease }) => {
 };
 
 /**
- * Makes the changes that format 1 would misread: removes registry enrolment and re-encodes tokens that have source
+ * Makes the changes that release 0.1 would misread: removes registry enrolment and re-encodes tokens that have source
  * ranges.
  */
 export const retireFormat1: RecordConversion = ({ key, value, lease }) => {

@@ -20,7 +20,7 @@ const format1Trust = z.object({
   roots: z.array(format1Root).refine((roots) => roots.filter(({ state }) => state === 'active').length === 1),
 });
 
-/** The CA record of format 1. It has no private keys: those are files on the registry that created the CA. */
+/** The CA record of 0.1. It has no private keys: those are files on the registry that created the CA. */
 export type Format1Trust = z.output<typeof format1Trust>;
 
 /** Returns undefined for a record of another format. */

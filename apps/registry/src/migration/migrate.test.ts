@@ -189,7 +189,7 @@ test('a rotation that was only prepared starts over', async (t) => {
   await assertMigrated(store, 1);
 });
 
-test('source ranges of a format 1 token are still enforced', async (t) => {
+test('source ranges of a 0.1 token are still enforced', async (t) => {
   const store = await embedded(t);
   const restricted = { expiresAtMs: Date.now() + HOUR_MS, sources: ['10.0.0.0/8'] };
   const registry = await (await deploy(t, store, { [OPEN_TOKEN]: restricted })).start();
@@ -198,10 +198,10 @@ test('source ranges of a format 1 token are still enforced', async (t) => {
   await assert.rejects(enrol(t, registry, token), /may not be used from 127\.0\.0\.1/);
   const stored = (await readAllRecords(store)).get(OPEN_TOKEN) ?? '';
   assert.deepEqual(decodeToken(stored)?.sources, { ranges: ['10.0.0.0/8'], matchesRelay: true });
-  assert.equal(JSON.parse(stored).expiresAtMs, 0, 'a format 2 registry sees it as expired');
+  assert.equal(JSON.parse(stored).expiresAtMs, 0, 'a 0.2 registry sees it as expired');
 });
 
-test('a format 1 certificate renews only with the key on record', async (t) => {
+test('a 0.1 certificate renews only with the key on record', async (t) => {
   const older = { key: 'f'.repeat(64), issuedAtMs: 1 };
   const { directory, start } = await deploy(t, await embedded(t), { [identityKey('leaf/berlin/agent/a1')]: older });
   await assert.rejects(
@@ -210,7 +210,7 @@ test('a format 1 certificate renews only with the key on record', async (t) => {
   );
 });
 
-test('a renewal by a format 1 service reports the required upgrade to the service and the operator', async (t) => {
+test('a renewal by a 0.1 service reports the required upgrade to the service and the operator', async (t) => {
   const registry = await startRegistryWithCa(t, 'r1', await embedded(t));
   const answer = await sendRaw(registry, post('/v1/renew', JSON.stringify({ generation: 1, request: 'x' })));
   assert.deepEqual([answer.status, readErrorCode(answer)], [503, 'upgrade-required']);

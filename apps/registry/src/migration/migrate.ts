@@ -16,7 +16,7 @@ export interface MigrationOptions {
   readonly records: RegistryStore;
   /** The directory in which the pre-migration backup is written. */
   readonly dataDir: string;
-  /** Format 1's `authority.dir`. It is only read. */
+  /** Release 0.1's `authority.dir`. It is only read. */
   readonly authorityDir: string;
   readonly log: Log;
 }
@@ -32,9 +32,9 @@ const MAX_ATTEMPTS = 20;
  * interrupt, to repeat, and to run on several registries concurrently. The steps are:
  *
  * 1. Validate and back up. Nothing is written before both succeed.
- * 2. Add fields that format 1 ignores, in batches.
- * 3. Put the CA keys into the CA record. This one write switches the format; no format 2 registry starts before it.
- * 4. Remove or convert the data that only format 1 needs. This repeats at each start until the store has a format
+ * 2. Add fields that release 0.1 ignores, in batches.
+ * 3. Put the CA keys into the CA record. This one write switches the format; no newer registry starts before it.
+ * 4. Remove or convert the data that only 0.1 needs. This repeats at each start until the store has a format
  * stamp.
  *
  * Rejects with an OperatingError or a StoreDownError.

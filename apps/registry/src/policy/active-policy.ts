@@ -214,7 +214,7 @@ export class ActivePolicy {
   user(name: string): UserRecord | undefined {
     const record = this.#usersByName.get(name);
     if (record === undefined || record.createdAtMs !== undefined) return record;
-    // A format 2 registry drops the creation time, which tells a user's access requests from those of a predecessor.
+    // A 0.2 registry drops the creation time, which tells a user's access requests from those of a predecessor.
     const state = decodeUserState(this.#mirror.get(userStateKey(name)) ?? '');
     const createdAtMs = state?.isRemoved === true ? state.revokedBeforeMs : state?.createdAtMs;
     return { ...record, createdAtMs };

@@ -8,7 +8,7 @@ import { TOTP } from 'otpauth';
 import { factorKey, pendingPasskeyKey } from '../mfa/factor-record.ts';
 import { userStateKey } from '../users/user-state-record.ts';
 import { readAllRecords } from '../testing/records.ts';
-import { changeRecords, eventually, openUserBench, readAsFormat2 } from '../testing/user-bench.ts';
+import { changeRecords, eventually, openUserBench, readAsOldRegistry } from '../testing/user-bench.ts';
 import { embedded } from '../testing/world.ts';
 
 const POLICY = `rules:
@@ -19,14 +19,14 @@ type Bench = Awaited<ReturnType<typeof openUserBench>>;
 
 /** Each removes alice and adds another user of that name, with the same password. */
 const REPLACEMENTS: Record<string, (bench: Bench, store: RecordStore) => Promise<void>> = {
-  'this registry, and a format 2 registry rewrites the new user': async ({ call, putUser }, store) => {
+  'this registry, and a 0.2 registry rewrites the new user': async ({ call, putUser }, store) => {
     await call(AdminService.removeUser, { name: 'alice' });
     await putUser('alice');
-    await changeRecords(store, { [userKey('alice')]: await readAsFormat2(store, 'alice') });
+    await changeRecords(store, { [userKey('alice')]: await readAsOldRegistry(store, 'alice') });
   },
-  'a format 2 registry': async (_, store) => {
+  'a 0.2 registry': async (_, store) => {
     const removal = { identity: 'user/alice', beforeMs: Date.now(), reason: 'the user was removed' };
-    const successor = await readAsFormat2(store, 'alice');
+    const successor = await readAsOldRegistry(store, 'alice');
     await changeRecords(store, { [userKey('alice')]: successor, [revocationKey('user/alice')]: removal });
   },
 };
@@ -75,7 +75,7 @@ test('a user whom an older registry added under a reused name keeps the authenti
   const createdAtMs = Date.now() + 1;
   const totp = { secret: 'A'.repeat(32), lastStep: 0, addedAtMs: createdAtMs + 1 };
   await changeRecords(store, {
-    [userKey('alice')]: { ...(await readAsFormat2(store, 'alice')), createdAtMs },
+    [userKey('alice')]: { ...(await readAsOldRegistry(store, 'alice')), createdAtMs },
     [factorKey('alice')]: { totp, recoveryCodes: [], failures: {} },
   });
   await eventually(async () => (await readAllRecords(store)).get(userStateKey('alice')) !== before);

@@ -8,7 +8,7 @@ import { readCanonicalPolicy, readPolicy } from '@xylem/policy';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import { DOMAIN } from '../testing/enrolment.ts';
-import { changeRecords, eventually, openUserBench, readAsFormat2 } from '../testing/user-bench.ts';
+import { changeRecords, eventually, openUserBench, readAsOldRegistry } from '../testing/user-bench.ts';
 import { embedded } from '../testing/world.ts';
 import { encodePolicyParts } from './temporary-rules.ts';
 import { withUnconfirmedGroups } from './unconfirmed-groups.ts';
@@ -23,7 +23,7 @@ async function openBench(t: TestContext, policy: string) {
     bench.call(AdminService.checkPolicy, { user: 'alice', leaf: 'berlin', node, port: 22, groups: [] });
   const signOn = async (groups: string[], untilMs: number, fields: object = { complete: true }): Promise<void> => {
     const external = { issuer: 'https://id.example', subject: 'a', groups, untilMs, ...fields };
-    await changeRecords(store, { [userKey('alice')]: { ...(await readAsFormat2(store, 'alice')), external } });
+    await changeRecords(store, { [userKey('alice')]: { ...(await readAsOldRegistry(store, 'alice')), external } });
   };
   return { ...bench, check, signOn };
 }
@@ -43,7 +43,7 @@ test('A107: requireMfa for a single sign-on group still covers an SSH key and a 
 
   await signOn(['web'], 1);
   await eventually(async () => (await logInBySsh()).accessToken !== '');
-  // The second sign-on was recorded by a format 2 registry, which omits a group such as Ops=1.
+  // The second sign-on was recorded by a 0.2 registry, which omits a group such as Ops=1.
   for (const lapse of [() => signOn(['ops'], 1), () => signOn([], 1, {})]) {
     await lapse();
     await assert.rejects(logInBySsh(), /a second factor is required/);

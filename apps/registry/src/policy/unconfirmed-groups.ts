@@ -56,7 +56,7 @@ export function withUnconfirmedGroups(policy: Policy): Policy {
 export class UnconfirmedGroups {
   readonly #byGroup = new Map<string, string[]>();
   /**
-   * The `unconfirmed:` groups of rules that name a group which a format 2 registry would omit when it records a login.
+   * The `unconfirmed:` groups of rules that name a group which a 0.2 registry would omit when it records a login.
    */
   readonly #ifIncomplete: string[] = [];
   /** The allow rules among them, by `unconfirmed:` group. */

@@ -79,7 +79,7 @@ export class PublicationService {
     if (!parsed.ok) throw new RegistryRequestError('invalid', parsed.problem);
     const { leaf, node, port } = parsed.target;
     if (port === 0) throw new RegistryRequestError('invalid', `a port is required, for example ${node}.${leaf}:80`);
-    // Format 2 registries cannot read a user record that has such a name.
+    // Registries of 0.2 cannot read a user record that has such a name.
     if (node.includes('.'))
       throw new RegistryRequestError('invalid', `cannot publish the DNS name ${node}; list it as a node of the agent`);
     const places = this.#placesFor(this.#buildQuery(user, parsed.target));

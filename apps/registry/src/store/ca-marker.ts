@@ -40,7 +40,7 @@ function findCaFiles(dataDir: string): readonly string[] {
 
 function holdsCredentials(directory: string): boolean {
   try {
-    // Also look for individual files. A copy that followed symbolic links has no `current` link, and format 1 kept its
+    // Also look for individual files. A copy that followed symbolic links has no `current` link, and 0.1 kept its
     // CA keys in authority/roots.
     return hasIdentity(directory) || ['identity.json', 'roots'].some((name) => existsSync(join(directory, name)));
   } catch {

@@ -65,8 +65,8 @@ export async function changeRecords(
   await records.commit({ compares: [], steps }).finally(() => records.close());
 }
 
-/** Returns a user's stored record with only the fields that a format 2 registry keeps when it rewrites one. */
-export async function readAsFormat2(store: RecordStore, user: string): Promise<object> {
+/** Returns a user's stored record with only the fields that a 0.2 registry keeps when it rewrites one. */
+export async function readAsOldRegistry(store: RecordStore, user: string): Promise<object> {
   const records = openRegistryStore(store, () => undefined);
   const { record } = await records.read(userKey(user), JSON.parse).finally(() => records.close());
   const { name, groups, password, external, sshKeys, passkeys, published, disabled, changedBy } = record;

@@ -18,7 +18,7 @@ import { AdminService, admin } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import { userStateKey } from './user-state-record.ts';
 import { DOMAIN } from '../testing/enrolment.ts';
-import { changeRecords, eventually, openUserBench, readAsFormat2 } from '../testing/user-bench.ts';
+import { changeRecords, eventually, openUserBench, readAsOldRegistry } from '../testing/user-bench.ts';
 import { embedded } from '../testing/world.ts';
 
 const POLICY = `admins: [alice]
@@ -116,18 +116,18 @@ test('only a user who can log in again is told to', async (t) => {
   assert.deepEqual(await readRefusal(), askAdministrator);
 });
 
-test('a login survives a rewrite by a format 2 registry, but not a user that such a registry disables', async (t) => {
+test('a login survives a rewrite by a 0.2 registry, but not a user that such a registry disables', async (t) => {
   const { store, withoutRevocation, listAllowed } = await openLoggedIn(t);
   const all = await listAllowed();
-  await withoutRevocation({ [userKey('alice')]: await readAsFormat2(store, 'alice') });
+  await withoutRevocation({ [userKey('alice')]: await readAsOldRegistry(store, 'alice') });
   assert.deepEqual(await listAllowed(), all);
-  await withoutRevocation({ [userKey('alice')]: { ...(await readAsFormat2(store, 'alice')), disabled: true } });
+  await withoutRevocation({ [userKey('alice')]: { ...(await readAsOldRegistry(store, 'alice')), disabled: true } });
   assert.deepEqual(await listAllowed(), []);
 });
 
 test('a login from before the upgrade does not work for a user who was added long after it was issued', async (t) => {
   const { store, withoutRevocation, listAllowed } = await openLoggedIn(t);
-  const successor = { ...(await readAsFormat2(store, 'alice')), createdAtMs: Date.now() + 3_600_000 };
+  const successor = { ...(await readAsOldRegistry(store, 'alice')), createdAtMs: Date.now() + 3_600_000 };
   await withoutRevocation({ [userKey('alice')]: successor, [userStateKey('alice')]: undefined });
   assert.deepEqual(await listAllowed(), []);
 });

@@ -6,7 +6,7 @@ import { LOGINS_PATH } from '@xylem/api';
 import { AdminService } from '@xylem/wire/admin';
 import { USER_STATES_PREFIX, userStateKey } from './user-state-record.ts';
 import { readAllRecords, writeRawRecords } from '../testing/records.ts';
-import { changeRecords, eventually, openUserBench, readAsFormat2 } from '../testing/user-bench.ts';
+import { changeRecords, eventually, openUserBench, readAsOldRegistry } from '../testing/user-bench.ts';
 import { STORES, embedded } from '../testing/world.ts';
 
 async function readState(store: RecordStore, name: string) {
@@ -22,7 +22,7 @@ for (const kind of STORES) {
     const { id } = await readState(store, 'alice');
     await before.registry.kill();
     await changeRecords(store, { [userStateKey('alice')]: undefined });
-    const template = await readAsFormat2(store, 'alice');
+    const template = await readAsOldRegistry(store, 'alice');
     const names = Array.from({ length: 150 }, (_, index) => `user${index}`);
     await writeRawRecords(store, new Map(names.map((name) => [userKey(name), JSON.stringify({ ...template, name })])));
     const stored = await readAllRecords(store);
@@ -41,13 +41,13 @@ for (const kind of STORES) {
   });
 }
 
-test('an ID survives every change, also by a format 2 registry, and passes to no other user', async (t) => {
+test('an ID survives every change, also by a 0.2 registry, and passes to no other user', async (t) => {
   const store = await embedded(t);
   const { putUser, call, findUser } = await openUserBench(t, store);
   await putUser('alice');
   const ids = [(await readState(store, 'alice')).id];
   assert.match(ids[0], /^[0-9a-f]{32}$/);
-  await changeRecords(store, { [userKey('alice')]: await readAsFormat2(store, 'alice') });
+  await changeRecords(store, { [userKey('alice')]: await readAsOldRegistry(store, 'alice') });
   await putUser('alice', { disabled: true });
   await putUser('alice');
   await call(AdminService.resetUser, { name: 'alice', ttlSeconds: 0 });
@@ -63,11 +63,11 @@ test('an ID survives every change, also by a format 2 registry, and passes to no
   await expectNewId();
 
   // Older registries remove the user and add another, too quickly for this registry to see the name unused.
-  const old = await readAsFormat2(store, 'alice');
+  const old = await readAsOldRegistry(store, 'alice');
   await changeRecords(store, { [userKey('alice')]: { ...old, createdAtMs: Date.now() } });
   await expectNewId();
   const removal = { identity: 'user/alice', beforeMs: Date.now(), reason: 'the user was removed' };
-  const recreated = await readAsFormat2(store, 'alice');
+  const recreated = await readAsOldRegistry(store, 'alice');
   await changeRecords(store, { [userKey('alice')]: recreated, [revocationKey('user/alice')]: removal });
   await expectNewId();
 

@@ -10,7 +10,7 @@ import {
 import * as z from 'zod';
 
 const ENCODED_GROUP = 'b64:';
-/** The longest group name whose encoded form is a valid format 2 group name. */
+/** The longest group name whose encoded form is a valid 0.2 group name. */
 export const MAX_ENCODED_GROUP_BYTES = 93;
 
 /** Placeholder for the password hash until the user has chosen a password. No password matches it. */
@@ -114,7 +114,7 @@ export type Invitation = z.output<typeof invitation>;
 /** A stored user. Timestamps are in Unix milliseconds. */
 export type UserRecord = z.output<typeof userRecord>;
 
-/** Encodes a user, escaping names so that a format 2 registry on the same store preserves the record and its groups. */
+/** Encodes a user, escaping names so that a 0.2 registry on the same store preserves the record and its groups. */
 export function encodeUser(record: UserRecord): string {
   const password = record.password && encodePassword(record.password);
   return JSON.stringify({

@@ -14,7 +14,7 @@ import type { UserRecord } from './user-record.ts';
 
 export const USER_STATES_PREFIX = `${AUTHORITY_PREFIX}user-states/`;
 
-/** The reason that every release gives when it removes a user. It is the only trace that a format 2 registry leaves. */
+/** The reason that every release gives when it removes a user. It is the only trace that a 0.2 registry leaves. */
 export const REMOVAL_REASON = 'the user was removed';
 
 const MS_PER_SECOND = 1_000;
@@ -77,7 +77,7 @@ export function resolveUserState(records: UserRecords, nowMs: number): UserState
   };
 }
 
-/** A format 2 registry neither records nor preserves the creation time. The last removal of the name stands in for it. */
+/** A 0.2 registry neither records nor preserves the creation time. The last removal of the name stands in for it. */
 function findCreationTime(user: UserRecord, { state, revocation }: UserRecords): number {
   if (user.createdAtMs !== undefined) return user.createdAtMs;
   const removedAtMs = revocation?.reason === REMOVAL_REASON ? revocation.beforeMs : 0;

@@ -114,7 +114,7 @@ function listLeftovers(
   if (stored.user === undefined) return all;
   if (stored.state === undefined || stored.state.id === state.id)
     return state.revokedBeforeMs > (stored.state?.revokedBeforeMs ?? 0) ? [pendingPasskeyKey(name)] : [];
-  // An older registry replaced the user, who may have enrolled since. Only format 2 leaves the old factors behind.
+  // An older registry replaced the user, who may have enrolled since. Only 0.2 leaves the old factors behind.
   const { totp } = factors ?? {};
   const areFactorsOwn = totp === undefined ? record.createdAtMs !== undefined : totp.addedAtMs > state.createdAtMs;
   return areFactorsOwn ? [pendingPasskeyKey(name)] : all;

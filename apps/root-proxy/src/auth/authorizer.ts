@@ -123,7 +123,7 @@ export class DialAuthorizer {
     const isAppsNew = areRulesNew || appsWithOptions !== this.#appsText;
     if (!isAppsNew && groupsText === this.#groupsText) return false;
     this.#groupsText = groupsText;
-    // A format 2 registry forwards user names in their escaped, stored form.
+    // A 0.2 registry forwards user names in their escaped, stored form.
     this.#groups = new Map(groups.map((entry) => [unescapeUserName(entry.user), entry.groups]));
     this.#changed();
     if (areRulesNew) this.#read(update);

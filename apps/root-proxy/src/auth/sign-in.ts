@@ -168,7 +168,7 @@ export class WebSignIn {
   }
 
   /**
-   * Sends one single sign-on request to a registry. Resolves to undefined if a format 2 registry lacks the endpoint.
+   * Sends one single sign-on request to a registry. Resolves to undefined if a 0.2 registry lacks the endpoint.
    */
   async #send(path: string, request: object, address: string): Promise<unknown> {
     try {

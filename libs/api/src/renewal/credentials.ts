@@ -142,7 +142,7 @@ async function renewExpired({ onEvent, folder }: CredentialOptions, renewer: Ren
       if (!(error instanceof EnrolmentError)) throw error;
       const detail = error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`;
       const isFormat1 = !error.final && isFormat1Certificate(readIdentityDirectory(folder.directory).material.cert);
-      const hint = isFormat1 ? '; this identity is from format 1: upgrade the registry first' : '';
+      const hint = isFormat1 ? '; this identity is from release 0.1: upgrade the registry first' : '';
       onEvent({ kind: error.final ? 'renewal-refused' : 'renewal-failed', detail: `${detail}${hint}` });
       if (error.final) return false;
     }
@@ -158,8 +158,8 @@ function describeUnusableIdentity(directory: string): string | undefined {
   if (!hasIdentity(directory)) return 'none';
   const { facts, material } = readIdentityDirectory(directory);
   if (Date.now() >= facts.notAfterMs) return `expired at ${new Date(facts.notAfterMs).toISOString()}`;
-  // Peers verify signed statements against the root alone, without the intermediate CA of format 1.
-  return isFormat1Certificate(material.cert) ? 'is from format 1 and the registry refused to renew it' : undefined;
+  // Peers verify signed statements against the root alone, without the intermediate CA of 0.1.
+  return isFormat1Certificate(material.cert) ? 'is from release 0.1 and the registry refused to renew it' : undefined;
 }
 
 /** Returns the message of a retryable join failure. Throws for any other failure. */

@@ -7,7 +7,7 @@ import * as z from 'zod';
 import { csrKeyFingerprint } from '@xylem/pki';
 import type { LoginMethods } from '../joining/enrolment-exchange.ts';
 
-/** HTTP path for logging in with an ID token that the client obtained itself, as in format 2. */
+/** HTTP path for logging in with an ID token that the client obtained itself, as in 0.2. */
 export const ID_TOKEN_LOGIN_PATH = '/v1/login/oidc';
 export const SIGN_ON_START_PATH = '/v1/login/oidc/start';
 export const SIGN_ON_FINISH_PATH = '/v1/login/oidc/finish';
@@ -93,7 +93,7 @@ function readAuthorizationResponse(query: URLSearchParams): Record<string, strin
   );
 }
 
-/** Sends a request to a registry. Resolves with undefined if the registry is of format 2 and lacks the path. */
+/** Sends a request to a registry. Resolves with undefined if the registry runs 0.2 and lacks the path. */
 export type SignOnTransport<Answer> = (path: string, body: object) => Promise<Answer | undefined>;
 
 export interface SingleSignOnOptions extends Omit<SignOnStartRequest, 'salt'> {
@@ -115,7 +115,7 @@ const providerFailure = z
   .catch({ message: 'the request to the OpenID provider failed' });
 
 /**
- * One single sign-on attempt. During a rolling upgrade either step may reach a format 2 registry, and the client then
+ * One single sign-on attempt. During a rolling upgrade either step may reach a 0.2 registry, and the client then
  * does that step itself. Methods reject with the errors of the transport, or with a SingleSignOnError.
  */
 export class SingleSignOnFlow {
@@ -165,7 +165,7 @@ export class SingleSignOnFlow {
 }
 
 async function discoverPublicClient({ provider, request }: SingleSignOnOptions, salt: string) {
-  // Load the library lazily, because only a format 2 registry makes it necessary.
+  // Load the library lazily, because only a 0.2 registry makes it necessary.
   const oidc = await import('openid-client');
   const url = new URL(provider.issuer);
   // Registries allow http issuers only on loopback. Check again here instead of trusting the response.

@@ -62,7 +62,7 @@ export function decodeIdentity(text: string): IdentityRecord | undefined {
   const notAfterMs = asInteger(fields?.['notAfterMs']);
   const trust = asInteger(fields?.['trust']);
   const address = asString(fields?.['address']) ?? '';
-  // `lock` is the name in format 1, whose registries may still write to the same etcd during an upgrade.
+  // `lock` is the name in 0.1, whose registries may still write to the same etcd during an upgrade.
   const revoked = decodeIdentityRevocation(fields?.['revoked'] ?? fields?.['lock']);
   if (identity === undefined || key === undefined || previousKey === undefined || root === undefined) return undefined;
   if (generation === undefined || issuedAtMs === undefined || notAfterMs === undefined) return undefined;

@@ -11,7 +11,7 @@ export interface CertificateRenewalRequest {
   readonly identity: string;
   /** Key fingerprint and validity of the presented certificate, which is authentic but may have expired. */
   readonly presented: { readonly key: string; readonly issuedAtMs: number; readonly notAfterMs: number };
-  /** The certificate was signed by a format 1 intermediate CA, which is trusted only for the key on record. */
+  /** The certificate was signed by a 0.1 intermediate CA, which is trusted only for the key on record. */
   readonly isFormat1?: boolean;
   /** Fingerprint of the key to certify. */
   readonly key: string;
@@ -23,7 +23,7 @@ export interface CertificateRenewalRequest {
 const MAX_CLAIMED_GENERATION = 2 ** 40;
 /**
  * The identity record of an agent that joined with an ID token has this prefix and the token's owner in place of a key
- * fingerprint. No certificate matches such a record, so format 2 registries also refuse to renew it.
+ * fingerprint. No certificate matches such a record, so 0.2 registries also refuse to renew it.
  */
 export const WORKLOAD_KEY_PREFIX = 'workload:';
 const REJOIN = 'create a token for this name (xylem tokens add --name) and join again';
@@ -60,7 +60,7 @@ export function decideRenewal(
   if (request.isFormat1 === true && presented.key !== record?.key) {
     return rejectEnrolment(
       'replaced',
-      'the format 1 certificate is not the latest one issued to this identity',
+      'the certificate from release 0.1 is not the latest one issued to this identity',
       REJOIN,
     );
   }

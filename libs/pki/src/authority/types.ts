@@ -29,7 +29,7 @@ export interface TokenSources {
   /** One or more CIDR ranges. */
   readonly ranges: readonly string[];
   /**
-   * Whether the address of a relaying root proxy also matches. Set for format 1 tokens, because format 1 registries saw
+   * Whether the address of a relaying root proxy also matches. Set for 0.1 tokens, because 0.1 registries saw
    * only that address.
    */
   readonly matchesRelay: boolean;

@@ -1,10 +1,10 @@
 import { X509Certificate } from 'node:crypto';
 import { pemToDer } from './pem.ts';
 
-/** Format 1 issued every certificate through an intermediate CA with this name. Later formats sign with the root. */
+/** Release 0.1 issued every certificate through an intermediate CA with this name. Later ones sign with the root. */
 const INTERMEDIATE_NAME = 'CN=Xylem intermediate CA of ';
 
-/** Whether a certificate (PEM or DER) was issued by a format 1 registry. Does not verify it. */
+/** Whether a certificate (PEM or DER) was issued by a 0.1 registry. Does not verify it. */
 export function isFormat1Certificate(certificate: string | Uint8Array | undefined): boolean {
   try {
     return certificate !== undefined && new X509Certificate(certificate).issuer.startsWith(INTERMEDIATE_NAME);
@@ -13,7 +13,7 @@ export function isFormat1Certificate(certificate: string | Uint8Array | undefine
   }
 }
 
-/** Returns the intermediate CA of a format 1 chain if a root in `trustPem` signed it, as PEM. */
+/** Returns the intermediate CA of a 0.1 chain if a root in `trustPem` signed it, as PEM. */
 export function findTrustedIntermediate(chainPem: string, trustPem: string): string | undefined {
   const [leaf, der] = pemToDer(chainPem);
   if (der === undefined || !isFormat1Certificate(leaf)) return undefined;

@@ -1,7 +1,7 @@
 /**
  * Encodes expiring allow rules in a leaf policy for agents that lack the capability `rule-requirements`.
  *
- * A format 2 agent rejects a whole policy that has an unknown key, which would block all dials to its leaf cluster. The
+ * A 0.2 agent rejects a whole policy that has an unknown key, which would block all dials to its leaf cluster. The
  * expiry is therefore encoded in `leaves`. Normally, every rule in a leaf policy names the agent's own leaf cluster; an
  * expiring rule names `until-<Unix milliseconds>` instead. A current agent decodes the original rule. An older agent
  * treats it as a rule for another leaf cluster, so the rule grants nothing.

@@ -40,7 +40,7 @@ describe('apps in a policy', () => {
     });
   });
 
-  it('with options are sent apart from the canonical policy, which format 2 must be able to read', () => {
+  it('with options are sent apart from the canonical policy, which release 0.2 must be able to read', () => {
     const policy = parse(POLICY);
     assert.deepEqual(JSON.parse(canonicalPolicy(policy)).apps, {
       'old.example': 'wiki.berlin:3000',

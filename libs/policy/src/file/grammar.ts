@@ -70,7 +70,7 @@ function parseSubject(text: string): PolicyParseResult<Subject> {
   return failure(`invalid subject ${quoteUntrusted(text)}; write user:NAME, group:NAME or everyone${hint}`);
 }
 
-/** A subject of a rule. `anonymous`, which format 1 accepted, matches no users and yields undefined. */
+/** A subject of a rule. `anonymous`, which release 0.1 accepted, matches no users and yields undefined. */
 export function parseRuleSubject(text: string): PolicyParseResult<Subject | undefined> {
   return lowerCase(text) === 'anonymous' ? success(undefined) : parseSubject(text);
 }
@@ -168,7 +168,7 @@ export function formatAppTarget({ node, leaf, port }: Target): string {
   return `${node}.${leaf}:${port}`;
 }
 
-/** Formats a subject, escaping user names so that format 2 can read them. */
+/** Formats a subject, escaping user names so that release 0.2 can read them. */
 export function formatSubject(subject: Subject): string {
   switch (subject.kind) {
     case 'user':

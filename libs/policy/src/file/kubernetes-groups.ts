@@ -1,8 +1,8 @@
 /**
  * The `kubernetesGroups` key of a rule: its syntax, and its encoding in the canonical form.
  *
- * Format 2 rejects a whole policy that has an unknown key, so the canonical form replaces the rule's target with node
- * patterns of the form `xylem-k8s-<index>-<hex>-**`, which carry the groups and match no real node. The rule therefore
+ * Release 0.2 rejects a whole policy that has an unknown key, so the canonical form replaces the rule's target with
+ * node patterns of the form `xylem-k8s-<index>-<hex>-**`, which carry the groups and match no real node. The rule therefore
  * grants nothing on an older component.
  */
 import { isKubernetesSystemName, KUBERNETES_NODE } from '../rules/kubernetes.ts';

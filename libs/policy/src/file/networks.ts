@@ -1,7 +1,7 @@
 /**
  * The `networks` key of a rule: its syntax, and its encoding in the canonical form.
  *
- * Format 2 rejects a whole policy that has an unknown key, so the canonical form carries a rule's networks as node
+ * Release 0.2 rejects a whole policy that has an unknown key, so the canonical form carries a rule's networks as node
  * patterns of the form `xylem-net-<index>-<text>-**`, which match no real node. An older component therefore grants
  * nothing for them. It cannot tell which of its nodes are inside a network, so a rule that restricts a network also gets
  * the pattern `***`, which makes an older component apply the restriction to every node.
@@ -59,7 +59,7 @@ export function encodeNetworkTargets({ effect, targets }: Pick<Rule, 'effect' | 
   return [...nodes, ...chunks, ...(effect === 'allow' ? [] : [{ node: EVERY_NODE, ports: fallbackPorts(networks) }])];
 }
 
-/** Returns the ports of all targets, or undefined for every port if format 2 could not read the list. */
+/** Returns the ports of all targets, or undefined for every port if release 0.2 could not read the list. */
 function fallbackPorts(targets: readonly TargetPattern[]): TargetPattern['ports'] {
   if (targets.some(({ ports }) => ports === undefined)) return undefined;
   const all = normalizePorts(targets.flatMap(({ ports = [] }) => ports));

@@ -106,7 +106,7 @@ describe('a policy document', () => {
   });
 });
 
-describe('a format 1 policy', () => {
+describe('a 0.1 policy', () => {
   it('may name anonymous, which matches no users and causes a warning', () => {
     const outcome = readPolicy(`admins: [alice]
 rules:
@@ -125,7 +125,8 @@ rules:
       outcome.warnings.map((warning) => warning.split(',')[0]),
       ['rule public: "anonymous" matches no users', 'rule vault: "anonymous" matches no users'],
     );
-    // Format 2 rejects the `anonymous` subject and rules without subjects, so the canonical policy must omit the rule.
+    // Release 0.2 rejects the `anonymous` subject and rules without subjects, so the canonical policy must omit the
+    // rule.
     assert.doesNotMatch(canonicalPolicy(outcome.policy), /anonymous|public/);
   });
 

@@ -116,7 +116,7 @@ describe('names in a policy', () => {
     assert.match(problemsOf('admins: [group:CN=Ops,OU=G]'), /quote a name that contains commas/);
   });
 
-  it('may be e-mail addresses, which the canonical form spells as format 2 requires', () => {
+  it('may be e-mail addresses, which the canonical form spells as 0.2 requires', () => {
     const policy = distributed(`groups: {out: [first+tag@example.com]}
 rules: [${ALLOW_ALL}, {name: r, deny: [group:out, Sean.O'Brien@example.com], leaves: ['*'], nodes: [db]}]`);
     assert.equal(allows(policy, 22, "sean.o'brien@example.com"), false);

@@ -52,8 +52,8 @@ export function findMfaDenial(
 /**
  * Encodes a policy for agents and root proxies that lack the capability `rule-requirements`.
  *
- * Format 2 rejects a whole policy that has an unknown key. A rule with `mfa` is therefore sent as a deny rule with the
- * extra leaf cluster pattern `xylem-mfa-<seconds>-<until>-*`. An older component denies exactly the dials that need a
+ * Release 0.2 rejects a whole policy that has an unknown key. A rule with `mfa` is therefore sent as a deny rule with
+ * the extra leaf cluster pattern `xylem-mfa-<seconds>-<until>-*`. An older component denies exactly the dials that need a
  * second factor, and a current component decodes the original rule. The encoding omits `publish`, which has no effect
  * in such a rule, and `logins`; see `addMfaLoginRules`.
  */

@@ -11,7 +11,7 @@ import { joinService, skipRegistryJoin } from './join.ts';
 import type { LegacyJoinFlags } from './join.ts';
 import { FORMAT_1_COMMANDS, GLOBAL_OPTIONS, LEGACY_COMMANDS } from './names.ts';
 
-/** Registers the hidden commands and options of format 1. Call it after all current commands are registered. */
+/** Registers the hidden commands and options of 0.1. Call it after all current commands are registered. */
 export function addLegacyCommands(program: Command, terminal: Terminal): void {
   program.command('agent', { hidden: true }).description('deprecated; use xylem join');
   addJoinCommands(program, terminal);

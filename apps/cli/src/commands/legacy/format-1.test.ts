@@ -84,7 +84,7 @@ before(async () => {
     generation: 1,
   });
   assert.equal((await administer('policy', 'set', file('policy.yaml', POLICY))).status, 0);
-  // A format 1 token has no role or address after the secret.
+  // A 0.1 token has no role or address after the secret.
   const [bareToken = ''] = (await token('--leaf', 'berlin')).split('/');
   await services.start('leaf-agent', {
     ...printedKeys(await joinAgent('a1', 'a1', bareToken)),
@@ -108,7 +108,7 @@ after(async () => {
   rmSync(tempDir, { recursive: true, force: true });
 });
 
-describe('format 1 listeners', () => {
+describe('the listeners of 0.1', () => {
   it('login --access sends later commands to the access port', async () => {
     const client = readFileSync(join(tempDir, '.config', 'xylem', 'client.yaml'), 'utf8');
     assert.deepEqual(z.object({ root: z.unknown() }).parse(parse(client)).root, [access]);
@@ -136,7 +136,7 @@ describe('format 1 listeners', () => {
   });
 });
 
-describe('format 1 commands', () => {
+describe('the commands of 0.1', () => {
   it('agent join protects another identity without spending the token, and refuses a used token', async () => {
     const secret = await token('--leaf', 'berlin');
     const refused = await joinAgent('a2', 'a1', secret);

@@ -3,7 +3,7 @@ import { fetchIdentities } from '../../client/admin-lists.ts';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
 
 /**
- * Implements `identities unlock`, which explains how a revoked identity can rejoin. As in format 1, it exits with
+ * Implements `identities unlock`, which explains how a revoked identity can rejoin. As in 0.1, it exits with
  * status 68 if the identity is not revoked.
  */
 export async function explainUnlock(registry: Registry, identity: string): Promise<string> {

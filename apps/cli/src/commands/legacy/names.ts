@@ -1,4 +1,4 @@
-/** Commands and options of the format 1 CLI that remain supported. See docs/reference/compatibility.md. */
+/** Commands and options of the 0.1 CLI that remain supported. See docs/reference/compatibility.md. */
 
 /** Hidden commands, with the warning that each prints on stderr. */
 export const LEGACY_COMMANDS = {
@@ -9,7 +9,7 @@ export const LEGACY_COMMANDS = {
   'identities unlock': 'is no longer needed and has no effect',
 } as const;
 
-/** Format 1 accepted these options after every command, whether or not the command used them. */
+/** Release 0.1 accepted these options after every command, whether or not the command used them. */
 export const GLOBAL_OPTIONS = [
   { flags: '--root <host:port>', repeatable: true },
   { flags: '--identity-dir <directory>', repeatable: false },
@@ -18,7 +18,7 @@ export const GLOBAL_OPTIONS = [
   { flags: '--config <file>', repeatable: false },
 ] as const;
 
-/** Format 1 commands that must accept all GLOBAL_OPTIONS and --version. This also applies to their subcommands. */
+/** Commands of 0.1 that must accept all GLOBAL_OPTIONS and --version. This also applies to their subcommands. */
 export const FORMAT_1_COMMANDS = [
   'agent',
   'audit',

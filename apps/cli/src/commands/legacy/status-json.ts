@@ -8,7 +8,7 @@ interface DialCounts {
 
 const NO_DIALS: DialCounts = { dials: 0, wastedDials: 0 };
 
-/** Adds the fields that `status --json` had in format 1: `stamp`, and each agent's `dials` and `wastedDials`. */
+/** Adds the fields that `status --json` had in 0.1: `stamp`, and each agent's `dials` and `wastedDials`. */
 export function withFormat1Fields(matrix: StatusMatrix, response: access.GetStatusResponse): object {
   const counts = new Map<string, DialCounts>();
   for (const { leaf, agent, pool } of response.proxies.flatMap(({ tunnels }) => tunnels)) {

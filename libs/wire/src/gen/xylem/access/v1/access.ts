@@ -91,7 +91,7 @@ export interface GetStatusResponse {
     | undefined;
   /** Unix time in milliseconds at the responding root proxy. */
   clockMs: bigint;
-  /** `revision` under its format 1 name, for clients that read JSON. */
+  /** `revision` under its 0.1 name, for clients that read JSON. */
   stamp?: Stamp | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -403,9 +403,9 @@ export interface SearchAuditRequest {
   beforeMs: bigint;
   /** The search may stop once it has found this many lines. */
   enough: number;
-  /** Returns only lines from this Unix time in milliseconds on. Format 2 ignores this field, so clients filter again. */
+  /** Returns only lines from this Unix time in milliseconds on. Release 0.2 ignores this field, so clients filter again. */
   afterMs: bigint;
-  /** Returns only lines by or about this user. Empty means all users. Format 2 ignores this field too. */
+  /** Returns only lines by or about this user. Empty means all users. Release 0.2 ignores this field too. */
   user: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }

@@ -7672,7 +7672,7 @@ export const AdminServiceService = {
     responseDeserialize: (value: Buffer): RevokeResponse => RevokeResponse.decode(value),
   },
   /**
-   * Exists for format 1 clients and has no effect. To let a revoked identity join again, create a token that
+   * Exists for 0.1 clients and has no effect. To let a revoked identity join again, create a token that
    * names it.
    */
   unlock: {
@@ -7814,7 +7814,7 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
    */
   revoke: handleUnaryCall<RevokeRequest, RevokeResponse>;
   /**
-   * Exists for format 1 clients and has no effect. To let a revoked identity join again, create a token that
+   * Exists for 0.1 clients and has no effect. To let a revoked identity join again, create a token that
    * names it.
    */
   unlock: handleUnaryCall<UnlockRequest, UnlockResponse>;
@@ -8144,7 +8144,7 @@ export interface AdminServiceClient extends Client {
     callback: (error: ServiceError | null, response: RevokeResponse) => void,
   ): ClientUnaryCall;
   /**
-   * Exists for format 1 clients and has no effect. To let a revoked identity join again, create a token that
+   * Exists for 0.1 clients and has no effect. To let a revoked identity join again, create a token that
    * names it.
    */
   unlock(

@@ -285,7 +285,7 @@ export interface Goodbye {
 export interface PoolReport {
   entries: PoolEntry[];
   dialsTotal: bigint;
-  /** Dials that reached an already connected root proxy or were for one that had left. JSON keeps the format 1 name. */
+  /** Dials that reached an already connected root proxy or were for one that had left. JSON keeps the 0.1 name. */
   wastedDials?: bigint | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
