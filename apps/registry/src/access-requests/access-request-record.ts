@@ -1,5 +1,6 @@
 import { AUTHORITY_PREFIX } from '@xylem/pki';
 import * as z from 'zod';
+import { jsonDecoder } from '../store/collection.ts';
 
 export const ACCESS_REQUESTS_PREFIX = `${AUTHORITY_PREFIX}access-requests/`;
 
@@ -24,13 +25,7 @@ const schema = z.strictObject({
 });
 export type AccessRequestRecord = z.output<typeof schema>;
 
-export function decodeAccessRequest(text: string): AccessRequestRecord | undefined {
-  try {
-    return schema.safeParse(JSON.parse(text)).data;
-  } catch {
-    return undefined;
-  }
-}
+export const decodeAccessRequest = jsonDecoder(schema);
 
 /** Returns the status at a given time. A request expires on time even if its record has not been updated yet. */
 export function getRequestStatus(record: AccessRequestRecord, nowMs: number): AccessRequestRecord['status'] {

@@ -1,7 +1,6 @@
 import { RateQuota } from '@xylem/base';
-import type { AuditEntry, AuditLog } from '@xylem/audit';
-import { compareUnchanged } from '@xylem/pki';
-import type { TransactionPlan, VersionedRecord } from '@xylem/pki';
+import type { AuditLog } from '@xylem/audit';
+import type { VersionedRecord } from '@xylem/pki';
 import { formatAccessDuration, formatExpiry } from '@xylem/policy';
 import type { AccessRequestList, AccessRequestView } from '@xylem/api';
 import {
@@ -12,8 +11,6 @@ import {
   isStoredAsOpen,
 } from './access-request-record.ts';
 import type { AccessRequestRecord } from './access-request-record.ts';
-import { runAudited } from '../store/audited-change.ts';
-import { StoreDownError } from '../store/registry-store.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { RegistryRequestError, notFoundError } from '../errors.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
@@ -22,6 +19,10 @@ import type { NewRequestInput } from './request-input.ts';
 import { describeRequest, formatRequestTarget, listPermittedActions } from './request-view.ts';
 import type { RequestAction } from './request-view.ts';
 import { findRuleOfRequest } from '../policy/temporary-rules.ts';
+import { Collection } from '../store/collection.ts';
+import type { StoredRecord } from '../store/collection.ts';
+import { commitAudited, conflictError, planWrite, retryOnConflict } from '../store/transaction.ts';
+import type { ChangeEntry } from '../store/transaction.ts';
 
 export interface AccessRequestServiceDeps {
   readonly store: RegistryStore;
@@ -49,7 +50,6 @@ const NEW_REQUEST_RATE = { perSecond: 0.1, burst: 30 } as const;
 const MAX_RATE_LIMITED_USERS = 10_000;
 /** The CLI accepts responses of up to 64 KiB. */
 const MAX_LIST_BYTES = 60 * 1_024;
-const MAX_ATTEMPTS = 3;
 const SWEEP_INTERVAL_MS = 1_000;
 
 /**
@@ -59,11 +59,13 @@ const SWEEP_INTERVAL_MS = 1_000;
 export class AccessRequestService {
   readonly #deps: AccessRequestServiceDeps;
   readonly #rate = new RateQuota(NEW_REQUEST_RATE, MAX_RATE_LIMITED_USERS);
+  readonly #requests: Collection<AccessRequestRecord>;
   readonly #timer: NodeJS.Timeout;
   #isSweeping = false;
 
   constructor(deps: AccessRequestServiceDeps) {
     this.#deps = deps;
+    this.#requests = new Collection(deps.store, ACCESS_REQUESTS_PREFIX, decodeAccessRequest);
     this.#timer = setInterval(() => {
       if (this.#isSweeping) return;
       this.#isSweeping = true;
@@ -108,13 +110,10 @@ export class AccessRequestService {
    * Stores a new request. If the same request is already pending, returns that one, so that a client can retry safely.
    */
   async create(input: NewRequestInput, user: string): Promise<AccessRequestView> {
-    const { store } = this.#deps;
     if (this.#rate.take(user, performance.now()).kind === 'refused')
       throw new RegistryRequestError('unavailable', 'rate limit exceeded for access requests; try again in a minute');
     const record = this.#validate(input, user);
-    const open = (await store.list(ACCESS_REQUESTS_PREFIX, decodeAccessRequest))
-      .flatMap((read) => read.record ?? [])
-      .filter((request) => isRequestOpen(request, record.requestedAtMs));
+    const open = (await this.#requests.list()).filter((request) => isRequestOpen(request, record.requestedAtMs));
     const createdAtMs = this.#deps.activePolicy.user(user)?.createdAtMs ?? 0;
     const own = open.filter((request) => request.user === user && request.requestedAtMs >= createdAtMs);
     const fields = ['status', 'leaf', 'node', 'port', 'rule', 'durationMs', 'reason'] as const;
@@ -127,19 +126,18 @@ export class AccessRequestService {
       );
     if (open.length >= MAX_OPEN)
       throw new RegistryRequestError('conflict', `there are already ${MAX_OPEN} open requests; ask an administrator`);
-    const read = await store.read(`${ACCESS_REQUESTS_PREFIX}${record.id}`, decodeAccessRequest);
+    const read = await this.#requests.read(record.id);
     if (read.record === undefined && (await this.#write(read, record, user))) return this.#describe(record, user);
-    throw new StoreDownError('the access request could not be stored');
+    throw conflictError();
   }
 
   async decide(action: RequestAction, id: string, user: string, comment: string): Promise<AccessRequestView> {
     const text = readRequestText(comment, 'comment');
-    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
+    return retryOnConflict(async () => {
       const read = await this.#readVisible(id, user);
       const next = { ...this.#applyAction(action, read.record, user), comment: text };
-      if (await this.#write(read, next, user)) return this.#describe(next, user);
-    }
-    throw new StoreDownError('the decision could not be stored');
+      return (await this.#write(read, next, user)) ? this.#describe(next, user) : undefined;
+    });
   }
 
   close(): void {
@@ -187,22 +185,15 @@ export class AccessRequestService {
   }
 
   /** Reads an access request. If the user may not see the request, it is reported as not found. */
-  async #readVisible(
-    id: string,
-    user: string,
-  ): Promise<VersionedRecord<AccessRequestRecord> & { readonly record: AccessRequestRecord }> {
-    const { store, activePolicy } = this.#deps;
-    const read = REQUEST_ID.test(id)
-      ? await store.read(`${ACCESS_REQUESTS_PREFIX}${id}`, decodeAccessRequest)
-      : undefined;
-    if (read?.record !== undefined && listPermittedActions(read.record, user, activePolicy.requestContext).length > 0)
-      return { ...read, record: read.record };
+  async #readVisible(id: string, user: string): Promise<StoredRecord<AccessRequestRecord>> {
+    const read = REQUEST_ID.test(id) ? await this.#requests.find(id) : undefined;
+    if (read && listPermittedActions(read.record, user, this.#deps.activePolicy.requestContext).length > 0) return read;
     throw notFoundError('invalid', 'no access request with that ID is visible to you; run: xylem access ls');
   }
 
   async #write(read: VersionedRecord<AccessRequestRecord>, next: AccessRequestRecord, user: string): Promise<boolean> {
-    const { store, audit, activePolicy, announce } = this.#deps;
-    if (!(await runAudited(audit, toAuditEntry(next, user), () => store.commit(planWrite(read, next))))) return false;
+    const { activePolicy, announce } = this.#deps;
+    if (!(await commitAudited(this.#deps, planWrite(read, next), toAuditEntry(next, user)))) return false;
     announce(EVENT_KINDS[next.status], this.#describe(next, ''));
     await activePolicy.waitForRequest(next);
     return true;
@@ -217,30 +208,25 @@ export class AccessRequestService {
    * not run.
    */
   async #sweep(): Promise<void> {
-    const { store, audit, activePolicy, announce } = this.#deps;
+    const { audit, activePolicy, announce } = this.#deps;
     const { requests } = activePolicy;
     const isDue = (request: AccessRequestRecord): boolean => isStoredAsOpen(request) && request.untilMs <= Date.now();
     for (const { id } of requests.filter(isDue)) {
-      const read = await store.read(`${ACCESS_REQUESTS_PREFIX}${id}`, decodeAccessRequest);
+      const read = await this.#requests.read(id);
       if (read.record === undefined || !isDue(read.record)) continue;
       const next = { ...read.record, status: 'expired' } as const;
       // Every replica sweeps, and only the one whose write succeeds reports the expiry.
-      if (!(await store.commit(planWrite(read, next)))) continue;
+      if (!(await this.#requests.replace(read, next))) continue;
       audit.record({ ...toAuditEntry(next, next.user), outcome: 'done' });
       announce(EVENT_KINDS.expired, this.#describe(next, ''));
     }
     const closed = requests.filter((request) => !isStoredAsOpen(request));
     for (const { id } of closed.sort((a, b) => b.requestedAtMs - a.requestedAtMs).slice(MAX_CLOSED))
-      await store.commit({ compares: [], steps: [{ type: 'delete', key: `${ACCESS_REQUESTS_PREFIX}${id}` }] });
+      await this.#requests.delete(id);
   }
 }
 
-function planWrite(read: VersionedRecord<AccessRequestRecord>, next: AccessRequestRecord): TransactionPlan {
-  const put = { type: 'put', key: read.key, value: JSON.stringify(next), lease: 0n } as const;
-  return { compares: [compareUnchanged(read)], steps: [put] };
-}
-
-function toAuditEntry(request: AccessRequestRecord, user: string): Omit<AuditEntry, 'outcome'> {
+function toAuditEntry(request: AccessRequestRecord, user: string): ChangeEntry {
   const { id, status, rule, reason, comment = '' } = request;
   return {
     kind: EVENT_KINDS[status],

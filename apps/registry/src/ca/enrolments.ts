@@ -1,4 +1,3 @@
-import { timingSafeEqual } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { AuditLog } from '@xylem/audit';
 import { formatLabels } from '@xylem/policy/labels';
@@ -37,9 +36,11 @@ import type { Keyring } from './keyring.ts';
 import { readPruningCutoff } from './prune-identities.ts';
 import { RegistryRequestError } from '../errors.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
-import { combinePlans, planTokenLabels } from './token-labels.ts';
+import { planTokenLabels } from './token-labels.ts';
 import { checkTokenSource } from './token-sources.ts';
 import type { JoinOrigin } from './token-sources.ts';
+import { mergeTransactions, retryOnConflict } from '../store/transaction.ts';
+import { isSameHash } from '../store/secrets.ts';
 
 /** The result of a join, renewal or login. */
 export interface EnrolmentResult {
@@ -106,8 +107,6 @@ export interface DuplicateIdentity {
   readonly older: string;
 }
 
-/** Maximum number of attempts when a transaction conflicts with concurrent writes. */
-const MAX_ATTEMPTS = 8;
 const MS_PER_SECOND = 1_000;
 const MAX_CLOCK_WAIT_MS = 2_000;
 
@@ -134,10 +133,10 @@ export class EnrolmentService {
       name: joinRequest.name,
       key,
     };
-    return this.#retryOnConflict(async () => {
+    return retryOnConflict(async () => {
       const token = await store.read(tokenKey(hash), decodeToken);
       const { record } = token;
-      if (record !== undefined && !sameHash(record.hash, hash))
+      if (record !== undefined && !isSameHash(record.hash, hash))
         throw new Error('join token record does not match its store key');
       const name = record === undefined ? undefined : resolveJoinIdentity(record, tokenRequest);
       const identity = name === undefined ? undefined : await store.read(identityKey(name), decodeIdentity);
@@ -154,7 +153,7 @@ export class EnrolmentService {
         decision,
         joinRequest.request,
         address,
-        (issued) => combinePlans(planJoin(decision, token, identity, issued), labelling),
+        (issued) => mergeTransactions(planJoin(decision, token, identity, issued), labelling),
         {
           kind: 'identity.joined',
           actor: address,
@@ -177,7 +176,7 @@ export class EnrolmentService {
     }
     const name = formatIdentityPath(certificate.identity, domain);
     const key = await this.fingerprintRequest(request);
-    return this.#retryOnConflict(async () => {
+    return retryOnConflict(async () => {
       const identity = await store.read(identityKey(name), decodeIdentity);
       const revocation = await store.read(revocationKey(name), decodeRevocation);
       const renewal = {
@@ -227,7 +226,7 @@ export class EnrolmentService {
     const { store } = this.#deps;
     const name = `user/${user.record?.name ?? ''}`;
     await this.fingerprintRequest(request);
-    return this.#retryOnConflict(async () => {
+    return retryOnConflict(async () => {
       const identity = await store.read(identityKey(name), decodeIdentity);
       const { record } = identity;
       const grant: CertificateGrant = {
@@ -253,7 +252,7 @@ export class EnrolmentService {
     const { identity: name, request, address, ttlMs, chooseIssueTime, recordedKey } = issuance;
     const key = await this.fingerprintRequest(request);
     const details = { ...issuance.details, address };
-    return this.#retryOnConflict(async () => {
+    return retryOnConflict(async () => {
       const identity = await this.#deps.store.read(identityKey(name), decodeIdentity);
       const { generation = 0, issuedAtMs: lastIssuedAtMs = 0 } = identity.record ?? {};
       const conditions = await issuance.authorize(key, identity.record);
@@ -263,7 +262,7 @@ export class EnrolmentService {
         const issuedAtMs = Math.max(issued.issuedAtMs, lastIssuedAtMs);
         const plan = planRenewal(grant, identity, '', { ...issued, issuedAtMs, key: recordedKey ?? issued.key });
         // The logins of a service account are independent, so parallel jobs need not compete for its record.
-        return combinePlans(recordedKey === undefined ? { ...plan, compares: [] } : plan, conditions);
+        return mergeTransactions(recordedKey === undefined ? { ...plan, compares: [] } : plan, conditions);
       };
       const isRefresh = recordedKey !== undefined && identity.record?.key === recordedKey;
       const agentKind = isRefresh ? 'identity.renewed' : 'identity.joined';
@@ -271,15 +270,6 @@ export class EnrolmentService {
       const actor = kind === 'identity.joined' ? address : name;
       return this.#issue({ ...grant, ttlMs, chooseIssueTime }, request, address, buildPlan, { kind, actor, details });
     });
-  }
-
-  /** Repeats an attempt until it commits without a conflict. */
-  async #retryOnConflict(round: () => Promise<EnrolmentResult | undefined>): Promise<EnrolmentResult> {
-    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
-      const enrolled = await round();
-      if (enrolled !== undefined) return enrolled;
-    }
-    throw new RegistryRequestError('unavailable', 'the request conflicted with concurrent changes', 'try again');
   }
 
   async #issue(
@@ -395,8 +385,4 @@ export class EnrolmentService {
 /** Returns an identity's SPIFFE path without the domain, such as `user/alice`. */
 export function formatIdentityPath(identity: Identity, domain: string): string {
   return identityUri(identity, domain).slice(`spiffe://${domain}/`.length);
-}
-
-function sameHash(a: string, b: string): boolean {
-  return a.length === b.length && timingSafeEqual(Buffer.from(a), Buffer.from(b));
 }

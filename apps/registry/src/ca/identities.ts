@@ -4,6 +4,8 @@ import type { IdentityRecord } from '@xylem/pki';
 import { runAudited } from '../store/audited-change.ts';
 import { RegistryRequestError } from '../errors.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
+import { Collection } from '../store/collection.ts';
+import { retryOnConflict } from '../store/transaction.ts';
 
 export interface IdentityStoreDeps {
   readonly domain: string;
@@ -15,7 +17,6 @@ export interface IdentityStoreDeps {
   readonly now: () => number;
 }
 
-const MAX_ATTEMPTS = 8;
 const MAX_REASON = 200;
 /** A reason may contain any Unicode text, but must fit on one line in logs and listings. */
 const REASON = /^[^\p{Cc}\p{Zl}\p{Zp}]*$/u;
@@ -29,9 +30,8 @@ export class IdentityStore {
   }
 
   /** Returns all identities, sorted by name. */
-  async list(): Promise<readonly IdentityRecord[]> {
-    const all = await this.#deps.store.list(IDENTITIES_PREFIX, decodeIdentity);
-    return all.flatMap(({ record }) => record ?? []);
+  list(): Promise<readonly IdentityRecord[]> {
+    return new Collection(this.#deps.store, IDENTITIES_PREFIX, decodeIdentity).list();
   }
 
   /** Revokes an identity's certificates. A user can log in again; a service needs a new join token for its name. */
@@ -48,9 +48,9 @@ export class IdentityStore {
     const line = { kind: 'identity.revoked', actor, subject: identity, details: { reason } } as const;
     // Write the audit entry first. Revocation is idempotent, so a retry is harmless.
     await runAudited(audit, line, () =>
-      this.#retryOnConflict(async () => {
+      retryOnConflict(async () => {
         const read = await store.read(identityKey(identity), decodeIdentity);
-        return store.commit(planRevocation(identity, read, reason, now(), longestTtlMs));
+        return (await store.commit(planRevocation(identity, read, reason, now(), longestTtlMs))) || undefined;
       }),
     );
   }
@@ -71,10 +71,5 @@ export class IdentityStore {
     if (parsed.kind !== 'problem') return;
     const remedy = 'use leaf/<site>/agent/<agent>, proxy/<name> or user/<name>';
     throw new RegistryRequestError('invalid', 'invalid identity', remedy);
-  }
-
-  async #retryOnConflict(round: () => Promise<boolean>): Promise<true> {
-    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) if (await round()) return true;
-    throw new RegistryRequestError('unavailable', 'the request conflicted with concurrent changes', 'try again');
   }
 }

@@ -7,7 +7,6 @@ import {
   encodeRecord,
   tokenKey,
   trustedRoots,
-  compareUnchanged,
   pemToDer,
   formatFullJoinToken,
   joinTokenHash,
@@ -16,12 +15,13 @@ import {
 } from '@xylem/pki';
 import type { JoinRole, TokenRecord, EnrolmentAddress, Secret } from '@xylem/pki';
 import { isName, isProxyName } from '@xylem/base';
-import { runAudited } from '../store/audited-change.ts';
 import type { Keyring } from './keyring.ts';
 import { RegistryRequestError } from '../errors.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { checkTokenLabels, rejectInvalidLabels } from './token-labels.ts';
 import { parseSourceRanges } from './token-sources.ts';
+import { Collection } from '../store/collection.ts';
+import { commitAudited, conflictError, mergeTransactions, planWrite, retryOnConflict } from '../store/transaction.ts';
 
 export interface JoinTokenOptions {
   readonly role: JoinRole;
@@ -58,7 +58,6 @@ export interface JoinTokenStoreDeps {
 
 const DEFAULT_TTL_S = 600;
 const MAX_TTL_S = 24 * 60 * 60;
-const MAX_ATTEMPTS = 8;
 const MS_PER_SECOND = 1_000;
 const FINGERPRINT = /^[0-9a-f]{8}$/;
 const FINGERPRINT_LENGTH = 8;
@@ -78,7 +77,7 @@ export class JoinTokenStore {
     validateTokenOptions(options);
     const ranges = parseSourceRanges(options.sources ?? []);
     const restriction = ranges.length > 0 && { sources: { ranges, matchesRelay: false } };
-    const { store, audit, now } = this.#deps;
+    const { store, now } = this.#deps;
     const labels = readTokenLabels(options);
     if (labels !== undefined) await checkTokenLabels(store, options.leaf, labels);
     if ((await this.list()).length >= MAX_TOKENS) {
@@ -118,11 +117,9 @@ export class JoinTokenStore {
         ...(labels && { labels: formatLabels(labels).join(',') }),
       },
     } as const;
-    const put = { type: 'putFor' as const, key: tokenKey(hash), value: encodeRecord(record), ttlMs };
-    const plan = { compares: [{ key: put.key, modRevision: 0n }], steps: [put] };
+    const plan = planWrite(await store.read(tokenKey(hash), decodeToken), encodeRecord(record), ttlMs);
     // Write the audit entry first, so that a usable token never exists without one.
-    const created = await runAudited(audit, line, () => store.commit(plan));
-    if (!created) throw new RegistryRequestError('unavailable', 'failed to store the join token', 'try again');
+    if (!(await commitAudited(this.#deps, plan, line))) throw conflictError();
     return { text: this.formatToken(secret, role), fingerprint, expiresAtMs, ranges, labels };
   }
 
@@ -144,8 +141,8 @@ export class JoinTokenStore {
   /** Returns the unused, unexpired tokens, sorted by fingerprint. */
   async list(): Promise<readonly TokenRecord[]> {
     const now = this.#deps.now();
-    const all = await this.#deps.store.list(TOKENS_PREFIX, decodeToken);
-    return all.flatMap(({ record }) => (record !== undefined && isTokenUsable(record, now) ? [record] : []));
+    const all = await new Collection(this.#deps.store, TOKENS_PREFIX, decodeToken).list();
+    return all.filter((record) => isTokenUsable(record, now));
   }
 
   /** Deletes a token. Returns false if no unused token has this fingerprint. */
@@ -157,19 +154,17 @@ export class JoinTokenStore {
         'see: xylem tokens ls',
       );
     }
-    const { store, audit } = this.#deps;
-    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
-      const found = (await store.list(TOKENS_PREFIX, decodeToken)).filter(
+    return retryOnConflict(async () => {
+      const found = (await this.#deps.store.list(TOKENS_PREFIX, decodeToken)).filter(
         ({ record }) => record?.used === undefined && record?.hash.startsWith(fingerprint) === true,
       );
       if (found.length === 0) return false;
-      const steps = found.map(({ key }) => ({ type: 'delete' as const, key }));
-      const plan = { compares: found.map(compareUnchanged), steps };
+      const plan = mergeTransactions(...found.map((read) => planWrite(read, undefined)));
       // If the token is redeemed concurrently, the commit fails and the next attempt sees that it is used.
-      const line = { kind: 'token.removed', actor, subject: fingerprint } as const;
-      if (await runAudited(audit, line, () => store.commit(plan))) return true;
-    }
-    throw new RegistryRequestError('unavailable', 'the request conflicted with concurrent changes', 'try again');
+      return (
+        (await commitAudited(this.#deps, plan, { kind: 'token.removed', actor, subject: fingerprint })) || undefined
+      );
+    });
   }
 }
 

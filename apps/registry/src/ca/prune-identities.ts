@@ -1,13 +1,13 @@
 import { AUTHORITY_PREFIX, IDENTITIES_PREFIX, compareUnchanged, decodeIdentity, getLatestExpiry } from '@xylem/pki';
 import type { IdentityRecord, VersionedRecord } from '@xylem/pki';
 import type { RegistryStore } from '../store/registry-store.ts';
+import { planWrite, retryOnConflict } from '../store/transaction.ts';
 
 /** Holds the result of `readPruningCutoff`, in decimal. */
 const CUTOFF_KEY = `${AUTHORITY_PREFIX}pruned-before`;
 /** Every release keeps a record for at least this long after its certificate expires. */
 const DAY_MS = 24 * 60 * 60_000;
 const BATCH = 64;
-const MAX_ATTEMPTS = 8;
 
 /**
  * Returns a time before which every certificate of a deleted record expired. Such a certificate is never renewed, even
@@ -19,7 +19,7 @@ export async function readPruningCutoff(store: RegistryStore, nowMs: number): Pr
 
 /**
  * Deletes the identities that expired too long ago to be renewed, and returns how many were deleted. Rejects with a
- * StoreDownError.
+ * StoreDownError, or as `retryOnConflict` does.
  *
  * @param absenceMs How long after expiry a certificate can still be renewed.
  */
@@ -33,7 +33,11 @@ export async function pruneExpiredIdentities(store: RegistryStore, nowMs: number
     (latest, { record }) => Math.max(latest, record === undefined ? 0 : getLatestExpiry(record) + 1),
     nowMs - absenceMs - DAY_MS,
   );
-  if (!(await advanceCutoff(store, cutoffMs, nowMs))) return 0;
+  await retryOnConflict(async () => {
+    const read = await readCutoff(store);
+    const next = Math.max(read.record ?? nowMs - DAY_MS, cutoffMs);
+    return next === read.record || (await store.commit(planWrite(read, next))) || undefined;
+  });
   let deleted = 0;
   for (let at = 0; at < gone.length; at += BATCH) {
     const batch = gone.slice(at, at + BATCH);
@@ -42,18 +46,6 @@ export async function pruneExpiredIdentities(store: RegistryStore, nowMs: number
     if (await store.commit({ compares: batch.map(compareUnchanged), steps })) deleted += batch.length;
   }
   return deleted;
-}
-
-/** Returns false if other registries kept moving the cutoff meanwhile. */
-async function advanceCutoff(store: RegistryStore, atLeastMs: number, nowMs: number): Promise<boolean> {
-  for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
-    const read = await readCutoff(store);
-    const cutoffMs = Math.max(read.record ?? nowMs - DAY_MS, atLeastMs);
-    const put = { type: 'put', key: CUTOFF_KEY, value: String(cutoffMs), lease: 0n } as const;
-    if (cutoffMs === read.record || (await store.commit({ compares: [compareUnchanged(read)], steps: [put] })))
-      return true;
-  }
-  return false;
 }
 
 function readCutoff(store: RegistryStore): Promise<VersionedRecord<number>> {

@@ -12,6 +12,7 @@ import {
 } from '../labels/label-record.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { RegistryRequestError } from '../errors.ts';
+import { mergeTransactions } from '../store/transaction.ts';
 
 const NO_WRITES: TransactionPlan = { compares: [], steps: [] };
 
@@ -49,7 +50,7 @@ export async function planTokenLabels(
   if (missing.length === 0) return NO_WRITES;
   const change = { node: '', set: Object.fromEntries(missing), remove: [] };
   const changed = rejectInvalidLabels(() => changeSiteLabels(site, change));
-  return combinePlans(planLabelWrite(read, changed), { compares: [compareUnchanged(removals)], steps: [] });
+  return mergeTransactions(planLabelWrite(read, changed), { compares: [compareUnchanged(removals)], steps: [] });
 }
 
 /** Rejects if a join with these labels would not give them all to the leaf cluster. */
@@ -65,9 +66,4 @@ export async function checkTokenLabels(store: RegistryStore, leaf: string, label
     );
   }
   rejectInvalidLabels(() => changeSiteLabels(record, { node: '', set: labels, remove: [] }));
-}
-
-/** Returns one transaction that does the work of both. */
-export function combinePlans(a: TransactionPlan, b: TransactionPlan): TransactionPlan {
-  return { compares: [...a.compares, ...b.compares], steps: [...a.steps, ...b.steps] };
 }

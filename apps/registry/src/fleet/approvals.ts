@@ -1,9 +1,9 @@
 import type { AuditLog } from '@xylem/audit';
-import { runAudited } from '../store/audited-change.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { RegistryRequestError, notFoundError } from '../errors.ts';
-import { decodeFleetDevice, decodeFleetToken, fleetDeviceKey, fleetTokenKey, planFleetWrite } from './records.ts';
+import { decodeFleetDevice, decodeFleetToken, fleetDeviceKey, fleetTokenKey } from './records.ts';
 import type { FleetDeviceRecord } from './records.ts';
+import { commitAudited, conflictError, planWrite } from '../store/transaction.ts';
 
 /** `replace` approves the device and gives it the requested name, even if another machine holds that name. */
 export type FleetDecision = 'approve' | 'replace' | 'deny';
@@ -44,6 +44,6 @@ export async function decideFleetDevice(
   };
   const kind = decision === 'deny' ? 'device.denied' : 'device.approved';
   const entry = { kind, actor, subject: id, details: { leaf, agent, replaces: decision === 'replace' } } as const;
-  if (await runAudited(audit, entry, () => store.commit(planFleetWrite(read, device)))) return device;
-  throw new RegistryRequestError('unavailable', 'the request conflicted with concurrent changes', 'try again');
+  if (await commitAudited({ store, audit }, planWrite(read, device), entry)) return device;
+  throw conflictError();
 }

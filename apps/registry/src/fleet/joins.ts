@@ -18,7 +18,7 @@ import type { IdentityRecord, TransactionPlan } from '@xylem/pki';
 import type { CaService } from '../ca/ca-service.ts';
 import type { EnrolmentResult } from '../ca/enrolments.ts';
 import type { IdentityStore } from '../ca/identities.ts';
-import { combinePlans, planTokenLabels } from '../ca/token-labels.ts';
+import { planTokenLabels } from '../ca/token-labels.ts';
 import { checkTokenSource } from '../ca/token-sources.ts';
 import type { JoinOrigin } from '../ca/token-sources.ts';
 import { RegistryRequestError } from '../errors.ts';
@@ -33,9 +33,9 @@ import {
   fleetTokenFingerprint,
   fleetTokenKey,
   formatDeviceIdentity,
-  planFleetWrite,
 } from './records.ts';
 import type { FleetDeviceRecord, FleetName, FleetTokenRecord } from './records.ts';
+import { mergeTransactions, planDeletion, planWrite, retryOnConflict } from '../store/transaction.ts';
 
 export interface FleetJoinRequest {
   readonly secret: string;
@@ -61,7 +61,6 @@ export interface FleetJoinDeps {
 }
 
 const ID_LENGTH = 12;
-const MAX_ATTEMPTS = 16;
 const MAX_QUEUED_REGISTRATIONS = 256;
 
 /** Redeems fleet tokens. */
@@ -169,25 +168,24 @@ export class FleetJoinService {
   }
 
   /** Counts the use and stores the device in one transaction, so that replicas together never exceed the limit. */
-  async #spendUse(device: FleetDeviceRecord): Promise<FleetDeviceRecord> {
+  #spendUse(device: FleetDeviceRecord): Promise<FleetDeviceRecord> {
     const { caService, audit } = this.#deps;
     const { store } = caService;
-    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
+    return retryOnConflict(async () => {
       // The token is read first, so that a use which this device spent at another replica is never counted against it.
       const tokenRead = await store.read(fleetTokenKey(device.token), decodeFleetToken);
       const deviceRead = await store.read(fleetDeviceKey(device.id), decodeFleetDevice);
       if (deviceRead.record !== undefined) return deviceRead.record;
       const token = requireValidToken(tokenRead.record);
       if (token.uses >= token.maxUses) throw tokenRefused();
-      const spend = planFleetWrite(tokenRead, { ...token, uses: token.uses + 1 });
-      if (!(await store.commit(combinePlans(spend, planFleetWrite(deviceRead, device))))) continue;
+      const spend = planWrite(tokenRead, { ...token, uses: token.uses + 1 });
+      if (!(await store.commit(mergeTransactions(spend, planWrite(deviceRead, device))))) return undefined;
       const { id, address, leaf, agent, isReflashed } = device;
       const details = { token: fleetTokenFingerprint(token.hash), leaf, agent, isReflashed };
       if (device.state === 'pending')
         audit.record({ kind: 'device.requested', actor: address, subject: id, outcome: 'done', details });
       return device;
-    }
-    throw retryLater('the request conflicted with other joins');
+    });
   }
 
   async #chooseName(device: FleetDeviceRecord): Promise<FleetName> {
@@ -233,12 +231,12 @@ export class FleetJoinService {
         : existing !== undefined && existing.revoked === undefined;
     if (isTaken) throw retryLater('another device took the name first');
     const { record: createdAtMs = 0 } = await store.read(fleetTokenCreationKey(token.hash), Number);
-    const replaced = owner.record === undefined ? [] : [{ type: 'delete' as const, key: fleetDeviceKey(owner.record) }];
-    return [
-      planFleetWrite(read, { ...device, leaf: name.leaf, agent: name.agent, state: 'joined' as const }),
-      planFleetWrite(owner, id),
+    return mergeTransactions(
+      planDeletion(...(owner.record === undefined ? [] : [fleetDeviceKey(owner.record)])),
+      planWrite(read, { ...device, leaf: name.leaf, agent: name.agent, state: 'joined' as const }),
+      planWrite(owner, id),
       await planTokenLabels(store, name.leaf, parseLabels(token.labels), createdAtMs),
-    ].reduce(combinePlans, { compares: [], steps: replaced });
+    );
   }
 }
 

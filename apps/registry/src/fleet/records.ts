@@ -2,9 +2,9 @@
  * The stored records of fleet tokens and of the devices that use them. They have key prefixes of their own, so a
  * registry that predates fleet tokens treats such a token as unknown instead of reading it as a single-use token.
  */
-import { AUTHORITY_PREFIX, compareUnchanged } from '@xylem/pki';
-import type { TransactionPlan, VersionedRecord } from '@xylem/pki';
+import { AUTHORITY_PREFIX } from '@xylem/pki';
 import * as z from 'zod';
+import { jsonDecoder } from '../store/collection.ts';
 
 export const FLEET_TOKENS_PREFIX = `${AUTHORITY_PREFIX}fleet/tokens/`;
 export const FLEET_DEVICES_PREFIX = `${AUTHORITY_PREFIX}fleet/devices/`;
@@ -84,24 +84,6 @@ export function fleetTokenFingerprint(hash: string): string {
   return hash.slice(0, 8);
 }
 
-export function decodeFleetToken(text: string): FleetTokenRecord | undefined {
-  return tokenRecord.safeParse(parseJson(text)).data;
-}
+export const decodeFleetToken = jsonDecoder<FleetTokenRecord>(tokenRecord);
 
-export function decodeFleetDevice(text: string): FleetDeviceRecord | undefined {
-  return deviceRecord.safeParse(parseJson(text)).data;
-}
-
-/** Builds the transaction that writes a record if it has not changed since it was read. */
-export function planFleetWrite<Record>(read: VersionedRecord<Record>, record: Record): TransactionPlan {
-  const value = typeof record === 'string' ? record : JSON.stringify(record);
-  return { compares: [compareUnchanged(read)], steps: [{ type: 'put', key: read.key, value, lease: 0n }] };
-}
-
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
-  }
-}
+export const decodeFleetDevice = jsonDecoder<FleetDeviceRecord>(deviceRecord);

@@ -2,8 +2,7 @@
 import type { RegistryRunner } from '@xylem/control';
 import type { AuditLog } from '@xylem/audit';
 import { IDENTITIES_PREFIX, compareUnchanged, decodeIdentity, identityKey, planRevocation } from '@xylem/pki';
-import type { IdentityRecord, TransactionStep } from '@xylem/pki';
-import { combinePlans } from '../ca/token-labels.ts';
+import type { IdentityRecord } from '@xylem/pki';
 import { describeKnownAgent } from '../membership/inventory.ts';
 import { labelRemovalsKey, labelsKey } from '../labels/label-record.ts';
 import { isLegacyEphemeralRemoval } from '../store/legacy-reasons.ts';
@@ -19,6 +18,7 @@ import {
   formatDeviceIdentity,
 } from './records.ts';
 import type { FleetDeviceRecord } from './records.ts';
+import { mergeTransactions, planDeletion } from '../store/transaction.ts';
 
 export interface FleetSweeperDeps {
   readonly store: RegistryStore;
@@ -85,7 +85,7 @@ export class FleetSweeper {
     if (!isCurrent) return;
     for (const token of mirror.under(FLEET_TOKENS_PREFIX).map(decodeFleetToken)) {
       if (token === undefined || token.expiresAtMs > Date.now()) continue;
-      await store.commit({ compares: [], steps: [{ type: 'delete', key: fleetTokenKey(token.hash) }] });
+      await store.commit(planDeletion(fleetTokenKey(token.hash)));
     }
     const texts = mirror.under(FLEET_DEVICES_PREFIX);
     this.#devices = new Map(texts.map((text) => [text, this.#devices.get(text) ?? decodeFleetDevice(text)]));
@@ -129,12 +129,11 @@ export class FleetSweeper {
     if (own !== undefined && own.modRevision > checkedRevision) return;
     if (own !== undefined && !device.isShared && active.length === 1)
       keys.push(labelsKey(device.leaf), labelRemovalsKey(device.leaf));
-    const steps = keys.map((key): TransactionStep => ({ type: 'delete', key }));
-    const deletion = { compares: [compareUnchanged(read)], steps };
+    const deletion = { ...planDeletion(...keys), compares: [compareUnchanged(read)] };
     if (own === undefined) return void (await store.commit(deletion));
     const reason = 'the ephemeral device was offline';
     const revocation = planRevocation(name, own, reason, Date.now(), longestTtlMs, EPHEMERAL_REMOVAL_CODE);
-    if (await store.commit(combinePlans(deletion, revocation)))
+    if (await store.commit(mergeTransactions(deletion, revocation)))
       audit.record({
         kind: 'identity.revoked',
         actor,

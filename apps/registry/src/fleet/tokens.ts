@@ -5,9 +5,8 @@ import { generateFleetSecret } from '@xylem/api';
 import { joinTokenHash } from '@xylem/pki';
 import type { Secret } from '@xylem/pki';
 import type { CaService } from '../ca/ca-service.ts';
-import { checkTokenLabels, combinePlans, rejectInvalidLabels } from '../ca/token-labels.ts';
+import { checkTokenLabels, rejectInvalidLabels } from '../ca/token-labels.ts';
 import { parseSourceRanges } from '../ca/token-sources.ts';
-import { runAudited } from '../store/audited-change.ts';
 import { RegistryRequestError } from '../errors.ts';
 import { isSiteTemplate } from './names.ts';
 import {
@@ -16,9 +15,10 @@ import {
   fleetTokenCreationKey,
   fleetTokenFingerprint,
   fleetTokenKey,
-  planFleetWrite,
 } from './records.ts';
 import type { FleetTokenRecord } from './records.ts';
+import { Collection } from '../store/collection.ts';
+import { commitAudited, conflictError, mergeTransactions, planDeletion, planWrite } from '../store/transaction.ts';
 
 export interface FleetTokenOptions {
   /** A template such as `kiosk-{hostname}`, or the name of the shared leaf cluster. */
@@ -72,19 +72,18 @@ export class FleetTokenStore {
     const details = { ...terms, role: 'agent', sources: sources.join(','), labels: labels.join(',') };
     const entry = { kind: 'token.added', actor, subject: fleetTokenFingerprint(hash), details } as const;
     const creation = { key: fleetTokenCreationKey(hash), value: String(Date.now()), ttlMs: options.ttlSeconds * 1_000 };
-    const plan = combinePlans(planFleetWrite(await store.read(fleetTokenKey(hash), decodeFleetToken), record), {
+    const plan = mergeTransactions(planWrite(await store.read(fleetTokenKey(hash), decodeFleetToken), record), {
       compares: [],
       steps: labels.length === 0 ? [] : [{ type: 'putFor', ...creation }],
     });
-    if (!(await runAudited(this.#audit, entry, () => store.commit(plan))))
-      throw new RegistryRequestError('unavailable', 'failed to store the fleet token', 'try again');
+    if (!(await commitAudited({ store, audit: this.#audit }, plan, entry))) throw conflictError();
     return { text: tokens.formatToken(secret, 'agent'), record };
   }
 
   /** Returns the unexpired tokens, including those that have no uses left. */
   async list(): Promise<readonly FleetTokenRecord[]> {
-    const all = await this.#caService.store.list(FLEET_TOKENS_PREFIX, decodeFleetToken);
-    return all.flatMap(({ record }) => (record !== undefined && record.expiresAtMs > Date.now() ? [record] : []));
+    const all = await new Collection(this.#caService.store, FLEET_TOKENS_PREFIX, decodeFleetToken).list();
+    return all.filter(({ expiresAtMs }) => expiresAtMs > Date.now());
   }
 
   /** Deletes a token. Devices that have joined are not affected. Returns false if there is no such token. */
@@ -92,10 +91,10 @@ export class FleetTokenStore {
     const found = (await this.list()).filter(({ hash }) => fleetTokenFingerprint(hash) === fingerprint);
     if (found.length === 0) return false;
     // The deletion is unconditional, so that a stream of joins cannot delay it.
-    const steps = found.map(({ hash }) => ({ type: 'delete' as const, key: fleetTokenKey(hash) }));
+    const plan = planDeletion(...found.map(({ hash }) => fleetTokenKey(hash)));
     const entry = { kind: 'token.removed', actor, subject: fingerprint } as const;
-    if (await runAudited(this.#audit, entry, () => this.#caService.store.commit({ compares: [], steps }))) return true;
-    throw new RegistryRequestError('unavailable', 'failed to remove the fleet token', 'try again');
+    if (await commitAudited({ store: this.#caService.store, audit: this.#audit }, plan, entry)) return true;
+    throw conflictError();
   }
 }
 

@@ -1,8 +1,10 @@
 import { decodeSiteLabels, encodeSiteLabels, hasNoLabels } from '@xylem/policy/labels';
 import type { SiteLabels } from '@xylem/policy/labels';
-import { AUTHORITY_PREFIX, compareUnchanged } from '@xylem/pki';
+import { AUTHORITY_PREFIX } from '@xylem/pki';
 import type { TransactionPlan, VersionedRecord } from '@xylem/pki';
 import * as z from 'zod';
+import { jsonDecoder } from '../store/collection.ts';
+import { planWrite } from '../store/transaction.ts';
 
 /** The trusted labels of each leaf cluster and its nodes, one record per leaf cluster. */
 export const LABELS_PREFIX = `${AUTHORITY_PREFIX}labels/`;
@@ -18,22 +20,11 @@ export function labelsKey(leaf: string): string {
 }
 
 /** Returns undefined if the value is not a valid label record. */
-export function decodeLabelRecord(value: string): SiteLabels | undefined {
-  try {
-    return decodeSiteLabels(labelRecord.parse(JSON.parse(value)));
-  } catch {
-    return undefined;
-  }
-}
+export const decodeLabelRecord = jsonDecoder<SiteLabels>(labelRecord.transform(decodeSiteLabels));
 
 /** Builds the transaction that replaces a record. A leaf cluster without labels has no record. */
 export function planLabelWrite(read: VersionedRecord<unknown>, site: SiteLabels): TransactionPlan {
-  const { key } = read;
-  const value = JSON.stringify(encodeSiteLabels(site));
-  return {
-    compares: [compareUnchanged(read)],
-    steps: [hasNoLabels(site) ? { type: 'delete', key } : { type: 'put', key, value, lease: 0n }],
-  };
+  return planWrite(read, hasNoLabels(site) ? undefined : encodeSiteLabels(site));
 }
 
 /** When an administrator removed each label key from a leaf cluster, in Unix milliseconds. */
@@ -44,13 +35,9 @@ export function labelRemovalsKey(leaf: string): string {
   return `${AUTHORITY_PREFIX}label-removals/${leaf}`;
 }
 
-export function decodeLabelRemovals(value: string): LabelRemovals | undefined {
-  try {
-    return new Map(z.array(z.tuple([z.string(), z.int()])).parse(JSON.parse(value)));
-  } catch {
-    return undefined;
-  }
-}
+export const decodeLabelRemovals = jsonDecoder<LabelRemovals>(
+  z.array(z.tuple([z.string(), z.int()])).transform((entries) => new Map(entries)),
+);
 
 export function encodeLabelRemovals(removals: LabelRemovals): string {
   return JSON.stringify([...removals]);

@@ -3,10 +3,8 @@ import { isName } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import { NO_LABELS, changeSiteLabels, emptySiteLabels, formatLabels } from '@xylem/policy/labels';
 import type { LabelChange, SiteLabels } from '@xylem/policy/labels';
-import { compareUnchanged } from '@xylem/pki';
 import type { TransactionPlan } from '@xylem/pki';
-import { combinePlans, rejectInvalidLabels } from '../ca/token-labels.ts';
-import { runAudited } from '../store/audited-change.ts';
+import { rejectInvalidLabels } from '../ca/token-labels.ts';
 import {
   decodeLabelRecord,
   decodeLabelRemovals,
@@ -17,22 +15,19 @@ import {
 } from './label-record.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { RegistryRequestError } from '../errors.ts';
+import { commitAudited, mergeTransactions, planDeletion, planWrite, retryOnConflict } from '../store/transaction.ts';
 
 export interface LabelUpdateResult {
   readonly site: SiteLabels;
   readonly isChanged: boolean;
 }
 
-const MAX_ATTEMPTS = 8;
-
 /** Changes trusted labels. Every method rejects with a RegistryRequestError, a StoreDownError or an AuditError. */
 export class LabelStore {
-  readonly #store: RegistryStore;
-  readonly #audit: AuditLog;
+  readonly #deps: { readonly store: RegistryStore; readonly audit: AuditLog };
 
   constructor(store: RegistryStore, audit: AuditLog) {
-    this.#store = store;
-    this.#audit = audit;
+    this.#deps = { store, audit };
   }
 
   /** Sets and removes labels of a leaf cluster or of one node. */
@@ -42,8 +37,8 @@ export class LabelStore {
       throw new RegistryRequestError('invalid', 'invalid site or node name', 'see: xylem sites ls');
     const describe = ({ labels, nodes }: SiteLabels): string =>
       formatLabels(node === '' ? labels : (nodes.get(node) ?? NO_LABELS)).join(',');
-    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
-      const read = await this.#store.read(labelsKey(leaf), decodeLabelRecord);
+    return retryOnConflict(async () => {
+      const read = await this.#deps.store.read(labelsKey(leaf), decodeLabelRecord);
       const before = read.record ?? emptySiteLabels(leaf);
       const site = rejectInvalidLabels(() => changeSiteLabels(before, change));
       if (isDeepStrictEqual(site, before)) return { site, isChanged: false };
@@ -52,17 +47,16 @@ export class LabelStore {
       const [set, removed] = [formatLabels(change.set).join(','), change.remove.join(',')];
       const details = { before: describe(before), after: describe(site), set, removed };
       const entry = { kind: 'labels.changed', actor, subject, details } as const;
-      const plan = combinePlans(planLabelWrite(read, site), await this.#planRemovals(before, site));
-      if (await runAudited(this.#audit, entry, () => this.#store.commit(plan))) return { site, isChanged: true };
-    }
-    throw new RegistryRequestError('unavailable', 'the request conflicted with concurrent changes', 'try again');
+      const plan = mergeTransactions(planLabelWrite(read, site), await this.#planRemovals(before, site));
+      return (await commitAudited(this.#deps, plan, entry)) ? { site, isChanged: true } : undefined;
+    });
   }
 
   /** Deletes the labels of a leaf cluster and of its nodes, even if their record is invalid. */
   async removeSite(leaf: string, actor: string): Promise<void> {
-    const { key, record: text } = await this.#store.read(labelsKey(leaf), (value) => value);
-    const forget = { type: 'delete', key: labelRemovalsKey(leaf) } as const;
-    if (text === undefined) return void (await this.#store.commit({ compares: [], steps: [forget] }));
+    const { key, record: text } = await this.#deps.store.read(labelsKey(leaf), (value) => value);
+    const plan = planDeletion(key, labelRemovalsKey(leaf));
+    if (text === undefined) return void (await this.#deps.store.commit(planDeletion(labelRemovalsKey(leaf))));
     const before = formatLabels(decodeLabelRecord(text)?.labels ?? NO_LABELS).join(',');
     const entry = {
       kind: 'labels.changed',
@@ -70,19 +64,16 @@ export class LabelStore {
       subject: leaf,
       details: { before, after: '', isSiteRemoved: true },
     } as const;
-    await runAudited(this.#audit, entry, () =>
-      this.#store.commit({ compares: [], steps: [{ type: 'delete', key }, forget] }),
-    );
+    await commitAudited(this.#deps, plan, entry);
   }
 
   /** Records the keys that a leaf cluster loses, so that the tokens and workload rules of today cannot add them again. */
   async #planRemovals(before: SiteLabels, after: SiteLabels): Promise<TransactionPlan> {
     const removed = Object.keys(before.labels).filter((key) => !Object.hasOwn(after.labels, key));
     if (removed.length === 0) return { compares: [], steps: [] };
-    const read = await this.#store.read(labelRemovalsKey(before.leaf), decodeLabelRemovals);
+    const read = await this.#deps.store.read(labelRemovalsKey(before.leaf), decodeLabelRemovals);
     const removals = new Map(read.record);
     for (const key of removed) removals.set(key, Date.now());
-    const value = encodeLabelRemovals(removals);
-    return { compares: [compareUnchanged(read)], steps: [{ type: 'put', key: read.key, value, lease: 0n }] };
+    return planWrite(read, encodeLabelRemovals(removals));
   }
 }

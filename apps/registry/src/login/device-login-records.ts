@@ -1,8 +1,10 @@
-import { createHash, randomBytes, randomInt } from 'node:crypto';
-import { AUTHORITY_PREFIX, compareUnchanged } from '@xylem/pki';
-import type { VersionedRecord } from '@xylem/pki';
+import { randomInt } from 'node:crypto';
+import { AUTHORITY_PREFIX } from '@xylem/pki';
 import * as z from 'zod';
 import type { RegistryStore } from '../store/registry-store.ts';
+import { Collection, jsonDecoder } from '../store/collection.ts';
+import type { StoredRecord } from '../store/collection.ts';
+import { issueSecret } from '../store/secrets.ts';
 
 const deviceLoginRecord = z.object({
   /** SHA-256 of the secret with which the device collects the login. */
@@ -35,7 +37,7 @@ const deviceLoginRecord = z.object({
 });
 
 export type DeviceLoginRecord = z.output<typeof deviceLoginRecord>;
-export type StoredDeviceLogin = VersionedRecord<DeviceLoginRecord> & { readonly record: DeviceLoginRecord };
+export type StoredDeviceLogin = StoredRecord<DeviceLoginRecord>;
 
 const PREFIX = `${AUTHORITY_PREFIX}device-logins/`;
 /** Consonants only, so that a code spells no word and has no look-alike characters (RFC 8628, section 6.1). */
@@ -45,9 +47,11 @@ const CODE_LENGTH = 8;
 /** Stores pending device logins by user code, so that any registry can serve each step. */
 export class DeviceLoginStore {
   readonly #store: RegistryStore;
+  readonly #logins: Collection<DeviceLoginRecord>;
 
   constructor(store: RegistryStore) {
     this.#store = store;
+    this.#logins = new Collection(store, PREFIX, jsonDecoder(deviceLoginRecord));
   }
 
   /** The number of stored logins, which may lag slightly. */
@@ -61,37 +65,18 @@ export class DeviceLoginStore {
     ttlMs: number,
   ): Promise<{ readonly userCode: string; readonly deviceCode: string } | undefined> {
     const letters = Array.from({ length: CODE_LENGTH }, () => ALPHABET.charAt(randomInt(ALPHABET.length))).join('');
-    const deviceCode = randomBytes(32).toString('base64url');
-    const key = recordKey(letters);
-    const value = JSON.stringify({ ...login, deviceCodeHash: hashDeviceCode(deviceCode) });
-    const isStored = await this.#store.commit({
-      compares: [{ key, modRevision: 0n }],
-      steps: [{ type: 'putFor', key, value, ttlMs }],
-    });
+    const { secret: deviceCode, hash: deviceCodeHash } = issueSecret();
+    const isStored = await this.#store.commit(this.#logins.planCreation(letters, { ...login, deviceCodeHash }, ttlMs));
     return isStored ? { userCode: `${letters.slice(0, 4)}-${letters.slice(4)}`, deviceCode } : undefined;
   }
 
   /** Finds a login by its user code, ignoring case, spaces and punctuation. */
-  async find(userCode: string): Promise<StoredDeviceLogin | undefined> {
-    const read = await this.#store.read(
-      recordKey(userCode),
-      (text) => deviceLoginRecord.safeParse(JSON.parse(text)).data,
-    );
-    return read.record && { ...read, record: read.record };
+  find(userCode: string): Promise<StoredDeviceLogin | undefined> {
+    return this.#logins.find(userCode.toUpperCase().replaceAll(/[^A-Z0-9]/g, ''));
   }
 
   /** Resolves with false if the login has changed since it was read. */
   update(read: StoredDeviceLogin, change: Partial<DeviceLoginRecord>): Promise<boolean> {
-    const value = JSON.stringify({ ...read.record, ...change });
-    const steps = [{ type: 'put', key: read.key, value, lease: read.lease }] as const;
-    return this.#store.commit({ compares: [compareUnchanged(read)], steps });
+    return this.#logins.replace(read, { ...read.record, ...change });
   }
-}
-
-export function hashDeviceCode(deviceCode: string): string {
-  return createHash('sha256').update(deviceCode).digest('hex');
-}
-
-function recordKey(userCode: string): string {
-  return `${PREFIX}${userCode.toUpperCase().replaceAll(/[^A-Z0-9]/g, '')}`;
 }

@@ -6,12 +6,12 @@ import type { StatementSigner } from '@xylem/pki/statements';
 import type { LoginRefusal } from '../users/callers.ts';
 import type { CaService } from '../ca/ca-service.ts';
 import { runAudited } from '../store/audited-change.ts';
-import { DeviceLoginStore, hashDeviceCode } from './device-login-records.ts';
+import { DeviceLoginStore } from './device-login-records.ts';
 import type { DeviceLoginRecord, StoredDeviceLogin } from './device-login-records.ts';
-import { hashAccessToken } from '../mfa/mfa-sessions.ts';
 import { RegistryRequestError } from '../errors.ts';
 import type { LoginService } from './logins.ts';
 import type { PresentedToken } from '../mfa/mfa.ts';
+import { hashSecret, isSameHash } from '../store/secrets.ts';
 
 export interface DeviceLoginDeps {
   readonly domain: string;
@@ -139,7 +139,7 @@ export class DeviceLoginService {
   async poll(userCode: string, deviceCode: string): Promise<object> {
     const read = await this.#records.find(userCode);
     // A wrong secret gets the same error as an unknown code, so that polling does not reveal which codes exist.
-    if (read?.record.deviceCodeHash !== hashDeviceCode(deviceCode)) throw codeExpiredError();
+    if (read === undefined || !isSameHash(read.record.deviceCodeHash, hashSecret(deviceCode))) throw codeExpiredError();
     const { approval, isDenied, collectedAtMs, key } = read.record;
     takePermit(this.#polls, read.key, 'polls');
     if (isDenied === true) throw new RegistryRequestError('denied', 'the login was denied in the web UI');
@@ -165,7 +165,7 @@ export class DeviceLoginService {
     if (refusal !== undefined) throw new RegistryRequestError('revoked', refusal.detail, refusal.remedy);
     const login = loginId(user, issuedAtMs);
     const accessToken = signer.accessToken({ user, domain, login }, notAfterMs - issuedAtMs, issuedAtMs);
-    if (mfaAtMs !== undefined) await logins.mfa.sessions.record(hashAccessToken(accessToken), mfaAtMs, notAfterMs);
+    if (mfaAtMs !== undefined) await logins.mfa.sessions.record(hashSecret(accessToken), mfaAtMs, notAfterMs);
     return {
       identity: `user/${user}`,
       domain,

@@ -2,6 +2,7 @@ import { LOGINS_PREFIX } from '@xylem/pki';
 import type { CertificateHolder } from '@xylem/pki';
 import * as z from 'zod';
 import type { RegistryStore } from '../store/registry-store.ts';
+import { Collection, jsonDecoder } from '../store/collection.ts';
 
 const loginRecord = z.object({
   /** Issue time in Unix milliseconds, which also identifies the login among the user's logins. */
@@ -25,25 +26,26 @@ const loginRecord = z.object({
 /** An active login, as listed for its user. */
 export type LoginRecord = z.output<typeof loginRecord>;
 
+const decode = jsonDecoder(loginRecord);
+
 /** Stores each user's active logins until they expire or are revoked. */
 export class LoginStore {
   readonly #store: RegistryStore;
+  readonly #logins: Collection<LoginRecord>;
 
   constructor(store: RegistryStore) {
     this.#store = store;
+    this.#logins = new Collection(store, LOGINS_PREFIX, decode);
   }
 
   /** Rejects with a StoreDownError. */
   async add(user: string, login: LoginRecord): Promise<void> {
-    const ttlMs = login.notAfterMs - Date.now();
-    const put = { type: 'putFor' as const, key: loginKey(user, login.issuedAtMs), value: JSON.stringify(login), ttlMs };
-    await this.#store.commit({ compares: [], steps: [put] });
+    await this.#logins.put(loginId(user, login.issuedAtMs), login, login.notAfterMs - Date.now());
   }
 
   /** Returns a user's logins, newest first. Rejects with a StoreDownError. */
   async of(user: string): Promise<readonly LoginRecord[]> {
-    const reads = await this.#store.list(`${LOGINS_PREFIX}${user}/`, decode);
-    return reads.flatMap(({ record }) => record ?? []).toSorted((a, b) => b.issuedAtMs - a.issuedAtMs);
+    return (await this.#logins.list(`${user}/`)).toSorted((a, b) => b.issuedAtMs - a.issuedAtMs);
   }
 
   /** Returns the logins of all users. Rejects with a StoreDownError. */
@@ -57,19 +59,11 @@ export class LoginStore {
 
   /** Returns the write that deletes a login record, for the transaction that revokes the login. */
   removal(user: string, issuedAtMs: number): { readonly type: 'delete'; readonly key: string } {
-    return { type: 'delete', key: loginKey(user, issuedAtMs) };
+    return { type: 'delete', key: this.#logins.key(loginId(user, issuedAtMs)) };
   }
 }
 
-/** Returns a login's store key. It uses whole seconds, which is the precision of certificates and tokens. */
-function loginKey(user: string, issuedAtMs: number): string {
-  return `${LOGINS_PREFIX}${user}/${Math.floor(issuedAtMs / 1_000)}`;
-}
-
-function decode(text: string): LoginRecord | undefined {
-  try {
-    return loginRecord.safeParse(JSON.parse(text)).data;
-  } catch {
-    return undefined;
-  }
+/** Returns a login's ID in the store. It uses whole seconds, which is the precision of certificates and tokens. */
+function loginId(user: string, issuedAtMs: number): string {
+  return `${user}/${Math.floor(issuedAtMs / 1_000)}`;
 }

@@ -22,7 +22,6 @@ import { RegistryRequestError } from '../errors.ts';
 import { MfaService } from '../mfa/mfa.ts';
 import type { ChallengePurpose } from '../mfa/mfa-challenges.ts';
 import { readProviderMfa } from '../sso/provider-mfa.ts';
-import { hashAccessToken } from '../mfa/mfa-sessions.ts';
 import { recordSshKeyLogin } from '../users/last-login.ts';
 import { LoginStore } from './login-records.ts';
 import type { LoginRecord } from './login-records.ts';
@@ -35,6 +34,7 @@ import type { AccessServices } from '../access/open-access.ts';
 import type { CaService } from '../ca/ca-service.ts';
 import type { RegistrySettings } from '../config.ts';
 import type { BrowserKeys } from '../ca/browser-keys.ts';
+import { hashSecret } from '../store/secrets.ts';
 
 export interface LoginServiceDeps {
   readonly store: RegistryStore;
@@ -275,8 +275,7 @@ export class LoginService {
       outcome: 'done',
       details,
     });
-    if (mfaAtMs !== undefined)
-      await mfa.sessions.record(hashAccessToken(token.token.reveal()), mfaAtMs, token.notAfterMs);
+    if (mfaAtMs !== undefined) await mfa.sessions.record(hashSecret(token.token.reveal()), mfaAtMs, token.notAfterMs);
     void recordSshKeyLogin(store, user, Date.now());
     return token;
   }

@@ -10,7 +10,7 @@ import type { StatementSigner } from '@xylem/pki/statements';
 import type { AccessServices } from '../access/open-access.ts';
 import type { CaService } from '../ca/ca-service.ts';
 import type { EnrolmentResult, WorkloadIssuance } from '../ca/enrolments.ts';
-import { combinePlans, planTokenLabels } from '../ca/token-labels.ts';
+import { planTokenLabels } from '../ca/token-labels.ts';
 import { formatWorkloadOwner } from '../ca/workload-owner.ts';
 import { LoginTimeAllocator } from '../users/login-times.ts';
 import { USED_ID_TOKENS_PREFIX, getServiceAccountId } from '../workloads/workload-records.ts';
@@ -19,6 +19,7 @@ import { RegistryRequestError } from '../errors.ts';
 import type { UserLoginResult } from './logins.ts';
 import { WorkloadTokenVerifier } from '../workloads/workload-tokens.ts';
 import type { MatchedIdToken } from '../workloads/workload-tokens.ts';
+import { mergeTransactions } from '../store/transaction.ts';
 
 export interface WorkloadLoginDeps {
   readonly domain: string;
@@ -109,7 +110,7 @@ export class WorkloadLoginService {
         authorize: async (key, existing) => {
           const use = await this.#planTokenUse(token, rule, key, input.previousKey);
           checkAgentName(existing, rule, [recordedKey, input.previousKey]);
-          return combinePlans(use, await planTokenLabels(store, rule.leaf, labels, rule.createdAtMs));
+          return mergeTransactions(use, await planTokenLabels(store, rule.leaf, labels, rule.createdAtMs));
         },
       });
     });
@@ -192,7 +193,7 @@ export class WorkloadLoginService {
           const message = toPrintableAscii(`service account ${user} was removed or disabled`, 300);
           throw new RegistryRequestError('user-disabled', message, 'ask an administrator');
         }
-        return combinePlans(await authorize(key), { compares: [compareUnchanged(read)], steps: [] });
+        return mergeTransactions(await authorize(key), { compares: [compareUnchanged(read)], steps: [] });
       },
     });
     const { issuedAtMs, notAfterMs } = enrolled.certificate;

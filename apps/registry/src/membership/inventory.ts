@@ -5,6 +5,7 @@ import type { access } from '@xylem/wire/access';
 import * as z from 'zod';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { ASSUMED_CERTIFICATE_TTL_MS, MAX_AGENTS, recordUnknownAgent } from './unknown-agents.ts';
+import { jsonDecoder } from '../store/collection.ts';
 
 const record = z.object({
   leaf: z.string(),
@@ -163,10 +164,4 @@ function absence(sinceMs: number): bigint {
   return BigInt(Math.max(1, Date.now() - sinceMs));
 }
 
-function decode(text: string): Entry | undefined {
-  try {
-    return record.safeParse(JSON.parse(text)).data;
-  } catch {
-    return undefined;
-  }
-}
+const decode = jsonDecoder<Entry>(record);

@@ -1,6 +1,7 @@
 import { escapeUserName } from '@xylem/base';
 import { AUTHORITY_PREFIX } from '@xylem/pki';
 import * as z from 'zod';
+import { jsonDecoder } from '../store/collection.ts';
 
 const instant = z.int().nonnegative();
 
@@ -28,20 +29,17 @@ export type FactorRecord = z.output<typeof factorRecord>;
 
 export const NO_FACTORS: FactorRecord = { recoveryCodes: [], failures: {} };
 
+export const FACTORS_PREFIX = `${AUTHORITY_PREFIX}factors/`;
+export const PENDING_PASSKEYS_PREFIX = `${AUTHORITY_PREFIX}pending-passkeys/`;
+
 export function factorKey(user: string): string {
-  return `${AUTHORITY_PREFIX}factors/${escapeUserName(user)}`;
+  return `${FACTORS_PREFIX}${escapeUserName(user)}`;
 }
 
 /** The key of the passkey that awaits the user's approval. */
 export function pendingPasskeyKey(user: string): string {
-  return `${AUTHORITY_PREFIX}pending-passkeys/${user}`;
+  return `${PENDING_PASSKEYS_PREFIX}${user}`;
 }
 
 /** Returns undefined if the value is not a valid factor record. */
-export function decodeFactors(value: string): FactorRecord | undefined {
-  try {
-    return factorRecord.safeParse(JSON.parse(value)).data;
-  } catch {
-    return undefined;
-  }
-}
+export const decodeFactors = jsonDecoder(factorRecord);

@@ -1,15 +1,17 @@
-import { createHash, randomBytes, randomUUID } from 'node:crypto';
-import type { AuditEntry, AuditLog } from '@xylem/audit';
-import { backoffMs } from '@xylem/base';
-import { compareUnchanged } from '@xylem/pki';
+import { randomBytes, randomUUID } from 'node:crypto';
+import { backoffMs, escapeUserName } from '@xylem/base';
+import type { AuditLog } from '@xylem/audit';
 import { Secret, TOTP } from 'otpauth';
 import { encode } from 'uqr';
-import { runAudited } from '../store/audited-change.ts';
-import { NO_FACTORS, decodeFactors, factorKey } from './factor-record.ts';
+import { FACTORS_PREFIX, NO_FACTORS, decodeFactors, factorKey } from './factor-record.ts';
 import type { FactorRecord } from './factor-record.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { RegistryRequestError, notFoundError } from '../errors.ts';
 import type { UserStore } from '../users/users.ts';
+import { Collection } from '../store/collection.ts';
+import type { RecordChange } from '../store/collection.ts';
+import type { ChangeEntry } from '../store/transaction.ts';
+import { hashSecret } from '../store/secrets.ts';
 
 export interface FactorStoreDeps {
   readonly store: RegistryStore;
@@ -25,12 +27,7 @@ export type CodeVerdict =
   | { readonly kind: 'wrong' | 'replayed' }
   | { readonly kind: 'throttled'; readonly waitMs: number };
 
-interface FactorChange<Result> {
-  readonly result: Result;
-  /** The new record, or undefined to write nothing. */
-  readonly record?: FactorRecord;
-  readonly entry?: Omit<AuditEntry, 'outcome'>;
-}
+type FactorChange<Result> = RecordChange<FactorRecord, Result> & { readonly record?: FactorRecord };
 
 const STEP_MS = 30_000;
 const TOTP_CODE = /^[0-9]{6}$/;
@@ -45,7 +42,6 @@ const FIRST_DELAY_MS = 30_000;
  * year.
  */
 const MAX_DELAY_MS = { totp: 3_600_000, recovery: 60_000 } as const;
-const MAX_ATTEMPTS = 5;
 
 /**
  * Manages authenticator apps and recovery codes. Each use of a code is a compare-and-swap, so that single use and the
@@ -53,18 +49,20 @@ const MAX_ATTEMPTS = 5;
  */
 export class FactorStore {
   readonly #deps: FactorStoreDeps;
+  readonly #factors: Collection<FactorRecord>;
 
   constructor(deps: FactorStoreDeps) {
     this.#deps = deps;
+    this.#factors = new Collection(deps.store, FACTORS_PREFIX, decodeFactors);
   }
 
   async of(user: string): Promise<FactorRecord> {
-    return (await this.#deps.store.read(factorKey(user), decodeFactors)).record ?? NO_FACTORS;
+    return (await this.#factors.read(escapeUserName(user))).record ?? NO_FACTORS;
   }
 
   /** Returns the mirrored record, which may lag. Use it only for display. */
   peek(user: string): FactorRecord {
-    return decodeFactors(this.#deps.store.mirror.get(factorKey(user)) ?? '') ?? NO_FACTORS;
+    return this.#factors.peek(escapeUserName(user)) ?? NO_FACTORS;
   }
 
   /**
@@ -150,20 +148,15 @@ export class FactorStore {
     });
   }
 
-  async #change<Result>(user: string, decide: (record: FactorRecord) => FactorChange<Result>): Promise<Result> {
-    const { store, audit } = this.#deps;
-    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
-      const read = await store.read(factorKey(user), decodeFactors);
-      const { result, record, entry } = decide(read.record ?? NO_FACTORS);
-      if (record === undefined) return result;
+  #change<Result>(user: string, decide: (record: FactorRecord) => FactorChange<Result>): Promise<Result> {
+    const change = (stored: FactorRecord | undefined): FactorChange<Result> => {
+      const decided = decide(stored ?? NO_FACTORS);
       // After a timeout, the store client compares values to learn whether its write succeeded. Each write therefore
       // gets a unique value, so that two uses of the same code cannot both appear to have succeeded.
-      const value = JSON.stringify({ ...record, write: randomUUID() });
-      const commit = (): Promise<boolean> =>
-        store.commit({ compares: [compareUnchanged(read)], steps: [{ type: 'put', key: read.key, value, lease: 0n }] });
-      if (await (entry === undefined ? commit() : runAudited(audit, entry, commit))) return result;
-    }
-    throw new RegistryRequestError('conflict', 'too many codes were sent at the same time', 'try again');
+      const record = decided.record && { ...decided.record, write: randomUUID() };
+      return { ...decided, ...(record && { record }) };
+    };
+    return this.#factors.update(escapeUserName(user), change, this.#deps.audit);
   }
 }
 
@@ -215,10 +208,10 @@ function normalizeCode(text: string): string {
 }
 
 function hashCode(code: string): string {
-  return createHash('sha256').update(normalizeCode(code)).digest('hex');
+  return hashSecret(normalizeCode(code));
 }
 
-function ownChange(user: string, action: string, address: string): Omit<AuditEntry, 'outcome'> {
+function ownChange(user: string, action: string, address: string): ChangeEntry {
   const identity = `user/${user}`;
   return { kind: 'user.credentials', actor: identity, subject: identity, details: { action, address } };
 }

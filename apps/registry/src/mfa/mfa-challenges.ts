@@ -1,9 +1,11 @@
-import { createHash, randomBytes } from 'node:crypto';
-import { AUTHORITY_PREFIX, compareUnchanged } from '@xylem/pki';
-import type { VersionedRecord } from '@xylem/pki';
+import { createHash } from 'node:crypto';
+import { AUTHORITY_PREFIX } from '@xylem/pki';
 import * as z from 'zod';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { RegistryRequestError } from '../errors.ts';
+import { Collection, jsonDecoder } from '../store/collection.ts';
+import type { StoredRecord } from '../store/collection.ts';
+import { issueSecret } from '../store/secrets.ts';
 
 const purpose = z.discriminatedUnion('kind', [
   /** A login that has passed its first factor. `request` is the PEM-encoded certificate request. */
@@ -37,7 +39,7 @@ const challengeRecord = z.object({
 /** The operation that a second factor will authorize. */
 export type ChallengePurpose = z.output<typeof purpose>;
 export type ChallengeRecord = z.output<typeof challengeRecord>;
-export type StoredChallenge = VersionedRecord<ChallengeRecord> & { readonly record: ChallengeRecord };
+export type StoredChallenge = StoredRecord<ChallengeRecord>;
 
 const PREFIX = `${AUTHORITY_PREFIX}mfa-challenges/`;
 const LIFETIME_MS = 5 * 60_000;
@@ -45,37 +47,34 @@ const ID_CHARACTERS = 22;
 
 /** Stores pending challenges, so that any registry can verify the answer. Methods may reject with a StoreDownError. */
 export class MfaChallengeStore {
-  readonly #store: RegistryStore;
+  readonly #records: Collection<ChallengeRecord>;
 
   constructor(store: RegistryStore) {
-    this.#store = store;
+    this.#records = new Collection(store, PREFIX, jsonDecoder(challengeRecord));
   }
 
   /** Stores a challenge and returns the secret ticket that the client must present with its answer. */
   async add(record: ChallengeRecord): Promise<string> {
-    const ticket = randomBytes(32).toString('base64url');
-    const [key, value] = [`${PREFIX}${challengeId(ticket)}`, JSON.stringify(record)];
-    await this.#store.commit({ compares: [], steps: [{ type: 'putFor', key, value, ttlMs: LIFETIME_MS }] });
+    const ticket = issueSecret().secret;
+    await this.#records.put(challengeId(ticket), record, LIFETIME_MS);
     return ticket;
   }
 
   /** Rejects with a RegistryRequestError if the challenge has expired or was answered. */
   async get(id: string): Promise<StoredChallenge> {
-    const read = await this.#store.read(`${PREFIX}${id}`, (text) => challengeRecord.safeParse(JSON.parse(text)).data);
-    if (read.record === undefined || Date.now() - read.record.startedAtMs > LIFETIME_MS) throw challengeExpiredError();
-    return { ...read, record: read.record };
+    const read = await this.#records.find(id);
+    if (read === undefined || Date.now() - read.record.startedAtMs > LIFETIME_MS) throw challengeExpiredError();
+    return read;
   }
 
   async approve(read: StoredChallenge): Promise<void> {
-    const value = JSON.stringify({ ...read.record, approvedAtMs: Date.now() });
-    const steps = [{ type: 'put', key: read.key, value, lease: read.lease }] as const;
-    if (!(await this.#store.commit({ compares: [compareUnchanged(read)], steps }))) throw challengeExpiredError();
+    if (!(await this.#records.replace(read, { ...read.record, approvedAtMs: Date.now() })))
+      throw challengeExpiredError();
   }
 
   /** Deletes a challenge. Of several concurrent calls, only one succeeds. */
   async consume(read: StoredChallenge): Promise<void> {
-    const steps = [{ type: 'delete', key: read.key }] as const;
-    if (!(await this.#store.commit({ compares: [compareUnchanged(read)], steps }))) throw challengeExpiredError();
+    if (!(await this.#records.replace(read, undefined))) throw challengeExpiredError();
   }
 }
 

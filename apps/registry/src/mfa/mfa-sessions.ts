@@ -1,22 +1,22 @@
-import { createHash } from 'node:crypto';
 import { AUTHORITY_PREFIX } from '@xylem/pki';
 import type { RegistryStore } from '../store/registry-store.ts';
+import { Collection } from '../store/collection.ts';
+import { hashSecret } from '../store/secrets.ts';
 
 /**
  * Stores when each login last verified a second factor. Records are keyed by a hash of the access token rather than by
  * login ID, because two logins by one user in the same second share a login ID.
  */
 export class MfaSessionStore {
-  readonly #store: RegistryStore;
+  readonly #times: Collection<number>;
 
   constructor(store: RegistryStore) {
-    this.#store = store;
+    this.#times = new Collection(store, `${AUTHORITY_PREFIX}mfa-sessions/`, Number);
   }
 
   /** @param notAfterMs When the login expires. */
   async record(tokenHash: string, verifiedAtMs: number, notAfterMs: number): Promise<void> {
-    const [key, ttlMs] = [sessionKey(tokenHash), notAfterMs - Date.now()];
-    await this.#store.commit({ compares: [], steps: [{ type: 'putFor', key, value: String(verifiedAtMs), ttlMs }] });
+    await this.#times.put(tokenHash, verifiedAtMs, notAfterMs - Date.now());
   }
 
   /**
@@ -24,24 +24,20 @@ export class MfaSessionStore {
    * directly from the store, so it is never stale.
    */
   async read(accessToken: string): Promise<number> {
-    return (await this.#store.read(sessionKey(hashAccessToken(accessToken)), Number)).record ?? 0;
+    return (await this.#times.read(hashSecret(accessToken))).record ?? 0;
   }
 
   /** Whether the login has presented a factor, even if the time is unknown. */
   async has(accessToken: string): Promise<boolean> {
-    return (await this.#store.read(sessionKey(hashAccessToken(accessToken)), Number)).record !== undefined;
+    return (await this.#times.read(hashSecret(accessToken))).record !== undefined;
   }
 
   /** Like `read`, but from the mirror, which also works while the store is down. */
   peek(accessToken: string): number {
-    return Number(this.#store.mirror.get(sessionKey(hashAccessToken(accessToken))) ?? 0);
+    return this.#times.peek(hashSecret(accessToken)) ?? 0;
   }
 }
 
 export function hashAccessToken(accessToken: string): string {
-  return createHash('sha256').update(accessToken).digest('hex');
-}
-
-function sessionKey(tokenHash: string): string {
-  return `${AUTHORITY_PREFIX}mfa-sessions/${tokenHash}`;
+  return hashSecret(accessToken);
 }

@@ -13,13 +13,14 @@ import type { ActivePolicy } from '../policy/active-policy.ts';
 import type { UserStore } from '../users/users.ts';
 import type { FactorStore } from './factors.ts';
 import { isMfaRequiredFor } from '../policy/unconfirmed-groups.ts';
-import { MfaSessionStore, hashAccessToken } from './mfa-sessions.ts';
+import { MfaSessionStore } from './mfa-sessions.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import type { UserRecord } from '../users/user-record.ts';
 import { RegistryRequestError } from '../errors.ts';
 import { MfaChallengeStore, challengeExpiredError, challengeId } from './mfa-challenges.ts';
 import type { ChallengePurpose, ChallengeRecord } from './mfa-challenges.ts';
 import type { PasskeyService } from './passkeys.ts';
+import { hashSecret } from '../store/secrets.ts';
 
 export interface MfaServiceDeps {
   readonly store: RegistryStore;
@@ -120,7 +121,7 @@ export class MfaService {
     const isFirst = !isEnrolment && !(await this.#hasFactor(record));
     if (isFirst && record.external !== undefined && (await this.sessions.has(token.text))) throw reauthenticateError();
     if (isFirst && (content.by !== undefined || Date.now() - issuedAtMs > RECENT_MS)) throw noFactorError();
-    const purpose = { kind: 'session', tokenHash: hashAccessToken(token.text), issuedAtMs, notAfterMs } as const;
+    const purpose = { kind: 'session', tokenHash: hashSecret(token.text), issuedAtMs, notAfterMs } as const;
     return this.#start(record, purpose, address, isEnrolment || isFirst);
   }
 

@@ -1,40 +1,34 @@
 import { createHash } from 'node:crypto';
 import * as z from 'zod';
-import { pendingPasskeyKey } from './factor-record.ts';
+import { PENDING_PASSKEYS_PREFIX } from './factor-record.ts';
 import { passkey } from '../users/user-record.ts';
 import type { Passkey } from '../users/user-record.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
+import { Collection, jsonDecoder } from '../store/collection.ts';
 
 const LIFETIME_MS = 10 * 60_000;
-const stored = z.object({ passkey });
 
 /**
  * Stores passkeys that await their user's approval: at most one per user, for ten minutes. A pending passkey cannot be
  * used to sign in.
  */
 export class PendingPasskeys {
-  readonly #store: RegistryStore;
+  readonly #records: Collection<{ readonly passkey: Passkey }>;
 
   constructor(store: RegistryStore) {
-    this.#store = store;
+    this.#records = new Collection(store, PENDING_PASSKEYS_PREFIX, jsonDecoder(z.object({ passkey })));
   }
 
   async put(user: string, pending: Passkey): Promise<void> {
-    const value = JSON.stringify({ passkey: pending });
-    const put = { type: 'putFor' as const, key: pendingPasskeyKey(user), value, ttlMs: LIFETIME_MS };
-    await this.#store.commit({ compares: [], steps: [put] });
+    await this.#records.put(user, { passkey: pending }, LIFETIME_MS);
   }
 
   async get(user: string): Promise<Passkey | undefined> {
-    const { record } = await this.#store.read(
-      pendingPasskeyKey(user),
-      (text) => stored.safeParse(JSON.parse(text)).data,
-    );
-    return record?.passkey;
+    return (await this.#records.read(user)).record?.passkey;
   }
 
   async delete(user: string): Promise<void> {
-    await this.#store.commit({ compares: [], steps: [{ type: 'delete', key: pendingPasskeyKey(user) }] });
+    await this.#records.delete(user);
   }
 }
 

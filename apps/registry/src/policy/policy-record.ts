@@ -1,6 +1,7 @@
 import { AUTHORITY_PREFIX } from '@xylem/pki';
 import { applyTextEdits, toPortablePolicy } from '@xylem/policy';
 import * as z from 'zod';
+import { jsonDecoder } from '../store/collection.ts';
 
 const entry = z.object({
   version: z.int().positive(),
@@ -45,10 +46,4 @@ export function encodePolicyRecord(record: PolicyRecord): string {
 }
 
 /** Returns undefined if the value is not a valid policy record. */
-export function decodePolicyRecord(value: string): PolicyRecord | undefined {
-  try {
-    return storedRecord.safeParse(JSON.parse(value)).data;
-  } catch {
-    return undefined;
-  }
-}
+export const decodePolicyRecord = jsonDecoder<PolicyRecord>(storedRecord);

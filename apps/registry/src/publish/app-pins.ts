@@ -1,17 +1,15 @@
 import * as z from 'zod';
 import { formatTarget } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
-import { AUTHORITY_PREFIX, compareUnchanged } from '@xylem/pki';
+import { AUTHORITY_PREFIX } from '@xylem/pki';
 import type { registry as wire } from '@xylem/wire/registry';
-import { runAudited } from '../store/audited-change.ts';
-import { StoreDownError } from '../store/registry-store.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { RegistryRequestError } from '../errors.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
+import { Collection, jsonDecoder } from '../store/collection.ts';
 
 const PINS_PREFIX = `${AUTHORITY_PREFIX}app-pins/`;
 const FINGERPRINT = /^sha256:[0-9a-f]{64}$/;
-const MAX_ATTEMPTS = 3;
 
 const pinRecord = z.object({
   host: z.string(),
@@ -35,16 +33,18 @@ export interface AppPinStoreDeps {
  */
 export class AppPinStore {
   readonly #deps: AppPinStoreDeps;
+  readonly #pins: Collection<PinRecord>;
 
   constructor(deps: AppPinStoreDeps) {
     this.#deps = deps;
+    this.#pins = new Collection(deps.store, PINS_PREFIX, jsonDecoder(pinRecord));
     // A failed deletion is tried again after the next change.
     deps.activePolicy.onChange(() => void this.#deleteObsolete().catch(() => undefined));
   }
 
   /** Returns the pins for root proxies. */
   list(): wire.AppPin[] {
-    return this.#records().map(({ host, target, fingerprint }) => ({ host, target, fingerprint }));
+    return this.#pins.mirrored.map(({ host, target, fingerprint }) => ({ host, target, fingerprint }));
   }
 
   /**
@@ -52,29 +52,22 @@ export class AppPinStore {
    * Rejects with a RegistryRequestError, a RecordError or a StoreDownError.
    */
   async pin({ host, target, fingerprint }: wire.AppPin, proxy: string): Promise<string> {
-    const { store, audit, activePolicy } = this.#deps;
+    const { audit, activePolicy } = this.#deps;
     if (!FINGERPRINT.test(fingerprint)) throw new RegistryRequestError('invalid', 'invalid certificate fingerprint');
     if (!this.#trustsOnFirstUse(host, target))
       throw new RegistryRequestError('invalid', 'the active policy does not enable trust on first use for this app');
-    const key = pinKey(host, target);
-    const value = JSON.stringify({ host, target, fingerprint, policyVersion: activePolicy.rules.version });
+    const record = { host, target, fingerprint, policyVersion: activePolicy.rules.version };
     const entry = {
       kind: 'app.pinned',
       actor: `proxy/${proxy}`,
       subject: host,
       details: { target, fingerprint },
     } as const;
-    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
-      const read = await store.read(key, decodePin);
-      if (read.record !== undefined) return read.record.fingerprint;
-      const plan = { compares: [compareUnchanged(read)], steps: [{ type: 'put' as const, key, value, lease: 0n }] };
-      if (await runAudited(audit, entry, () => store.commit(plan))) return fingerprint;
-    }
-    throw new StoreDownError(`the certificate of ${host} could not be stored`);
-  }
-
-  #records(): readonly PinRecord[] {
-    return this.#deps.store.mirror.under(PINS_PREFIX).flatMap((text) => decodePin(text) ?? []);
+    return this.#pins.update(
+      `${host}/${target}`,
+      (known) => (known ? { result: known.fingerprint } : { result: fingerprint, record, entry }),
+      audit,
+    );
   }
 
   #trustsOnFirstUse(host: string, target: string): boolean {
@@ -89,23 +82,9 @@ export class AppPinStore {
   }
 
   async #deleteObsolete(): Promise<void> {
-    const { store } = this.#deps;
-    for (const { host, target } of this.#records().filter((record) => this.#isObsolete(record))) {
-      const read = await store.read(pinKey(host, target), decodePin);
-      if (read.record === undefined || !this.#isObsolete(read.record)) continue;
-      await store.commit({ compares: [compareUnchanged(read)], steps: [{ type: 'delete', key: read.key }] });
+    for (const { host, target } of this.#pins.mirrored.filter((record) => this.#isObsolete(record))) {
+      const read = await this.#pins.find(`${host}/${target}`);
+      if (read !== undefined && this.#isObsolete(read.record)) await this.#pins.replace(read, undefined);
     }
-  }
-}
-
-function pinKey(host: string, target: string): string {
-  return `${PINS_PREFIX}${host}/${target}`;
-}
-
-function decodePin(text: string): PinRecord | undefined {
-  try {
-    return pinRecord.safeParse(JSON.parse(text)).data;
-  } catch {
-    return undefined;
   }
 }

@@ -1,4 +1,3 @@
-import { createHash, randomBytes, timingSafeEqual } from 'node:crypto';
 import { RateQuota, isUserName } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import { addressLimitKey } from '@xylem/service';
@@ -8,6 +7,7 @@ import type { Invitation, Passkey, UserRecord } from './user-record.ts';
 import type { PasswordHasher } from './passwords.ts';
 import { checkAssignableGroups, checkUserLogins, checkUserName, validatePassword } from './users.ts';
 import type { UserStore } from './users.ts';
+import { hashSecret, isSameHash, issueSecret } from '../store/secrets.ts';
 
 export interface InvitationServiceDeps {
   readonly users: UserStore;
@@ -44,7 +44,6 @@ export interface VerifiedInvitation extends Invitation {
 const HOUR_S = 3_600;
 const DEFAULT_TTL_S = { invite: 72 * HOUR_S, reset: 24 * HOUR_S } as const;
 const MAX_TTL_S = 30 * 24 * HOUR_S;
-const SECRET_BYTES = 32;
 /** Rate limit per client network on each replica. Accepting an invitation takes two or three requests. */
 const ATTEMPTS = { perSecond: 0.5, burst: 60 } as const;
 const MAX_NETWORKS = 10_000;
@@ -157,7 +156,7 @@ export class InvitationService {
     address: string,
   ): { readonly record: UserRecord; readonly invitation: Invitation } {
     const invitation = record?.disabled === false ? record.invitation : undefined;
-    const isMatch = invitation !== undefined && timingSafeEqual(Buffer.from(invitation.hash), Buffer.from(hash));
+    const isMatch = invitation !== undefined && isSameHash(invitation.hash, hash);
     if (record !== undefined && isMatch && invitation.expiresAtMs > this.#deps.now()) return { record, invitation };
     const cause = isMatch ? 'this link has expired' : 'this link is invalid or has already been used';
     const subject = record === undefined ? 'anonymous' : `user/${record.name}`;
@@ -172,10 +171,10 @@ export class InvitationService {
     ttlSeconds: number,
   ): { readonly token: string; readonly invitation: Invitation } {
     if (ttlSeconds > MAX_TTL_S) throw new RegistryRequestError('invalid', 'a link can be valid for at most 30 days');
-    const secret = randomBytes(SECRET_BYTES).toString('base64url');
+    const { secret, hash } = issueSecret();
     const expiresAtMs = this.#deps.now() + 1_000 * (ttlSeconds === 0 ? DEFAULT_TTL_S[purpose] : ttlSeconds);
     const token = `${Buffer.from(name).toString('base64url')}.${secret}`;
-    return { token, invitation: { purpose, hash: hashSecret(secret), expiresAtMs } };
+    return { token, invitation: { purpose, hash, expiresAtMs } };
   }
 }
 
@@ -189,9 +188,4 @@ function requireResettable(name: string, record: UserRecord | undefined): UserRe
     throw new RegistryRequestError('invalid', `user ${name} logs in with single sign-on`, remedy);
   }
   return record;
-}
-
-/** The secret has 256 random bits, so a fast hash is sufficient. */
-function hashSecret(secret: string): string {
-  return createHash('sha256').update(secret).digest('hex');
 }

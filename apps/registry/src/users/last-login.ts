@@ -3,6 +3,7 @@ import * as z from 'zod';
 import type { StoreMirror } from '../store/mirror.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import type { UserRecord } from './user-record.ts';
+import { jsonDecoder } from '../store/collection.ts';
 
 /*
  * Every login that issues a certificate updates the user's identity record. SSH key logins issue none, so their time is
@@ -11,7 +12,7 @@ import type { UserRecord } from './user-record.ts';
 
 /** SSH key logins can be frequent, so at most one per user is stored in this interval. */
 const RESOLUTION_MS = 60_000;
-const stored = z.object({ atMs: z.int() });
+const decode = jsonDecoder(z.object({ atMs: z.int() }));
 
 export function sshKeyLoginKey(user: string): string {
   return `${AUTHORITY_PREFIX}ssh-key-logins/${user}`;
@@ -34,9 +35,5 @@ export function readLastLogin(mirror: Pick<StoreMirror, 'get'>, { name, createdA
 }
 
 function readSshKeyLogin(mirror: Pick<StoreMirror, 'get'>, user: string): number {
-  try {
-    return stored.parse(JSON.parse(mirror.get(sshKeyLoginKey(user)) ?? '')).atMs;
-  } catch {
-    return 0;
-  }
+  return decode(mirror.get(sshKeyLoginKey(user)) ?? '')?.atMs ?? 0;
 }

@@ -8,6 +8,7 @@ import {
   unescapeUserName,
 } from '@xylem/base';
 import * as z from 'zod';
+import { jsonDecoder } from '../store/collection.ts';
 
 const ENCODED_GROUP = 'b64:';
 /** The longest group name whose encoded form is a valid 0.2 group name. */
@@ -142,13 +143,7 @@ function decodeGroup(stored: string): string {
 }
 
 /** Decodes a user, ignoring unknown fields. Returns undefined if the value is not a valid user record. */
-export function decodeUser(value: string): UserRecord | undefined {
-  try {
-    return userRecord.safeParse(JSON.parse(value)).data;
-  } catch {
-    return undefined;
-  }
-}
+export const decodeUser = jsonDecoder<UserRecord>(userRecord);
 
 /** Returns the user's assigned groups and unexpired SSO groups, sorted. A disabled user has none. */
 export function getUserGroups(record: UserRecord, nowMs: number): readonly string[] {

@@ -11,6 +11,7 @@ import { AUTHORITY_PREFIX } from '@xylem/pki';
 import type { RevocationRecord } from '@xylem/pki';
 import * as z from 'zod';
 import type { UserRecord } from './user-record.ts';
+import { jsonDecoder } from '../store/collection.ts';
 
 export const USER_STATES_PREFIX = `${AUTHORITY_PREFIX}user-states/`;
 
@@ -45,13 +46,7 @@ export function userStateKey(user: string): string {
 }
 
 /** Returns undefined if the value is not a valid record. */
-export function decodeUserState(value: string): UserState | undefined {
-  try {
-    return userState.safeParse(JSON.parse(value)).data;
-  } catch {
-    return undefined;
-  }
-}
+export const decodeUserState = jsonDecoder(userState);
 
 /** Brings a stored state up to date with the user and their revocation. Returns undefined for a name never used. */
 export function resolveUserState(records: UserRecords, nowMs: number): UserState | undefined {

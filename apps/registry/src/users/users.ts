@@ -1,5 +1,5 @@
 import { GROUP_NAME_RULE, USER_NAME_RULE, isBasicGroupName, isGroupName } from '@xylem/base';
-import type { AuditEntry, AuditLog } from '@xylem/audit';
+import type { AuditLog } from '@xylem/audit';
 import { USERS_PREFIX, userKey, isUserName } from '@xylem/pki';
 import type { TransactionStep, VersionedRecord } from '@xylem/pki';
 import { parseLogin } from '@xylem/policy';
@@ -7,7 +7,6 @@ import { ADMIN_PREFIX } from '../ca/own-identity.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { RegistryRequestError, notFoundError } from '../errors.ts';
 import type { PasswordHasher } from './passwords.ts';
-import { runAudited } from '../store/audited-change.ts';
 import { requireValidUser } from './callers.ts';
 import { readSshKeys } from './ssh-key.ts';
 import { applyUserEdit, checkMayHavePassword } from './user-edit.ts';
@@ -19,6 +18,9 @@ import { REMOVAL_REASON } from './user-state-record.ts';
 import { getServiceAccountId } from '../workloads/workload-records.ts';
 import { MAX_ENCODED_GROUP_BYTES, decodeUser, extractSshKey } from './user-record.ts';
 import type { Passkey, PasswordHash, PublicationRecord, UserRecord } from './user-record.ts';
+import { Collection } from '../store/collection.ts';
+import { commitAudited, conflictError, mergeTransactions, retryOnConflict } from '../store/transaction.ts';
+import type { ChangeEntry } from '../store/transaction.ts';
 
 export interface UserStoreDeps {
   readonly store: RegistryStore;
@@ -68,7 +70,7 @@ interface Change {
   /** Set if the change ends all of the user's logins. */
   readonly revocation?: UserRevocation | undefined;
   /** The audit entry, or undefined for logins, which are audited separately. */
-  readonly entry: Omit<AuditEntry, 'outcome'> | undefined;
+  readonly entry: ChangeEntry | undefined;
 }
 
 const MIN_PASSWORD_CHARACTERS = 8;
@@ -76,7 +78,6 @@ const MAX_PASSWORD_BYTES = 1_024;
 const MAX_GROUPS = 256;
 const MAX_SSH_KEYS = 32;
 const MAX_LOGINS = 32;
-const MAX_ATTEMPTS = 5;
 /** Current and former policy keywords, which cannot be used as user names. */
 export const RESERVED_NAMES: ReadonlySet<string> = new Set(['anonymous', 'everyone']);
 
@@ -98,9 +99,8 @@ export class UserStore {
   }
 
   /** Returns all users, sorted by name. */
-  async list(): Promise<readonly UserRecord[]> {
-    const reads = await this.#deps.store.list(USERS_PREFIX, decodeUser);
-    return reads.flatMap(({ record }) => record ?? []);
+  list(): Promise<readonly UserRecord[]> {
+    return new Collection(this.#deps.store, USERS_PREFIX, decodeUser).list();
   }
 
   /** Creates or updates a user. Disabling a user revokes their credentials and closes their connections. */
@@ -183,16 +183,14 @@ export class UserStore {
 
   /** Deletes a user and closes their connections. Returns false if the user does not exist. */
   async remove(name: string, actor: string): Promise<boolean> {
-    const { store, audit } = this.#deps;
-    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
+    return retryOnConflict(async () => {
       const read = await this.read(name);
       if (read.record === undefined) return false;
       if (getServiceAccountId(read.record) !== undefined) await this.#deps.releaseServiceAccount?.(name, actor);
       const plan = read.plan(undefined, { reason: REMOVAL_REASON });
       const entry = { kind: 'user.removed', actor, subject: `user/${name}` } as const;
-      if (await runAudited(audit, entry, () => store.commit(plan))) return true;
-    }
-    throw conflictError();
+      return (await commitAudited(this.#deps, plan, entry)) || undefined;
+    });
   }
 
   /**
@@ -319,17 +317,14 @@ export class UserStore {
 
   /** Writes the record that `decide` returns, calling it again if the user changed concurrently. */
   async change(name: string, decide: (read: UserView) => Change): Promise<UserRecord> {
-    const { store, audit } = this.#deps;
-    for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
+    return retryOnConflict(async () => {
       const read = await this.read(name);
       const { record, steps, revocation, entry: given } = decide(read);
       const withdrawals = describeWithdrawals(read.record, record, revocation !== undefined);
       const entry = given && { ...given, details: { ...given.details, ...withdrawals } };
-      const plan = read.plan(record, revocation);
-      const commit = (): Promise<boolean> => store.commit({ ...plan, steps: [...plan.steps, ...steps] });
-      if (await (entry === undefined ? commit() : runAudited(audit, entry, commit))) return record;
-    }
-    throw conflictError();
+      const plan = mergeTransactions(read.plan(record, revocation), { compares: [], steps });
+      return (await commitAudited(this.#deps, plan, entry)) ? record : undefined;
+    });
   }
 }
 
@@ -388,8 +383,4 @@ export function validatePassword(password: string): string {
     throw new RegistryRequestError('invalid', `the password must have at most ${MAX_PASSWORD_BYTES} bytes`);
   }
   return password;
-}
-
-function conflictError(): RegistryRequestError {
-  return new RegistryRequestError('conflict', 'the user was modified concurrently; try again');
 }

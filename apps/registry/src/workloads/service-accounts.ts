@@ -1,9 +1,8 @@
-import { createHash, randomBytes, timingSafeEqual } from 'node:crypto';
+import { randomBytes } from 'node:crypto';
 import type { AuditLog } from '@xylem/audit';
-import { Secret, compareUnchanged } from '@xylem/pki';
-import type { TransactionPlan, TransactionStep, VersionedRecord } from '@xylem/pki';
+import { Secret } from '@xylem/pki';
+import type { TransactionPlan } from '@xylem/pki';
 import { API_KEY_FORMAT } from '@xylem/api/workloads';
-import { runAudited } from '../store/audited-change.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { RegistryRequestError, notFoundError } from '../errors.ts';
 import type { UserRecord } from '../users/user-record.ts';
@@ -12,6 +11,10 @@ import type { ApiKeyRecord } from './workload-records.ts';
 import type { PasswordHasher } from '../users/passwords.ts';
 import { checkAssignableGroups, checkUserName } from '../users/users.ts';
 import type { UserStore } from '../users/users.ts';
+import { Collection } from '../store/collection.ts';
+import type { StoredRecord } from '../store/collection.ts';
+import { commitAudited, conflictError, mergeTransactions, planDeletion, planWrite } from '../store/transaction.ts';
+import { hashSecret, isSameHash, issueSecret } from '../store/secrets.ts';
 
 export interface ServiceAccountStoreDeps {
   readonly store: RegistryStore;
@@ -25,7 +28,7 @@ export interface CreatedApiKey {
   readonly text: Secret<string>;
 }
 
-type StoredApiKey = VersionedRecord<ApiKeyRecord> & { readonly record: ApiKeyRecord };
+type StoredApiKey = StoredRecord<ApiKeyRecord>;
 
 const DAY_S = 86_400;
 const DEFAULT_KEY_TTL_S = 90 * DAY_S;
@@ -38,9 +41,11 @@ const LAST_USE_PRECISION_MS = 3_600_000;
 /** Manages service accounts and their API keys. Methods reject like those of `UserStore`. */
 export class ServiceAccountStore {
   readonly #deps: ServiceAccountStoreDeps;
+  readonly #keys: Collection<ApiKeyRecord>;
 
   constructor(deps: ServiceAccountStoreDeps) {
     this.#deps = deps;
+    this.#keys = new Collection(deps.store, API_KEYS_PREFIX, decodeApiKey);
   }
 
   async add(name: string, groups: readonly string[], actor: string): Promise<UserRecord> {
@@ -84,11 +89,11 @@ export class ServiceAccountStore {
 
   /** Returns the keys of one service account, or of all if `account` is empty, oldest first. */
   async listKeys(account: string): Promise<readonly ApiKeyRecord[]> {
-    const { store, users } = this.#deps;
+    const { users } = this.#deps;
     const accounts = account === '' ? await users.list() : [await this.#requireAccount(account)];
     const ids = new Set(accounts.map(getServiceAccountId));
-    return (await store.list(API_KEYS_PREFIX, decodeApiKey))
-      .flatMap(({ record }) => (record !== undefined && ids.has(record.accountId) ? [record] : []))
+    return (await this.#keys.list())
+      .filter(({ accountId }) => ids.has(accountId))
       .sort((a, b) => a.createdAtMs - b.createdAtMs);
   }
 
@@ -105,7 +110,7 @@ export class ServiceAccountStore {
     { ttlSeconds, graceSeconds }: { readonly ttlSeconds: number; readonly graceSeconds: number },
     actor: string,
   ): Promise<CreatedApiKey & { readonly previous: ApiKeyRecord }> {
-    const read = await this.#readKey(id);
+    const read = await this.#keys.find(id);
     const owner = read && (await this.#deps.users.find(read.record.account)).record;
     if (read === undefined || owner === undefined || getServiceAccountId(owner) !== read.record.accountId)
       throw notFoundError('invalid', 'API key not found', 'see: xylem api-keys ls');
@@ -115,24 +120,24 @@ export class ServiceAccountStore {
       ...read.record,
       expiresAtMs: Math.min(read.record.expiresAtMs, Date.now() + graceSeconds * 1_000),
     };
-    const plan = { compares: [compareUnchanged(read)], steps: [putKey(previous)] };
+    const plan = planWrite(read, previous, retentionMs(previous));
     const details = { replaces: id, replacedExpiresAtMs: previous.expiresAtMs };
     return { ...(await this.#createKey(owner, ttlSeconds, actor, plan, details)), previous };
   }
 
   /** Deletes a key, and the logins and publications of its account, which may come from it. False if there is none. */
   async revokeKey(id: string, actor: string): Promise<boolean> {
-    const { store, users, audit } = this.#deps;
-    const read = await this.#readKey(id);
+    const { users } = this.#deps;
+    const read = await this.#keys.find(id);
     if (read === undefined) return false;
     const { account, accountId } = read.record;
-    const steps: TransactionStep[] = [{ type: 'delete', key: read.key }];
+    const plan = planDeletion(read.key);
     const entry = { kind: 'api-key.revoked', actor, subject: `user/${account}`, details: { key: id } } as const;
     if (getServiceAccountId((await users.find(account)).record) !== accountId)
-      return runAudited(audit, entry, () => store.commit({ compares: [], steps }));
+      return commitAudited(this.#deps, plan, entry);
     await users.change(account, ({ record }) => {
       if (record === undefined) throw new RegistryRequestError('conflict', `${account} was just removed`, 'try again');
-      return { record, steps, revocation: { reason: 'an API key was revoked' }, entry };
+      return { record, steps: plan.steps, revocation: { reason: 'an API key was revoked' }, entry };
     });
     return true;
   }
@@ -140,36 +145,33 @@ export class ServiceAccountStore {
   /** Returns the stored record of a key, which may have expired, or undefined if the key is wrong. */
   async findKey(text: string): Promise<StoredApiKey | undefined> {
     const [, id = '', secret = ''] = API_KEY_FORMAT.exec(text) ?? [];
-    const read = await this.#readKey(id);
-    return read && timingSafeEqual(Buffer.from(read.record.hash), Buffer.from(hashSecret(secret))) ? read : undefined;
+    const read = await this.#keys.find(id);
+    return read && isSameHash(read.record.hash, hashSecret(secret)) ? read : undefined;
   }
 
   /** Returns the writes that record a use of the key. They fail if the key has changed since it was read. */
   planKeyUse(read: StoredApiKey): TransactionPlan {
     const lastUsedAtMs = Date.now();
-    const value = JSON.stringify({ ...read.record, lastUsedAtMs });
-    const isRecent = lastUsedAtMs - read.record.lastUsedAtMs < LAST_USE_PRECISION_MS;
-    const steps = isRecent ? [] : [{ type: 'put', key: read.key, value, lease: read.lease } as const];
-    return { compares: [compareUnchanged(read)], steps };
+    const plan = planWrite(read, { ...read.record, lastUsedAtMs });
+    return lastUsedAtMs - read.record.lastUsedAtMs < LAST_USE_PRECISION_MS ? { ...plan, steps: [] } : plan;
   }
 
   async #createKey(
     owner: UserRecord,
     ttlSeconds: number,
     actor: string,
-    { compares, steps }: TransactionPlan,
+    extraPlan: TransactionPlan,
     extraDetails: Readonly<Record<string, string | number>>,
   ): Promise<CreatedApiKey> {
-    const { store, audit } = this.#deps;
     if (ttlSeconds > MAX_KEY_TTL_S) {
       const detail = `the lifetime of an API key must be at most ${MAX_KEY_TTL_S / DAY_S} days`;
       throw new RegistryRequestError('invalid', detail, 'choose a shorter lifetime');
     }
-    const [id, secret] = [randomBytes(6).toString('hex'), randomBytes(32).toString('base64url')];
+    const [id, { secret, hash }] = [randomBytes(6).toString('hex'), issueSecret()];
     const createdAtMs = Date.now();
     const record: ApiKeyRecord = {
       id,
-      hash: hashSecret(secret),
+      hash,
       account: owner.name,
       accountId: getServiceAccountId(owner) ?? '',
       createdAtMs,
@@ -177,13 +179,11 @@ export class ServiceAccountStore {
       expiresAtMs: createdAtMs + (ttlSeconds || DEFAULT_KEY_TTL_S) * 1_000,
       lastUsedAtMs: 0,
     };
-    const put = putKey(record);
-    const plan = { compares: [{ key: put.key, modRevision: 0n }, ...compares], steps: [put, ...steps] };
+    const plan = mergeTransactions(this.#keys.planCreation(id, record, retentionMs(record)), extraPlan);
     const details = { key: id, expiresAtMs: record.expiresAtMs, ...extraDetails };
     const entry = { kind: 'api-key.added', actor, subject: `user/${owner.name}`, details } as const;
-    if (await runAudited(audit, entry, () => store.commit(plan)))
-      return { record, text: new Secret(`xylem-key.${id}.${secret}`) };
-    throw new RegistryRequestError('conflict', 'the API key was modified concurrently', 'try again');
+    if (await commitAudited(this.#deps, plan, entry)) return { record, text: new Secret(`xylem-key.${id}.${secret}`) };
+    throw conflictError();
   }
 
   async #checkKeyCount(account: string, limit: number): Promise<void> {
@@ -191,11 +191,6 @@ export class ServiceAccountStore {
     if (valid.length < limit) return;
     const detail = `${account} already has ${valid.length} API keys, which is the limit`;
     throw new RegistryRequestError('invalid', detail, 'revoke one: xylem api-keys rm');
-  }
-
-  async #readKey(id: string): Promise<StoredApiKey | undefined> {
-    const read = await this.#deps.store.read(`${API_KEYS_PREFIX}${id}`, decodeApiKey);
-    return read.record && { ...read, record: read.record };
   }
 
   async #requireAccount(name: string): Promise<UserRecord> {
@@ -206,11 +201,7 @@ export class ServiceAccountStore {
   }
 }
 
-function putKey(record: ApiKeyRecord): TransactionStep {
-  const ttlMs = record.expiresAtMs - Date.now() + EXPIRED_RETENTION_MS;
-  return { type: 'putFor', key: `${API_KEYS_PREFIX}${record.id}`, value: JSON.stringify(record), ttlMs };
-}
-
-function hashSecret(secret: string): string {
-  return createHash('sha256').update(secret).digest('hex');
+/** Returns how long the store keeps a key. */
+function retentionMs({ expiresAtMs }: ApiKeyRecord): number {
+  return expiresAtMs - Date.now() + EXPIRED_RETENTION_MS;
 }

@@ -3,6 +3,7 @@ import { AUTHORITY_PREFIX } from '@xylem/pki';
 import * as z from 'zod';
 import { UNUSABLE_HASH } from '../users/user-record.ts';
 import type { UserRecord } from '../users/user-record.ts';
+import { jsonDecoder } from '../store/collection.ts';
 
 export const WORKLOAD_RULES_PREFIX = `${AUTHORITY_PREFIX}workload-rules/`;
 export const API_KEYS_PREFIX = `${AUTHORITY_PREFIX}api-keys/`;
@@ -49,13 +50,9 @@ const apiKey = z.strictObject({
 export type WorkloadRuleRecord = z.output<typeof workloadRule>;
 export type ApiKeyRecord = z.output<typeof apiKey>;
 
-export function decodeWorkloadRule(text: string): WorkloadRuleRecord | undefined {
-  return decodeWith(workloadRule, text);
-}
+export const decodeWorkloadRule = jsonDecoder(workloadRule);
 
-export function decodeApiKey(text: string): ApiKeyRecord | undefined {
-  return decodeWith(apiKey, text);
-}
+export const decodeApiKey = jsonDecoder(apiKey);
 
 /** Returns the ID of a service account, or undefined if the user is a person or does not exist. */
 export function getServiceAccountId(record: UserRecord | undefined): string | undefined {
@@ -63,12 +60,4 @@ export function getServiceAccountId(record: UserRecord | undefined): string | un
   return hash === UNUSABLE_HASH && salt.startsWith(SERVICE_ACCOUNT_SALT)
     ? salt.slice(SERVICE_ACCOUNT_SALT.length)
     : undefined;
-}
-
-function decodeWith<Value>(schema: z.ZodType<Value>, text: string): Value | undefined {
-  try {
-    return schema.safeParse(JSON.parse(text)).data;
-  } catch {
-    return undefined;
-  }
 }

@@ -4,18 +4,18 @@ import { isName } from '@xylem/base';
 import { parseHostPort } from '@xylem/net';
 import type { AuditLog } from '@xylem/audit';
 import { formatLabels, parseLabels } from '@xylem/policy/labels';
-import { compareUnchanged } from '@xylem/pki';
 import type { VersionedRecord } from '@xylem/pki';
 import * as z from 'zod';
 import { checkTokenLabels, rejectInvalidLabels } from '../ca/token-labels.ts';
 import { isSafeUrl } from '../config/oidc-settings.ts';
-import { runAudited } from '../store/audited-change.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { RegistryRequestError } from '../errors.ts';
 import { WORKLOAD_RULES_PREFIX, decodeWorkloadRule, getServiceAccountId } from './workload-records.ts';
 import type { WorkloadRuleRecord } from './workload-records.ts';
 import type { UserStore } from '../users/users.ts';
 import { checkClaimRequirements } from './workload-claims.ts';
+import { Collection } from '../store/collection.ts';
+import { commitAudited, conflictError, planDeletion, planWrite } from '../store/transaction.ts';
 
 export interface WorkloadRuleStoreDeps {
   readonly store: RegistryStore;
@@ -41,32 +41,29 @@ const keySet = z.object({ keys: z.array(z.looseObject({ kty: z.string() })).min(
 /** Manages workload rules. Methods reject with a RegistryRequestError, a StoreDownError or an AuditError. */
 export class WorkloadRuleStore {
   readonly #deps: WorkloadRuleStoreDeps;
-  #decoded: { readonly texts: readonly string[]; readonly rules: readonly WorkloadRuleRecord[] } | undefined;
+  readonly #rules: Collection<WorkloadRuleRecord>;
 
   constructor(deps: WorkloadRuleStoreDeps) {
     this.#deps = deps;
+    this.#rules = new Collection(deps.store, WORKLOAD_RULES_PREFIX, decodeWorkloadRule);
   }
 
   /** The rules in this replica's mirror, sorted by name. Confirm a rule with `read` before granting anything. */
   get cached(): readonly WorkloadRuleRecord[] {
-    const texts = this.#deps.store.mirror.under(WORKLOAD_RULES_PREFIX);
-    if (this.#decoded?.texts !== texts)
-      this.#decoded = { texts, rules: texts.flatMap((text) => decodeWorkloadRule(text) ?? []) };
-    return this.#decoded.rules;
+    return this.#rules.mirrored;
   }
 
   read(name: string): Promise<VersionedRecord<WorkloadRuleRecord>> {
-    return this.#deps.store.read(`${WORKLOAD_RULES_PREFIX}${name}`, decodeWorkloadRule);
+    return this.#rules.read(name);
   }
 
-  async list(): Promise<readonly WorkloadRuleRecord[]> {
-    const reads = await this.#deps.store.list(WORKLOAD_RULES_PREFIX, decodeWorkloadRule);
-    return reads.flatMap(({ record }) => record ?? []);
+  list(): Promise<readonly WorkloadRuleRecord[]> {
+    return this.#rules.list();
   }
 
   /** Stores a rule and returns it with its defaults filled in. */
   async put(input: RuleInput, replace: boolean, actor: string): Promise<WorkloadRuleRecord> {
-    const { store, audit, root } = this.#deps;
+    const { root } = this.#deps;
     const audience = input.audience || (parseHostPort(root)?.host ?? '');
     const rule = { ...input, audience, jwks: readKeySet(input.jwks), ...(await this.#checkGrant(input)) };
     checkRule(rule);
@@ -80,11 +77,9 @@ export class WorkloadRuleStore {
     const claims = rule.claims.map(({ claim, patterns }) => `${claim}=${patterns.join('|')}`).join(' ');
     const keys = rule.jwks === '' ? 'fetched' : 'pasted';
     const details = { issuer, audience, claims, account, leaf, labels: rule.labels.join(','), keys };
-    const steps = [{ type: 'put', key: read.key, value: JSON.stringify(record), lease: 0n }] as const;
     const entry = { kind: 'workload-rule.put', actor, subject: rule.name, details } as const;
-    if (!(await runAudited(audit, entry, () => store.commit({ compares: [compareUnchanged(read)], steps }))))
-      throw new RegistryRequestError('conflict', 'the workload rule was modified concurrently', 'try again');
-    await this.#waitForMirror(read.key, steps[0].value);
+    if (!(await commitAudited(this.#deps, planWrite(read, record), entry))) throw conflictError();
+    await this.#waitForMirror(read.key, JSON.stringify(record));
     return record;
   }
 
@@ -96,11 +91,10 @@ export class WorkloadRuleStore {
 
   /** Deletes a rule. Returns false if it does not exist. */
   async remove(name: string, actor: string): Promise<boolean> {
-    const { store, audit } = this.#deps;
-    const { key, record } = await store.read(`${WORKLOAD_RULES_PREFIX}${name}`, (text) => text);
+    const { key, record } = await this.#deps.store.read(this.#rules.key(name), String);
     if (record === undefined) return false;
     const entry = { kind: 'workload-rule.removed', actor, subject: name } as const;
-    await runAudited(audit, entry, () => store.commit({ compares: [], steps: [{ type: 'delete', key }] }));
+    await commitAudited(this.#deps, planDeletion(key), entry);
     await this.#waitForMirror(key, undefined);
     return true;
   }

@@ -1,0 +1,61 @@
+/** Builds, audits and retries compare-and-swap transactions. `Collection` uses these for changes to a single record. */
+import type { AuditEntry, AuditLog } from '@xylem/audit';
+import { compareUnchanged } from '@xylem/pki';
+import type { TransactionPlan, VersionedRecord } from '@xylem/pki';
+import { RegistryRequestError } from '../errors.ts';
+import { runAudited } from './audited-change.ts';
+import type { RegistryStore } from './registry-store.ts';
+
+export type ChangeEntry = Omit<AuditEntry, 'outcome'>;
+
+const MAX_ATTEMPTS = 16;
+
+/**
+ * Repeats a round of reading and committing until it has a result. A round that loses a race resolves with undefined.
+ * Rejects with `conflictError()` if every round loses.
+ */
+export async function retryOnConflict<Result>(round: () => Promise<Result | undefined>): Promise<Result> {
+  for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
+    const result = await round();
+    if (result !== undefined) return result;
+  }
+  throw conflictError();
+}
+
+export function conflictError(): RegistryRequestError {
+  return new RegistryRequestError('unavailable', 'the request conflicted with concurrent changes', 'try again');
+}
+
+/** Commits a plan, after writing its audit entry if it has one. Resolves with false if it lost a race. */
+export function commitAudited(
+  { store, audit }: { readonly store: RegistryStore; readonly audit: AuditLog },
+  plan: TransactionPlan,
+  entry: ChangeEntry | undefined,
+): Promise<boolean> {
+  return entry === undefined ? store.commit(plan) : runAudited(audit, entry, () => store.commit(plan));
+}
+
+/**
+ * Plans to store a record, or to delete it if it is undefined, unless it has changed since it was read. A string is
+ * stored as it is, and anything else as JSON. Without `ttlMs`, the record keeps the expiry that it has.
+ */
+export function planWrite(read: VersionedRecord<unknown>, record: unknown, ttlMs?: number): TransactionPlan {
+  const { key, lease } = read;
+  const compares = [compareUnchanged(read)];
+  if (record === undefined) return { compares, steps: [{ type: 'delete', key }] };
+  const value = typeof record === 'string' ? record : JSON.stringify(record);
+  return {
+    compares,
+    steps: [ttlMs === undefined ? { type: 'put', key, value, lease } : { type: 'putFor', key, value, ttlMs }],
+  };
+}
+
+/** Plans to delete keys unconditionally. */
+export function planDeletion(...keys: readonly string[]): TransactionPlan {
+  return { compares: [], steps: keys.map((key) => ({ type: 'delete', key })) };
+}
+
+/** Returns one transaction that does the work of all. */
+export function mergeTransactions(...plans: readonly TransactionPlan[]): TransactionPlan {
+  return { compares: plans.flatMap(({ compares }) => compares), steps: plans.flatMap(({ steps }) => steps) };
+}
