@@ -23,6 +23,7 @@ const VERSIONED_FILES = [
   'libs/service/src/version.ts',
   'docs/operate/install.md',
   'docs/getting-started.md',
+  'docs/operate/administration.md',
   'deploy/charts/*/Chart.yaml',
 ];
 

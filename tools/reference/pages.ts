@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 
 import { CLIENT_CONFIG } from '@xylem/cli/config';
-import { createProgram } from '@xylem/cli/program';
+import { createProgram, useFullHelp } from '@xylem/cli/program';
 import { AGENT_CONFIG } from '@xylem/leaf-agent/config';
 import { REGISTRY_CONFIG } from '@xylem/registry/config';
 import { PROXY_CONFIG } from '@xylem/root-proxy/config';
@@ -31,29 +31,63 @@ export function referencePages(root: string): ReadonlyMap<string, string> {
   );
 }
 
+/** Sets of options that many commands have, each taken from a command that has no others except `--json`. */
+const SHARED_OPTIONS = { connection: ['publish', 'ls'], administration: ['sites', 'ls'] };
+
+type Option = Command['options'][number];
+type OptionSets = readonly (readonly [name: string, options: readonly Option[]])[];
+
 function cliPage(): readonly string[] {
   const silent = { out: () => undefined, note: () => undefined, color: false, rows: undefined };
+  const program = useFullHelp(createProgram(silent));
+  const shared: OptionSets = Object.entries(SHARED_OPTIONS).map(([name, path]) => {
+    const command = path.reduce<Command | undefined>(
+      (at, word) => at?.commands.find((each) => each.name() === word),
+      program,
+    );
+    if (command === undefined) throw new Error(`there is no command xylem ${path.join(' ')}`);
+    return [name, command.options.filter(({ hidden, long }) => !hidden && long !== '--json')];
+  });
   return [
     '# CLI reference',
-    'The `--help` text of every command. For the options of the services, see [configuration](configuration.md).',
-    ...commandBlocks(createProgram(silent), 'xylem'),
+    'The `--help` text of every command, with the options that many commands share listed once. For the options of the\n' +
+      'services, see [configuration](configuration.md).',
+    ...shared.flatMap(([name, options]) => [
+      `## Shared ${name} options`,
+      table(
+        ['Option', 'Description'],
+        options.map((option) => [code(option.flags), program.createHelp().optionDescription(option)]),
+      ),
+    ]),
+    ...commandBlocks(program, 'xylem', shared),
   ];
 }
 
-function commandBlocks(command: Command, path: string): readonly string[] {
+function isSameOption(a: Option, b: Option): boolean {
+  return a.flags === b.flags && a.description === b.description;
+}
+
+function commandBlocks(command: Command, path: string, shared: OptionSets): readonly string[] {
+  const visible = command.createHelp().visibleCommands(command);
+  const sets = shared.filter(([, options]) =>
+    options.every((option) => command.options.some((own) => isSameOption(own, option))),
+  );
+  const isShared = (own: Option): boolean =>
+    sets.some(([, options]) => options.some((option) => isSameOption(own, option)));
   let help = '';
+  command.configureHelp({ visibleOptions: ({ options }) => options.filter((own) => !own.hidden && !isShared(own)) });
   command.configureOutput({
     writeOut: (text) => void (help += text),
-    getOutHelpWidth: () => 100,
+    getOutHelpWidth: () => 120,
     getOutHasColors: () => false,
   });
   command.outputHelp();
-  const visible = command.createHelp().visibleCommands(command);
   const children = command.commands.filter((child) => visible.includes(child) && !(child.name() in SERVICES));
+  const links = sets.map(([name]) => `\nAlso takes the [${name} options](#shared-${name}-options).`);
   return [
     `## ${path}`,
-    `\`\`\`text\n${help.trim()}\n\`\`\``,
-    ...children.flatMap((child) => commandBlocks(child, `${path} ${child.name()}`)),
+    `\`\`\`text\n${help.trim()}\n\`\`\`${links.join('')}`,
+    ...children.flatMap((child) => commandBlocks(child, `${path} ${child.name()}`, shared)),
   ];
 }
 

@@ -207,7 +207,7 @@ describe('tokens, joining and identities', LIMIT, () => {
   it('A122: revokes a name that the registry does not know', async () => {
     assert.equal((await administer('identities', 'revoke', 'leaf/oslo/agent/lost', '--force')).status, 0);
     const remove = ['sites', 'rm', 'oslo', '--yes', '--force'];
-    assert.match((await administer(...remove)).err, /no such site: oslo.*add --agent NAME --force/);
+    assert.match((await administer(...remove)).err, /no such site: oslo.*xylem machines rm oslo\/NAME --force/);
     assert.match((await administer(...remove, '--agent', 'other')).out, /revoked agents: other/);
     const { out } = await administer('identities', 'ls');
     assert.match(out, /leaf\/oslo\/agent\/lost +revoked[^]*leaf\/oslo\/agent\/other +revoked/);

@@ -175,6 +175,7 @@ describe('xylem sites', { timeout: 170_000 }, () => {
     assert.match((await runAs('alice', 'sites', 'rm', 'berlin', '--agent', 'a3', '--yes')).err, /has no agent a3/);
     assert.equal((await runAs('alice', 'sites', 'rm', 'berlin', '--agent', '', '--yes')).status, 2);
     assert.match(await succeed(runAs('alice', 'sites', 'ls')), /a1.*\n.*a2/);
+    assert.match(await succeed(runAs('alice', 'machines', 'show', 'berlin/a1')), /^host: /m);
   });
 
   it('removes one agent, and then the site with its tokens, and reports what still names it', async () => {

@@ -1,4 +1,4 @@
-/** Upgrades running agents with `xylem agents upgrade`, in the foreground and under the packaged systemd unit. */
+/** Upgrades running agents with `xylem machines upgrade`, in the foreground and under the packaged systemd unit. */
 import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -168,8 +168,8 @@ mv $directory/leaf-agent.yaml /etc/xylem/
 systemctl daemon-reload
 systemctl start xylem-leaf-agent
 retry curl -fs http://127.0.0.1:9102/readyz
-xylem agents upgrade --label ring=canary --to ${crashing} || echo "exit status $?"
-xylem agents upgrade --label ring=canary --to ${good}
+xylem machines upgrade --label ring=canary --to ${crashing} || echo "exit status $?"
+xylem machines upgrade --label ring=canary --to ${good}
 systemctl restart xylem-leaf-agent
 retry curl -fs http://127.0.0.1:9102/readyz
 xylem agents ls
@@ -178,7 +178,7 @@ systemctl stop xylem-leaf-agent
 xylem tokens add --site tokyo | xylem join --dir /var/lib/xylem/edge --name a1 --node web=127.0.0.1:80 --allow-upgrades --yes
 install -m 644 /out/leaf-agent /var/lib/xylem/edge/
 retry curl -fs http://127.0.0.1:9102/readyz
-xylem agents upgrade tokyo --to ${good}
+xylem machines upgrade tokyo --to ${good}
 `;
 
 test('agents upgrade under the packaged and generated systemd units', { timeout: 600_000 }, async (t) => {

@@ -62,7 +62,7 @@ test(
       /^trusted: xylem-web\.berlin$/m,
       /^groups: \[4242\]$.*^groups: \[\]$/ms,
       /^refused with 2$/m,
-      /^kept:\n {2}\/var\/lib\/private\/xylem\/leaf-agent, .*\n.*Unix accounts.*\n.*xylem sites rm berlin --agent web$/m,
+      /^kept:\n {2}\/var\/lib\/private\/xylem\/leaf-agent, .*\n.*Unix accounts.*\n.*xylem machines rm berlin\/web$/m,
       /^nothing to remove/m,
       /\nfinished\n$/,
     ])

@@ -80,7 +80,7 @@ const schema = z.strictObject({
         .boolean()
         .default(false)
         .describe(
-          'accept upgrades that a registry has signed, from xylem agents upgrade; builds are stored in identity.dir',
+          'accept upgrades that a registry has signed, from xylem machines upgrade; builds are stored in identity.dir',
         ),
     })
     .prefault({}),

@@ -1,3 +1,4 @@
+import type { access } from '@xylem/wire/access';
 import { AdminService, fetchAllPages } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { Registry } from './admin-client.ts';
@@ -21,6 +22,11 @@ export async function hasUsers({ channel, deadlineMs }: Registry): Promise<boole
 export async function fetchIdentities({ channel, deadlineMs }: Registry): Promise<readonly admin.IdentityRecord[]> {
   const pages = await fetchAllPages((page) => channel.unary(AdminService.listIdentities, page, deadlineMs));
   return pages.flatMap(({ identities }) => identities);
+}
+
+export async function fetchAgents({ channel, deadlineMs }: Registry): Promise<readonly access.KnownAgent[]> {
+  const pages = await fetchAllPages((page) => channel.unary(AdminService.listAgents, page, deadlineMs));
+  return pages.flatMap(({ agents }) => agents);
 }
 
 export async function fetchTokens({ channel, deadlineMs }: Registry): Promise<readonly admin.Token[]> {

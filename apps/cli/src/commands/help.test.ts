@@ -3,6 +3,7 @@ import { describe, it } from 'node:test';
 import { VERSION } from '@xylem/service/version';
 import type { Command } from 'commander';
 import { runCommand, runXylem } from '../testing/run.ts';
+import { COMMON_COMMANDS } from './first-screen.ts';
 import { createProgram } from './program.ts';
 
 describe('xylem help', () => {
@@ -56,7 +57,32 @@ describe('--site', () => {
 });
 
 describe('xylem --help', () => {
-  it('lists every command under a topic', async () => {
-    assert.doesNotMatch((await runCommand(['--help'])).out, /^Commands:$/m);
+  it('fits a terminal of 80 by 24, and says how to see the rest', async () => {
+    const { out } = await runCommand(['--help']);
+    const lines = out.trimEnd().split('\n');
+    assert.ok(lines.length < 24 && lines.every(({ length }) => length <= 80), out);
+    assert.match(out, /xylem help --all/);
+    assert.equal((await runCommand([])).err, out);
+  });
+
+  it('names only commands that exist', async () => {
+    for (const name of Object.values(COMMON_COMMANDS).flatMap(Object.keys))
+      assert.match((await runCommand([name, '--help'])).out, new RegExp(`^Usage: xylem ${name} `));
+  });
+
+  it('still suggests and completes the commands that it omits', async () => {
+    assert.match((await runCommand(['kubeconfg'])).err, /Did you mean kubeconfig/);
+    assert.match((await runCommand(['completion', 'bash'])).out, /\bkubeconfig\)/);
+  });
+});
+
+describe('xylem help --all', () => {
+  it('lists every command under a topic, with the global options and exit statuses', async () => {
+    const { out } = await runCommand(['help', '--all']);
+    const program = createProgram({ out: () => undefined, note: () => undefined, color: false, rows: undefined });
+    for (const command of program.createHelp().visibleCommands(program))
+      assert.match(out, new RegExp(`^  ${command.name()} `, 'm'));
+    assert.doesNotMatch(out, /^Commands:$/m);
+    assert.match(out, /--identity-dir[^]*77 permission denied/);
   });
 });

@@ -2,6 +2,7 @@ import { VERSION } from '@xylem/service/version';
 import type { Command } from 'commander';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { SERVICES, startService } from '../host/services.ts';
+import { useFullHelp } from './first-screen.ts';
 import { JSON_OPTION, formatJsonOutput } from '../terminal/json.ts';
 import type { JsonFlag } from '../terminal/json.ts';
 import type { Terminal } from '../terminal/terminal.ts';
@@ -11,7 +12,9 @@ export function addHelpCommands(program: Command, terminal: Terminal): void {
   program
     .command('help [command...]')
     .description('show help for a command')
-    .action(async (path: readonly string[]) => {
+    .option('--all', 'list all commands and global options')
+    .action(async (path: readonly string[], { all }: { readonly all?: boolean }) => {
+      if (all === true) useFullHelp(program);
       const [first = ''] = path;
       if (path.length === 1 && SERVICES.has(first)) return startService(first, ['--help']);
       const command = path.reduce<Command | undefined>(
@@ -21,7 +24,7 @@ export function addHelpCommands(program: Command, terminal: Terminal): void {
       if (command === undefined) {
         throw new CommandError(
           STATUS.usage,
-          `unknown command ${JSON.stringify(path.join(' '))}; run xylem help to list the commands`,
+          `unknown command ${JSON.stringify(path.join(' '))}; run xylem help --all to list the commands`,
         );
       }
       command.outputHelp();

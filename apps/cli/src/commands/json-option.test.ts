@@ -16,8 +16,6 @@ const WITHOUT_JSON = {
   'only confirms a change, or reports through its exit status': [
     'ca rollback',
     'ca rotate',
-    'devices approve',
-    'devices deny',
     'identities revoke',
     'join',
     'kill',

@@ -13,6 +13,7 @@ import { addConnectCommand } from './connect/connect.ts';
 import { addCreateAccountCommand } from './host/create-account.ts';
 import { addDoctorCommand } from './doctor/doctor.ts';
 import { addExecCommand } from './connect/exec.ts';
+import { useFirstScreen } from './first-screen.ts';
 import { addForwardCommand } from './connect/forward.ts';
 import { addHelpCommands } from './help.ts';
 import { addDevicesCommand } from './admin/devices.ts';
@@ -23,6 +24,7 @@ import { addKubernetesTokensCommand } from './admin/kubernetes-tokens.ts';
 import { addLabelsCommand } from './admin/labels.ts';
 import { addListCommand } from './connect/ls.ts';
 import { addLoginCommands } from './account/login.ts';
+import { addMachinesCommand } from './admin/machines/machines.ts';
 import { addNodesCommand } from './host/nodes.ts';
 import { addPasskeyCommands } from './account/passkeys.ts';
 import { addPolicyCommand } from './admin/policy.ts';
@@ -50,23 +52,9 @@ import { withConnectionOptions } from './options.ts';
 import { SERVICES } from '../host/services.ts';
 import type { Terminal } from '../terminal/terminal.ts';
 
-const HELP_FOOTER = `
-Examples:
-  xylem server            start a root cluster and print the join and login commands for other machines
-  xylem ssh web.berlin    open an SSH session to node "web" at site "berlin"
-  xylem status            show which agents are connected, and why any are not
-  xylem doctor            diagnose a problem
+export { useFullHelp } from './first-screen.ts';
 
-A site (also called a leaf cluster) is a private network that runs leaf agents. A node is a service at a site.
-
---root and --identity-dir default to XYLEM_ROOT and XYLEM_IDENTITY_DIR, or to the values that xylem login saves in
-~/.config/xylem/client.yaml.
-
-Exit status:
-  0 success, 1 failure, 2 invalid arguments or configuration, 68 unknown node or user, 69 unavailable,
-  70 internal error, 75 temporary failure, 76 protocol error, 77 permission denied`;
-
-/** Help headings and their commands, in the order in which a new user needs them. */
+/** The headings of the full help and their commands, in the order in which a new user needs them. */
 const GROUPS = new Map([
   [
     'Setup:',
@@ -106,11 +94,8 @@ const GROUPS = new Map([
   [
     'Administration (log in as an administrator, or run on the server):',
     [
+      'machines',
       'tokens',
-      'devices',
-      'sites',
-      'agents',
-      'labels',
       'users',
       'service-accounts',
       'api-keys',
@@ -123,6 +108,7 @@ const GROUPS = new Map([
       'audit',
     ],
   ],
+  ['Parts of xylem machines, by topic:', ['sites', 'devices', 'agents', 'labels']],
   ['Services:', ['registry', 'root-proxy', 'leaf-agent']],
   ['Other:', ['help', 'version']],
 ]);
@@ -150,6 +136,7 @@ const COMMANDS: readonly ((program: Command, terminal: Terminal) => void)[] = [
   addLabelsCommand,
   addListCommand,
   addLoginCommands,
+  addMachinesCommand,
   addNodesCommand,
   addPasskeyCommands,
   addPolicyCommand,
@@ -183,7 +170,6 @@ export function createProgram(terminal: Terminal): Command {
       writeErr: (text) => terminal.note(text),
       outputError: (text, write) => write(text.replace(/^error: /, 'xylem: ')),
     })
-    .addHelpText('after', HELP_FOOTER)
     .enablePositionalOptions()
     .exitOverride();
   for (const addCommand of COMMANDS) addCommand(program, terminal);
@@ -199,7 +185,7 @@ export function createProgram(terminal: Terminal): Command {
   addTransportOption(program);
   normalizeInput(program);
   pointToHelp(program, 'xylem');
-  return inGroups(program);
+  return useFirstScreen(inGroups(program));
 }
 
 /** Makes usage errors suggest the help of the command at `path`, such as "xylem tokens add". */

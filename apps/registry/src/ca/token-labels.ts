@@ -62,7 +62,7 @@ export async function checkTokenLabels(store: RegistryStore, leaf: string, label
     throw new RegistryRequestError(
       'invalid',
       `site ${leaf} already has the label ${key}=${current}, which a token does not change`,
-      `run: xylem labels set ${leaf} ${key}=${value}`,
+      `run: xylem machines label ${leaf} ${key}=${value}`,
     );
   }
   rejectInvalidLabels(() => changeSiteLabels(record, { node: '', set: labels, remove: [] }));

@@ -22,13 +22,17 @@ export async function decideFleetDevice(
 ): Promise<FleetDeviceRecord> {
   const read = DEVICE_ID.test(id) ? await store.read(fleetDeviceKey(id), decodeFleetDevice) : undefined;
   if (read?.record === undefined)
-    throw notFoundError('invalid', `device ${JSON.stringify(id.slice(0, 64))} not found`, 'see: xylem devices ls');
+    throw notFoundError(
+      'invalid',
+      `device ${JSON.stringify(id.slice(0, 64))} not found`,
+      'see: xylem machines ls --pending',
+    );
   const { leaf, agent, state, token: hash } = read.record;
   if (state === 'joined')
     throw new RegistryRequestError(
       'conflict',
       `device ${id} has already joined site ${leaf}`,
-      'to remove it, see: xylem sites rm --help',
+      'to remove it, see: xylem machines rm --help',
     );
   const { record: token } = await store.read(fleetTokenKey(hash), decodeFleetToken);
   if (token === undefined || token.expiresAtMs <= Date.now())

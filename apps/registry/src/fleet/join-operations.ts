@@ -32,7 +32,7 @@ export function fleetJoinRoute(joins: FleetJoinService, domain: string): Enrolme
       if (result.kind === 'joined')
         return { ...buildEnrolmentResponse(result.enrolment, domain), isEphemeral: ephemeralMs > 0 };
       const why = isReflashed ? `, because its hardware has already joined site ${leaf}` : '';
-      const remedy = `an administrator can run: xylem devices approve ${id}${isReflashed ? ' --replace' : ''}`;
+      const remedy = `an administrator can run: xylem machines approve ${id}${isReflashed ? ' --replace' : ''}`;
       throw new RegistryRequestError('approval-pending', `device ${id} is waiting for approval${why}`, remedy, {
         retryAfter: POLL_AFTER_S,
       });

@@ -252,7 +252,7 @@ function tokenRefused(): RegistryRequestError {
 }
 
 function deviceDenied(): RegistryRequestError {
-  const remedy = 'an administrator can still approve it: xylem devices approve';
+  const remedy = 'an administrator can still approve it: xylem machines approve';
   return new RegistryRequestError('denied', 'an administrator denied this device', remedy);
 }
 

@@ -34,7 +34,7 @@ export class LabelStore {
   async update(leaf: string, change: LabelChange, actor: string): Promise<LabelUpdateResult> {
     const { node } = change;
     if (!isName(leaf) || (node !== '' && !isName(node)))
-      throw new RegistryRequestError('invalid', 'invalid site or node name', 'see: xylem sites ls');
+      throw new RegistryRequestError('invalid', 'invalid site or node name', 'see: xylem machines ls');
     const describe = ({ labels, nodes }: SiteLabels): string =>
       formatLabels(node === '' ? labels : (nodes.get(node) ?? NO_LABELS)).join(',');
     return retryOnConflict(async () => {

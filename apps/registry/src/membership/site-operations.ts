@@ -61,7 +61,7 @@ async function removeSite(
 ): Promise<admin.RemoveSiteResponse> {
   const { store, identities, tokens, activePolicy } = deps;
   if (!isName(leaf) || (agent !== '' && !isName(agent)))
-    throw new RegistryRequestError('invalid', 'invalid site or agent name', 'see: xylem sites ls');
+    throw new RegistryRequestError('invalid', 'invalid site or agent name', 'see: xylem machines ls');
   if (!activePolicy.known) throw new StoreDownError('the registry has not loaded the policy yet; try again');
   const fingerprints = (await tokens.list())
     .filter((token) => token.leaf === leaf && (agent === '' || token.name === agent))

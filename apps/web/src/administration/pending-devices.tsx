@@ -42,7 +42,7 @@ export function PendingDevices() {
         ))}
       </ul>
       {devices.length > MAX_ROWS && (
-        <p class="more">{devices.length - MAX_ROWS} more. To list them all, run xylem devices ls --pending.</p>
+        <p class="more">{devices.length - MAX_ROWS} more. To list them all, run xylem machines ls --pending.</p>
       )}
     </section>
   );

@@ -80,7 +80,7 @@ function withoutInherited({ leaf }: SiteLabels, node: string, own: Labels, inher
   if (conflict === undefined) return Object.fromEntries(entries.filter(([key]) => !Object.hasOwn(inherited, key)));
   const [key, value] = conflict;
   throw new LabelError(
-    `site ${leaf} cannot have ${key}=${inherited[key]}, because its node ${node} has ${key}=${value}; first run: xylem labels rm ${node}.${leaf} ${key}`,
+    `site ${leaf} cannot have ${key}=${inherited[key]}, because its node ${node} has ${key}=${value}; first run: xylem machines label ${node}.${leaf} --remove ${key}`,
   );
 }
 

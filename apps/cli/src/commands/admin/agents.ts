@@ -3,19 +3,22 @@ import { escapeUnprintable, parseDuration } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import { formatColumns } from '@xylem/status';
 import { matchesLabelSelector, parseLabelSelector, emptySiteLabels } from '@xylem/policy/labels';
+import type { LabelSelector, SiteLabelMap } from '@xylem/policy/labels';
+import type { access as accessWire } from '@xylem/wire/access';
 import { RECONNECT_TIMEOUT_LIMITS_MS } from '@xylem/pki/statements';
-import { AdminService, fetchAllPages } from '@xylem/wire/admin';
 import { MAX_DESCRIBED_AGENTS, UpgradeService, UpgradeSigningService } from '@xylem/wire/upgrade';
 import type { upgrade } from '@xylem/wire/upgrade';
 import type { Command } from 'commander';
 import { withRegistry } from '../../client/admin-client.ts';
 import type { AdminFlags } from '../../client/admin-client.ts';
+import { fetchAgents } from '../../client/admin-lists.ts';
 import { openAdminRoute } from '../../client/admin-route.ts';
 import { readAgentRelease } from '../../client/agent-release.ts';
 import { findUpgradeObstacle, rollOutUpgrade } from '../../client/agent-rollout.ts';
 import type { RolloutClient, RolloutResult } from '../../client/agent-rollout.ts';
 import { loadClientConfig } from '../../client/config.ts';
 import type { ClientConfig } from '../../client/config.ts';
+import { formatSuggestion } from '../../client/name-cache.ts';
 import { withRootProxy } from '../../client/root-proxy-client.ts';
 import { fetchSiteLabels } from '../../client/site-labels.ts';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
@@ -41,7 +44,7 @@ interface UpgradeFlags extends AgentSelectionFlags {
 }
 
 /** How to reach the registry and the root proxies. */
-interface FleetAccess {
+export interface FleetAccess {
   readonly admin: AdminFlags;
   readonly root: ClientConfig;
   readonly isLocalAdmin: boolean;
@@ -50,12 +53,12 @@ interface FleetAccess {
 /** gRPC status code. */
 const UNIMPLEMENTED = 12;
 const MAX_WAVE_SIZE = 100;
-const LABEL_OPTION = [
+export const LABEL_OPTION = [
   '--label <selector>',
   'select the sites with this label, such as ring=canary (repeatable)',
 ] as const;
 
-function resolveAccess(admin: AdminFlags): FleetAccess {
+export function resolveAccess(admin: AdminFlags): FleetAccess {
   const { adminDir, tls } = openAdminRoute(admin);
   tls.close();
   if (adminDir === undefined) return { admin, root: loadClientConfig(admin), isLocalAdmin: false };
@@ -73,23 +76,38 @@ async function selectAgents(
   label: readonly string[] = [],
 ): Promise<string[]> {
   const selector = readLabelInput(() => parseLabelSelector(label));
-  const [pages, labels] = await withRegistry(
-    admin,
-    async (registry) =>
-      [
-        await fetchAllPages((page) => registry.channel.unary(AdminService.listAgents, page, registry.deadlineMs)),
-        await fetchSiteLabels(registry),
-      ] as const,
+  const [agents, labels] = await withRegistry(admin, (registry) =>
+    Promise.all([fetchAgents(registry), fetchSiteLabels(registry)]),
   );
-  const all = pages.flatMap(({ agents }) => agents.map(({ leaf, agent }) => ({ leaf, name: `${leaf}/${agent}` })));
+  return filterAgents(agents, labels, names, selector).map(formatAgentName);
+}
+
+export function formatAgentName({ leaf, agent }: Pick<accessWire.KnownAgent, 'leaf' | 'agent'>): string {
+  return `${leaf}/${agent}`;
+}
+
+/**
+ * Returns the agents that one of `names` selects and whose site matches `selector`. Throws a CommandError if a name
+ * selects none.
+ *
+ * @param names Each is `site` or `site/agent`. An empty list selects all agents.
+ */
+export function filterAgents(
+  agents: readonly accessWire.KnownAgent[],
+  labels: SiteLabelMap,
+  names: readonly string[],
+  selector: LabelSelector,
+): readonly accessWire.KnownAgent[] {
   const wanted = new Set(names.map((name) => name.toLowerCase()));
-  const unknown = [...wanted].find((text) => !all.some(({ leaf, name }) => text === leaf || text === name));
-  if (unknown !== undefined)
-    throw new CommandError(STATUS.noHost, `no such site or agent: ${JSON.stringify(unknown)}; see: xylem agents ls`);
-  return all
-    .filter(({ leaf, name }) => wanted.size === 0 || wanted.has(leaf) || wanted.has(name))
-    .filter(({ leaf }) => matchesLabelSelector(selector, (labels.get(leaf) ?? emptySiteLabels(leaf)).labels))
-    .map(({ name }) => name);
+  const known = new Set(agents.flatMap((agent) => [agent.leaf, formatAgentName(agent)]));
+  const unknown = [...wanted].find((name) => !known.has(name));
+  if (unknown !== undefined) {
+    const suggestion = formatSuggestion(unknown, [...known], 'xylem machines ls');
+    throw new CommandError(STATUS.noHost, `no such site or agent: ${JSON.stringify(unknown)}${suggestion}`);
+  }
+  return agents
+    .filter((agent) => wanted.size === 0 || wanted.has(agent.leaf) || wanted.has(formatAgentName(agent)))
+    .filter(({ leaf }) => matchesLabelSelector(selector, (labels.get(leaf) ?? emptySiteLabels(leaf)).labels));
 }
 
 function explainOldProxy(error: unknown): never {
@@ -99,7 +117,7 @@ function explainOldProxy(error: unknown): never {
 }
 
 /** Each call opens its own connection, so that a rollout outlives the restart of a root proxy or registry. */
-function createRolloutClient({ admin, root }: FleetAccess): RolloutClient {
+export function createRolloutClient({ admin, root }: FleetAccess): RolloutClient {
   return {
     describe: (names) =>
       withRootProxy(root, async (channel) => {
@@ -126,8 +144,26 @@ function createRolloutClient({ admin, root }: FleetAccess): RolloutClient {
   };
 }
 
-function formatTable(rows: readonly (readonly string[])[]): string {
+export function formatTable(rows: readonly (readonly string[])[]): string {
   return `${formatColumns(rows.map((row) => row.map((cell) => escapeUnprintable(cell) || '-'))).join('\n')}\n`;
+}
+
+/** What an agent reports about its version and remote upgrades. */
+export interface UpgradeSummary {
+  readonly version: string | null;
+  /** Why it cannot be upgraded now. */
+  readonly obstacle: string | null;
+  readonly lastUpgrade: { readonly phase: string; readonly detail: string } | null;
+}
+
+export function summarizeUpgrades(agent: upgrade.ConnectedAgent | undefined): UpgradeSummary {
+  const { phase = '', detail = '' } = agent?.status ?? {};
+  const lastUpgrade = phase === '' ? null : { phase, detail };
+  return { version: agent?.version ?? null, obstacle: findUpgradeObstacle(agent) ?? null, lastUpgrade };
+}
+
+export function describeUpgrades({ obstacle, lastUpgrade: last }: UpgradeSummary): string {
+  return obstacle ?? `enabled${last === null ? '' : `; last: ${last.phase}, ${last.detail}`}`;
 }
 
 async function listAgents(names: readonly string[], command: Command, terminal: Terminal): Promise<void> {
@@ -135,19 +171,10 @@ async function listAgents(names: readonly string[], command: Command, terminal: 
   const access = resolveAccess(adminFlags(command));
   const selected = await selectAgents(access, names, label);
   const connected = await createRolloutClient(access).describe(selected);
-  const agents = selected.map((agent) => {
-    const found = connected.get(agent);
-    const { phase = '', detail = '' } = found?.status ?? {};
-    const lastUpgrade = phase === '' ? null : { phase, detail };
-    return { agent, version: found?.version ?? null, obstacle: findUpgradeObstacle(found) ?? null, lastUpgrade };
-  });
+  const agents = selected.map((agent) => ({ agent, ...summarizeUpgrades(connected.get(agent)) }));
   if (json === true) return terminal.out(formatJsonOutput({ agents }));
   if (agents.length === 0) return terminal.out('no agents found\n');
-  const rows = agents.map(({ agent, version, obstacle, lastUpgrade: last }) => [
-    agent,
-    version ?? '',
-    obstacle ?? `enabled${last === null ? '' : `; last: ${last.phase}, ${last.detail}`}`,
-  ]);
+  const rows = agents.map((each) => [each.agent, each.version ?? '', describeUpgrades(each)]);
   terminal.out(formatTable([['AGENT', 'VERSION', 'REMOTE UPGRADES'], ...rows]));
 }
 
@@ -184,7 +211,7 @@ async function upgradeAgents(names: readonly string[], command: Command, termina
     throw new CommandError(STATUS.denied, `${problem}; run this command as root on the server or a registry host`);
   }
   const agents = await selectAgents(access, names, label);
-  if (agents.length === 0) throw new CommandError(STATUS.noHost, 'no agent matches; see: xylem labels ls');
+  if (agents.length === 0) throw new CommandError(STATUS.noHost, 'no agent matches; see: xylem machines ls');
   const onProgress = (line: string): void => terminal.note(`${escapeUnprintable(line)}\n`);
   const { version, hashes } = release;
   for (const [platform, sha256] of hashes) onProgress(`release ${version} for ${platform}: sha256 ${sha256}`);
@@ -205,7 +232,12 @@ export function addAgentsCommand(program: Command, terminal: Terminal): void {
     .option(...LABEL_OPTION, append)
     .option(...JSON_OPTION)
     .action((names: readonly string[], _: unknown, self: Command) => listAgents(names, self, terminal));
-  withAdminOptions(agents.command('upgrade [site-or-agent...]'))
+  addUpgradeCommand(agents, terminal);
+}
+
+/** Registers `upgrade` under `parent`. */
+export function addUpgradeCommand(parent: Command, terminal: Terminal): void {
+  withAdminOptions(parent.command('upgrade [site[/agent]...]'))
     .description('upgrade the agents that opted in, in waves, and stop if one fails; run it on a registry host')
     .option(...LABEL_OPTION, append)
     .option('--all', 'select every agent')

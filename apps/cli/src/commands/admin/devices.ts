@@ -6,7 +6,8 @@ import { withRegistry } from '../../client/admin-client.ts';
 import type { Registry } from '../../client/admin-client.ts';
 import { confirmOrCancel } from '../../terminal/confirm.ts';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { formatJsonOutput } from '../../terminal/json.ts';
+import { JSON_OPTION, formatJsonOutput } from '../../terminal/json.ts';
+import type { JsonFlag } from '../../terminal/json.ts';
 import type { Terminal } from '../../terminal/terminal.ts';
 import { addCommandGroup, adminFlags, printFromRegistry, withAdminOptions } from '../options.ts';
 
@@ -15,7 +16,7 @@ interface DeviceListFlags {
   readonly json?: boolean;
 }
 
-interface DeviceApprovalFlags {
+interface DeviceApprovalFlags extends JsonFlag {
   readonly all?: boolean;
   readonly replace?: boolean;
   readonly yes?: boolean;
@@ -24,7 +25,7 @@ interface DeviceApprovalFlags {
 const ID_PREFIX = /^[0-9a-f]{4,11}$/;
 
 /** Returns the devices, oldest request first. */
-async function fetchDevices({ channel, deadlineMs }: Registry, pendingOnly: boolean): Promise<admin.Device[]> {
+export async function fetchDevices({ channel, deadlineMs }: Registry, pendingOnly: boolean): Promise<admin.Device[]> {
   const pages = await fetchAllPages((page) =>
     channel.unary(AdminService.listDevices, { ...page, pendingOnly }, deadlineMs),
   );
@@ -34,19 +35,17 @@ async function fetchDevices({ channel, deadlineMs }: Registry, pendingOnly: bool
 async function listDevices(registry: Registry, flags: DeviceListFlags): Promise<string> {
   const pendingOnly = flags.pending === true;
   const devices = await fetchDevices(registry, pendingOnly);
-  if (flags.json === true) {
-    const rows = devices.map(({ requestedAtMs, ...device }) => ({
-      ...device,
-      requestedAt: new Date(Number(requestedAtMs)).toISOString(),
-    }));
-    return formatJsonOutput({ devices: rows });
-  }
+  if (flags.json === true) return formatJsonOutput({ devices: devices.map(deviceJson) });
   if (devices.length === 0)
     return pendingOnly ? 'no devices are waiting for approval\n' : 'no devices have used a fleet token\n';
   return formatDeviceTable(devices);
 }
 
-function formatDeviceTable(devices: readonly admin.Device[]): string {
+export function deviceJson({ requestedAtMs, ...device }: admin.Device): object {
+  return { ...device, requestedAt: new Date(Number(requestedAtMs)).toISOString() };
+}
+
+export function formatDeviceTable(devices: readonly admin.Device[]): string {
   const rows = devices.map((device) => {
     const { id, state, leaf, agent, address, token, requestedAtMs } = device;
     const age = formatApproximateDuration(Math.max(0, Date.now() - Number(requestedAtMs)));
@@ -73,10 +72,10 @@ function describeDecision({ leaf, agent, shared, nameTaken }: admin.Device, deci
 /** Returns the known ID that starts with `prefix`. Throws a CommandError if there is none, or more than one. */
 export function expandDeviceIdPrefix(prefix: string, known: readonly string[]): string {
   const [match, ...others] = known.filter((id) => id.startsWith(prefix));
-  if (match === undefined) throw new CommandError(STATUS.usage, `device "${prefix}" not found; see: xylem devices ls`);
+  if (match === undefined) throw new CommandError(STATUS.usage, `device "${prefix}" not found; see: xylem machines ls`);
   if (others.length === 0) return match;
   const problem = `"${prefix}" matches ${others.length + 1} devices`;
-  throw new CommandError(STATUS.usage, `${problem}; give more of the ID, as listed by: xylem devices ls`);
+  throw new CommandError(STATUS.usage, `${problem}; give more of the ID, as listed by: xylem machines ls`);
 }
 
 /** Expands every prefix before the first decision, so that a wrong prefix changes nothing. */
@@ -92,31 +91,46 @@ async function expandIds(registry: Registry, ids: readonly string[]): Promise<re
  */
 async function confirmPendingDevices(command: Command, terminal: Terminal): Promise<readonly string[]> {
   const pending = await withRegistry(adminFlags(command), (registry) => fetchDevices(registry, true));
-  if (pending.length === 0) terminal.out('no devices are waiting for approval\n');
+  const { yes, json } = command.opts<DeviceApprovalFlags>();
+  if (pending.length === 0 && json !== true) terminal.out('no devices are waiting for approval\n');
   for (const { id } of pending.filter(({ reflashed }) => reflashed))
     terminal.note(
       `xylem: skipping re-flashed device ${escapeUnprintable(id)}; approve it by ID, with --replace to give it its site back\n`,
     );
   const devices = pending.filter(({ reflashed }) => !reflashed);
   if (devices.length === 0) return [];
-  const { yes } = command.opts<DeviceApprovalFlags>();
   if (yes !== true) terminal.note(formatDeviceTable(devices));
   await confirmOrCancel(`approve ${devices.length} ${devices.length === 1 ? 'device' : 'devices'}?`, yes, terminal);
   return devices.map(({ id }) => id);
 }
 
-/** Registers `xylem devices`. */
-export function addDevicesCommand(program: Command, terminal: Terminal): void {
-  const devices = addCommandGroup(program, 'devices', 'list and approve devices that join with a fleet token');
-  const decide = (ids: readonly string[], decision: admin.DeviceDecision, self: Command): Promise<void> =>
-    withRegistry(adminFlags(self), async (registry) => {
+/** Prints the decisions that were made, even if a later one fails. */
+async function decide(
+  ids: readonly string[],
+  decision: admin.DeviceDecision,
+  command: Command,
+  terminal: Terminal,
+): Promise<void> {
+  const isJson = command.opts<JsonFlag>().json === true;
+  const decided: object[] = [];
+  try {
+    await withRegistry(adminFlags(command), async (registry) => {
       const { channel, deadlineMs } = registry;
       for (const id of await expandIds(registry, ids)) {
         const { device } = await channel.unary(AdminService.decideDevice, { id, decision }, deadlineMs);
-        if (device !== undefined)
-          terminal.out(`${escapeUnprintable(`device ${id} ${describeDecision(device, decision)}`)}\n`);
+        if (device === undefined) continue;
+        decided.push(deviceJson(device));
+        if (!isJson) terminal.out(`${escapeUnprintable(`device ${id} ${describeDecision(device, decision)}`)}\n`);
       }
     });
+  } finally {
+    if (isJson && (decided.length > 0 || ids.length === 0)) terminal.out(formatJsonOutput({ devices: decided }));
+  }
+}
+
+/** Registers `xylem devices`. */
+export function addDevicesCommand(program: Command, terminal: Terminal): void {
+  const devices = addCommandGroup(program, 'devices', 'list and approve devices that join with a fleet token');
   withAdminOptions(devices.command('ls'))
     .description('list the devices that have presented a fleet token')
     .option('--pending', 'list only the devices that are waiting for approval')
@@ -124,16 +138,22 @@ export function addDevicesCommand(program: Command, terminal: Terminal): void {
     .action(async (flags: DeviceListFlags, self: Command) => {
       await printFromRegistry(terminal, self, (registry) => listDevices(registry, flags));
     });
-  withAdminOptions(devices.command('approve [device...]'))
+  addDecisionCommands(devices, terminal);
+}
+
+/** Registers `approve` and `deny` under `parent`. */
+export function addDecisionCommands(parent: Command, terminal: Terminal): void {
+  withAdminOptions(parent.command('approve [device...]'))
     .description('let waiting devices join; give each ID, or a unique prefix of at least 4 characters')
     .option('--all', 'approve every waiting device, except re-flashed ones')
     .option('--yes', 'with --all, do not ask for confirmation')
     .option('--replace', 'give the device the site that it asked for, and revoke the machine that has that site')
+    .option(...JSON_OPTION)
     .action(async (given: readonly string[], { all = false, replace }: DeviceApprovalFlags, self: Command) => {
       if (all === given.length > 0)
         throw new CommandError(
           STATUS.usage,
-          'select the devices either by ID or with --all; see: xylem devices ls --pending',
+          'select the devices either by ID or with --all; see: xylem machines ls --pending',
         );
       if (all && replace === true)
         throw new CommandError(
@@ -142,11 +162,12 @@ export function addDevicesCommand(program: Command, terminal: Terminal): void {
         );
       const ids = all ? await confirmPendingDevices(self, terminal) : given;
       const { DEVICE_DECISION_APPROVE, DEVICE_DECISION_REPLACE } = admin.DeviceDecision;
-      await decide(ids, replace === true ? DEVICE_DECISION_REPLACE : DEVICE_DECISION_APPROVE, self);
+      await decide(ids, replace === true ? DEVICE_DECISION_REPLACE : DEVICE_DECISION_APPROVE, self, terminal);
     });
-  withAdminOptions(devices.command('deny <device...>'))
+  withAdminOptions(parent.command('deny <device...>'))
     .description('refuse waiting devices; give each ID, or a unique prefix of at least 4 characters')
+    .option(...JSON_OPTION)
     .action(async (ids: readonly string[], _: unknown, self: Command) => {
-      await decide(ids, admin.DeviceDecision.DEVICE_DECISION_DENY, self);
+      await decide(ids, admin.DeviceDecision.DEVICE_DECISION_DENY, self, terminal);
     });
 }

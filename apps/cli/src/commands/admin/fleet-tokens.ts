@@ -70,7 +70,7 @@ export async function addFleetToken(
   const { maxUses, leaf, shared, requireApproval } = request;
   const who = maxUses === 1 ? '1 device' : `${maxUses} devices`;
   const where = shared ? `the shared site ${leaf}` : `as sites named ${leaf}`;
-  const approval = requireApproval ? ', then approve it with xylem devices approve' : '';
+  const approval = requireApproval ? ', then approve it with xylem machines approve' : '';
   const summary = `fleet token ${escapeUnprintable(fingerprint)} lets ${who} join ${where}, until ${new Date(expiresAtMs).toISOString()}`;
   const explanation = `${summary}; on each device, pipe it to xylem join or save it in identity.tokenFile${approval}\n`;
   return { token: escapeUnprintable(token), fingerprint, expiresAtMs, explanation };

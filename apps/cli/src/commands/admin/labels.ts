@@ -28,7 +28,7 @@ interface ListLabelsFlags extends JsonFlag {
 }
 
 /** Parses `berlin` as a site and `web.berlin` as a node. The node is empty for a site. */
-function parseLabelTarget(text: string): { readonly leaf: string; readonly node: string } {
+export function parseLabelTarget(text: string): { readonly leaf: string; readonly node: string } {
   const names = foldCase(text).split('.');
   const [leaf = '', node = ''] = names.toReversed();
   if (names.length <= 2 && names.every(isName)) return { leaf, node };
@@ -38,7 +38,11 @@ function parseLabelTarget(text: string): { readonly leaf: string; readonly node:
   );
 }
 
-async function updateLabels(request: admin.UpdateLabelsRequest, command: Command, terminal: Terminal): Promise<void> {
+export async function updateLabels(
+  request: admin.UpdateLabelsRequest,
+  command: Command,
+  terminal: Terminal,
+): Promise<void> {
   const { leaf, node } = request;
   const { site, changed, warnings } = await withRegistry(adminFlags(command), ({ channel, deadlineMs }) =>
     channel.unary(AdminService.updateLabels, request, deadlineMs),
@@ -51,12 +55,17 @@ async function updateLabels(request: admin.UpdateLabelsRequest, command: Command
   terminal.out(`${subject}: ${formatLabels(labels).join(',') || 'no labels'}${changed ? '' : ' (unchanged)'}\n`);
 }
 
+/** Parses label keys, of which each text may list several. */
+export function parseLabelKeys(texts: readonly string[]): string[] {
+  return readLabelInput(() => texts.flatMap((text) => text.split(',')).map(parseLabelKey));
+}
+
 function labelsText(sites: readonly SiteLabels[]): string {
   const rows = sites.flatMap(({ leaf, labels, nodes }) =>
     [['*', labels] as const, ...nodes].map(([node, own]) => [leaf, node, formatLabels(own).join(',')]),
   );
   const labelled = rows.filter(([, , labels]) => labels !== '');
-  if (labelled.length === 0) return 'no labels found; add one: xylem labels set SITE env=prod\n';
+  if (labelled.length === 0) return 'no labels found; add one: xylem machines label SITE env=prod\n';
   return `${formatColumns([['SITE', 'NODE', 'LABELS'], ...labelled]).join('\n')}\n`;
 }
 
@@ -99,7 +108,7 @@ export function addLabelsCommand(program: Command, terminal: Terminal): void {
     .description('remove labels from a site or node')
     .option(...JSON_OPTION)
     .action((target: string, keys: readonly string[], _: unknown, self: Command) => {
-      const remove = readLabelInput(() => keys.flatMap((text) => text.split(',')).map(parseLabelKey));
+      const remove = parseLabelKeys(keys);
       return updateLabels({ ...parseLabelTarget(target), set: [], remove }, self, terminal);
     });
 }

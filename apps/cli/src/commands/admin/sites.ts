@@ -1,11 +1,12 @@
 import { escapeUnprintable, formatPort, isName } from '@xylem/base';
 import { formatApproximateDuration, formatColumns } from '@xylem/status';
 import type { access } from '@xylem/wire/access';
-import { AdminService, fetchAllPages } from '@xylem/wire/admin';
+import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { withRegistry } from '../../client/admin-client.ts';
 import type { Registry } from '../../client/admin-client.ts';
+import { fetchAgents } from '../../client/admin-lists.ts';
 import { formatSuggestion } from '../../client/name-cache.ts';
 import { confirmOrCancel } from '../../terminal/confirm.ts';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
@@ -15,19 +16,13 @@ import type { Terminal } from '../../terminal/terminal.ts';
 import { addCommandGroup, adminFlags, printFromRegistry, withAdminOptions } from '../options.ts';
 
 interface RemoveSiteFlags extends JsonFlag {
-  readonly agent?: string;
   readonly yes?: boolean;
   readonly force?: boolean;
 }
 
 const MAX_LISTED_NODES = 5;
 
-async function fetchAgents({ channel, deadlineMs }: Registry): Promise<readonly access.KnownAgent[]> {
-  const pages = await fetchAllPages((page) => channel.unary(AdminService.listAgents, page, deadlineMs));
-  return pages.flatMap(({ agents }) => agents);
-}
-
-function agentState({ absentMs, lastProxy }: access.KnownAgent): 'online' | 'offline' | 'joined' {
+export function agentState({ absentMs, lastProxy }: access.KnownAgent): 'online' | 'offline' | 'joined' {
   if (lastProxy === '') return 'joined';
   return absentMs === 0n ? 'online' : 'offline';
 }
@@ -45,20 +40,24 @@ function sitesJson(agents: readonly access.KnownAgent[]): string {
   return formatJsonOutput({ sites });
 }
 
+export function describeAgentState(state: ReturnType<typeof agentState>, absentMs: bigint): string {
+  const since = formatApproximateDuration(Number(absentMs));
+  return { online: 'online', offline: `offline for ${since}`, joined: `joined ${since} ago` }[state];
+}
+
+/** Returns the names of the first few nodes. */
+export function abbreviateNodes({ nodes }: access.KnownAgent): string {
+  const more = nodes.length > MAX_LISTED_NODES ? ['...'] : [];
+  return [...nodes.slice(0, MAX_LISTED_NODES).map(({ name }) => name), ...more].join(', ') || '-';
+}
+
 function sitesText(agents: readonly access.KnownAgent[]): string {
   if (agents.length === 0) return 'there are no sites; add one: xylem tokens add --site NAME\n';
-  const rows = agents.map((member) => {
-    const state = agentState(member);
-    const since = formatApproximateDuration(Number(member.absentMs));
-    const names = member.nodes.map(({ name }) => name);
-    const more = names.length > MAX_LISTED_NODES ? ['...'] : [];
-    return [
-      member.leaf,
-      member.agent,
-      { online: 'online', offline: `offline for ${since}`, joined: `joined ${since} ago` }[state],
-      [...names.slice(0, MAX_LISTED_NODES), ...more].join(', ') || '-',
-    ].map(escapeUnprintable);
-  });
+  const rows = agents.map((each) =>
+    [each.leaf, each.agent, describeAgentState(agentState(each), each.absentMs), abbreviateNodes(each)].map(
+      escapeUnprintable,
+    ),
+  );
   return `${formatColumns([['SITE', 'AGENT', 'STATE', 'NODES'], ...rows]).join('\n')}\n`;
 }
 
@@ -72,9 +71,9 @@ async function previewRemoval(registry: Registry, leaf: string, agent: string): 
     preview.remainingAgents === 0
       ? [`no such site: ${leaf}`, all.map((each) => each.leaf)]
       : [`site ${leaf} has no agent ${agent}`, all.filter((each) => each.leaf === leaf).map((each) => each.agent)];
-  const suggestion = formatSuggestion(preview.remainingAgents === 0 ? leaf : agent, known, 'xylem sites ls');
-  const flags = agent === '' ? '--agent NAME --force' : '--force';
-  throw new CommandError(STATUS.noHost, `${problem}${suggestion} (to revoke an unlisted agent, add ${flags})`);
+  const suggestion = formatSuggestion(preview.remainingAgents === 0 ? leaf : agent, known, 'xylem machines ls');
+  const forced = `xylem machines rm ${leaf}/${agent || 'NAME'} --force`;
+  throw new CommandError(STATUS.noHost, `${problem}${suggestion} (to revoke an unlisted agent, run: ${forced})`);
 }
 
 /** Formats each non-empty list on one line, after its label. */
@@ -109,12 +108,18 @@ function removalText(subject: string, { agents, tokens, rules, apps, published }
   ].join('');
 }
 
-async function removeSite(leaf: string, command: Command, terminal: Terminal): Promise<void> {
-  const { agent, yes, force, json } = command.opts<RemoveSiteFlags>();
-  // An empty --agent, from an unset shell variable, must not select the whole site.
+/** Removes a site, or only `agent` if it is given. */
+export async function removeSite(
+  leaf: string,
+  agent: string | undefined,
+  command: Command,
+  terminal: Terminal,
+): Promise<void> {
+  const { yes, force, json } = command.opts<RemoveSiteFlags>();
+  // An empty agent name, from an unset shell variable, must not select the whole site.
   const invalid = [leaf, ...(agent === undefined ? [] : [agent])].find((name) => !isName(name));
   if (invalid !== undefined)
-    throw new CommandError(STATUS.usage, `invalid name ${JSON.stringify(invalid)}; see: xylem sites ls`);
+    throw new CommandError(STATUS.usage, `invalid name ${JSON.stringify(invalid)}; see: xylem machines ls`);
   const request = { leaf, agent: agent ?? '', checkOnly: false };
   const subject = agent === undefined ? `site ${leaf}` : `agent ${agent} of site ${leaf}`;
   const flags = adminFlags(command);
@@ -148,5 +153,7 @@ export function addSitesCommand(program: Command, terminal: Terminal): void {
     .option('--force', 'with --agent, revoke an agent that the registry does not know, for example after a restore')
     .option('--yes', 'do not ask for confirmation')
     .option(...JSON_OPTION)
-    .action((site: string, _: unknown, self: Command) => removeSite(site, self, terminal));
+    .action((site: string, { agent }: { readonly agent?: string }, self: Command) =>
+      removeSite(site, agent, self, terminal),
+    );
 }

@@ -197,7 +197,7 @@ export function addTokensCommand(program: Command, terminal: Terminal): Command 
     .option('--source <cidr>', 'accept the token only from this IP address or network (repeatable)', append)
     .option('--label <key=value>', 'give the site this label, which the policy trusts (repeatable)', append)
     .option('--uses <count>', 'create a fleet token, with which this many devices can join, each as its own site')
-    .option('--require-approval', 'with --uses, make each device wait for xylem devices approve')
+    .option('--require-approval', 'with --uses, make each device wait for xylem machines approve')
     .option('--ephemeral [duration]', 'with --uses, remove a device after it has been offline this long (default: 10m)')
     .option('--shared', 'with --uses, let all devices join the one site that --site names')
     .option('--json', 'print as JSON, including the token')

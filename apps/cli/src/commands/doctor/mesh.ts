@@ -123,9 +123,9 @@ function checkLeaves({ leaves, absences, conflicts }: StatusMatrix, found: Found
     for (const proxy of unclaimed)
       found({ state: 'warn', what, text: `${count}, none connected to ${explainUnclaimed(each, proxy)}` });
   }
-  for (const { leaf, agent, text, identities } of absences) {
+  for (const { leaf, agent, text } of absences) {
     const what = agent === '' ? `leaf ${leaf}` : `agent ${leaf}/${agent}`;
-    const remedy = `start it or check its log; if it was decommissioned: ${identities.map((name) => `xylem identities revoke ${name}`).join('; ')}`;
+    const remedy = `start it or check its log; if it was decommissioned: xylem machines rm ${agent === '' ? leaf : `${leaf}/${agent}`}`;
     found({ state: 'warn', what: escapeUnprintable(what), text: escapeUnprintable(`${text}; ${remedy}`) });
   }
   for (const { node, leaf, text } of conflicts) {

@@ -408,7 +408,7 @@ export function addJoinCommand(program: Command, terminal: Terminal): void {
     .option('--yes', 'install a service that starts at boot, without prompting')
     .option('--ssh', "configure this machine's SSH server to accept Xylem logins, without prompting")
     .option('--create-accounts', 'with --ssh, create a missing Unix account when a permitted user first logs in')
-    .option('--allow-upgrades', 'let administrators upgrade this agent with xylem agents upgrade')
+    .option('--allow-upgrades', 'let administrators upgrade this agent with xylem machines upgrade')
     .option('--no-start', 'join and write the configuration, but do not start the service')
     .action(async (_: unknown, self: Command) => {
       await joinCluster(self.args, self.optsWithGlobals<JoinFlags>(), (text) => terminal.note(text));

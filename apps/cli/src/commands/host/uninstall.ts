@@ -23,8 +23,7 @@ function listLeftovers({ dataDirectories, agents, hasCreatedAccounts, unmanaged 
     ),
     ...(hasCreatedAccounts ? ['the Unix accounts that were created at first login, and their home directories'] : []),
     ...agents.map(
-      ({ site, name }) =>
-        `the agent's identity; an administrator revokes it with: xylem sites rm ${site} --agent ${name}`,
+      ({ site, name }) => `the agent's identity; an administrator revokes it with: xylem machines rm ${site}/${name}`,
     ),
     ...(isSea() ? [`the program ${process.execPath}`] : []),
   ];

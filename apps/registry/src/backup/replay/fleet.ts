@@ -73,6 +73,6 @@ export function invalidateUnverifiedFleetTokens(store: RestoredStore): void {
   for (const [key, device] of store.list(FLEET_DEVICES_PREFIX, decodeFleetDevice)) {
     if (device.state !== 'approved') continue;
     store.put(key, JSON.stringify({ ...device, state: 'pending', replacementBy: '' }));
-    store.lost.push({ text: `device ${device.id} was approved`, command: xylem('devices', 'approve', device.id) });
+    store.lost.push({ text: `device ${device.id} was approved`, command: xylem('machines', 'approve', device.id) });
   }
 }

@@ -119,7 +119,9 @@ class SiteReplay {
     const [was, is] = [saved, latest].map((value) => value && getLabelEffect(this.#policy, key, value));
     const change = latest === undefined ? `lost the label ${key}` : `got the label ${key}=${latest}`;
     const command =
-      latest === undefined ? xylem('labels', 'rm', target, key) : xylem('labels', 'set', target, `${key}=${latest}`);
+      latest === undefined
+        ? xylem('machines', 'label', target, '--remove', key)
+        : xylem('machines', 'label', target, `${key}=${latest}`);
     const item = { text: `${target} ${change}`, command };
     try {
       if (latest !== undefined && is === 'restricts') {

@@ -281,8 +281,8 @@ for (const kind of STORES) {
         ['berlin quarantine=yes,ring=1', 'rome quarantine=yes'],
       );
       assert.deepEqual(r3.report.lost.map(({ command }) => command).sort(), [
-        'xylem labels rm rome quarantine',
-        'xylem labels set berlin new=1',
+        'xylem machines label berlin new=1',
+        'xylem machines label rome --remove quarantine',
       ]);
     });
 

@@ -1,0 +1,127 @@
+/** `xylem machines ls`, and the summary of a machine that `show` extends. */
+import { formatPort } from '@xylem/base';
+import { emptySiteLabels, formatLabels, parseLabelSelector } from '@xylem/policy/labels';
+import type { SiteLabels } from '@xylem/policy/labels';
+import type { access } from '@xylem/wire/access';
+import type { admin } from '@xylem/wire/admin';
+import type { upgrade } from '@xylem/wire/upgrade';
+import type { Command } from 'commander';
+import { withRegistry } from '../../../client/admin-client.ts';
+import type { AdminFlags } from '../../../client/admin-client.ts';
+import { fetchAgents } from '../../../client/admin-lists.ts';
+import { fetchSiteLabels } from '../../../client/site-labels.ts';
+import { CommandError, STATUS } from '../../../terminal/exit.ts';
+import { formatJsonOutput } from '../../../terminal/json.ts';
+import type { JsonFlag } from '../../../terminal/json.ts';
+import { readLabelInput } from '../../../terminal/label-input.ts';
+import type { Terminal } from '../../../terminal/terminal.ts';
+import { adminFlags } from '../../options.ts';
+import { createRolloutClient, filterAgents, formatAgentName, formatTable, resolveAccess } from '../agents.ts';
+import type { FleetAccess } from '../agents.ts';
+import { deviceJson, fetchDevices, formatDeviceTable } from '../devices.ts';
+import { abbreviateNodes, agentState, describeAgentState } from '../sites.ts';
+
+interface ListFlags extends JsonFlag {
+  readonly label?: readonly string[];
+  readonly pending?: boolean;
+}
+
+/** What the registry and the root proxies know about a machine that has joined. */
+export interface Machine {
+  readonly known: access.KnownAgent;
+  readonly site: SiteLabels;
+  /** Undefined if the agent is offline or no root proxy answered. */
+  readonly connected: upgrade.ConnectedAgent | undefined;
+}
+
+/** The registry learns of a new tunnel a few seconds after the root proxy does. */
+function machineState({ known, connected }: Machine): ReturnType<typeof agentState> {
+  return connected === undefined ? agentState(known) : 'online';
+}
+
+export function describeMachineState(machine: Machine): string {
+  return describeAgentState(machineState(machine), machine.known.absentMs);
+}
+
+export function machineJson(machine: Machine): object {
+  const { known, site, connected } = machine;
+  const state = machineState(machine);
+  return {
+    name: formatAgentName(known),
+    site: known.leaf,
+    agent: known.agent,
+    state,
+    lastSeenAt: new Date(Date.now() - (state === 'online' ? 0 : Number(known.absentMs))).toISOString(),
+    version: connected?.version ?? null,
+    labels: site.labels,
+    nodes: known.nodes.map(({ name, ports }) => ({
+      name,
+      ports: ports.map(formatPort),
+      labels: site.nodes.get(name) ?? {},
+    })),
+  };
+}
+
+/** Returns undefined, after a warning, if `ask` fails. The registry's part of the output is useful on its own. */
+export async function askRootProxy<T>(
+  flags: AdminFlags,
+  missing: string,
+  terminal: Terminal,
+  ask: (access: FleetAccess) => Promise<T>,
+): Promise<T | undefined> {
+  try {
+    return await ask(resolveAccess(flags));
+  } catch (error) {
+    if (!(error instanceof CommandError)) throw error;
+    terminal.note(`warning: ${missing} are not shown: ${error.message}\n`);
+    return undefined;
+  }
+}
+
+function formatList(machines: readonly Machine[], pending: readonly admin.Device[]): string {
+  const rows = machines.map((machine) => [
+    formatAgentName(machine.known),
+    describeMachineState(machine),
+    machine.connected?.version ?? '',
+    abbreviateNodes(machine.known),
+    formatLabels(machine.site.labels).join(','),
+  ]);
+  const joined = rows.length === 0 ? [] : [formatTable([['MACHINE', 'STATE', 'VERSION', 'NODES', 'LABELS'], ...rows])];
+  const waiting =
+    pending.length === 0 ? [] : [`${formatDeviceTable(pending)}to let a device join: xylem machines approve DEVICE\n`];
+  return [...joined, ...waiting].join('\n');
+}
+
+export async function listMachines(names: readonly string[], command: Command, terminal: Terminal): Promise<void> {
+  const { label = [], pending: isPendingOnly = false, json } = command.opts<ListFlags>();
+  const isFiltered = names.length > 0 || label.length > 0;
+  if (isPendingOnly && isFiltered) {
+    const problem = '--pending cannot be used with names or --label, because a waiting device has no site yet';
+    throw new CommandError(STATUS.usage, problem);
+  }
+  const selector = readLabelInput(() => parseLabelSelector(label));
+  const flags = adminFlags(command);
+  const [agents, labels, pending] = await withRegistry(flags, (registry) =>
+    Promise.all([
+      isPendingOnly ? [] : fetchAgents(registry),
+      fetchSiteLabels(registry),
+      isFiltered ? [] : fetchDevices(registry, true),
+    ]),
+  );
+  const selected = filterAgents(agents, labels, names, selector);
+  const connected =
+    selected.length === 0
+      ? undefined
+      : await askRootProxy(flags, 'versions', terminal, (fleet) =>
+          createRolloutClient(fleet).describe(selected.map(formatAgentName)),
+        );
+  const machines = selected.map((known) => ({
+    known,
+    site: labels.get(known.leaf) ?? emptySiteLabels(known.leaf),
+    connected: connected?.get(formatAgentName(known)),
+  }));
+  if (json === true)
+    return terminal.out(formatJsonOutput({ machines: machines.map(machineJson), pending: pending.map(deviceJson) }));
+  const none = isFiltered ? 'no machine matches' : 'there are no machines; add one: xylem tokens add --site NAME';
+  terminal.out(formatList(machines, pending) || `${isPendingOnly ? 'no devices are waiting for approval' : none}\n`);
+}

@@ -1,0 +1,184 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, before, describe, it } from 'node:test';
+import { joinFleet } from '@xylem/api';
+import type { EnrolmentError } from '@xylem/api';
+import { parseJoinToken } from '@xylem/pki';
+import { VERSION } from '@xylem/service/version';
+import { freeAddress } from '@xylem/testkit';
+import { runCommand, startXylem } from '../../../testing/run.ts';
+import { pollUntilTrue } from '../../../testing/services.ts';
+
+const directory = mkdtempSync(join(tmpdir(), 'xylem-machines-'));
+const stops: (() => Promise<unknown>)[] = [];
+let port = 0;
+
+const run = (...args: readonly string[]) => runCommand([...args, '--admin-dir', join(directory, 'server', 'admin')]);
+
+async function succeed(...args: readonly string[]): Promise<string> {
+  const { status, out, err } = await run(...args);
+  assert.equal(status, 0, err);
+  return out;
+}
+
+const json = async (...args: readonly string[]) => JSON.parse(await succeed('machines', ...args, '--json'));
+const listNames = async (...args: readonly string[]) => (await json('ls', ...args)).machines.map(({ name }) => name);
+
+async function refuse(args: readonly string[], status: number, message: RegExp): Promise<void> {
+  const result = await run('machines', ...args);
+  assert.deepEqual([result.status, result.out], [status, ''], result.err);
+  assert.match(result.err, message);
+}
+
+function start(args: readonly string[], input = ''): () => string {
+  const child = startXylem(args, { HOME: directory });
+  const closed = once(child, 'close');
+  stops.push(() => (child.kill('SIGKILL'), closed));
+  child.stdin.end(input);
+  let output = '';
+  for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk: Buffer) => (output += String(chunk)));
+  return () => output;
+}
+
+function stopIfPending(error: EnrolmentError): void {
+  if (error.code === 'approval-pending') throw error;
+}
+
+/** Joins without starting an agent. Resolves with the identity, or with the device ID if it needs approval. */
+function joinDevice(name: string, text: string): Promise<string> {
+  const token = parseJoinToken(text.trim()) ?? assert.fail(text);
+  const cluster = { addresses: [{ host: '127.0.0.1', port }], domain: 'xylem.internal', token };
+  const device = { directory: join(directory, name), name, hardware: [name.padEnd(22, '_')] };
+  return joinFleet({ ...cluster, ...device, onRetry: stopIfPending }).then(
+    ({ facts }) => facts.identity,
+    (error: unknown) => /device (\w{12}) is waiting/.exec(String(error))?.[1] ?? assert.fail(String(error)),
+  );
+}
+
+before(async () => {
+  port = Number((await freeAddress()).split(':')[1]);
+  writeFileSync(join(directory, 'password'), 'a long enough password', { mode: 0o600 });
+  const user = ['--user', 'alice', '--password-file', join(directory, 'password')];
+  const address = ['--address', '127.0.0.1', '--port', String(port)];
+  const server = start(['server', '--dir', join(directory, 'server'), ...address, ...user, '--site', 'first']);
+  await pollUntilTrue(() => server().includes('more machines'), server);
+  const token = await succeed('tokens', 'add', '--site', 'berlin', '--label', 'env=prod');
+  const agent = start(['join', '--name', 'a1', '--dir', join(directory, 'a1'), '--node', 'web:80=127.0.0.1:9'], token);
+  const shared = await succeed('tokens', 'add', '--uses', '2', '--site', 'tokyo', '--shared');
+  for (const name of ['t1', 't2']) await joinDevice(name, shared);
+  await pollUntilTrue(async () => (await json('ls')).machines[0]?.nodes.length === 1, agent);
+});
+
+after(async () => {
+  await Promise.all(stops.map((stop) => stop()));
+  rmSync(directory, { recursive: true, force: true });
+});
+
+describe('xylem machines', () => {
+  it('lists machines with their state, version, nodes and labels', async () => {
+    const text = await succeed('machines', 'ls');
+    assert.match(text, new RegExp(`^berlin/a1 +online +${VERSION} +web +env=prod$`, 'm'));
+    assert.match(text, /^tokyo\/t1 +joined .* ago +- +- +-$/m);
+    const { lastSeenAt, ...berlin } = (await json('ls')).machines[0];
+    assert.ok(Date.parse(lastSeenAt) > 0);
+    assert.deepEqual(berlin, {
+      name: 'berlin/a1',
+      site: 'berlin',
+      agent: 'a1',
+      state: 'online',
+      version: VERSION,
+      labels: { env: 'prod' },
+      nodes: [{ name: 'web', ports: [80], labels: {} }],
+    });
+    assert.deepEqual(await listNames('Tokyo'), ['tokyo/t1', 'tokyo/t2']);
+    assert.deepEqual(await listNames('tokyo/t2'), ['tokyo/t2']);
+    assert.deepEqual(await listNames('--label', 'env=prod'), ['berlin/a1']);
+    await refuse(['ls', 'berlni'], 68, /did you mean berlin\?/);
+    await refuse(['ls', 'berlin', '--pending'], 2, /--pending cannot be used with names/);
+  });
+
+  it('shows one machine, named by its site if it is the only one', async () => {
+    await pollUntilTrue(
+      async () => (await json('show', 'berlin/a1')).tunnels[0]?.state === 'claimed',
+      () => 'the claim',
+    );
+    const text = await succeed('machines', 'show', 'berlin');
+    for (const line of [/^machine: +berlin\/a1$/m, /^remote upgrades: +not opted in/m, /^certificate: +expires in/m])
+      assert.match(text, line);
+    assert.match(text, /^web\.berlin +80 [^]*^p1 +claimed /m);
+    const offline = await json('show', 'tokyo/t1');
+    assert.deepEqual([offline.state, offline.tunnels, offline.device.shared], ['joined', [], true]);
+    assert.equal((await json('show', offline.device.id)).name, 'tokyo/t1');
+    await refuse(['show', 'tokyo'], 2, /site tokyo has 2 machines; choose one: tokyo\/t1, tokyo\/t2/);
+    await refuse(['show', 'berlin/a2'], 68, /no such machine: berlin\/a2; did you mean berlin\/a1/);
+  });
+
+  it("prints the registry's part with a warning if no root proxy answers", async () => {
+    const file = join(directory, 'server', 'root-proxy.yaml');
+    const original = readFileSync(file, 'utf8');
+    writeFileSync(file, original.replaceAll(`:${port}`, `:${(await freeAddress()).split(':')[1]}`));
+    try {
+      for (const args of [['ls'], ['show', 'berlin']]) {
+        const { status, out, err } = await run('machines', ...args);
+        assert.equal(status, 0, err);
+        assert.match(out, /berlin\/a1/);
+        assert.match(err, /^warning: .* are not shown: /);
+      }
+    } finally {
+      writeFileSync(file, original);
+    }
+  });
+
+  it('sets and removes labels of sites and nodes', async () => {
+    const changed = await json('label', 'berlin/a1', 'ring=canary', '--remove', 'env');
+    assert.deepEqual(changed, { site: 'berlin', node: null, labels: { ring: 'canary' }, changed: true });
+    await succeed('machines', 'label', 'web.berlin', 'role=web');
+    assert.deepEqual((await json('show', 'berlin')).nodes[0].labels, { role: 'web' });
+    await refuse(['label', 'tokyo/t1', 'env=dev'], 2, /the 2 machines of site tokyo share its labels/);
+    await refuse(['label', 'berlin/a2', 'env=dev'], 68, /no such machine/);
+    await refuse(['label', 'berlin', 'ring=x', '--remove', 'ring'], 2, /cannot both set and remove ring/);
+    await refuse(['label', 'berlin'], 2, /give labels to set/);
+    assert.deepEqual(await listNames('--label', 'env'), []);
+  });
+
+  it('plans an upgrade as xylem agents does', async () => {
+    const sums = join(directory, 'SHA256SUMS');
+    writeFileSync(sums, `${'0'.repeat(64)}  xylem-90.0.0-linux-x64.gz\n`);
+    const args = ['upgrade', 'berlin/a1', '--from', sums, '--dry-run'];
+    const text = await succeed('machines', ...args);
+    assert.match(text, /^berlin\/a1 .* skipped +not opted in/m);
+    assert.equal(text, await succeed('agents', ...args));
+  });
+
+  it('lists, approves and denies waiting devices', async () => {
+    const token = await succeed('tokens', 'add', '--uses', '2', '--require-approval');
+    const [till, stray] = [await joinDevice('till', token), await joinDevice('stray', token)];
+    assert.match(await succeed('machines', 'ls'), new RegExp(`^berlin/a1[^]*^${till} +pending`, 'm'));
+    const waiting = await json('ls', '--pending');
+    assert.deepEqual([waiting.machines, waiting.pending.map(({ id }) => id)], [[], [till, stray]]);
+    assert.equal((await json('show', till)).state, 'pending');
+    assert.equal((await json('deny', stray)).devices[0].state, 'denied');
+    const partial = await run('machines', 'approve', till, '0'.repeat(12), '--json');
+    assert.notEqual(partial.status, 0);
+    assert.deepEqual(
+      JSON.parse(partial.out).devices.map(({ id, state }) => [id, state]),
+      [[till, 'approved']],
+    );
+    assert.deepEqual(await json('approve', '--all', '--yes'), { devices: [] });
+    assert.equal(await joinDevice('till', token), 'leaf/device-till/agent/till');
+  });
+
+  it('removes one machine or a whole site, and nothing for a malformed name', async () => {
+    for (const name of ['tokyo/', '/t1', 'tokyo/t1/x', '']) await refuse(['rm', name, '--yes'], 2, /invalid machine/);
+    await refuse(['rm', 'tokyo/x9', '--yes'], 68, /run: xylem machines rm tokyo\/x9 --force/);
+    assert.deepEqual((await json('rm', 'tokyo/x9', '--yes', '--force')).agents, ['x9']);
+    assert.deepEqual((await json('rm', 'Tokyo/T1', '--yes')).agents, ['t1']);
+    assert.deepEqual(await listNames('tokyo'), ['tokyo/t2']);
+    await refuse(['show', 'tokyo/t1'], 68, /is revoked .*xylem tokens add --site tokyo --name t1/);
+    assert.match(await succeed('machines', 'rm', 'tokyo', '--yes'), /^site tokyo removed\n {2}revoked agents: t2/);
+    assert.deepEqual(await listNames(), ['berlin/a1', 'device-till/till']);
+  });
+});

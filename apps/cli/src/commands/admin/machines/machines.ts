@@ -1,0 +1,90 @@
+/** `xylem machines`, which gathers what `sites`, `devices`, `agents`, `labels` and `identities` do for a machine. */
+import { formatLabels, parseLabels } from '@xylem/policy/labels';
+import type { Command } from 'commander';
+import { withRegistry } from '../../../client/admin-client.ts';
+import { fetchAgents } from '../../../client/admin-lists.ts';
+import { CommandError, STATUS } from '../../../terminal/exit.ts';
+import { JSON_OPTION } from '../../../terminal/json.ts';
+import { readLabelInput } from '../../../terminal/label-input.ts';
+import type { Terminal } from '../../../terminal/terminal.ts';
+import { addCommandGroup, adminFlags, append, withAdminOptions } from '../../options.ts';
+import { LABEL_OPTION, addUpgradeCommand } from '../agents.ts';
+import { addDecisionCommands } from '../devices.ts';
+import { parseLabelKeys, parseLabelTarget, updateLabels } from '../labels.ts';
+import { removeSite } from '../sites.ts';
+import { listMachines } from './list.ts';
+import { findMachine, parseMachineName, unknownMachineError } from './names.ts';
+import { showMachine } from './show.ts';
+
+const HELP_FOOTER = `
+A machine runs one agent and is named site/agent, such as berlin/a1. To add one, create a token with
+xylem tokens add --site berlin, and run xylem join on the machine.
+
+These commands are for administrators. xylem ls lists the nodes that you can reach.`;
+
+/** Labels belong to sites and nodes, so a machine's name stands for its site only if no other machine would change. */
+async function resolveLabelTarget(text: string, command: Command): Promise<ReturnType<typeof parseLabelTarget>> {
+  if (!text.includes('/')) return parseLabelTarget(text);
+  const name = parseMachineName(text);
+  const { leaf } = name;
+  const agents = await withRegistry(adminFlags(command), fetchAgents);
+  if (findMachine(agents, name) === undefined) throw unknownMachineError(agents, name);
+  const { length } = agents.filter((each) => each.leaf === leaf);
+  if (length === 1) return { leaf, node: '' };
+  const problem = `the ${length} machines of site ${leaf} share its labels`;
+  throw new CommandError(
+    STATUS.usage,
+    `${problem}; name the site (${leaf}) or one of its nodes (NODE.${leaf}) instead`,
+  );
+}
+
+async function labelMachine(
+  text: string,
+  pairs: readonly string[],
+  command: Command,
+  terminal: Terminal,
+): Promise<void> {
+  const labels = readLabelInput(() => parseLabels(pairs));
+  const remove = parseLabelKeys(command.opts<{ readonly remove?: readonly string[] }>().remove ?? []);
+  if (pairs.length === 0 && remove.length === 0)
+    throw new CommandError(STATUS.usage, 'give labels to set, such as env=prod, or keys to remove with --remove');
+  const both = remove.find((key) => Object.hasOwn(labels, key));
+  if (both !== undefined)
+    throw new CommandError(STATUS.usage, `cannot both set and remove ${both}; do one or the other`);
+  const target = await resolveLabelTarget(text, command);
+  await updateLabels({ ...target, set: formatLabels(labels), remove }, command, terminal);
+}
+
+/** Registers `xylem machines`. */
+export function addMachinesCommand(program: Command, terminal: Terminal): void {
+  const machines = addCommandGroup(program, 'machines', 'list, approve, label, upgrade and remove machines');
+  machines.addHelpText('after', HELP_FOOTER);
+  withAdminOptions(machines.command('ls [site[/agent]...]'))
+    .description('list machines with their state, version, nodes and labels, and the devices that wait for approval')
+    .option(...LABEL_OPTION, append)
+    .option('--pending', 'list only the devices that are waiting for approval')
+    .option(...JSON_OPTION)
+    .action((names: readonly string[], _: unknown, self: Command) => listMachines(names, self, terminal));
+  withAdminOptions(machines.command('show <machine>'))
+    .description('describe one machine; give site/agent, a site that has one machine, or a device ID')
+    .option(...JSON_OPTION)
+    .action((name: string, _: unknown, self: Command) => showMachine(name, self, terminal));
+  addDecisionCommands(machines, terminal);
+  withAdminOptions(machines.command('label <site-or-node> [key=value...]'))
+    .description('set or remove labels of a site, such as berlin, or of a node, such as web.berlin')
+    .option('--remove <key>', 'remove the label with this key (repeatable)', append)
+    .option(...JSON_OPTION)
+    .action((name: string, pairs: readonly string[], _: unknown, self: Command) =>
+      labelMachine(name, pairs, self, terminal),
+    );
+  addUpgradeCommand(machines, terminal);
+  withAdminOptions(machines.command('rm <site[/agent]>'))
+    .description('revoke a machine, or a site with all its machines and join tokens, and list what still refers to it')
+    .option('--force', 'revoke a site/agent that the registry does not know, for example after a restore')
+    .option('--yes', 'do not ask for confirmation')
+    .option(...JSON_OPTION)
+    .action((text: string, _: unknown, self: Command) => {
+      const { leaf, agent } = parseMachineName(text);
+      return removeSite(leaf, agent, self, terminal);
+    });
+}

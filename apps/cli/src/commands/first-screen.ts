@@ -1,0 +1,51 @@
+/** The short help that `xylem --help` prints, and the switch to the full list. */
+import type { Command } from 'commander';
+
+/** The commands that most users need, with summaries that fit on one line. */
+export const COMMON_COMMANDS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+  'Connect:': {
+    login: 'log in to a root cluster',
+    ls: 'list the nodes that you can reach',
+    ssh: 'open a shell on a node: xylem ssh web.berlin',
+    scp: 'copy files to or from a node',
+    forward: 'forward a local port to a node: xylem forward db.berlin:5432',
+    doctor: 'find out why something does not work',
+  },
+  'Set up and administer:': {
+    server: 'run a root cluster on this machine',
+    tokens: 'create a token with which a machine joins',
+    join: 'join this machine to a root cluster',
+    machines: 'list, approve, label, upgrade and remove machines',
+    users: 'invite and manage users',
+    policy: 'decide who may reach which nodes',
+  },
+};
+
+const FULL_HELP_FOOTER = `
+A site (also called a leaf cluster) is a private network. A machine there runs an agent, which offers nodes: the hosts and
+services that users connect to.
+
+--root and --identity-dir default to XYLEM_ROOT and XYLEM_IDENTITY_DIR, or to the values that xylem login saves in
+~/.config/xylem/client.yaml.
+
+Exit status:
+  0 success, 1 failure, 2 invalid arguments or configuration, 68 unknown node or user, 69 unavailable,
+  70 internal error, 75 temporary failure, 76 protocol error, 77 permission denied`;
+
+function formatFirstScreen(program: Command): string {
+  const groups = Object.entries(COMMON_COMMANDS).map(([heading, commands]) =>
+    [heading, ...Object.entries(commands).map(([name, summary]) => `  ${name.padEnd(10)}${summary}`)].join('\n'),
+  );
+  const more = 'For all commands and options, run: xylem help --all\nFor one command, run: xylem help COMMAND';
+  return `${[`Usage: xylem ${program.usage()}`, program.description(), ...groups, more].join('\n\n')}\n`;
+}
+
+/** Shortens the program's help. Call it last, because a command inherits the help settings of its parent. */
+export function useFirstScreen(program: Command): Command {
+  return program.configureHelp({ formatHelp: formatFirstScreen });
+}
+
+/** Makes the program's help list every command and option. */
+export function useFullHelp(program: Command): Command {
+  return program.configureHelp({}).addHelpText('after', FULL_HELP_FOOTER);
+}
