@@ -65,7 +65,7 @@ async function waitForRenewal(machine: Machine, name: string): Promise<void> {
   await pollUntilMatch(() => String((readIdentityMetadata(directory)?.generation ?? 0) > before), /true/);
 }
 
-test('xylem server is restored on an empty machine, and no agent or user has to enrol again', LIMIT, async (t) => {
+test('xylem server is restored on an empty machine, and no agent has to enrol again', LIMIT, async (t) => {
   const machine = new Machine(t);
   const [lost, fresh, file] = [
     join(machine.home, 'lost'),
@@ -97,8 +97,10 @@ test('xylem server is restored on an empty machine, and no agent or user has to 
 
   const restore = ['restore', file, '--dir', fresh];
   assert.match(await machine.run(restore), /^2 .*is encrypted; provide its passphrase/);
-  assert.match(await machine.run([...restore, ...passphrase]), /^0 restored the backup/);
+  assert.match(await machine.run([...restore, ...passphrase]), /^0 restored the backup.*everyone must log in again/s);
   await machine.start(['server', '--dir', fresh]).until(/more machines/);
+  await pollUntilMatch(() => machine.run(['ls']), /^77 .*a backup was restored; log in again: xylem login/);
+  assert.match(await machine.logIn(), /^0 /);
   await Promise.all([
     machine.waitUntilReachable('early'),
     machine.waitUntilReachable('late'),
@@ -155,6 +157,7 @@ test('a registry is restored into an empty etcd while its root proxy and agent k
   assert.match(await machine.run(['restore', `${file}.cut`, '--config', config]), /^2 .*is truncated or corrupt/);
   assert.match(await machine.run(['restore', file, '--config', config]), /^0 restored the backup/);
   await machine.start(['registry', '--config', config, '--log-level', 'info']).until(/member\.registered/);
+  await pollUntilMatch(() => machine.logIn(), /^0 /);
   await Promise.all([machine.waitUntilReachable('early'), waitForRenewal(machine, 'early')]);
   assert.ok((await readRevision(machine)) > revision);
   await assertConsistent(machine, fresh, added);

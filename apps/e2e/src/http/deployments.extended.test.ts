@@ -106,10 +106,12 @@ test('a certificate that was trusted on first use is still required after a rest
   device.setSecureContext(second);
   assert.match(await machine.run(['restore', file, '--dir', fresh]), /^0 restored/);
   await machine.start(['server', '--dir', fresh]).until(/more machines/);
+  assert.match(await machine.logIn(), /^0 /);
+  const renewed = (await machine.run(['login', '--print-token'])).slice(2);
   await machine.waitUntilReachable('a1');
-  assert.match(await openApp(root, 'pve', token), /^502 .*certificate has changed/);
+  assert.match(await openApp(root, 'pve', renewed), /^502 .*certificate has changed/);
   device.setSecureContext(first);
-  assert.equal(await openApp(root, 'pve', token), '200 device');
+  assert.equal(await openApp(root, 'pve', renewed), '200 device');
 });
 
 test('the grpcurl example in the documentation lists the services of an app', LIMIT, async (t) => {

@@ -17,6 +17,7 @@ export const USER_STATES_PREFIX = `${AUTHORITY_PREFIX}user-states/`;
 
 /** The reason that every release gives when it removes a user. It is the only trace that a 0.2 registry leaves. */
 export const REMOVAL_REASON = 'the user was removed';
+export const DISABLING_REASON = 'the user was disabled';
 
 const MS_PER_SECOND = 1_000;
 const instant = z.int().nonnegative();

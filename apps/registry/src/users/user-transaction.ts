@@ -81,13 +81,14 @@ export async function beginUserTransaction(
   return { ...before, plan };
 }
 
-/** Kept publications are dated to the second after the revocation, which is also how older registries tell them apart. */
 function applyToPublications(record: UserRecord, { keepsPublications }: UserRevocation, beforeMs: number): UserRecord {
-  const sinceMs = Math.ceil(beforeMs / 1_000) * 1_000;
-  return {
-    ...record,
-    published: keepsPublications === true ? record.published.map((one) => ({ ...one, sinceMs })) : [],
-  };
+  return keepsPublications === true ? keepPublications(record, beforeMs) : { ...record, published: [] };
+}
+
+/** Dates a user's publications to the second after a revocation, which is also how older registries tell them apart. */
+export function keepPublications(record: UserRecord, revokedBeforeMs: number): UserRecord {
+  const sinceMs = Math.ceil(revokedBeforeMs / 1_000) * 1_000;
+  return { ...record, published: record.published.map((one) => ({ ...one, sinceMs })) };
 }
 
 function planRecords(name: string, stored: UserRecords, { record, state }: UserView): readonly TransactionStep[] {

@@ -14,7 +14,7 @@ import type { UserEdit } from './user-edit.ts';
 import { beginUserTransaction } from './user-transaction.ts';
 import type { UserRevocation, UserTransaction, UserView } from './user-transaction.ts';
 import { describeWithdrawals } from './user-withdrawals.ts';
-import { REMOVAL_REASON } from './user-state-record.ts';
+import { DISABLING_REASON, REMOVAL_REASON } from './user-state-record.ts';
 import { getServiceAccountId } from '../workloads/workload-records.ts';
 import { MAX_ENCODED_GROUP_BYTES, decodeUser, extractSshKey } from './user-record.ts';
 import type { Passkey, PasswordHash, PublicationRecord, UserRecord } from './user-record.ts';
@@ -174,7 +174,7 @@ export class UserStore {
     const isKeyGone = record?.sshKeys.some((line) => !keptKeys.includes(extractSshKey(line))) === true;
     const mustRevoke = disabled || isKeyGone || (password !== undefined && record?.password !== undefined);
     const credential = password === undefined ? 'an SSH key was removed' : 'the password was changed';
-    const reason = disabled ? 'the user was disabled' : credential;
+    const reason = disabled ? DISABLING_REASON : credential;
     const entry = { kind: 'user.put', actor, subject: `user/${name}`, details } as const;
     // A login with an SSH key cannot publish, so removing a key puts no publication in doubt.
     const revocation = mustRevoke ? { reason, keepsPublications: !disabled && password === undefined } : undefined;

@@ -97,6 +97,7 @@ function restore(state: State, { noReplay }: Actions['restore']): void {
   for (const user of state.users.values()) {
     if (newPasswords.includes(user.name)) user.hasSecret = false;
     user.hasInvitation = false;
+    if (noReplay) user.epoch += 1;
   }
   state.backup = undefined;
 }

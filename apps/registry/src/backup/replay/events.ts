@@ -111,6 +111,9 @@ export interface History {
   readonly gaps: readonly string[];
 }
 
+/** Events cut `groups` and `logins` to this length. */
+export const MAX_LIST_CHARACTERS = 200;
+
 const TOPICS_BY_KIND: ReadonlyMap<string, readonly Topic[]> = new Map(Object.entries(TOPICS));
 
 export function selectEvents<Of extends Topic>(

@@ -21,7 +21,16 @@ export function getLabelEffect(policy: Policy, key: string, value: string): Poli
 
 /** Returns the groups that restrict their members. */
 export function listRestrictingGroups({ rules, requireMfa = [] }: Policy): readonly string[] {
-  const subjects = [...rules.filter(isRestrictingRule).flatMap((rule) => rule.subjects), ...requireMfa];
+  return listGroups([...rules.filter(isRestrictingRule).flatMap((rule) => rule.subjects), ...requireMfa]);
+}
+
+/** Returns every group that the policy refers to. */
+export function listNamedGroups({ rules, admins, requireMfa = [] }: Policy): readonly string[] {
+  const inRules = rules.flatMap(({ subjects, requestable }) => [...subjects, ...(requestable?.approvers ?? [])]);
+  return listGroups([...inRules, ...admins, ...requireMfa]);
+}
+
+function listGroups(subjects: readonly Subject[]): readonly string[] {
   return [...new Set(subjects.flatMap((subject) => (subject.kind === 'group' ? [subject.group] : [])))];
 }
 

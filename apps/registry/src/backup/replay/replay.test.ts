@@ -35,6 +35,7 @@ import { API_KEY_LOGIN_PATH, WORKLOAD_LOGIN_PATH } from '@xylem/api/workloads';
 import { AdminService, WorkloadService, admin, workload } from '@xylem/wire/admin';
 import { TOTP } from 'otpauth';
 import { decodeUser } from '../../users/user-record.ts';
+import { decodeUserState, userStateKey } from '../../users/user-state-record.ts';
 import { enrol, getEnrolmentAddresses, makeToken } from '../../testing/enrolment.ts';
 import { ProxyClient } from '../../testing/proxy-client.ts';
 import { PASSWORD, openRestoreBench } from '../../testing/restore-bench.ts';
@@ -315,6 +316,54 @@ for (const kind of STORES) {
     });
   });
 }
+
+test('A117: without a complete log, a login of a later user of a name does not become the restored user', async (t) => {
+  const { r1, logs, stop, restore } = await openRestoreBench(t, EMBEDDED);
+  await setPolicy(r1);
+  await r1.putUser('carol', { password: PASSWORD, groups: ['team'] });
+  await publish(r1, await r1.logIn('carol'), { at: '20001', to: 'web.berlin:80' });
+  const readId = async (at: BenchRegistry) =>
+    (await at.registry.authority.store.read(userStateKey('carol'), decodeUserState)).record.id;
+  const [id, backup] = [await readId(r1), await r1.takeBackup()];
+  await r1.call(AdminService.removeUser, { name: 'carol' });
+  await r1.putUser('carol');
+  const successor = await r1.logIn('carol');
+  await stop();
+
+  for (const paths of [[], [join(logs, 'r2.audit')]]) {
+    const r3 = await restore(backup, paths);
+    assert.equal(await isLoggedIn(r3, successor), false);
+    assert.equal((await publish(r3, successor, {})).status, 403);
+    // Root proxies and agents judge a certificate by this record alone.
+    assert.equal(await isRevoked(r3, 'user/carol'), true);
+    assert.match(r3.report.withdrawn.join(), /all users: ended the logins.*must log in again/);
+    const { published } = await publish(r3, await r3.logIn('carol'), {});
+    assert.deepEqual([published.map(({ at }) => at), await readId(r3)], [['20001'], id]);
+  }
+});
+
+test('the command that adds a lost user again has their last groups and logins', async (t) => {
+  const { r1, logs, stop } = await openRestoreBench(t, EMBEDDED);
+  await setPolicy(r1, `rules: [{ name: ldap, allow: ['group:cn=a,ou=b'], leaves: ['*'], nodes: ['*'] }]`);
+  const backup = await r1.takeBackup();
+  await r1.putUser('carol', { groups: ['team', 'ops', 'cn=a,ou=b'], logins: { names: ['root', 'deploy'] } });
+  await updateUser(r1, { name: 'carol', removeGroups: ['ops'] });
+  await r1.call(WorkloadService.addServiceAccount, { name: 'ci', groups: ['builds'] });
+  await r1.putUser('many', { groups: ['a', 'b', 'c', 'd'].map((letter) => letter.repeat(60)) });
+  await r1.putUser('paused');
+  await r1.putUser('paused', { disabled: true });
+  await stop();
+  const { lost } = (await prepareBackup(backup, await findAuditLogs([logs]))).report;
+  assert.deepEqual(
+    lost.map(({ command }) => command.replaceAll(/(\w)\1{59}/g, '$1')),
+    [
+      'xylem users invite carol --group cn=a,ou=b --group team --login root --login deploy',
+      'xylem service-accounts add ci --group builds',
+      'xylem users invite many --group a --group b --group c',
+    ],
+  );
+  assert.match(lost[2].text, /the log does not list all of their groups/);
+});
 
 test('changes that the backup already includes are not replayed', async (t) => {
   const { r1, logs, stop } = await openRestoreBench(t, EMBEDDED);

@@ -20,6 +20,7 @@ import { replayMachines } from './machines.ts';
 import { RestoredStore, xylem } from './restored-store.ts';
 import type { RestoreItem, UndecidedItem } from './restored-store.ts';
 import { distrustRecoveryCodes, invalidateSingleUseSecrets } from './single-use.ts';
+import { endUnverifiedLogins } from './unverified-logins.ts';
 import { replayUsers } from './users.ts';
 import { replayWorkloads } from './workloads.ts';
 
@@ -87,6 +88,7 @@ function reportUncertainty(store: RestoredStore, { logs, ignoredLogs, gaps, fail
       command: xylem('identities', 'revoke', '--force', 'IDENTITY'),
     },
   );
+  endUnverifiedLogins(store);
   distrustRecoveryCodes(store);
   invalidateUnverifiedFleetTokens(store);
   listUnverifiedApprovals(store);

@@ -8,8 +8,9 @@ import { decodeFactors, factorKey } from '../../mfa/factor-record.ts';
 import type { FactorRecord } from '../../mfa/factor-record.ts';
 import { UNUSABLE_HASH, encodeUser, extractSshKey, hasUsablePassword } from '../../users/user-record.ts';
 import type { UserRecord } from '../../users/user-record.ts';
+import { DISABLING_REASON } from '../../users/user-state-record.ts';
 import { UNLISTED, abbreviatePasskey, abbreviateSshKey } from '../../users/user-withdrawals.ts';
-import { readInteger, readText } from './events.ts';
+import { MAX_LIST_CHARACTERS, readInteger, readText } from './events.ts';
 import type { ReplayEvent } from './events.ts';
 import { getGroupEffect, listRestrictingGroups } from './policy-effect.ts';
 import { choosePasswordRecovery, describeRecovery } from './recovery.ts';
@@ -21,8 +22,6 @@ export type UserChange = ReplayEvent<'users'> & {
   readonly kind: Exclude<ReplayEvent<'users'>['kind'], 'user.logout' | 'user.removed'>;
 };
 
-/** Events cut `groups` and `logins` to this length. */
-const MAX_LIST_CHARACTERS = 200;
 const TOTP_STEP_MS = 30_000;
 const UNUSABLE_PASSWORD = { hash: UNUSABLE_HASH, N: 1_024, r: 8, p: 1 } as const;
 
@@ -108,7 +107,7 @@ export class UserReplay {
     user.groups = this.#chooseGroups();
     user.logins = saved.logins?.filter((login) => user.logins?.includes(login) === true);
     user.selfAddedKeys = user.selfAddedKeys?.filter((key) => user.sshKeys.some((line) => extractSshKey(line) === key));
-    const reason = user.disabled ? 'the user was disabled' : 'its logins were ended after the backup';
+    const reason = user.disabled ? DISABLING_REASON : 'its logins were ended after the backup';
     if (store.revoke({ identity: `user/${name}`, beforeMs: this.#revokedBeforeMs, reason })) {
       store.withdrawn.add(
         `user/${name}: ended the logins from before ${new Date(this.#revokedBeforeMs).toISOString()}`,

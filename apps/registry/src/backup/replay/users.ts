@@ -4,6 +4,7 @@ import type { Policy } from '@xylem/policy';
 import { factorKey } from '../../mfa/factor-record.ts';
 import { sshKeyLoginKey } from '../../users/last-login.ts';
 import { decodeUser } from '../../users/user-record.ts';
+import type { UserRecord } from '../../users/user-record.ts';
 import {
   API_KEYS_PREFIX,
   WORKLOAD_RULES_PREFIX,
@@ -12,7 +13,7 @@ import {
 } from '../../workloads/workload-records.ts';
 import { readInteger } from './events.ts';
 import type { ReplayEvent } from './events.ts';
-import { xylem } from './restored-store.ts';
+import { describeLostUser } from './lost-users.ts';
 import type { RestoredStore } from './restored-store.ts';
 import { UserReplay } from './user-replay.ts';
 import type { UserChange } from './user-replay.ts';
@@ -30,11 +31,15 @@ export function replayUsers(store: RestoredStore, events: readonly UserEvent[], 
 
 function replayUser(store: RestoredStore, name: string, events: readonly UserEvent[], policy: Policy): void {
   const saved = store.get(userKey(name), decodeUser);
-  if (saved === undefined) return revokeUnknownUser(store, name, events);
-  if (events.some((event) => event.kind === 'user.removed' && !store.includes(event, saved.changedAtMs))) {
+  if (saved === undefined) revokeUnknownUser(store, name, events);
+  else if (events.some((event) => event.kind === 'user.removed' && !store.includes(event, saved.changedAtMs)))
     removeUser(store, name);
-    return reportLostUser(store, name, events);
-  }
+  else return replayChanges(store, saved, events, policy);
+  const lost = describeLostUser(name, events, policy);
+  if (lost !== undefined) store.lost.push(lost);
+}
+
+function replayChanges(store: RestoredStore, saved: UserRecord, events: readonly UserEvent[], policy: Policy): void {
   const replay = new UserReplay(store, policy, saved);
   for (const event of events) {
     if (isChange(event)) replay.apply(event);
@@ -79,13 +84,4 @@ function revokeUnknownUser(store: RestoredStore, name: string, events: readonly 
   const isRevoked = store.revoke({ identity, beforeMs, reason: 'the restored backup does not have this user' });
   if (isRevoked && events.some((event) => !store.includes(event)))
     store.withdrawn.add(`${identity}: not in the backup; ended the logins`);
-  reportLostUser(store, name, events);
-}
-
-function reportLostUser(store: RestoredStore, name: string, events: readonly UserEvent[]): void {
-  const since = events.slice(events.findLastIndex(({ kind }) => kind === 'user.removed') + 1);
-  const created = since.find(({ kind }) => kind === 'user.put' || kind === 'user.invited');
-  if (created === undefined) return;
-  const words = created.details['serviceAccount'] === true ? ['service-accounts', 'add'] : ['users', 'invite'];
-  store.lost.push({ text: `user/${name} was added`, command: xylem(...words, name) });
 }

@@ -1,0 +1,43 @@
+/** Describes the command that adds a user again whom the backup does not have. */
+import type { Policy } from '@xylem/policy';
+import { MAX_LIST_CHARACTERS, readText } from './events.ts';
+import type { ReplayEvent } from './events.ts';
+import { listNamedGroups } from './policy-effect.ts';
+import { xylem } from './restored-store.ts';
+import type { RestoreItem } from './restored-store.ts';
+
+/** Returns undefined if the name's last holder was removed or disabled, and so lost no access. */
+export function describeLostUser(
+  name: string,
+  events: readonly ReplayEvent<'users'>[],
+  policy: Policy,
+): RestoreItem | undefined {
+  const changes = events
+    .slice(events.findLastIndex(({ kind }) => kind === 'user.removed') + 1)
+    .filter(({ kind }) => kind === 'user.put' || kind === 'user.invited');
+  const [created] = changes;
+  if (created === undefined || changes.at(-1)?.details['disabled'] === true) return undefined;
+  const latest = (key: string): string => changes.flatMap((event) => readText(event, key) ?? []).at(-1) ?? '';
+  const flags = (flag: string, names: readonly string[]): string[] => names.flatMap((each) => [flag, each]);
+  const groups = flags('--group', splitList(latest('groups'), listNamedGroups(policy)));
+  const command =
+    created.details['serviceAccount'] === true
+      ? xylem('service-accounts', 'add', name, ...groups)
+      : xylem('users', 'invite', name, ...groups, ...flags('--login', splitList(latest('logins'), [])));
+  const cut = ['groups', 'logins'].filter((key) => latest(key).length >= MAX_LIST_CHARACTERS);
+  const note = cut.length === 0 ? '' : `; the log does not list all of their ${cut.join(' and ')}, so add the others`;
+  return { text: `user/${name} was added${note}`, command };
+}
+
+/** Splits a logged list at its commas, except those inside a `known` name. A name that may be cut short is left out. */
+function splitList(text: string, known: readonly string[]): readonly string[] {
+  const names: string[] = [];
+  const longestFirst = known.toSorted((a, b) => b.length - a.length);
+  const end = text === '' || text.length >= MAX_LIST_CHARACTERS ? '' : ',';
+  for (let rest = `${text}${end}`; rest.includes(',');) {
+    const name = longestFirst.find((each) => rest.startsWith(`${each},`)) ?? rest.slice(0, rest.indexOf(','));
+    names.push(name);
+    rest = rest.slice(name.length + 1);
+  }
+  return names;
+}
