@@ -27,6 +27,7 @@ test('a seal rule admits only sealed connections, and grants nothing', () => {
   assert.equal(toDenial(decision, DB).reason, 'seal-required');
   assert.equal(readDenialReason({ detail: formatDenial(decision, DB) }), 'seal-required');
   assert.equal(readDenialReason({ denialReason: 'policy', detail: formatDenial(decision, DB) }), 'policy');
+  assert.match(formatDenial(decision, DB), /; connect again with xylem forward, proxy, connect or ssh/);
   assert.match(decision.reason, /rule private requires a sealed lane/);
   assert.equal(mayPublish(policy, DB, 8_080), false);
   assert.equal(permitsConnection(evaluatePolicy(policy, { ...DB, user: 'carol' }), false, true), false);

@@ -6,7 +6,7 @@ const SEAL_DENIAL = 'sealed lane required';
 const MARKER = 'xylem-sealed-only-*';
 
 export function formatSealDenial(target: string, rule: string): string {
-  return `${SEAL_DENIAL}: ${target} accepts only end-to-end encrypted connections (rule ${rule} of the policy); use xylem forward, proxy, connect or ssh of a current release`;
+  return `${SEAL_DENIAL}: ${target} accepts only end-to-end encrypted connections (rule ${rule} of the policy); connect again with xylem forward, proxy, connect or ssh of a current release`;
 }
 
 /**
