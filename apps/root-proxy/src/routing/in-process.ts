@@ -12,7 +12,7 @@ const ROUTE_LOST: ReadonlySet<ResetReason> = new Set(['tunnel-lost', 'drain-dead
 /**
  * An endpoint that reports the reason for a reset through a callback, because a duplex pair cannot carry the reason.
  */
-class InProcessEndpoint extends SocketEndpoint {
+export class InProcessEndpoint extends SocketEndpoint {
   readonly #onReset: Endpoint['reset'];
 
   constructor(stream: Duplex, onReset: Endpoint['reset']) {

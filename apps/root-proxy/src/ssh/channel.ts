@@ -61,6 +61,7 @@ export class RelayedChannel {
   readonly #opener: End;
   readonly #acceptor: End;
   #isConfirmed = false;
+  #isOutputEnded = false;
 
   constructor(deps: RelayedChannelDeps) {
     const { id, open, opener, acceptor } = deps;
@@ -93,6 +94,7 @@ export class RelayedChannel {
       case SshMessage.CHANNEL_DATA:
         return this.#relayData(to, payload, fields.bytes());
       case SshMessage.CHANNEL_EOF:
+        this.#isOutputEnded ||= to === this.#opener;
         return forward(to, payload);
       case SshMessage.CHANNEL_CLOSE:
         return this.#peerClosed(from, to);
@@ -109,12 +111,17 @@ export class RelayedChannel {
     }
   }
 
-  /** Handles the loss of a peer's connection. The other peer sees a channel that closed without an exit status. */
-  disconnected(transport: SshTransport): void {
+  /**
+   * Handles the loss of a peer's connection. The other peer sees a channel that closed without an exit status.
+   *
+   * @param cause Why the node's connection was closed, if the user should know. A session fails with this message.
+   */
+  disconnected(transport: SshTransport, cause?: string): void {
     const [from, to] = this.#ends(transport);
     if (from.transport !== transport) return;
-    if (this.#isConfirmed) this.#peerClosed(from, to);
-    else this.#refuse(OpenFailure.CONNECT_FAILED, 'the connection was closed');
+    if (!this.#isConfirmed) return this.#refuse(OpenFailure.CONNECT_FAILED, cause ?? 'the connection was closed');
+    if (cause !== undefined && this.#deps.open.type === 'session') this.fail(cause);
+    this.#peerClosed(from, to);
   }
 
   /** Closes the channel towards both peers, unless it is still being opened. */
@@ -131,7 +138,9 @@ export class RelayedChannel {
     // Report pending requests as successful, because a client exits without printing the message if a request fails.
     opener.replies.fill(true);
     sendReplies(opener);
-    const text = Buffer.from(`xylem: ${detail}\r\n`).subarray(0, Math.max(0, opener.window));
+    // Data after the end of file is a protocol error.
+    const room = this.#isOutputEnded ? 0 : Math.max(0, opener.window);
+    const text = Buffer.from(`xylem: ${detail}\r\n`).subarray(0, room);
     const { packetBytes } = this.#deps.open;
     for (let offset = 0; offset < text.length; offset += packetBytes) {
       const data = sshString(text.subarray(offset, offset + packetBytes));

@@ -36,8 +36,8 @@ export interface SshClientConnectionDeps {
   readonly page: string;
   /** Called when the user has authenticated, possibly more than once. */
   readonly onAuthenticated: (user: string) => void;
-  /** Closes the connection unconditionally. */
-  readonly end: () => void;
+  /** Closes the connection unconditionally, with a user-facing cause if there is one. */
+  readonly end: (cause?: string) => void;
 }
 
 const SSH_PORT = 22;
@@ -66,6 +66,7 @@ export class SshClientConnection {
   readonly #connection: SshConnection;
   readonly #gone = new AbortController();
   #tries = 0;
+  #openDials = 0;
   #token: string | undefined;
   /** The node given in the SSH user name. */
   #target: Target | undefined;
@@ -282,9 +283,10 @@ export class SshClientConnection {
   #accept(attempt: AuthContext, { notAfterMs }: UserPrincipal, node: NodeLogin | string): void {
     if (this.#gone.signal.aborted || this.#attempt !== attempt) return;
     clearTimeout(this.#timer);
-    this.#timer = setTimeout(() => this.end(), Math.min(notAfterMs + GRACE_MS - Date.now(), MAX_TIMER_MS));
-    attempt.accept();
     const { transport: client, end } = this.#deps;
+    const remainingMs = Math.min(notAfterMs + GRACE_MS - Date.now(), MAX_TIMER_MS);
+    this.#timer = setTimeout(() => end('your login has expired; connect again'), remainingMs);
+    attempt.accept();
     new SshRelay({ client, node, end, dial: (...forward) => this.#dial(...forward) }).start();
   }
 
@@ -300,9 +302,18 @@ export class SshClientConnection {
         const remedy = `connect to the gateway as the user ${MFA_USER}, as in: ssh -J ${MFA_USER}@<address>`;
         throw new Error(error.message.replace(MFA_REMEDY, remedy), { cause: error });
       })
-      .then((dialled) =>
-        forwardToDial({ connection: this.#connection, transport }, request, dialled, this.#gone.signal),
-      );
+      .then((dialled) => {
+        const client = { connection: this.#connection, transport, onDenied: this.#reportDeniedDial.bind(this) };
+        this.#openDials += 1;
+        void forwardToDial(client, request, dialled, this.#gone.signal).then(() => (this.#openDials -= 1));
+      });
+  }
+
+  /** A forward has no stderr. Only a connection that exists for this one forward can be disconnected with the cause. */
+  #reportDeniedDial(cause: string, isStdio: boolean): void {
+    const { transport, end } = this.#deps;
+    if (isStdio && this.#target === undefined && this.#openDials === 1) end(cause);
+    else transport.send(SshMessage.DEBUG, true, `xylem: forward closed: ${cause}`, '');
   }
 
   /** Authenticates again for each dial, because the registry's signed session is valid for only minutes. */

@@ -93,8 +93,9 @@ export class SshGateway {
       const options = { hostKeys: [hostKey], ident: SSH_SOFTWARE_VERSION, algorithms, ...keepalives(clientTimeoutMs) };
       const server = new Server(options, (connection) => {
         const page = signInUrl(root === '' ? formatLocalAddress(socket) : root, proxy);
-        const end = (): void => {
-          connection.end();
+        const end = (cause?: string): void => {
+          if (cause === undefined) connection.end();
+          else transport.disconnect(`xylem: ${cause}`);
           setTimeout(() => socket.destroy(), LINGER_MS);
         };
         let releaseSlot: (() => void) | undefined;

@@ -2,6 +2,7 @@
 import { sshString } from '@xylem/pki';
 
 export const SshMessage = {
+  DISCONNECT: 1,
   DEBUG: 4,
   SERVICE_REQUEST: 5,
   SERVICE_ACCEPT: 6,

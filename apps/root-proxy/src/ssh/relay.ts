@@ -21,8 +21,8 @@ export interface SshRelayDeps {
    * @param request The message that opens the channel.
    */
   readonly dial: (host: string, port: number, request: Buffer) => Promise<void> | undefined;
-  /** Closes the client's connection. */
-  readonly end: () => void;
+  /** Closes the client's connection, with a user-facing cause if there is one. */
+  readonly end: (cause?: string) => void;
 }
 
 interface Entry {
@@ -204,7 +204,7 @@ export class SshRelay {
     this.#nextId += 1;
     const onClosed = (): void => {
       this.#channels.delete(id);
-      if (this.#isNodeClosed && this.#channels.size === 0) this.#deps.end();
+      if (this.#isNodeClosed && this.#channels.size === 0) this.#deps.end(this.#node?.denial());
     };
     const channel = new RelayedChannel({ ...hooks, id, open, opener, acceptor, onClosed });
     this.#channels.set(id, { channel, forward });
@@ -255,9 +255,10 @@ export class SshRelay {
     const { client, end } = this.#deps;
     if (client.stream.destroyed) return;
     this.#isNodeClosed = true;
-    if (this.#channels.size === 0) return end();
-    this.#flushTimer = setTimeout(end, FLUSH_MS);
-    for (const { channel } of this.#channels.values()) channel.disconnected(transport);
+    const cause = this.#node?.denial();
+    if (this.#channels.size === 0) return end(cause);
+    this.#flushTimer = setTimeout(() => end(cause), FLUSH_MS);
+    for (const { channel } of this.#channels.values()) channel.disconnected(transport, cause);
   }
 }
 

@@ -26,6 +26,7 @@ interface Protocol {
  * only to a peer whose version starts with "OpenSSH" (eow@openssh.com in its PROTOCOL file).
  */
 export const SSH_SOFTWARE_VERSION = 'OpenSSH_compatible Xylem';
+const DISCONNECT_BY_APPLICATION = 11;
 
 /**
  * Gives access to the decrypted messages of an ssh2 connection without compression. ssh2's own channel API decodes
@@ -79,6 +80,13 @@ export class SshTransport {
       (protocol._queue ??= []).push(payload);
     }
     this.#applyBackpressure();
+  }
+
+  /** Ends the connection with a description that clients print. ssh2's own `end` sends none. */
+  disconnect(description: string): void {
+    if (!this.stream.writable) return;
+    this.send(SshMessage.DISCONNECT, DISCONNECT_BY_APPLICATION, description, '');
+    this.stream.end();
   }
 
   /** Passes a message to ssh2 that `onMessage` consumed earlier. */
