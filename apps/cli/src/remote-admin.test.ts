@@ -147,6 +147,28 @@ describe('administration with a login', { timeout: 170_000 }, () => {
     assert.match(revoked?.err ?? '', /its certificate was revoked; log in again: xylem login/);
   });
 
+  it('tells only a user who can log in again to do so', async () => {
+    const expectRemedy = async (remedy: RegExp): Promise<void> => {
+      // The first command uses gRPC, and the second a lane.
+      for (const command of [['ls'], ['connect', 'web.first:80']]) {
+        let err = '';
+        await pollUntilTrue(
+          async () => remedy.test((err = (await runAs('erin', ...command)).err)),
+          () => err,
+        );
+      }
+    };
+    const askAdministrator = /was revoked: [\w ]+; your account is disabled or was removed, so ask an administrator\n$/;
+    await succeed(runAs('alice', 'users', 'add', 'erin', '--password-file', join(tempDir, 'password')));
+    await logIn('erin');
+    await succeed(runAs('alice', 'users', 'disable', 'erin'));
+    await expectRemedy(askAdministrator);
+    await succeed(runAs('alice', 'users', 'enable', 'erin'));
+    await expectRemedy(/was revoked: [\w ]+; log in again: xylem login\n$/);
+    await succeed(runAs('alice', 'users', 'rm', 'erin'));
+    await expectRemedy(askAdministrator);
+  });
+
   it('explains that neither a login nor local credentials exist', async () => {
     const { status, err } = await runXylem(['users', 'ls'], { HOME: join(tempDir, 'nobody') });
     assert.equal(status, 2);

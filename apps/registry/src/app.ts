@@ -309,6 +309,7 @@ function createGrpcServer(
     mirror: records.mirror,
     policy: () => encodePolicy(access, appPins),
     labels: () => access.activePolicy.rules.policy.siteLabels,
+    isDeactivated: (identity) => services.callers.isDeactivated(identity),
     browserKeys,
   });
   access.activePolicy.onChange(() => broadcaster.refresh());

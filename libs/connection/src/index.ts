@@ -40,7 +40,7 @@ export { CiphertextRelay } from './sealed/relay.ts';
 export { WrongSealedPeerError, acceptSealedLane, openSealedLane } from './sealed/sealed-tls.ts';
 export { TICKET_TTL_MS, createTicket, findTicket, isTicket } from './sealed/ticket.ts';
 export { SessionPeer, UNKNOWN_PEER } from './session-peer.ts';
-export type { StreamPeer } from './session-peer.ts';
+export type { PeerRefusal, StreamPeer } from './session-peer.ts';
 export type { Endpoint, EndpointListener } from './endpoint.ts';
 export { SocketEndpoint, resetSocket } from './socket-endpoint.ts';
 export { findSockets, parseSocketRows, readSocketTable, formatSocketTableAddress } from './socket-table.ts';

@@ -24,12 +24,18 @@ export interface StreamPeer {
   onEnding(listener: (detail: string) => void): () => void;
 }
 
+/** A message for a rejected peer, and a code for its program. */
+export interface PeerRefusal {
+  readonly detail: string;
+  readonly reason?: string;
+}
+
 /** The peer of one TLS connection. No fields are taken from a certificate that failed verification. */
 export class SessionPeer implements StreamPeer {
   readonly address: string;
   readonly uris: readonly string[];
   /** Why all calls from this peer are rejected, or undefined if they are allowed. */
-  refusal: string | undefined;
+  refusal: PeerRefusal | undefined;
   readonly #socket: TLSSocket | undefined;
   readonly #listeners = new Set<(detail: string) => void>();
   readonly notAfterMs: number | undefined;

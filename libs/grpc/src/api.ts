@@ -1,4 +1,4 @@
-import type { StreamPeer, MutualTlsOptions } from '@xylem/connection';
+import type { PeerRefusal, StreamPeer, MutualTlsOptions } from '@xylem/connection';
 import type { Server } from '@grpc/grpc-js';
 import type { TlsSource } from '@xylem/pki';
 
@@ -44,7 +44,7 @@ export interface GrpcServerOptions {
    * Called once per session, after the handshake. Returns undefined to admit the peer, or a rejection reason that is
    * sent to the peer. No handler runs for a rejected peer.
    */
-  readonly admit?: (peer: StreamPeer) => string | undefined;
+  readonly admit?: (peer: StreamPeer) => PeerRefusal | undefined;
   /** Called for failed handshakes and for handler errors other than StatusError. Peers never see the cause. */
   readonly onError?: (error: ServerFault) => void;
 }

@@ -157,14 +157,18 @@ test('a rejected peer receives the reason and reaches no handler', async (t) => 
     return request;
   });
   const asked: (readonly string[])[] = [];
-  const admit = ({ uris }: StreamPeer): string | undefined => {
+  const admit = ({ uris }: StreamPeer) => {
     asked.push(uris);
-    return uris[0] === AGENT_URI ? 'revoked: key lost' : undefined;
+    return uris[0] === AGENT_URI ? { detail: 'revoked: key lost', reason: 'revoked' } : undefined;
   };
   const { address } = await startServer(t, { tls: serverTls, services: [count], lifetime: LIFETIME, admit });
   const world = { authority, clientTls, serverTls };
   const refused = await connectTo(t, world, { address });
-  await assert.rejects(refused.unary(Echo.unary, Buffer.alloc(0), 1_000), { code: 7, detail: 'revoked: key lost' });
+  await assert.rejects(refused.unary(Echo.unary, Buffer.alloc(0), 1_000), {
+    code: 7,
+    detail: 'revoked: key lost',
+    reason: 'revoked',
+  });
   assert.match((await within(refused.lost, 'the loss')).detail, /revoked: key lost/);
   assert.equal(calls, 0);
   const other = createRenewableSource(await client(DAY_MS, USER_URI));
@@ -178,7 +182,7 @@ test('A21: a rejected peer is disconnected even if it never closes its end', asy
     tls: createRenewableSource(await server(DAY_MS)),
     services: [],
     lifetime: LIFETIME,
-    admit: () => 'revoked',
+    admit: () => ({ detail: 'revoked' }),
   };
   const { port } = await startServer(t, options);
   const target = { port, host: '127.0.0.1', servername: SERVER_NAME, ALPNProtocols: ['h2'], allowHalfOpen: true };

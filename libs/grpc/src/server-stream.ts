@@ -23,7 +23,9 @@ export function setSessionPeer(session: Http2Session, peer: SessionPeer): void {
 /** Returns the peer that opened a call. Throws a StatusError if that peer was rejected. */
 export function getAdmittedPeer(call: object): StreamPeer {
   const peer = getSessionPeer(call);
-  if (peer.refusal !== undefined) throw new StatusError(Status.PERMISSION_DENIED, peer.refusal);
+  const { refusal } = peer;
+  if (refusal !== undefined)
+    throw new StatusError(Status.PERMISSION_DENIED, refusal.detail, { reason: refusal.reason });
   return peer;
 }
 

@@ -1,5 +1,5 @@
 import { MAX_TIMER_MS } from '@xylem/base';
-import type { SessionPeer } from '@xylem/connection';
+import type { PeerRefusal, SessionPeer } from '@xylem/connection';
 import type { SessionLifetimeOptions } from './api.ts';
 
 const LIFETIME = { graceMs: 30_000, lastWordsMs: 500 } as const;
@@ -47,10 +47,10 @@ export class SessionLifetime {
   }
 
   /** Rejects all calls, and closes the session after a delay that lets the first call receive the reason. */
-  refuse(detail: string): void {
-    this.#peer.refusal = detail;
+  refuse(refusal: PeerRefusal): void {
+    this.#peer.refusal = refusal;
     clearTimeout(this.#timer);
-    this.#timer = setTimeout(() => this.cut(detail), this.#lastWordsMs);
+    this.#timer = setTimeout(() => this.cut(refusal.detail), this.#lastWordsMs);
   }
 
   /** Cancels the timers. Call it when the session has closed. */

@@ -28,6 +28,7 @@ export {
   WORKLOAD_KEY_PREFIX,
   createUnknownIdentity,
   decideRenewal,
+  formatTokenCommand,
   planRenewal,
   planRevocation,
 } from './authority/renew.ts';

@@ -7,6 +7,7 @@ import type { AdminFlags, AdminRoute } from './admin-route.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { withProgress } from '../terminal/progress.ts';
 import { legacyDenialReason } from './legacy-reasons.ts';
+import { refusedLoginRemedy } from './root-proxy-client.ts';
 import { fromGrpcError } from './status-error.ts';
 
 export type { AdminFlags };
@@ -98,7 +99,6 @@ function connectRemedy({ stage }: ConnectError, { adminDir, isRelayed }: AdminRo
 
 function denialRemedy({ reason, detail }: StatusError, { adminDir }: AdminRoute): string {
   if (adminDir !== undefined) return `credentials were read from ${adminDir}`;
-  if (reason === 'deactivated') return 'your account is disabled or was removed, so ask an administrator';
-  const isRevoked = (reason ?? legacyDenialReason(detail)) === 'revoked';
-  return isRevoked ? 'log in again: xylem login' : 'xylem whoami shows your login';
+  const code = reason ?? legacyDenialReason(detail);
+  return code === 'revoked' || code === 'deactivated' ? refusedLoginRemedy(code) : 'xylem whoami shows your login';
 }

@@ -34,6 +34,7 @@ import {
   openIdentity,
   proxyTo,
   rootProxies,
+  refusedLoginRemedy,
 } from './root-proxy-client.ts';
 import type { ClientConfig } from './config.ts';
 import { CommandError, STATUS, exitStatusForDial } from '../terminal/exit.ts';
@@ -197,7 +198,8 @@ export class Dialler {
     const { timeoutMs } = this.#config;
     const dial = { target, traceparent, timeoutMs, wantsHostKey: onHostKey !== undefined, sshLogin };
     const { lane, userRequest, answer, isSealed } = await this.#exchange(dial);
-    if (answer?.$case === 'reset') throw resetToError(reasonFromWire(answer.value.reason), answer.value.detail);
+    if (answer?.$case === 'reset')
+      throw resetToError(reasonFromWire(answer.value.reason), answer.value.detail, answer.value.revocationCode);
     const response = answer?.$case === 'outcome' ? answer.value : undefined;
     const outcome: DialOutcome =
       (response && outcomeFromWire(response.code)) ?? (lane.isOpen ? 'timed-out' : 'tunnel-lost');
@@ -545,9 +547,10 @@ const MAY_BE_MISTYPED: ReadonlySet<DialOutcome> = new Set(['no-such-node', 'no-s
  * Converts a reset from a root proxy to an error. A root proxy resets a dial if the login was revoked or if the root
  * proxy is shutting down.
  */
-function resetToError(resetReason: ResetReason, detail: string): CommandError {
+function resetToError(resetReason: ResetReason, detail: string, revocationCode?: string): CommandError {
   const text = `the root proxy rejected the connection: ${escapeUnprintable(detail)}`;
-  if (resetReason === 'denied') return new CommandError(STATUS.denied, `${text}; log in again: xylem login`);
+  if (resetReason === 'denied')
+    return new CommandError(STATUS.denied, `${text}; ${refusedLoginRemedy(revocationCode)}`);
   const Failure = resetReason === 'tunnel-lost' ? RouteLostError : CommandError;
   return new Failure(STATUS.unavailable, text);
 }

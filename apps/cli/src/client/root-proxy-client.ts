@@ -126,9 +126,16 @@ export async function fetchNames(config: ClientConfig): Promise<CachedNames> {
 }
 
 /** Returns a remedy for errors caused by a wrong port or certificate, and an empty string for other errors. */
-export function rootProxyRemedy({ code }: StatusError): string {
+export function rootProxyRemedy({ code, reason }: StatusError): string {
   if (code === UNIMPLEMENTED) return "check that the address is a root proxy's public port (listen, default 7200)";
-  return code === PERMISSION_DENIED ? 'log in again: xylem login' : '';
+  return code === PERMISSION_DENIED ? refusedLoginRemedy(reason) : '';
+}
+
+/** Returns the remedy for a login that was refused with this code. Earlier releases send none. */
+export function refusedLoginRemedy(code: string | undefined): string {
+  return code === 'deactivated'
+    ? 'your account is disabled or was removed, so ask an administrator'
+    : 'log in again: xylem login';
 }
 
 export function toRootProxyError(error: unknown): unknown {

@@ -16,7 +16,7 @@ test('reports a rejected certificate so that the agent renews it immediately', a
   const server = new GrpcServer({
     tls: await tlsOf({ kind: 'proxy', proxy: 'p1' }),
     services: [handleStream(TunnelService.attach, () => assert.fail('it was served'))],
-    admit: () => 'registry/r2 was revoked',
+    admit: () => ({ detail: 'registry/r2 was revoked' }),
     onError: () => undefined,
   });
   t.after(() => server.close(0));

@@ -29,6 +29,8 @@ export interface SecurityBroadcasterOptions {
   readonly policy: () => SecurityPolicyFields;
   /** Returns the trusted labels, as the same map until they change, or undefined if they are unreadable. */
   readonly labels: () => SiteLabelMap | undefined;
+  /** Whether an identity is a user who is disabled or was removed. */
+  readonly isDeactivated: (identity: string) => boolean;
   readonly browserKeys: Pick<BrowserKeys, 'proxyKeys'>;
 }
 
@@ -96,7 +98,7 @@ export class SecurityBroadcaster {
   }
 
   #read(): wire.Security {
-    const { mirror, policy, browserKeys } = this.#options;
+    const { mirror, policy, browserKeys, isDeactivated } = this.#options;
     const trustText = mirror.get(TRUST_KEY);
     const page = readAcmeCertificate(mirror);
     const trust = trustText === undefined ? undefined : decodeTrust(trustText);
@@ -105,7 +107,12 @@ export class SecurityBroadcaster {
       revision: mirror.revision,
       revocations: mirror.under(REVOCATIONS_PREFIX).flatMap((text) => {
         const record = decodeRevocation(text);
-        return record === undefined ? [] : [{ ...record, beforeMs: BigInt(record.beforeMs) }];
+        if (record === undefined) return [];
+        return {
+          ...record,
+          beforeMs: BigInt(record.beforeMs),
+          ...(isDeactivated(record.identity) && { isDeactivated: true }),
+        };
       }),
       trust: trust === undefined ? '' : trustPem(trust),
       trustGeneration: BigInt(trust?.generation ?? 0),
@@ -134,7 +141,7 @@ function serializeContent(security: wire.Security): string {
   return JSON.stringify([
     String(policyVersion),
     groups,
-    revocations.map(({ identity, beforeMs, reason }) => [identity, String(beforeMs), reason]),
+    revocations.map(({ beforeMs, ...rest }) => [String(beforeMs), rest]),
     trust,
     String(trustGeneration),
     pageCertificate,

@@ -7,9 +7,16 @@ import type { registry as wire } from '@xylem/wire/registry';
 
 export type RevocationSubject = Pick<StreamPeer, 'uris' | 'notBeforeMs' | 'address'>;
 
+/** Why a peer is rejected. `deactivated` means that its user is disabled or was removed, so a new login cannot help. */
+export interface RevocationRefusal {
+  readonly detail: string;
+  readonly reason: 'revoked' | 'deactivated';
+}
+
 /** Checks identities against the latest revocation list, which is retained while no registry is reachable. */
 export class RevocationChecker {
   readonly #revocations = new RevocationSet();
+  readonly #deactivated = new WeakSet<RevocationRecord>();
   readonly #self: string;
   readonly #prefix: string;
   readonly #audit: Pick<AuditLog, 'record'>;
@@ -22,16 +29,16 @@ export class RevocationChecker {
 
   /** Applies a revocation list from a registry and returns the entries that were not known before. */
   update({ revision, revocations }: Pick<wire.Security, 'revision' | 'revocations'>): readonly RevocationRecord[] {
-    const records = revocations.map(({ identity, beforeMs, reason }) => ({
-      identity,
-      beforeMs: Number(beforeMs),
-      reason: escapeUnprintable(reason.slice(0, MAX_REASON)),
-    }));
+    const records = revocations.map(({ identity, beforeMs, reason, isDeactivated }) => {
+      const record = { identity, beforeMs: Number(beforeMs), reason: escapeUnprintable(reason.slice(0, MAX_REASON)) };
+      if (isDeactivated === true) this.#deactivated.add(record);
+      return record;
+    });
     return this.#revocations.replace(revision, records);
   }
 
-  /** Returns the rejection message for a revoked peer and audits the rejection. Returns undefined for other peers. */
-  refusal(peer: RevocationSubject): string | undefined {
+  /** Returns why a revoked peer is rejected, and audits the rejection. Returns undefined for other peers. */
+  refusal(peer: RevocationSubject): RevocationRefusal | undefined {
     const record = this.recordOf(peer);
     if (record === undefined) return undefined;
     const { identity, reason } = record;
@@ -43,7 +50,10 @@ export class RevocationChecker {
       outcome: 'denied',
       details,
     });
-    return formatRevocationMessage(record);
+    return {
+      detail: formatRevocationMessage(record),
+      reason: this.#deactivated.has(record) ? 'deactivated' : 'revoked',
+    };
   }
 
   /** Reports whether a peer is revoked, without an audit record. Used for outgoing connections. */

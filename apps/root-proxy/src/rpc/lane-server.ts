@@ -1,7 +1,7 @@
 import type { Duplex } from 'node:stream';
 import { isDeepStrictEqual } from 'node:util';
 import { setImmediate as turnOver } from 'node:timers/promises';
-import { Lane, outcomeToWire } from '@xylem/connection';
+import { Lane, outcomeToWire, reasonToWire } from '@xylem/connection';
 import type { DialOutcome, LaneMessage, DialTransport, SecuredConnection, StreamPeer } from '@xylem/connection';
 import { isName, isPort, isTargetHost } from '@xylem/base';
 import { SessionLifetime } from '@xylem/grpc';
@@ -115,7 +115,13 @@ export class ProxyLaneServer {
   async serve(lane: Lane, peer: SecuredConnection['peer'], isRelayed: boolean): Promise<RelayedStream | undefined> {
     const { guard, revoked, lanePool } = this.#deps;
     const refusal = revoked.refusal(peer);
-    const holder = refusal === undefined ? authoriseLane(peer, guard) : ({ kind: 'problem', detail: refusal } as const);
+    if (refusal !== undefined) {
+      const reset = { reason: reasonToWire('denied'), detail: refusal.detail, revocationCode: refusal.reason };
+      lane.send({ $case: 'reset', value: reset });
+      lane.close();
+      return undefined;
+    }
+    const holder = authoriseLane(peer, guard);
     if (holder.kind === 'problem') {
       lane.fail('denied', holder.detail);
       return undefined;

@@ -114,7 +114,7 @@ describe('credentials of a service', { timeout: 60_000 }, () => {
   it('report the command to run when there is no identity', async () => {
     await assert.rejects(open(folder()), {
       message:
-        /^identity\.dir: .* holds no identity; create a token on a registry \(xylem tokens add --site berlin\) and run: xylem join$/,
+        /^identity\.dir: .* holds no identity; create a token on a registry \(xylem tokens add --site berlin --name a1\) and run: xylem join$/,
     });
     const missing = { tokenFile: join(root, 'nowhere') };
     await assert.rejects(open(folder(), missing), /tokenFile .*nowhere does not exist; create a token/);

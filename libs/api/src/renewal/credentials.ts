@@ -8,6 +8,7 @@ import {
   readIdentityDirectory,
   isFormat1Certificate,
   describeIdentity,
+  formatTokenCommand,
   parseIdentity,
   parseJoinToken,
   KeyFileError,
@@ -183,9 +184,8 @@ function joinAs(identity: Identity): JoinIdentity {
 }
 
 function tokenCommand(identity: Identity): string {
-  return identity.kind === 'agent'
-    ? `xylem tokens add --site ${identity.leaf}`
-    : `xylem tokens add --role ${identity.kind}`;
+  const as = joinAs(identity);
+  return formatTokenCommand(as.role === 'agent' ? `leaf/${as.leaf}/agent/${as.name}` : `${as.role}/${as.name}`);
 }
 
 function backOff(failures: number): Promise<void> {

@@ -100,6 +100,15 @@ test('an expired certificate renews within the grace period unless it was revoke
   assert.equal(renew(gone.records, gone.holder, 'k2', NOW + 10 * DAY_MS), 'revoked');
 });
 
+test('a revoked machine is told the whole command for its token', () => {
+  const { records, holder } = joined();
+  const presented = { ...holder, notAfterMs: NOW + HOUR_MS };
+  const revocation = { identity: NAME, beforeMs: NOW + 1, reason: '' };
+  const request = { identity: NAME, presented, key: 'k2', generation: 1 };
+  const { remedy } = decideRenewal(request, records.identity(NAME), revocation, NOW + 2, ABSENCE_MS);
+  assert.match(remedy, /\(xylem tokens add --site berlin --name a1\)/);
+});
+
 test('a revocation covers the newest certificate despite a fast clock or a longer lifetime', () => {
   const { records } = joined();
   const identity = records.identity(NAME);

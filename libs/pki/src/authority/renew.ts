@@ -26,7 +26,14 @@ const MAX_CLAIMED_GENERATION = 2 ** 40;
  * fingerprint. No certificate matches such a record, so 0.2 registries also refuse to renew it.
  */
 export const WORKLOAD_KEY_PREFIX = 'workload:';
-const REJOIN = 'create a token for this name (xylem tokens add --name) and join again';
+
+/** Returns the command that creates a token with which a name, such as `proxy/p1`, can join even if it was revoked. */
+export function formatTokenCommand(identity: string): string {
+  const [kind = '', first = '', , last = ''] = identity.split('/');
+  return kind === 'leaf'
+    ? `xylem tokens add --site ${first} --name ${last}`
+    : `xylem tokens add --role ${kind} --name ${first}`;
+}
 
 /**
  * Decides whether a certificate may be renewed. Renewal is allowed for the key in the identity's record, and for a
@@ -44,8 +51,9 @@ export function decideRenewal(
 ): CertificateGrant | EnrolmentRejection {
   const { record } = identity;
   const { presented } = request;
+  const rejoin = `create a token for this name (${formatTokenCommand(request.identity)}) and join again`;
   if (record?.revoked !== undefined || (revocation !== undefined && presented.issuedAtMs < revocation.beforeMs)) {
-    return rejectEnrolment('revoked', 'the identity was revoked by an administrator', REJOIN);
+    return rejectEnrolment('revoked', 'the identity was revoked by an administrator', rejoin);
   }
   if (record?.key.startsWith(WORKLOAD_KEY_PREFIX) === true) {
     const detail = 'this agent joined with an ID token, so its certificate cannot be renewed';
@@ -61,16 +69,16 @@ export function decideRenewal(
     return rejectEnrolment(
       'replaced',
       'the certificate from release 0.1 is not the latest one issued to this identity',
-      REJOIN,
+      rejoin,
     );
   }
   const isNewest = record === undefined || presented.key === record.key || presented.issuedAtMs > record.issuedAtMs;
   if (!isNewest) {
     const detail = 'another machine has a newer certificate of this identity';
-    return rejectEnrolment('replaced', detail, `stop one of the two; to keep using this machine, ${REJOIN}`);
+    return rejectEnrolment('replaced', detail, `stop one of the two; to keep using this machine, ${rejoin}`);
   }
   if (nowMs > presented.notAfterMs + gracePeriodMs) {
-    return rejectEnrolment('absent', 'the certificate expired too long ago to be renewed', REJOIN);
+    return rejectEnrolment('absent', 'the certificate expired too long ago to be renewed', rejoin);
   }
   if (presented.key === record?.key) return granted(request, record.generation + 1, false);
   const known = Math.max(record?.generation ?? 0, Math.min(request.generation, MAX_CLAIMED_GENERATION));

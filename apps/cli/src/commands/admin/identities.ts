@@ -1,4 +1,5 @@
 import { normalizeUserName, escapeUnprintable } from '@xylem/base';
+import { formatTokenCommand } from '@xylem/pki';
 import { formatApproximateDuration, formatColumns } from '@xylem/status';
 import { AdminService } from '@xylem/wire/admin';
 import type { Command } from 'commander';
@@ -53,7 +54,7 @@ async function revokeIdentity(registry: Registry, identity: string, { reason, fo
   // Look the user up first, because administrators can revoke their own login.
   const next = identity.startsWith('user/')
     ? await describeFutureLogins(registry, identity.slice('user/'.length))
-    : `to let it join again: ${tokenCommand(identity)}`;
+    : `to let it join again: ${formatTokenCommand(identity)}`;
   await channel.unary(AdminService.revoke, { identity, reason }, deadlineMs);
   return `${identity} has been revoked and its connections closed; ${next}\n`;
 }
@@ -69,13 +70,6 @@ async function describeFutureLogins(registry: Registry, name: string): Promise<s
 async function knownIdentities(registry: Registry): Promise<readonly string[]> {
   const [identities, users] = await Promise.all([fetchIdentities(registry), fetchUsers(registry)]);
   return [...identities.map(({ identity }) => identity), ...users.map(({ name }) => `user/${name}`)];
-}
-
-function tokenCommand(identity: string): string {
-  const [kind, first = '', , last = ''] = identity.split('/');
-  return kind === 'leaf'
-    ? `xylem tokens add --site ${first} --name ${last}`
-    : `xylem tokens add --role ${kind ?? ''} --name ${first}`;
 }
 
 /**

@@ -426,6 +426,8 @@ export interface Reset {
   reason: Reason;
   /** One human-readable line. It never contains a secret or an address inside the leaf cluster. */
   detail: string;
+  /** Set if a root proxy refuses the lane of a revoked peer: `revoked`, or `deactivated` if a new login cannot help. */
+  revocationCode?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2721,7 +2723,7 @@ export const End: MessageFns<End> = {
 };
 
 function createBaseReset(): Reset {
-  return { reason: 0, detail: "", _unknownFields: {} };
+  return { reason: 0, detail: "", revocationCode: undefined, _unknownFields: {} };
 }
 
 export const Reset: MessageFns<Reset> = {
@@ -2731,6 +2733,9 @@ export const Reset: MessageFns<Reset> = {
     }
     if (message.detail !== "") {
       writer.uint32(18).string(message.detail);
+    }
+    if (message.revocationCode !== undefined) {
+      writer.uint32(26).string(message.revocationCode);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2772,6 +2777,14 @@ export const Reset: MessageFns<Reset> = {
             message.detail = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.revocationCode = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2799,6 +2812,7 @@ export const Reset: MessageFns<Reset> = {
     const message = createBaseReset();
     message.reason = object.reason ?? 0;
     message.detail = object.detail ?? "";
+    message.revocationCode = object.revocationCode ?? undefined;
     return message;
   },
 };

@@ -422,6 +422,8 @@ export interface Revocation {
   /** Unix time in milliseconds. */
   beforeMs: bigint;
   reason: string;
+  /** The identity is a user who is now disabled or does not exist, so a new login cannot help. */
+  isDeactivated?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3989,7 +3991,7 @@ export const UserGroups: MessageFns<UserGroups> = {
 };
 
 function createBaseRevocation(): Revocation {
-  return { identity: "", beforeMs: 0n, reason: "", _unknownFields: {} };
+  return { identity: "", beforeMs: 0n, reason: "", isDeactivated: undefined, _unknownFields: {} };
 }
 
 export const Revocation: MessageFns<Revocation> = {
@@ -4005,6 +4007,9 @@ export const Revocation: MessageFns<Revocation> = {
     }
     if (message.reason !== "") {
       writer.uint32(26).string(message.reason);
+    }
+    if (message.isDeactivated !== undefined) {
+      writer.uint32(32).bool(message.isDeactivated);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4054,6 +4059,14 @@ export const Revocation: MessageFns<Revocation> = {
             message.reason = reader.string();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.isDeactivated = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4082,6 +4095,7 @@ export const Revocation: MessageFns<Revocation> = {
     message.identity = object.identity ?? "";
     message.beforeMs = (object.beforeMs !== undefined && object.beforeMs !== null) ? BigInt(object.beforeMs) : 0n;
     message.reason = object.reason ?? "";
+    message.isDeactivated = object.isDeactivated ?? undefined;
     return message;
   },
 };
