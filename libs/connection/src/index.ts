@@ -20,7 +20,7 @@ export { ResumableEndpoint } from './resumable/resumable-endpoint.ts';
 export type { ResumeRequest } from './resumable/resumable-endpoint.ts';
 export { ResumableClientEndpoint, classifyResumeFailure, parseResumeResponse } from './resumable/client-endpoint.ts';
 export type { ResumeFunction, ResumeResult } from './resumable/client-endpoint.ts';
-export { HTTP2_PROTOCOL, LANE_PROTOCOL, TlsServer, openLane, openMutualTls } from './mutual-tls.ts';
+export { HTTP1_PROTOCOL, HTTP2_PROTOCOL, LANE_PROTOCOL, TlsServer, openLane, openMutualTls } from './mutual-tls.ts';
 export type { MutualTlsOptions, SecuredConnection } from './mutual-tls.ts';
 export {
   DIAL_OUTCOMES,

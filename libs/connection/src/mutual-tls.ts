@@ -11,6 +11,7 @@ import { SessionPeer } from './session-peer.ts';
 
 /** Mutual TLS for all Xylem connections: TLS 1.3 without session resumption, carrying HTTP/2 or a lane. */
 
+export const HTTP1_PROTOCOL = 'http/1.1';
 export const HTTP2_PROTOCOL = 'h2';
 /** ALPN protocol name of a lane. See lane.ts for the wire format. */
 export const LANE_PROTOCOL = 'xylem-lane';

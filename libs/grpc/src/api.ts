@@ -1,4 +1,4 @@
-import type { PeerRefusal, StreamPeer, MutualTlsOptions } from '@xylem/connection';
+import type { SecuredConnection, PeerRefusal, StreamPeer, MutualTlsOptions } from '@xylem/connection';
 import type { Server } from '@grpc/grpc-js';
 import type { TlsSource } from '@xylem/pki';
 
@@ -22,6 +22,8 @@ export interface GrpcServerOptions {
   readonly tls: TlsSource;
   /** Bindings created by handleStream, handleDuplex and handleUnary. */
   readonly services: readonly MethodBinding[];
+  /** Takes the connections to `listen` of clients that offer HTTP/1.1, which gRPC clients never do. */
+  readonly serveHttp1?: (secured: SecuredConnection) => void;
   /** Whether clients stream payload to this server, which enables a larger flow control window. */
   readonly takesPayload?: boolean;
   /** Maximum message size. Default 128 KiB. */

@@ -2,7 +2,7 @@ import { createServer } from 'node:net';
 import type { Server as NetServer, Socket } from 'node:net';
 import { Server } from '@grpc/grpc-js';
 import { bindServer, formatRemoteAddress, TCP_KEEPALIVE } from '@xylem/net';
-import { HTTP2_PROTOCOL, TlsServer } from '@xylem/connection';
+import { HTTP1_PROTOCOL, HTTP2_PROTOCOL, TlsServer } from '@xylem/connection';
 import type { StreamPeer, SecuredConnection } from '@xylem/connection';
 import type { HandlerContext, ServerFault, GrpcServerOptions } from './api.ts';
 import { addHttp2Options } from './grpc-internals.ts';
@@ -41,12 +41,14 @@ export class GrpcServer {
 
   /** Listens on a dedicated gRPC port and resolves with its number. Errors name the address and the remedy. */
   async listen(address: string): Promise<number> {
-    const { tls: source, handshakeTimeoutMs = DEFAULTS.handshakeTimeoutMs, onError } = this.#options;
-    const tls = new TlsServer(source, [HTTP2_PROTOCOL], handshakeTimeoutMs);
+    const { tls: source, handshakeTimeoutMs = DEFAULTS.handshakeTimeoutMs, onError, serveHttp1 } = this.#options;
+    const protocols = serveHttp1 === undefined ? [HTTP2_PROTOCOL] : [HTTP1_PROTOCOL, HTTP2_PROTOCOL];
+    const tls = new TlsServer(source, protocols, handshakeTimeoutMs);
     const accept = (socket: Socket): void => {
       const where = formatRemoteAddress(socket);
       tls.accept(socket, where).then(
-        (secured) => this.serve(secured),
+        (secured) =>
+ serveHttp1 === undefined || secured.socket.alpnProtocol === HTTP2_PROTOCOL ? this.serve(secured) : serveHttp1(secured),
         (cause: unknown) => onError?.({ kind: 'handshake', where, cause }),
       );
     };

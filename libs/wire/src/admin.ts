@@ -3,3 +3,5 @@ export { AdminServiceService as AdminService } from './gen/xylem/admin/v1/admin.
 export { fetchAllPages } from './paging.ts';
 export * as workload from './gen/xylem/admin/v1/workload.ts';
 export { WorkloadServiceService as WorkloadService } from './gen/xylem/admin/v1/workload.ts';
+export * as user from './gen/xylem/admin/v1/user.ts';
+export { UserServiceService as UserService } from './gen/xylem/admin/v1/user.ts';

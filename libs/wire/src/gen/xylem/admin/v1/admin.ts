@@ -129,7 +129,7 @@ export interface Token {
   labels?:
     | LabelList
     | undefined;
-  /** Set only for fleet tokens, whose `leaf` may be a template. They follow all other tokens, on the last page. */
+  /** Set only for fleet tokens, whose `leaf` may be a template. They follow all other tokens. */
   fleet?: FleetTokenDetails | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -196,9 +196,9 @@ export interface Device {
 }
 
 export interface ListDevicesRequest {
-  /** Maximum number of entries; a page may be shorter. 0 returns the whole list in one response. */
+  /** Maximum number of entries; a page may be shorter. Over gRPC, 0 returns the whole list in one response. */
   pageSize: number;
-  /** `next_page_token` of the previous page; empty for the first page. */
+  /** The previous page's token for the next page; empty for the first page. */
   pageToken: string;
   /** Lists only the devices that wait for a decision. */
   pendingOnly: boolean;
@@ -224,9 +224,9 @@ export interface DecideDeviceResponse {
 }
 
 export interface ListTokensRequest {
-  /** Maximum number of entries; a page may be shorter. 0 returns the whole list in one response. */
+  /** Maximum number of entries; a page may be shorter. Over gRPC, 0 returns the whole list in one response. */
   pageSize: number;
-  /** `next_page_token` of the previous page; empty for the first page. */
+  /** The previous page's token for the next page; empty for the first page. */
   pageToken: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -285,6 +285,8 @@ export interface UpdateUserRequest {
   removeSshKeys: string[];
   /** Empty keeps the current password. */
   password: string;
+  /** Disables or enables the user. If absent, that is unchanged. Older registries ignore this field. */
+  disabled?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -424,9 +426,9 @@ export interface UserDetails {
 }
 
 export interface ListUsersRequest {
-  /** Maximum number of entries; a page may be shorter. 0 returns the whole list in one response. */
+  /** Maximum number of entries; a page may be shorter. Over gRPC, 0 returns the whole list in one response. */
   pageSize: number;
-  /** `next_page_token` of the previous page; empty for the first page. */
+  /** The previous page's token for the next page; empty for the first page. */
   pageToken: string;
   /** Returns only the user of this name; empty for all users. */
   name: string;
@@ -437,6 +439,16 @@ export interface ListUsersResponse {
   users: User[];
   /** Empty on the last page. */
   nextPageToken: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface GetUserRequest {
+  name: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface GetUserResponse {
+  user?: User | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -486,6 +498,12 @@ export interface SetPolicyResponse {
 }
 
 export interface ListPoliciesRequest {
+  /** Maximum number of entries; a page may be shorter. Over gRPC, 0 returns the whole list in one response. */
+  pageSize?:
+    | number
+    | undefined;
+  /** The previous page's token for the next page; empty for the first page. */
+  pageToken?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -499,6 +517,8 @@ export interface PolicyVersion {
 export interface ListPoliciesResponse {
   /** Sorted newest first. */
   versions: PolicyVersion[];
+  /** Empty on the last page. */
+  nextPageToken: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -565,9 +585,9 @@ export interface IdentityRecord {
 }
 
 export interface ListIdentitiesRequest {
-  /** Maximum number of entries; a page may be shorter. 0 returns the whole list in one response. */
+  /** Maximum number of entries; a page may be shorter. Over gRPC, 0 returns the whole list in one response. */
   pageSize: number;
-  /** `next_page_token` of the previous page; empty for the first page. */
+  /** The previous page's token for the next page; empty for the first page. */
   pageToken: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -580,9 +600,9 @@ export interface ListIdentitiesResponse {
 }
 
 export interface ListAgentsRequest {
-  /** Maximum number of entries; a page may be shorter. 0 returns the whole list in one response. */
+  /** Maximum number of entries; a page may be shorter. Over gRPC, 0 returns the whole list in one response. */
   pageSize: number;
-  /** `next_page_token` of the previous page; empty for the first page. */
+  /** The previous page's token for the next page; empty for the first page. */
   pageToken: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -624,9 +644,9 @@ export interface RemoveSiteResponse {
 }
 
 export interface ListLabelsRequest {
-  /** Maximum number of entries; a page may be shorter. 0 returns the whole list in one response. */
+  /** Maximum number of entries; a page may be shorter. Over gRPC, 0 returns the whole list in one response. */
   pageSize: number;
-  /** `next_page_token` of the previous page; empty for the first page. */
+  /** The previous page's token for the next page; empty for the first page. */
   pageToken: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -2653,6 +2673,7 @@ function createBaseUpdateUserRequest(): UpdateUserRequest {
     addSshKeys: [],
     removeSshKeys: [],
     password: "",
+    disabled: undefined,
     _unknownFields: {},
   };
 }
@@ -2682,6 +2703,9 @@ export const UpdateUserRequest: MessageFns<UpdateUserRequest> = {
     }
     if (message.password !== "") {
       writer.uint32(66).string(message.password);
+    }
+    if (message.disabled !== undefined) {
+      writer.uint32(72).bool(message.disabled);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2771,6 +2795,14 @@ export const UpdateUserRequest: MessageFns<UpdateUserRequest> = {
             message.password = reader.string();
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.disabled = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2804,6 +2836,7 @@ export const UpdateUserRequest: MessageFns<UpdateUserRequest> = {
     message.addSshKeys = object.addSshKeys?.map((e) => e) || [];
     message.removeSshKeys = object.removeSshKeys?.map((e) => e) || [];
     message.password = object.password ?? "";
+    message.disabled = object.disabled ?? undefined;
     return message;
   },
 };
@@ -4432,6 +4465,148 @@ export const ListUsersResponse: MessageFns<ListUsersResponse> = {
   },
 };
 
+function createBaseGetUserRequest(): GetUserRequest {
+  return { name: "", _unknownFields: {} };
+}
+
+export const GetUserRequest: MessageFns<GetUserRequest> = {
+  encode(message: GetUserRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetUserRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetUserRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<GetUserRequest>, I>>(base?: I): GetUserRequest {
+    return GetUserRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<GetUserRequest>, I>>(object: I): GetUserRequest {
+    const message = createBaseGetUserRequest();
+    message.name = object.name ?? "";
+    return message;
+  },
+};
+
+function createBaseGetUserResponse(): GetUserResponse {
+  return { user: undefined, _unknownFields: {} };
+}
+
+export const GetUserResponse: MessageFns<GetUserResponse> = {
+  encode(message: GetUserResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.user !== undefined) {
+      User.encode(message.user, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetUserResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetUserResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.user = User.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<GetUserResponse>, I>>(base?: I): GetUserResponse {
+    return GetUserResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<GetUserResponse>, I>>(object: I): GetUserResponse {
+    const message = createBaseGetUserResponse();
+    message.user = (object.user !== undefined && object.user !== null) ? User.fromPartial(object.user) : undefined;
+    return message;
+  },
+};
+
 function createBaseRemoveUserRequest(): RemoveUserRequest {
   return { name: "", _unknownFields: {} };
 }
@@ -4972,11 +5147,17 @@ export const SetPolicyResponse: MessageFns<SetPolicyResponse> = {
 };
 
 function createBaseListPoliciesRequest(): ListPoliciesRequest {
-  return { _unknownFields: {} };
+  return { pageSize: undefined, pageToken: undefined, _unknownFields: {} };
 }
 
 export const ListPoliciesRequest: MessageFns<ListPoliciesRequest> = {
   encode(message: ListPoliciesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.pageSize !== undefined) {
+      writer.uint32(8).uint32(message.pageSize);
+    }
+    if (message.pageToken !== undefined) {
+      writer.uint32(18).string(message.pageToken);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -5001,6 +5182,22 @@ export const ListPoliciesRequest: MessageFns<ListPoliciesRequest> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.pageSize = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.pageToken = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5024,8 +5221,10 @@ export const ListPoliciesRequest: MessageFns<ListPoliciesRequest> = {
   create<I extends Exact<DeepPartial<ListPoliciesRequest>, I>>(base?: I): ListPoliciesRequest {
     return ListPoliciesRequest.fromPartial(base ?? ({} as any));
   },
-  fromPartial<I extends Exact<DeepPartial<ListPoliciesRequest>, I>>(_: I): ListPoliciesRequest {
+  fromPartial<I extends Exact<DeepPartial<ListPoliciesRequest>, I>>(object: I): ListPoliciesRequest {
     const message = createBaseListPoliciesRequest();
+    message.pageSize = object.pageSize ?? undefined;
+    message.pageToken = object.pageToken ?? undefined;
     return message;
   },
 };
@@ -5132,13 +5331,16 @@ export const PolicyVersion: MessageFns<PolicyVersion> = {
 };
 
 function createBaseListPoliciesResponse(): ListPoliciesResponse {
-  return { versions: [], _unknownFields: {} };
+  return { versions: [], nextPageToken: "", _unknownFields: {} };
 }
 
 export const ListPoliciesResponse: MessageFns<ListPoliciesResponse> = {
   encode(message: ListPoliciesResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.versions) {
       PolicyVersion.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.nextPageToken !== "") {
+      writer.uint32(18).string(message.nextPageToken);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -5172,6 +5374,14 @@ export const ListPoliciesResponse: MessageFns<ListPoliciesResponse> = {
             message.versions.push(PolicyVersion.decode(reader, reader.uint32()));
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.nextPageToken = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5198,6 +5408,7 @@ export const ListPoliciesResponse: MessageFns<ListPoliciesResponse> = {
   fromPartial<I extends Exact<DeepPartial<ListPoliciesResponse>, I>>(object: I): ListPoliciesResponse {
     const message = createBaseListPoliciesResponse();
     message.versions = object.versions?.map((e) => PolicyVersion.fromPartial(e)) || [];
+    message.nextPageToken = object.nextPageToken ?? "";
     return message;
   },
 };
@@ -7488,6 +7699,7 @@ export const AdminServiceService = {
     responseSerialize: (value: AddTokenResponse): Buffer => Buffer.from(AddTokenResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): AddTokenResponse => AddTokenResponse.decode(value),
   },
+  /** Lists the join tokens and fleet tokens that can still be used, without their secrets. */
   listTokens: {
     path: "/xylem.admin.v1.AdminService/ListTokens" as const,
     requestStream: false as const,
@@ -7497,6 +7709,7 @@ export const AdminServiceService = {
     responseSerialize: (value: ListTokensResponse): Buffer => Buffer.from(ListTokensResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ListTokensResponse => ListTokensResponse.decode(value),
   },
+  /** Revokes a join token or a fleet token. */
   removeToken: {
     path: "/xylem.admin.v1.AdminService/RemoveToken" as const,
     requestStream: false as const,
@@ -7538,6 +7751,7 @@ export const AdminServiceService = {
       Buffer.from(DecideDeviceResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): DecideDeviceResponse => DecideDeviceResponse.decode(value),
   },
+  /** Creates a user, or replaces one. */
   putUser: {
     path: "/xylem.admin.v1.AdminService/PutUser" as const,
     requestStream: false as const,
@@ -7557,6 +7771,7 @@ export const AdminServiceService = {
     responseSerialize: (value: UpdateUserResponse): Buffer => Buffer.from(UpdateUserResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): UpdateUserResponse => UpdateUserResponse.decode(value),
   },
+  /** Lists users and service accounts, sorted by name. */
   listUsers: {
     path: "/xylem.admin.v1.AdminService/ListUsers" as const,
     requestStream: false as const,
@@ -7566,6 +7781,17 @@ export const AdminServiceService = {
     responseSerialize: (value: ListUsersResponse): Buffer => Buffer.from(ListUsersResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ListUsersResponse => ListUsersResponse.decode(value),
   },
+  /** Describes one user. */
+  getUser: {
+    path: "/xylem.admin.v1.AdminService/GetUser" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: GetUserRequest): Buffer => Buffer.from(GetUserRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): GetUserRequest => GetUserRequest.decode(value),
+    responseSerialize: (value: GetUserResponse): Buffer => Buffer.from(GetUserResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): GetUserResponse => GetUserResponse.decode(value),
+  },
+  /** Removes a user and ends their logins. */
   removeUser: {
     path: "/xylem.admin.v1.AdminService/RemoveUser" as const,
     requestStream: false as const,
@@ -7618,6 +7844,7 @@ export const AdminServiceService = {
       Buffer.from(CheckUserChangeResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): CheckUserChangeResponse => CheckUserChangeResponse.decode(value),
   },
+  /** Returns the text of the active policy, or of an earlier version. */
   getPolicy: {
     path: "/xylem.admin.v1.AdminService/GetPolicy" as const,
     requestStream: false as const,
@@ -7684,6 +7911,7 @@ export const AdminServiceService = {
     responseSerialize: (value: UnlockResponse): Buffer => Buffer.from(UnlockResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): UnlockResponse => UnlockResponse.decode(value),
   },
+  /** Lists the holders of certificates: registries, root proxies, agents and users. */
   listIdentities: {
     path: "/xylem.admin.v1.AdminService/ListIdentities" as const,
     requestStream: false as const,
@@ -7740,6 +7968,7 @@ export const AdminServiceService = {
       Buffer.from(UpdateLabelsResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): UpdateLabelsResponse => UpdateLabelsResponse.decode(value),
   },
+  /** Describes the CA and the state of its rotation. */
   getAuthority: {
     path: "/xylem.admin.v1.AdminService/GetAuthority" as const,
     requestStream: false as const,
@@ -7780,7 +8009,9 @@ export const AdminServiceService = {
 export interface AdminServiceServer extends UntypedServiceImplementation {
   /** Creates a join token. The token is returned only once, because the registry stores only its hash. */
   addToken: handleUnaryCall<AddTokenRequest, AddTokenResponse>;
+  /** Lists the join tokens and fleet tokens that can still be used, without their secrets. */
   listTokens: handleUnaryCall<ListTokensRequest, ListTokensResponse>;
+  /** Revokes a join token or a fleet token. */
   removeToken: handleUnaryCall<RemoveTokenRequest, RemoveTokenResponse>;
   /** Creates a fleet token, with which many devices can join. ListTokens and RemoveToken also cover fleet tokens. */
   addFleetToken: handleUnaryCall<AddFleetTokenRequest, AddFleetTokenResponse>;
@@ -7788,10 +8019,15 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
   listDevices: handleUnaryCall<ListDevicesRequest, ListDevicesResponse>;
   /** Approves or denies a device that has not joined yet. */
   decideDevice: handleUnaryCall<DecideDeviceRequest, DecideDeviceResponse>;
+  /** Creates a user, or replaces one. */
   putUser: handleUnaryCall<PutUserRequest, PutUserResponse>;
   /** Changes some fields of an existing user in one transaction, and leaves the others alone. */
   updateUser: handleUnaryCall<UpdateUserRequest, UpdateUserResponse>;
+  /** Lists users and service accounts, sorted by name. */
   listUsers: handleUnaryCall<ListUsersRequest, ListUsersResponse>;
+  /** Describes one user. */
+  getUser: handleUnaryCall<GetUserRequest, GetUserResponse>;
+  /** Removes a user and ends their logins. */
   removeUser: handleUnaryCall<RemoveUserRequest, RemoveUserResponse>;
   /** Creates a user and returns a single-use link at which they choose a password or passkey. Replaces an unused invitation. */
   inviteUser: handleUnaryCall<InviteUserRequest, InviteUserResponse>;
@@ -7801,6 +8037,7 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
   resetUserMfa: handleUnaryCall<ResetUserMfaRequest, ResetUserMfaResponse>;
   /** Returns the warnings to confirm before a user is removed, disabled or given other groups. Changes nothing. */
   checkUserChange: handleUnaryCall<CheckUserChangeRequest, CheckUserChangeResponse>;
+  /** Returns the text of the active policy, or of an earlier version. */
   getPolicy: handleUnaryCall<GetPolicyRequest, GetPolicyResponse>;
   /** Replaces the policy if `expected_version` is the active version. Fails with ABORTED otherwise. */
   setPolicy: handleUnaryCall<SetPolicyRequest, SetPolicyResponse>;
@@ -7818,6 +8055,7 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
    * names it.
    */
   unlock: handleUnaryCall<UnlockRequest, UnlockResponse>;
+  /** Lists the holders of certificates: registries, root proxies, agents and users. */
   listIdentities: handleUnaryCall<ListIdentitiesRequest, ListIdentitiesResponse>;
   /** Lists the agents that have joined and are not revoked, sorted by leaf cluster. */
   listAgents: handleUnaryCall<ListAgentsRequest, ListAgentsResponse>;
@@ -7831,6 +8069,7 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
   listLabels: handleUnaryCall<ListLabelsRequest, ListLabelsResponse>;
   /** Sets and removes trusted labels of a leaf cluster or of one node. */
   updateLabels: handleUnaryCall<UpdateLabelsRequest, UpdateLabelsResponse>;
+  /** Describes the CA and the state of its rotation. */
   getAuthority: handleUnaryCall<GetAuthorityRequest, GetAuthorityResponse>;
   /** Moves a CA rotation one step forward or back. */
   rotateAuthority: handleUnaryCall<RotateAuthorityRequest, RotateAuthorityResponse>;
@@ -7858,6 +8097,7 @@ export interface AdminServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: AddTokenResponse) => void,
   ): ClientUnaryCall;
+  /** Lists the join tokens and fleet tokens that can still be used, without their secrets. */
   listTokens(
     request: ListTokensRequest,
     callback: (error: ServiceError | null, response: ListTokensResponse) => void,
@@ -7873,6 +8113,7 @@ export interface AdminServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ListTokensResponse) => void,
   ): ClientUnaryCall;
+  /** Revokes a join token or a fleet token. */
   removeToken(
     request: RemoveTokenRequest,
     callback: (error: ServiceError | null, response: RemoveTokenResponse) => void,
@@ -7936,6 +8177,7 @@ export interface AdminServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: DecideDeviceResponse) => void,
   ): ClientUnaryCall;
+  /** Creates a user, or replaces one. */
   putUser(
     request: PutUserRequest,
     callback: (error: ServiceError | null, response: PutUserResponse) => void,
@@ -7967,6 +8209,7 @@ export interface AdminServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: UpdateUserResponse) => void,
   ): ClientUnaryCall;
+  /** Lists users and service accounts, sorted by name. */
   listUsers(
     request: ListUsersRequest,
     callback: (error: ServiceError | null, response: ListUsersResponse) => void,
@@ -7982,6 +8225,23 @@ export interface AdminServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ListUsersResponse) => void,
   ): ClientUnaryCall;
+  /** Describes one user. */
+  getUser(
+    request: GetUserRequest,
+    callback: (error: ServiceError | null, response: GetUserResponse) => void,
+  ): ClientUnaryCall;
+  getUser(
+    request: GetUserRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: GetUserResponse) => void,
+  ): ClientUnaryCall;
+  getUser(
+    request: GetUserRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: GetUserResponse) => void,
+  ): ClientUnaryCall;
+  /** Removes a user and ends their logins. */
   removeUser(
     request: RemoveUserRequest,
     callback: (error: ServiceError | null, response: RemoveUserResponse) => void,
@@ -8061,6 +8321,7 @@ export interface AdminServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: CheckUserChangeResponse) => void,
   ): ClientUnaryCall;
+  /** Returns the text of the active policy, or of an earlier version. */
   getPolicy(
     request: GetPolicyRequest,
     callback: (error: ServiceError | null, response: GetPolicyResponse) => void,
@@ -8162,6 +8423,7 @@ export interface AdminServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: UnlockResponse) => void,
   ): ClientUnaryCall;
+  /** Lists the holders of certificates: registries, root proxies, agents and users. */
   listIdentities(
     request: ListIdentitiesRequest,
     callback: (error: ServiceError | null, response: ListIdentitiesResponse) => void,
@@ -8245,6 +8507,7 @@ export interface AdminServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: UpdateLabelsResponse) => void,
   ): ClientUnaryCall;
+  /** Describes the CA and the state of its rotation. */
   getAuthority(
     request: GetAuthorityRequest,
     callback: (error: ServiceError | null, response: GetAuthorityResponse) => void,

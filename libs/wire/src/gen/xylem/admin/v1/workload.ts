@@ -52,11 +52,19 @@ export interface AddServiceAccountResponse {
 }
 
 export interface ListServiceAccountsRequest {
+  /** Maximum number of entries; a page may be shorter. Over gRPC, 0 returns the whole list in one response. */
+  pageSize?:
+    | number
+    | undefined;
+  /** The previous page's token for the next page; empty for the first page. */
+  pageToken?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface ListServiceAccountsResponse {
   accounts: ServiceAccount[];
+  /** Empty on the last page. */
+  nextPageToken: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -118,12 +126,20 @@ export interface RotateApiKeyResponse {
 export interface ListApiKeysRequest {
   /** Empty lists the keys of all service accounts. */
   account: string;
+  /** Maximum number of entries; a page may be shorter. Over gRPC, 0 returns the whole list in one response. */
+  pageSize?:
+    | number
+    | undefined;
+  /** The previous page's token for the next page; empty for the first page. */
+  pageToken?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface ListApiKeysResponse {
   /** Includes keys that expired in the last seven days. */
   keys: ApiKey[];
+  /** Empty on the last page. */
+  nextPageToken: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -186,11 +202,19 @@ export interface PutWorkloadRuleResponse {
 }
 
 export interface ListWorkloadRulesRequest {
+  /** Maximum number of entries; a page may be shorter. Over gRPC, 0 returns the whole list in one response. */
+  pageSize?:
+    | number
+    | undefined;
+  /** The previous page's token for the next page; empty for the first page. */
+  pageToken?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface ListWorkloadRulesResponse {
   rules: WorkloadRule[];
+  /** Empty on the last page. */
+  nextPageToken: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -551,11 +575,17 @@ export const AddServiceAccountResponse: MessageFns<AddServiceAccountResponse> = 
 };
 
 function createBaseListServiceAccountsRequest(): ListServiceAccountsRequest {
-  return { _unknownFields: {} };
+  return { pageSize: undefined, pageToken: undefined, _unknownFields: {} };
 }
 
 export const ListServiceAccountsRequest: MessageFns<ListServiceAccountsRequest> = {
   encode(message: ListServiceAccountsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.pageSize !== undefined) {
+      writer.uint32(8).uint32(message.pageSize);
+    }
+    if (message.pageToken !== undefined) {
+      writer.uint32(18).string(message.pageToken);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -580,6 +610,22 @@ export const ListServiceAccountsRequest: MessageFns<ListServiceAccountsRequest> 
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.pageSize = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.pageToken = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -603,20 +649,25 @@ export const ListServiceAccountsRequest: MessageFns<ListServiceAccountsRequest> 
   create<I extends Exact<DeepPartial<ListServiceAccountsRequest>, I>>(base?: I): ListServiceAccountsRequest {
     return ListServiceAccountsRequest.fromPartial(base ?? ({} as any));
   },
-  fromPartial<I extends Exact<DeepPartial<ListServiceAccountsRequest>, I>>(_: I): ListServiceAccountsRequest {
+  fromPartial<I extends Exact<DeepPartial<ListServiceAccountsRequest>, I>>(object: I): ListServiceAccountsRequest {
     const message = createBaseListServiceAccountsRequest();
+    message.pageSize = object.pageSize ?? undefined;
+    message.pageToken = object.pageToken ?? undefined;
     return message;
   },
 };
 
 function createBaseListServiceAccountsResponse(): ListServiceAccountsResponse {
-  return { accounts: [], _unknownFields: {} };
+  return { accounts: [], nextPageToken: "", _unknownFields: {} };
 }
 
 export const ListServiceAccountsResponse: MessageFns<ListServiceAccountsResponse> = {
   encode(message: ListServiceAccountsResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.accounts) {
       ServiceAccount.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.nextPageToken !== "") {
+      writer.uint32(18).string(message.nextPageToken);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -650,6 +701,14 @@ export const ListServiceAccountsResponse: MessageFns<ListServiceAccountsResponse
             message.accounts.push(ServiceAccount.decode(reader, reader.uint32()));
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.nextPageToken = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -676,6 +735,7 @@ export const ListServiceAccountsResponse: MessageFns<ListServiceAccountsResponse
   fromPartial<I extends Exact<DeepPartial<ListServiceAccountsResponse>, I>>(object: I): ListServiceAccountsResponse {
     const message = createBaseListServiceAccountsResponse();
     message.accounts = object.accounts?.map((e) => ServiceAccount.fromPartial(e)) || [];
+    message.nextPageToken = object.nextPageToken ?? "";
     return message;
   },
 };
@@ -1343,13 +1403,19 @@ export const RotateApiKeyResponse: MessageFns<RotateApiKeyResponse> = {
 };
 
 function createBaseListApiKeysRequest(): ListApiKeysRequest {
-  return { account: "", _unknownFields: {} };
+  return { account: "", pageSize: undefined, pageToken: undefined, _unknownFields: {} };
 }
 
 export const ListApiKeysRequest: MessageFns<ListApiKeysRequest> = {
   encode(message: ListApiKeysRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.account !== "") {
       writer.uint32(10).string(message.account);
+    }
+    if (message.pageSize !== undefined) {
+      writer.uint32(16).uint32(message.pageSize);
+    }
+    if (message.pageToken !== undefined) {
+      writer.uint32(26).string(message.pageToken);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1383,6 +1449,22 @@ export const ListApiKeysRequest: MessageFns<ListApiKeysRequest> = {
             message.account = reader.string();
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.pageSize = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.pageToken = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1409,18 +1491,23 @@ export const ListApiKeysRequest: MessageFns<ListApiKeysRequest> = {
   fromPartial<I extends Exact<DeepPartial<ListApiKeysRequest>, I>>(object: I): ListApiKeysRequest {
     const message = createBaseListApiKeysRequest();
     message.account = object.account ?? "";
+    message.pageSize = object.pageSize ?? undefined;
+    message.pageToken = object.pageToken ?? undefined;
     return message;
   },
 };
 
 function createBaseListApiKeysResponse(): ListApiKeysResponse {
-  return { keys: [], _unknownFields: {} };
+  return { keys: [], nextPageToken: "", _unknownFields: {} };
 }
 
 export const ListApiKeysResponse: MessageFns<ListApiKeysResponse> = {
   encode(message: ListApiKeysResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.keys) {
       ApiKey.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.nextPageToken !== "") {
+      writer.uint32(18).string(message.nextPageToken);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1454,6 +1541,14 @@ export const ListApiKeysResponse: MessageFns<ListApiKeysResponse> = {
             message.keys.push(ApiKey.decode(reader, reader.uint32()));
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.nextPageToken = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1480,6 +1575,7 @@ export const ListApiKeysResponse: MessageFns<ListApiKeysResponse> = {
   fromPartial<I extends Exact<DeepPartial<ListApiKeysResponse>, I>>(object: I): ListApiKeysResponse {
     const message = createBaseListApiKeysResponse();
     message.keys = object.keys?.map((e) => ApiKey.fromPartial(e)) || [];
+    message.nextPageToken = object.nextPageToken ?? "";
     return message;
   },
 };
@@ -2073,11 +2169,17 @@ export const PutWorkloadRuleResponse: MessageFns<PutWorkloadRuleResponse> = {
 };
 
 function createBaseListWorkloadRulesRequest(): ListWorkloadRulesRequest {
-  return { _unknownFields: {} };
+  return { pageSize: undefined, pageToken: undefined, _unknownFields: {} };
 }
 
 export const ListWorkloadRulesRequest: MessageFns<ListWorkloadRulesRequest> = {
   encode(message: ListWorkloadRulesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.pageSize !== undefined) {
+      writer.uint32(8).uint32(message.pageSize);
+    }
+    if (message.pageToken !== undefined) {
+      writer.uint32(18).string(message.pageToken);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -2102,6 +2204,22 @@ export const ListWorkloadRulesRequest: MessageFns<ListWorkloadRulesRequest> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.pageSize = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.pageToken = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2125,20 +2243,25 @@ export const ListWorkloadRulesRequest: MessageFns<ListWorkloadRulesRequest> = {
   create<I extends Exact<DeepPartial<ListWorkloadRulesRequest>, I>>(base?: I): ListWorkloadRulesRequest {
     return ListWorkloadRulesRequest.fromPartial(base ?? ({} as any));
   },
-  fromPartial<I extends Exact<DeepPartial<ListWorkloadRulesRequest>, I>>(_: I): ListWorkloadRulesRequest {
+  fromPartial<I extends Exact<DeepPartial<ListWorkloadRulesRequest>, I>>(object: I): ListWorkloadRulesRequest {
     const message = createBaseListWorkloadRulesRequest();
+    message.pageSize = object.pageSize ?? undefined;
+    message.pageToken = object.pageToken ?? undefined;
     return message;
   },
 };
 
 function createBaseListWorkloadRulesResponse(): ListWorkloadRulesResponse {
-  return { rules: [], _unknownFields: {} };
+  return { rules: [], nextPageToken: "", _unknownFields: {} };
 }
 
 export const ListWorkloadRulesResponse: MessageFns<ListWorkloadRulesResponse> = {
   encode(message: ListWorkloadRulesResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.rules) {
       WorkloadRule.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message.nextPageToken !== "") {
+      writer.uint32(18).string(message.nextPageToken);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2172,6 +2295,14 @@ export const ListWorkloadRulesResponse: MessageFns<ListWorkloadRulesResponse> = 
             message.rules.push(WorkloadRule.decode(reader, reader.uint32()));
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.nextPageToken = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2198,6 +2329,7 @@ export const ListWorkloadRulesResponse: MessageFns<ListWorkloadRulesResponse> = 
   fromPartial<I extends Exact<DeepPartial<ListWorkloadRulesResponse>, I>>(object: I): ListWorkloadRulesResponse {
     const message = createBaseListWorkloadRulesResponse();
     message.rules = object.rules?.map((e) => WorkloadRule.fromPartial(e)) || [];
+    message.nextPageToken = object.nextPageToken ?? "";
     return message;
   },
 };
@@ -2362,6 +2494,7 @@ export const WorkloadServiceService = {
       Buffer.from(AddServiceAccountResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): AddServiceAccountResponse => AddServiceAccountResponse.decode(value),
   },
+  /** Lists the service accounts, sorted by name. */
   listServiceAccounts: {
     path: "/xylem.admin.v1.WorkloadService/ListServiceAccounts" as const,
     requestStream: false as const,
@@ -2406,6 +2539,7 @@ export const WorkloadServiceService = {
       Buffer.from(RotateApiKeyResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): RotateApiKeyResponse => RotateApiKeyResponse.decode(value),
   },
+  /** Lists API keys, without their secrets. */
   listApiKeys: {
     path: "/xylem.admin.v1.WorkloadService/ListApiKeys" as const,
     requestStream: false as const,
@@ -2426,6 +2560,7 @@ export const WorkloadServiceService = {
       Buffer.from(RevokeApiKeyResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): RevokeApiKeyResponse => RevokeApiKeyResponse.decode(value),
   },
+  /** Creates or replaces a rule that admits workloads by their ID tokens. */
   putWorkloadRule: {
     path: "/xylem.admin.v1.WorkloadService/PutWorkloadRule" as const,
     requestStream: false as const,
@@ -2437,6 +2572,7 @@ export const WorkloadServiceService = {
       Buffer.from(PutWorkloadRuleResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): PutWorkloadRuleResponse => PutWorkloadRuleResponse.decode(value),
   },
+  /** Lists the workload rules, sorted by name. */
   listWorkloadRules: {
     path: "/xylem.admin.v1.WorkloadService/ListWorkloadRules" as const,
     requestStream: false as const,
@@ -2465,6 +2601,7 @@ export const WorkloadServiceService = {
 export interface WorkloadServiceServer extends UntypedServiceImplementation {
   /** Creates a user that has no password and logs in with an ID token or an API key. */
   addServiceAccount: handleUnaryCall<AddServiceAccountRequest, AddServiceAccountResponse>;
+  /** Lists the service accounts, sorted by name. */
   listServiceAccounts: handleUnaryCall<ListServiceAccountsRequest, ListServiceAccountsResponse>;
   /** Removes a service account and its API keys, and ends its logins. */
   removeServiceAccount: handleUnaryCall<RemoveServiceAccountRequest, RemoveServiceAccountResponse>;
@@ -2472,10 +2609,13 @@ export interface WorkloadServiceServer extends UntypedServiceImplementation {
   addApiKey: handleUnaryCall<AddApiKeyRequest, AddApiKeyResponse>;
   /** Creates a successor of an API key, and makes the old key expire after a grace period. */
   rotateApiKey: handleUnaryCall<RotateApiKeyRequest, RotateApiKeyResponse>;
+  /** Lists API keys, without their secrets. */
   listApiKeys: handleUnaryCall<ListApiKeysRequest, ListApiKeysResponse>;
   /** Deletes an API key and ends all logins of its service account. */
   revokeApiKey: handleUnaryCall<RevokeApiKeyRequest, RevokeApiKeyResponse>;
+  /** Creates or replaces a rule that admits workloads by their ID tokens. */
   putWorkloadRule: handleUnaryCall<PutWorkloadRuleRequest, PutWorkloadRuleResponse>;
+  /** Lists the workload rules, sorted by name. */
   listWorkloadRules: handleUnaryCall<ListWorkloadRulesRequest, ListWorkloadRulesResponse>;
   /** Removes a rule. Certificates that it granted stay valid until they expire or are revoked. */
   removeWorkloadRule: handleUnaryCall<RemoveWorkloadRuleRequest, RemoveWorkloadRuleResponse>;
@@ -2498,6 +2638,7 @@ export interface WorkloadServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: AddServiceAccountResponse) => void,
   ): ClientUnaryCall;
+  /** Lists the service accounts, sorted by name. */
   listServiceAccounts(
     request: ListServiceAccountsRequest,
     callback: (error: ServiceError | null, response: ListServiceAccountsResponse) => void,
@@ -2561,6 +2702,7 @@ export interface WorkloadServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: RotateApiKeyResponse) => void,
   ): ClientUnaryCall;
+  /** Lists API keys, without their secrets. */
   listApiKeys(
     request: ListApiKeysRequest,
     callback: (error: ServiceError | null, response: ListApiKeysResponse) => void,
@@ -2592,6 +2734,7 @@ export interface WorkloadServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: RevokeApiKeyResponse) => void,
   ): ClientUnaryCall;
+  /** Creates or replaces a rule that admits workloads by their ID tokens. */
   putWorkloadRule(
     request: PutWorkloadRuleRequest,
     callback: (error: ServiceError | null, response: PutWorkloadRuleResponse) => void,
@@ -2607,6 +2750,7 @@ export interface WorkloadServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: PutWorkloadRuleResponse) => void,
   ): ClientUnaryCall;
+  /** Lists the workload rules, sorted by name. */
   listWorkloadRules(
     request: ListWorkloadRulesRequest,
     callback: (error: ServiceError | null, response: ListWorkloadRulesResponse) => void,

@@ -1,0 +1,63 @@
+import { status as Status } from '@grpc/grpc-js';
+import { StatusError } from '../errors.ts';
+
+/** Every error code of the JSON API, and its HTTP status. See "Errors" in docs/reference/api.md. */
+export const JSON_ERROR_STATUS = {
+  invalid: 400,
+  unauthenticated: 401,
+  denied: 403,
+  'not-found': 404,
+  'method-not-allowed': 405,
+  exists: 409,
+  conflict: 409,
+  'too-large': 413,
+  'unsupported-media-type': 415,
+  'too-many': 429,
+  internal: 500,
+  unavailable: 503,
+} as const;
+
+type JsonErrorCode = keyof typeof JSON_ERROR_STATUS;
+
+/** An error response of the JSON API. The message is safe to show to the caller. */
+export class JsonApiError extends Error {
+  override readonly name = 'JsonApiError';
+  readonly code: JsonErrorCode;
+  readonly headers: Readonly<Record<string, string>>;
+
+  constructor(code: JsonErrorCode, message: string, headers: Readonly<Record<string, string>> = {}) {
+    super(message);
+    this.code = code;
+    this.headers = code === 'too-many' || code === 'unavailable' ? { 'retry-after': '1', ...headers } : headers;
+  }
+}
+
+const CODE_OF_STATUS: ReadonlyMap<number, JsonErrorCode> = new Map([
+  [Status.INVALID_ARGUMENT, 'invalid'],
+  [Status.OUT_OF_RANGE, 'invalid'],
+  [Status.UNAUTHENTICATED, 'unauthenticated'],
+  [Status.PERMISSION_DENIED, 'denied'],
+  [Status.NOT_FOUND, 'not-found'],
+  [Status.UNIMPLEMENTED, 'not-found'],
+  [Status.ALREADY_EXISTS, 'exists'],
+  [Status.ABORTED, 'conflict'],
+  [Status.FAILED_PRECONDITION, 'conflict'],
+  [Status.RESOURCE_EXHAUSTED, 'too-many'],
+  [Status.UNAVAILABLE, 'unavailable'],
+  [Status.DEADLINE_EXCEEDED, 'unavailable'],
+]);
+/** Reasons that say more than their gRPC status, which cannot change because older clients depend on it. */
+const CODE_OF_REASON: ReadonlyMap<string | undefined, JsonErrorCode> = new Map([
+  ['not-found', 'not-found'],
+  ['too-many', 'too-many'],
+  ['revoked', 'unauthenticated'],
+  ['deactivated', 'unauthenticated'],
+]);
+
+/** Returns undefined for an unexpected error, whose details must not reach the caller. */
+export function toJsonApiError(error: unknown): JsonApiError | undefined {
+  if (error instanceof JsonApiError) return error;
+  if (!(error instanceof StatusError)) return undefined;
+  const code = CODE_OF_REASON.get(error.reason) ?? CODE_OF_STATUS.get(error.code) ?? 'internal';
+  return new JsonApiError(code, error.detail);
+}

@@ -1,0 +1,122 @@
+/** Serves unary gRPC methods as JSON over HTTP. See docs/reference/api.md. */
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { JSON_ERROR_STATUS, JsonApiError, toJsonApiError } from './errors.ts';
+import { matchRoutePath, parseRoute } from './routes.ts';
+import type { JsonRoute } from './routes.ts';
+
+export interface JsonRequest {
+  readonly method: string;
+  /** The path and the query. */
+  readonly url: string;
+  /** Reads the body. It is called only once the caller is authorized. */
+  readonly body: () => Promise<Buffer>;
+}
+
+export interface JsonAnswer {
+  readonly status: number;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly text: string;
+}
+
+/** Calls a method with an encoded request. Rejects with a StatusError. */
+export type EncodedCall = (request: Buffer) => Promise<Buffer>;
+
+export interface JsonGatewayOptions {
+  readonly routes: readonly JsonRoute[];
+  /** Called with unexpected errors, whose details are never sent to the caller. */
+  readonly onError: (where: string, cause: unknown) => void;
+}
+
+export class JsonGateway {
+  readonly #options: JsonGatewayOptions;
+
+  constructor(options: JsonGatewayOptions) {
+    this.#options = options;
+  }
+
+  /** Whether a route has this URL's path, with any verb. */
+  serves(url: string): boolean {
+    const [path = ''] = url.split('?', 1);
+    return this.#options.routes.some(({ route }) => matchRoutePath(route, path) !== undefined);
+  }
+
+  /**
+   * Handles a request. Never rejects.
+   *
+   * @param authorize Returns the call of a gRPC method for this caller, or throws a StatusError or a JsonApiError.
+   */
+  async answer(request: JsonRequest, authorize: (path: string) => EncodedCall | Promise<EncodedCall>): Promise<JsonAnswer> {
+    let where = 'the JSON API';
+    try {
+      const [path = ''] = request.url.split('?', 1);
+      const { route, values } = this.#find(request.method, path);
+      where = route.route;
+      const call = await authorize(route.path);
+      const body = parseRoute(route.route).hasBody ? await request.body() : undefined;
+      // Imported lazily, because the descriptors are large and many processes never see a JSON request.
+      const { decodeResponse, encodeRequest, findMethod } = await import('./transcoding.ts');
+      const { input, output } = findMethod(route.path);
+      const query = new URLSearchParams(request.url.slice(path.length));
+      const response = decodeResponse(output, await call(encodeRequest(input, { path: values, query, body })));
+      if (route.foundIf !== undefined && Reflect.get(Object(response), route.foundIf) === false)
+        throw new JsonApiError('not-found', `${path} does not exist`);
+      return { status: route.creates === true ? 201 : 200, headers: {}, text: JSON.stringify(response) };
+    } catch (error) {
+      const known = toJsonApiError(error);
+      if (known === undefined) this.#options.onError(where, error);
+      const { code, message, headers } = known ?? new JsonApiError('internal', "internal error; see the server's log");
+      return { status: JSON_ERROR_STATUS[code], headers, text: JSON.stringify({ code, error: message }) };
+    }
+  }
+
+  #find(method: string, path: string): { readonly route: JsonRoute; readonly values: ReadonlyMap<string, string> } {
+    const matches = this.#options.routes.flatMap((route) => {
+      const values = matchRoutePath(route.route, path);
+      return values === undefined ? [] : [{ route, values, verb: parseRoute(route.route).verb }];
+    });
+    const found = matches.find(({ verb }) => verb === method);
+    if (found !== undefined) return found;
+    if (matches.length === 0) throw new JsonApiError('not-found', 'path not found; see docs/reference/api.md');
+    const allow = matches.map(({ verb }) => verb).join(', ');
+    throw new JsonApiError('method-not-allowed', `method not allowed; use ${allow}`, { allow });
+  }
+}
+
+/** Adapts a request of Node's HTTP server. The caller sets the connection's deadline. */
+export function toJsonRequest(request: IncomingMessage, response: ServerResponse, maxBytes: number): JsonRequest {
+  const { method = '', url = '', headers } = request;
+  const tooLarge = (): JsonApiError => new JsonApiError('too-large', `the body must be at most ${maxBytes} bytes`);
+  const body = async (): Promise<Buffer> => {
+    if (Number(headers['content-length']) > maxBytes) throw tooLarge();
+    if (headers.expect?.toLowerCase() === '100-continue') response.writeContinue();
+    const chunks: Buffer[] = [];
+    let length = 0;
+    try {
+      for await (const chunk of request.iterator({ destroyOnReturn: false })) {
+        if (!Buffer.isBuffer(chunk)) continue;
+        chunks.push(chunk);
+        length += chunk.length;
+        if (length > maxBytes) break;
+      }
+    } catch {
+      throw new JsonApiError('invalid', 'the body ended early');
+    }
+    if (length > maxBytes) throw tooLarge();
+    if (length > 0 && !/^application\/json\s*(;|$)/i.test(headers['content-type'] ?? ''))
+      throw new JsonApiError('unsupported-media-type', 'the body is not JSON; send Content-Type: application/json');
+    return Buffer.concat(chunks);
+  };
+  return { method, url, body };
+}
+
+export function sendJsonAnswer(response: ServerResponse, { status, headers, text }: JsonAnswer): void {
+  if (response.headersSent || response.destroyed) return;
+  response.writeHead(status, {
+    'content-type': 'application/json',
+    'content-length': Buffer.byteLength(text),
+    'cache-control': 'no-store',
+    'x-content-type-options': 'nosniff',
+    ...headers,
+  });
+  response.end(text);
+}
