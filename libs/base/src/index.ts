@@ -70,3 +70,4 @@ export { errorMessage, toPrintableAscii, escapeUnprintable } from './text.ts';
 export { MAX_TIMER_MS, roundDown } from './time.ts';
 export type { Clock, Instant, Random } from './time.ts';
 export { upgradeRequiredMessage } from './upgrade.ts';
+export type { RateLimits } from './quotas.ts';

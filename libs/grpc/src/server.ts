@@ -48,7 +48,9 @@ export class GrpcServer {
       const where = formatRemoteAddress(socket);
       tls.accept(socket, where).then(
         (secured) =>
- serveHttp1 === undefined || secured.socket.alpnProtocol === HTTP2_PROTOCOL ? this.serve(secured) : serveHttp1(secured),
+          serveHttp1 === undefined || secured.socket.alpnProtocol === HTTP2_PROTOCOL
+            ? this.serve(secured)
+            : serveHttp1(secured),
         (cause: unknown) => onError?.({ kind: 'handshake', where, cause }),
       );
     };

@@ -63,7 +63,7 @@ export {
 export type { NetworkPorts, TargetAlias } from './rules/network-access.ts';
 export { isRestrictingRule, matchesTargetHost } from './rules/networks.ts';
 export { matchesPattern } from './rules/pattern.ts';
-export { isAdmin } from './rules/principals.ts';
+export { isAdmin, mayAudit } from './rules/principals.ts';
 export { formatDenial, permitsConnection } from './rules/reason.ts';
 export { buildApprovedRule, findRequestableRules, isApprover, isRequestableRule } from './rules/requests.ts';
 export { slicePolicyForLeaf, mergeGroupMembers } from './rules/rule-index.ts';

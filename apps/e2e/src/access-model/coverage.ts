@@ -71,6 +71,7 @@ export const ADMIN_METHODS: Readonly<Record<keyof typeof AdminService | keyof ty
   putUser: ['addUser', 'replaceUser', 'setPassword', 'disableUser', 'enableUser', 'addSshKey', 'removeSshKey'],
   updateUser: ['setGroup'],
   listUsers: ['administer'],
+  getUser: ['administer'],
   removeUser: ['removeUser'],
   inviteUser: ['invite'],
   resetUser: ['resetUser'],

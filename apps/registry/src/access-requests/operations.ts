@@ -1,76 +1,133 @@
-/**
- * The access request API. The CLI signs its commands with the login's key, which no root proxy holds. The web UI sends
- * them through a root proxy with the user's access token.
- */
 import { ACCESS_REQUESTS_PATH, accessCommandSchema } from '@xylem/api';
-import type { AccessCommand, AccessRequestList, AccessSummary } from '@xylem/api';
+import type { AccessCommand, AccessRequestList, AccessRequestView, AccessSummary } from '@xylem/api';
+import { parseJson } from '@xylem/base';
+import { UserService } from '@xylem/wire/admin';
+import type { user as wire } from '@xylem/wire/admin';
 import * as z from 'zod';
-import type { AccessServices } from '../access/open-access.ts';
-import { listRequestableNodes } from './request-view.ts';
-import type { OfferedNodes } from './request-view.ts';
+import { enrolmentOperation, operation } from '../api/operation.ts';
+import type { CallContext, EnrolmentContext, Operation } from '../api/operation.ts';
+import { descendingKey, selectPage } from '../api/paging.ts';
+import { bySignature, byToken } from '../api/proofs.ts';
+import type { SignedLogin, TokenLogin } from '../api/proofs.ts';
+import { accessTokenField, parseBody, signedBody } from '../api/request-body.ts';
+import type { RegistryServices } from '../api/services.ts';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
 import { RegistryRequestError } from '../errors.ts';
 import { StoreDownError } from '../store/registry-store.ts';
-import { parseBody } from '../join/operations.ts';
-import type { EnrolmentRoute } from '../join/operations.ts';
-import { requireUser, verifyAccessToken, verifyRequestCertificate } from '../login/operations.ts';
-import type { LoginRouteDeps } from '../login/operations.ts';
+import { describeRequest, listRequestableNodes } from './request-view.ts';
 
-export interface AccessRequestRouteDeps extends LoginRouteDeps {
-  readonly access: Pick<AccessServices, 'requests' | 'activePolicy'>;
-  readonly listAgents: () => readonly OfferedNodes[];
-}
-
-/**
- * Maximum age of a login that approves a request with an access token. The limit is needed because a root proxy holds
- * access tokens for hours.
- */
-const RECENT_LOGIN_MS = 15 * 60_000;
 const LOAD_TIMEOUT_MS = 1_000;
-const SHAPE = 'send {"accessToken", "command"} or {"certificate", "request": "<command as JSON>", "signature"}';
 
-const bodySchema = z.union([
-  z.strictObject({ accessToken: z.string().min(1).max(4_096), command: accessCommandSchema }),
-  z.strictObject({ certificate: z.string(), request: z.string(), signature: z.string() }),
+/** The web UI sends a command with the user's access token. The CLI signs it with the login's key. */
+const commandBody = z.union([
+  z.strictObject({ accessToken: accessTokenField, command: accessCommandSchema }),
+  signedBody(z.string()),
 ]);
 
-export function accessRequestRoute(deps: AccessRequestRouteDeps): EnrolmentRoute {
-  const { activePolicy } = deps.access;
-  return {
-    method: 'POST',
-    path: ACCESS_REQUESTS_PATH,
-    handle: async ({ body }) => {
-      const { user, command } = await authenticate(deps, parseBody(bodySchema, body, SHAPE));
-      if (!(await activePolicy.waitUntilLoaded(LOAD_TIMEOUT_MS))) throw new StoreDownError('the policy is not loaded');
-      if (user.startsWith(ADMIN_PREFIX))
-        throw new RegistryRequestError('denied', 'a local administrator has no access requests', 'run: xylem login');
-      return runCommand(deps, user, command);
+/** Requests for temporary access, and the decisions on them. */
+export const ACCESS_REQUEST_OPERATIONS: readonly Operation[] = [
+  enrolmentOperation(
+    { path: ACCESS_REQUESTS_PATH, body: commandBody },
+    {
+      caller: 'user',
+      viaRootProxy: 'any-login',
+      except: {
+        what: 'approve a request',
+        when: (body) => 'command' in body && body.command.action === 'approve',
+        viaRootProxy: 'recent-login',
+      },
+      proof: identifyRequester,
+      handle: async (body, context, { user }) => {
+        const command = 'command' in body ? body.command : parseBody(accessCommandSchema, parseJson(body.request));
+        await waitForPolicy(context);
+        if (user.startsWith(ADMIN_PREFIX))
+          throw new RegistryRequestError('denied', 'a local administrator has no access requests', 'run: xylem login');
+        return runCommand(context, user, command);
+      },
     },
-  };
+  ),
+  operation(UserService.listAccessRequests, {
+    route: 'GET /v1/requests',
+    caller: 'user',
+    viaRootProxy: 'never',
+    handle: async (request, context) => {
+      await waitForPolicy(context);
+      const all = context.access.requests.listVisible(context.callerName);
+      const page = selectPage(all, ({ requestedAtMs, id }) => `${descendingKey(requestedAtMs)}-${id}`, request);
+      const requests = page.records.map((each) =>
+        toWire(describeRequest(each, context.callerName, context.access.activePolicy.requestContext)),
+      );
+      return { requests, nextPageToken: page.nextPageToken };
+    },
+  }),
+  operation(UserService.getAccessRequest, {
+    route: 'GET /v1/requests/{id}',
+    caller: 'user',
+    viaRootProxy: 'never',
+    handle: ({ id }, context) => runForOne({ action: 'show', id }, context),
+  }),
+  operation(UserService.createAccessRequest, {
+    route: 'POST /v1/requests',
+    caller: 'user',
+    viaRootProxy: 'never',
+    creates: true,
+    handle: ({ target, duration, reason, rule }, context) =>
+      runForOne({ action: 'request', target, duration, reason, rule: rule === '' ? undefined : rule }, context),
+  }),
+  operation(UserService.decideAccessRequest, {
+    route: 'POST /v1/requests/{id}/decide',
+    caller: 'user',
+    viaRootProxy: 'never',
+    handle: ({ action, id, comment }, context) => {
+      if (action === 'approve' || action === 'deny' || action === 'revoke')
+        return runForOne({ action, id, comment }, context);
+      throw new RegistryRequestError('invalid', 'invalid action', 'specify approve, deny or revoke');
+    },
+  }),
+  operation(UserService.listRequestableNodes, {
+    route: 'GET /v1/requestable-nodes',
+    caller: 'user',
+    viaRootProxy: 'never',
+    handle: async (request, context) => {
+      await waitForPolicy(context);
+      const { inventory, callerName, access } = context;
+      const all = listRequestableNodes(() => inventory.list(), callerName, access.activePolicy.requestContext);
+      const { records, nextPageToken } = selectPage(all, ({ name }) => name, request);
+      return { nodes: records.map((node) => ({ ...node, ports: [...node.ports] })), nextPageToken };
+    },
+  }),
+];
+
+async function identifyRequester(
+  body: z.output<typeof commandBody>,
+  context: EnrolmentContext,
+): Promise<SignedLogin | TokenLogin> {
+  if (!('command' in body)) return bySignature(body, context);
+  const login = await byToken(body, context);
+  if (login.token.content.by !== 'ssh-key') return login;
+  const message = 'you cannot manage access requests when logged in with an SSH key';
+  throw new RegistryRequestError('denied', message, 'run: xylem login');
 }
 
-async function authenticate(
-  deps: AccessRequestRouteDeps,
-  input: z.output<typeof bodySchema>,
-): Promise<{ readonly user: string; readonly command: AccessCommand }> {
-  if ('certificate' in input) {
-    const user = requireUser(deps, verifyRequestCertificate(deps, ACCESS_REQUESTS_PATH, input));
-    return { user, command: parseBody(accessCommandSchema, parseJson(input.request), SHAPE) };
-  }
-  const { content, issuedAtMs } = await verifyAccessToken(deps, input.accessToken);
-  if (content.by === 'ssh-key')
-    throw new RegistryRequestError(
-      'denied',
-      'you cannot manage access requests when logged in with an SSH key',
-      'run: xylem login',
-    );
-  if (input.command.action === 'approve' && Date.now() - issuedAtMs >= RECENT_LOGIN_MS)
-    throw new RegistryRequestError('login-too-old', 'approving requires a sign-in within the last 15 minutes');
-  return { user: content.user, command: input.command };
+async function waitForPolicy({ access }: RegistryServices): Promise<void> {
+  if (!(await access.activePolicy.waitUntilLoaded(LOAD_TIMEOUT_MS)))
+    throw new StoreDownError('the policy is not loaded');
+}
+
+/** Runs a command that concerns one request. */
+async function runForOne(command: AccessCommand, context: CallContext): Promise<wire.GetAccessRequestResponse> {
+  await waitForPolicy(context);
+  const result = await runCommand(context, context.callerName, parseBody(accessCommandSchema, command));
+  const [request] = 'requests' in result ? result.requests : [];
+  return { request: request && toWire(request) };
+}
+
+function toWire(view: AccessRequestView): wire.AccessRequest {
+  return { ...view, decidedBy: view.decidedBy ?? '', revokedBy: view.revokedBy ?? '' };
 }
 
 async function runCommand(
-  { access: { requests, activePolicy }, listAgents }: AccessRequestRouteDeps,
+  { access: { requests, activePolicy }, inventory }: RegistryServices,
   user: string,
   command: AccessCommand,
 ): Promise<AccessRequestList | AccessSummary> {
@@ -80,7 +137,7 @@ async function runCommand(
     case 'summary':
       return {
         pending: requests.countPending(user),
-        requestable: listRequestableNodes(listAgents, user, activePolicy.requestContext),
+        requestable: listRequestableNodes(() => inventory.list(), user, activePolicy.requestContext),
       };
     case 'show':
       return { requests: [await requests.show(command.id, user)], omitted: 0 };
@@ -90,13 +147,5 @@ async function runCommand(
     case 'deny':
     case 'revoke':
       return { requests: [await requests.decide(command.action, command.id, user, command.comment ?? '')], omitted: 0 };
-  }
-}
-
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
   }
 }

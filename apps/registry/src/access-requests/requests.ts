@@ -78,12 +78,10 @@ export class AccessRequestService {
 
   /** Returns the requests that the user may see: pending ones, then approved ones, then the rest, newest first. */
   list(user: string): AccessRequestList {
-    const { requests, requestContext: context } = this.#deps.activePolicy;
+    const { requestContext: context } = this.#deps.activePolicy;
     const rank = (request: AccessRequestRecord): number =>
       ['approved', 'pending'].indexOf(getRequestStatus(request, context.nowMs));
-    const visible = requests
-      .filter((request) => listPermittedActions(request, user, context).length > 0)
-      .sort((a, b) => rank(b) - rank(a) || b.requestedAtMs - a.requestedAtMs);
+    const visible = this.listVisible(user).sort((a, b) => rank(b) - rank(a) || b.requestedAtMs - a.requestedAtMs);
     const views: AccessRequestView[] = [];
     let bytes = 0;
     for (const request of visible) {
@@ -93,6 +91,15 @@ export class AccessRequestService {
       views.push(view);
     }
     return { requests: views, omitted: visible.length - views.length };
+  }
+
+  listVisible(user: string): AccessRequestRecord[] {
+    return this.#deps.activePolicy.requests.filter((request) => this.#isVisible(request, user));
+  }
+
+  #isVisible(request: AccessRequestRecord, user: string): boolean {
+    const { activePolicy } = this.#deps;
+    return listPermittedActions(request, user, activePolicy.requestContext).length > 0 || activePolicy.mayAudit(user);
   }
 
   /** Returns the number of requests that the user can approve now. */
@@ -111,7 +118,12 @@ export class AccessRequestService {
    */
   async create(input: NewRequestInput, user: string): Promise<AccessRequestView> {
     if (this.#rate.take(user, performance.now()).kind === 'refused')
-      throw new RegistryRequestError('unavailable', 'rate limit exceeded for access requests; try again in a minute');
+      throw new RegistryRequestError(
+        'unavailable',
+        'rate limit exceeded for access requests; try again in a minute',
+        '',
+        { reason: 'too-many' },
+      );
     const record = this.#validate(input, user);
     const open = (await this.#requests.list()).filter((request) => isRequestOpen(request, record.requestedAtMs));
     const createdAtMs = this.#deps.activePolicy.user(user)?.createdAtMs ?? 0;
@@ -187,7 +199,7 @@ export class AccessRequestService {
   /** Reads an access request. If the user may not see the request, it is reported as not found. */
   async #readVisible(id: string, user: string): Promise<StoredRecord<AccessRequestRecord>> {
     const read = REQUEST_ID.test(id) ? await this.#requests.find(id) : undefined;
-    if (read && listPermittedActions(read.record, user, this.#deps.activePolicy.requestContext).length > 0) return read;
+    if (read && this.#isVisible(read.record, user)) return read;
     throw notFoundError('invalid', 'no access request with that ID is visible to you; run: xylem access ls');
   }
 

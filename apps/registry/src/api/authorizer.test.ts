@@ -1,29 +1,25 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { status } from '@grpc/grpc-js';
 import type { AuditEntry } from '@xylem/audit';
+import type { StreamPeer } from '@xylem/connection';
 import { identityUri } from '@xylem/pki';
 import type { Identity } from '@xylem/pki';
-import { StatusError } from '@xylem/grpc';
-import type { StreamPeer } from '@xylem/connection';
-import { RenewalService } from '@xylem/wire';
-import { AdminService, WorkloadService } from '@xylem/wire/admin';
-import { RegistryService } from '@xylem/wire/registry';
-import { UpgradeSigningService } from '@xylem/wire/upgrade';
-import { RegistryAuthorizer, REGISTRY_METHOD_ROLES } from './authorizer.ts';
-import type { RegistryMethodPath } from './authorizer.ts';
+import { AdminService } from '@xylem/wire/admin';
+import { RegistryAuthorizer } from './authorizer.ts';
+import { OPERATIONS } from './table.ts';
 
 const DOMAIN = 'xylem.internal';
-const CALLERS: readonly (Identity & { readonly may: string })[] = [
-  { kind: 'agent', leaf: 'berlin', agent: 'a1', may: '' },
-  { kind: 'proxy', proxy: 'p1', may: 'proxy' },
-  { kind: 'registry', registry: 'r1', may: '' },
-  { kind: 'user', user: 'ada', may: '' },
-  { kind: 'user', user: 'root', may: 'admin' },
+const CALLERS: readonly (Identity & { readonly may: readonly string[] })[] = [
+  { kind: 'agent', leaf: 'berlin', agent: 'a1', may: [] },
+  { kind: 'proxy', proxy: 'p1', may: ['root-proxy'] },
+  { kind: 'registry', registry: 'r1', may: [] },
+  { kind: 'user', user: 'ada', may: ['user'] },
+  { kind: 'user', user: 'reader', may: ['user', 'auditor'] },
+  { kind: 'user', user: 'root', may: ['user', 'auditor', 'admin'] },
+  { kind: 'user', user: 'admin@r1', may: ['auditor', 'admin', 'local-admin'] },
 ];
-const METHODS = Object.keys(REGISTRY_METHOD_ROLES).filter(
-  (path): path is RegistryMethodPath => path in REGISTRY_METHOD_ROLES,
-);
+const METHODS = OPERATIONS.filter((operation) => operation.kind !== 'enrolment');
+const DENIED = { code: 'denied' };
 
 function peer(...uris: string[]): StreamPeer {
   return {
@@ -37,59 +33,47 @@ function peer(...uris: string[]): StreamPeer {
 }
 
 function createAuthorizer(entries: AuditEntry[], refusal?: string): RegistryAuthorizer {
+  const activePolicy = {
+    isAdmin: (user: string) => user === 'root',
+    mayAudit: (user: string) => user === 'root' || user === 'reader',
+  };
   return new RegistryAuthorizer({
     domain: DOMAIN,
-    isAdmin: (user) => user === 'root',
-    refusal: () => refusal,
+    access: { activePolicy },
+    callers: { refusal: () => refusal, isDeactivated: () => false },
     audit: { record: (entry) => void entries.push(entry) },
   });
 }
 
-type AdminMethod = Parameters<RegistryAuthorizer['admin']>[0];
-
-function isForAdmins(method: RegistryMethodPath): method is AdminMethod {
-  return REGISTRY_METHOD_ROLES[method] === 'admin';
+function declared({ path }: { readonly path: string }) {
+  return METHODS.find((method) => method.path === path) ?? assert.fail(`${path} is not declared`);
 }
 
-function call(authorizer: RegistryAuthorizer, method: RegistryMethodPath, caller: StreamPeer): string {
-  return isForAdmins(method) ? authorizer.admin(method, caller) : authorizer.proxy(method, caller);
+function userPeer(user: string): StreamPeer {
+  return peer(identityUri({ kind: 'user', user }, DOMAIN));
 }
-
-function denied(error: unknown): boolean {
-  return error instanceof StatusError && error.code === status.PERMISSION_DENIED;
-}
-
-test('every method of every service has a role', () => {
-  const served = [RegistryService, RenewalService, AdminService, WorkloadService, UpgradeSigningService].flatMap(
-    (service) => Object.values(service).map(({ path }) => path),
-  );
-  assert.deepEqual(new Set(METHODS), new Set(served));
-});
 
 for (const method of METHODS) {
-  test(`A3: ${method} accepts only callers with its role, and audits denials`, () => {
+  test(`A3: ${method.path} accepts only callers with its role, and audits denials`, () => {
     for (const { may, ...caller } of CALLERS) {
       const entries: AuditEntry[] = [];
-      const authorizer = createAuthorizer(entries);
-      const from = peer(identityUri(caller, DOMAIN));
-      if (may === REGISTRY_METHOD_ROLES[method]) {
-        call(authorizer, method, from);
-        assert.deepEqual(entries, []);
-      } else {
-        assert.throws(() => call(authorizer, method, from), denied, caller.kind);
-        assert.deepEqual(
-          entries.map(({ kind, subject, outcome }) => [kind, subject, outcome]),
-          [['request.denied', method, 'denied']],
-        );
-      }
+      const call = () => createAuthorizer(entries).authorize(method, peer(identityUri(caller, DOMAIN)));
+      if (may.includes(method.caller)) call();
+      else assert.throws(call, DENIED, caller.kind);
+      assert.deepEqual(
+        entries.map(({ kind, subject, outcome }) => [kind, subject, outcome]),
+        may.includes(method.caller) ? [] : [['request.denied', method.path, 'denied']],
+      );
     }
   });
 
-  test(`A21: ${method} rejects revoked certificates`, () => {
-    for (const { may: _may, ...caller } of CALLERS) {
-      const authorizer = createAuthorizer([], 'its certificate was revoked');
-      assert.throws(() => call(authorizer, method, peer(identityUri(caller, DOMAIN))), denied);
-    }
+  test(`A21: ${method.path} rejects revoked certificates`, () => {
+    const authorizer = createAuthorizer([], 'its certificate was revoked');
+    for (const { may: _may, ...caller } of CALLERS)
+      assert.throws(() => authorizer.authorize(method, peer(identityUri(caller, DOMAIN))), {
+        ...DENIED,
+        reason: 'revoked',
+      });
   });
 }
 
@@ -101,38 +85,27 @@ for (const [what, uris] of [
   ['upper case', [`spiffe://${DOMAIN}/USER/root`]],
 ] as const) {
   test(`A1: denies a certificate with ${what}`, () => {
-    for (const method of METHODS) assert.throws(() => call(createAuthorizer([]), method, peer(...uris)), denied);
+    for (const method of METHODS) assert.throws(() => createAuthorizer([]).authorize(method, peer(...uris)), DENIED);
   });
 }
 
 test('the denial for a user who is not an administrator has no method path', () => {
-  const ada = peer(identityUri({ kind: 'user', user: 'ada' }, DOMAIN));
-  assert.throws(() => createAuthorizer([]).admin('/xylem.admin.v1.AdminService/SetPolicy', ada), {
-    detail: 'user ada may not do this: it is restricted to administrators; they are listed under admins in the policy',
+  assert.throws(() => createAuthorizer([]).authorize(declared(AdminService.setPolicy), userPeer('ada')), {
+    message: 'user ada may not do this: it is restricted to administrators; they are listed under admins in the policy',
   });
 });
 
 test('an administrator who exceeds the rate limit is throttled without affecting others', () => {
-  const admins = new RegistryAuthorizer({
-    domain: DOMAIN,
-    isAdmin: () => true,
-    refusal: () => undefined,
-    audit: { record: () => undefined },
-  });
-  const [loop, calm] = ['loop', 'calm'].map((user) => peer(identityUri({ kind: 'user', user }, DOMAIN)));
-  assert.ok(loop !== undefined && calm !== undefined);
-  for (const method of [
-    '/xylem.admin.v1.AdminService/SetPolicy',
-    '/xylem.admin.v1.AdminService/ListIdentities',
-  ] as const) {
+  const authorizer = createAuthorizer([]);
+  for (const method of [AdminService.setPolicy, AdminService.listIdentities].map(declared)) {
     let calls = 0;
-    const again = (): never => {
-      for (; calls < 20_000; calls += 1) admins.admin(method, loop);
-      throw new Error('it was never refused');
-    };
-    assert.throws(again, (error) => error instanceof StatusError && error.code === status.RESOURCE_EXHAUSTED);
+    assert.throws(
+      () => {
+        for (; calls < 50_000; calls += 1) authorizer.authorize(method, userPeer('root'));
+      },
+      { code: 'too-many' },
+    );
     assert.ok(calls >= 60);
-    assert.equal(admins.admin(method, calm), 'user/calm');
+    assert.equal(authorizer.authorize(method, userPeer('admin@r1')).actor, 'user/admin@r1');
   }
-  assert.equal(admins.admin('/xylem.admin.v1.AdminService/Revoke', calm), 'user/calm');
 });

@@ -1,34 +1,24 @@
 import { status as Status } from '@grpc/grpc-js';
-import { handleStream, StatusError } from '@xylem/grpc';
-import type { MethodBinding } from '@xylem/grpc';
-import type { AuditLog } from '@xylem/audit';
 import { AdminService } from '@xylem/wire/admin';
-import type { RegistryAuthorizer } from '../api/authorizer.ts';
-import { toStatusError } from '../errors.ts';
+import { streamOperation } from '../api/operation.ts';
+import type { Operation } from '../api/operation.ts';
+import { RegistryRequestError } from '../errors.ts';
 import { BackupError, encodeBackup } from './archive.ts';
-import type { Backup } from './archive.ts';
 
-const METHOD = '/xylem.admin.v1.AdminService/Backup';
 const CHUNK_BYTES = 256 * 1024;
 /** Limit on concurrent backups, because each one holds a copy of the store in memory. */
 const MAX_CONCURRENT = 2;
 const DOWNLOAD_LIMIT_MS = 30 * 60_000;
 
-/**
- * Handles AdminService.Backup. A backup contains the CA key, so only the registry's local administrator may request
- * one, and the request must be audited.
- */
-export function backupMethod(
-  authorizer: RegistryAuthorizer,
-  audit: AuditLog,
-  take: () => Promise<Backup>,
-): MethodBinding {
-  let running = 0;
-  return handleStream(AdminService.backup, async (stream) => {
-    const actor = authorizer.admin(METHOD, stream.peer);
-    authorizer.requireLocalAdmin(METHOD, actor);
+let running = 0;
+
+/** A backup contains the CA key, so only the registry's local administrator may request one, and it must be audited. */
+export const BACKUP: Operation = streamOperation(AdminService.backup, {
+  caller: 'local-admin',
+  viaRootProxy: 'never',
+  handle: async (stream, { maintenance, audit, actor }) => {
     if (running >= MAX_CONCURRENT) {
-      throw new StatusError(Status.RESOURCE_EXHAUSTED, `${running} backups are in progress; try again later`);
+      throw new RegistryRequestError('too-many', `${running} backups are in progress`, 'try again later');
     }
     running += 1;
     const limit = setTimeout(
@@ -36,7 +26,7 @@ export function backupMethod(
       DOWNLOAD_LIMIT_MS,
     );
     try {
-      const backup = await take();
+      const backup = await maintenance.take();
       const bytes = await encodeBackup(backup);
       const details = { revision: String(backup.revision), records: backup.records.length };
       await audit.commit({ kind: 'backup.created', actor, subject: stream.peer.address, outcome: 'done', details });
@@ -44,10 +34,10 @@ export function backupMethod(
         if (!stream.send({ chunk: bytes.subarray(at, at + CHUNK_BYTES) })) await stream.drained();
       }
     } catch (error) {
-      throw error instanceof BackupError ? new StatusError(Status.UNAVAILABLE, error.message) : toStatusError(error);
+      throw error instanceof BackupError ? new RegistryRequestError('unavailable', error.message) : error;
     } finally {
       clearTimeout(limit);
       running -= 1;
     }
-  });
-}
+  },
+});

@@ -1,24 +1,14 @@
-import type { MethodBinding } from '@xylem/grpc';
-import type { AuditLog } from '@xylem/audit';
 import { decodeIdentity, identityKey } from '@xylem/pki';
 import { AdminService, admin } from '@xylem/wire/admin';
+import { operation } from '../api/operation.ts';
+import type { Operation } from '../api/operation.ts';
+import { readPage } from '../api/paging.ts';
+import type { RegistryServices } from '../api/services.ts';
+import { RegistryRequestError } from '../errors.ts';
 import { decideFleetDevice } from './approvals.ts';
 import type { FleetDecision } from './approvals.ts';
-import type { FleetServices } from './open-fleet.ts';
 import { FLEET_DEVICES_PREFIX, decodeFleetDevice, fleetTokenFingerprint, formatDeviceIdentity } from './records.ts';
 import type { FleetDeviceRecord, FleetTokenRecord } from './records.ts';
-import type { RegistryStore } from '../store/registry-store.ts';
-import { RegistryRequestError } from '../errors.ts';
-import type { RegistryAuthorizer } from '../api/authorizer.ts';
-import { adminMethod } from '../api/method.ts';
-import { readPage } from '../api/paging.ts';
-
-export interface FleetMethodDeps {
-  readonly authorizer: RegistryAuthorizer;
-  readonly store: RegistryStore;
-  readonly audit: AuditLog;
-  readonly fleet: FleetServices;
-}
 
 const DECISIONS: ReadonlyMap<admin.DeviceDecision, FleetDecision> = new Map([
   [admin.DeviceDecision.DEVICE_DECISION_APPROVE, 'approve'],
@@ -26,32 +16,52 @@ const DECISIONS: ReadonlyMap<admin.DeviceDecision, FleetDecision> = new Map([
   [admin.DeviceDecision.DEVICE_DECISION_DENY, 'deny'],
 ]);
 
-/** Returns the handlers for AddFleetToken, ListDevices and DecideDevice. */
-export function fleetMethods(deps: FleetMethodDeps): readonly MethodBinding[] {
-  const { authorizer, store, fleet } = deps;
-  return [
-    adminMethod(authorizer, AdminService.addFleetToken, async (request, actor) => {
+/** Fleet tokens, and the devices that present them. */
+export const FLEET_OPERATIONS: readonly Operation[] = [
+  // A compromised root proxy must not obtain a long-lived token.
+  operation(AdminService.addFleetToken, {
+    route: 'POST /v1/fleet-tokens',
+    caller: 'admin',
+    viaRootProxy: 'never',
+    creates: true,
+    needsBuiltInCa: true,
+    handle: async (request, { fleet, actor }) => {
       const options = { ...request, isShared: request.shared, requiresApproval: request.requireApproval };
       const { text, record } = await fleet.tokens.add(options, actor);
       return { token: text.reveal(), details: fleetTokenToWire(record) };
-    }),
-    adminMethod(authorizer, AdminService.listDevices, async (request) => {
+    },
+  }),
+  operation(AdminService.listDevices, {
+    route: 'GET /v1/devices',
+    caller: 'auditor',
+    viaRootProxy: 'any-login',
+    needsBuiltInCa: true,
+    handle: async (request, context) => {
+      const { store, fleet } = context;
       const usable = new Set((await fleet.tokens.list()).map(({ hash }) => hash));
       const filter = ({ state, token }: FleetDeviceRecord): boolean =>
         (!request.pendingOnly || state === 'pending') && (state === 'joined' || usable.has(token));
       const page = await readPage({ store, prefix: FLEET_DEVICES_PREFIX, decode: decodeFleetDevice, filter }, request);
       const devices: admin.Device[] = [];
-      for (const record of page.records) devices.push(await deviceToWire(deps, record));
+      for (const record of page.records) devices.push(await deviceToWire(context, record));
       return { devices, nextPageToken: page.nextPageToken };
-    }),
-    adminMethod(authorizer, AdminService.decideDevice, async (request, actor) => {
+    },
+  }),
+  operation(AdminService.decideDevice, {
+    route: 'POST /v1/devices/{id}/decide',
+    caller: 'admin',
+    viaRootProxy: 'recent-login',
+    needsBuiltInCa: true,
+    handle: async (request, context) => {
       const decision = DECISIONS.get(request.decision);
       if (decision === undefined)
         throw new RegistryRequestError('invalid', 'invalid decision', 'specify approve, replace or deny');
-      return { device: await deviceToWire(deps, await decideFleetDevice(deps, request.id, decision, actor)) };
-    }),
-  ];
-}
+      return {
+        device: await deviceToWire(context, await decideFleetDevice(context, request.id, decision, context.actor)),
+      };
+    },
+  }),
+];
 
 export function fleetTokenToWire(record: FleetTokenRecord): admin.Token {
   const { leaf, createdBy, sources, labels, uses, maxUses } = record;
@@ -74,7 +84,7 @@ export function fleetTokenToWire(record: FleetTokenRecord): admin.Token {
   };
 }
 
-async function deviceToWire({ store, fleet }: FleetMethodDeps, record: FleetDeviceRecord): Promise<admin.Device> {
+async function deviceToWire({ store, fleet }: RegistryServices, record: FleetDeviceRecord): Promise<admin.Device> {
   const { id, leaf, agent, address, state } = record;
   const identity = state === 'joined' ? store.mirror.get(identityKey(formatDeviceIdentity(record))) : undefined;
   const isRevoked = identity !== undefined && decodeIdentity(identity)?.revoked !== undefined;

@@ -1,23 +1,20 @@
-import type { MethodBinding } from '@xylem/grpc';
-import type { AuditLog } from '@xylem/audit';
 import { upgradeOrderSchema } from '@xylem/pki/statements';
-import type { StatementSigner } from '@xylem/pki/statements';
 import { UpgradeSigningService } from '@xylem/wire/upgrade';
+import { operation } from '../api/operation.ts';
+import type { Operation } from '../api/operation.ts';
 import { RegistryRequestError } from '../errors.ts';
-import type { RegistryAuthorizer } from '../api/authorizer.ts';
-import { adminMethod } from '../api/method.ts';
 
 /**
- * Returns the handler for SignOrder. Only the local administrator may call it, because other administrators' passwords
- * and web sessions pass through root proxies, and a root proxy must not be able to choose what agents run.
+ * Only the local administrator may sign an order, because other administrators' passwords and web sessions pass through
+ * root proxies, and a root proxy must not be able to choose what agents run.
  */
-export function signUpgradeMethod(
-  authorizer: RegistryAuthorizer,
-  signer: Pick<StatementSigner, 'upgradeOrder'>,
-  audit: AuditLog,
-): MethodBinding {
-  return adminMethod(authorizer, UpgradeSigningService.signOrder, async (request, actor) => {
-    authorizer.requireLocalAdmin('/xylem.upgrade.v1.UpgradeSigningService/SignOrder', actor);
+export const SIGN_UPGRADE_ORDER: Operation = operation(UpgradeSigningService.signOrder, {
+  route: 'POST /v1/upgrade-orders',
+  caller: 'local-admin',
+  viaRootProxy: 'never',
+  creates: true,
+  needsBuiltInCa: true,
+  handle: async (request, { signer, audit, actor }) => {
     const { _unknownFields: unknown = {}, ...known } = request;
     // A newer client may add a restriction, which must not be dropped from what is signed.
     if (Object.keys(unknown).length > 0)
@@ -37,5 +34,5 @@ export function signUpgradeMethod(
       details: { version, platform, sha256 },
     });
     return { order: signer.upgradeOrder(order) };
-  });
-}
+  },
+});

@@ -1,33 +1,31 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { MethodBinding } from '@xylem/grpc';
 import { emptySiteLabels, encodeSiteLabels, parseLabelKey, parseLabels } from '@xylem/policy/labels';
 import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
-import type { ActivePolicy } from '../policy/active-policy.ts';
-import type { LabelStore } from './label-store.ts';
 import { rejectInvalidLabels } from '../ca/token-labels.ts';
 import { describeKnownAgent } from '../membership/inventory.ts';
 import { LABELS_PREFIX, decodeLabelRecord } from './label-record.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
-import type { RegistryAuthorizer } from '../api/authorizer.ts';
-import { adminMethod } from '../api/method.ts';
+import { operation } from '../api/operation.ts';
+import type { Operation } from '../api/operation.ts';
 import { readPage } from '../api/paging.ts';
 
-export interface LabelMethodDeps {
-  readonly authorizer: RegistryAuthorizer;
-  readonly store: RegistryStore;
-  readonly labels: LabelStore;
-  readonly activePolicy: ActivePolicy;
-}
-
-/** Returns the handlers for ListLabels and UpdateLabels. */
-export function labelMethods({ authorizer, store, labels, activePolicy }: LabelMethodDeps): readonly MethodBinding[] {
-  return [
-    adminMethod(authorizer, AdminService.listLabels, async (request) => {
+/** The trusted labels of sites and nodes. */
+export const LABEL_OPERATIONS: readonly Operation[] = [
+  operation(AdminService.listLabels, {
+    route: 'GET /v1/labels',
+    caller: 'auditor',
+    viaRootProxy: 'recent-login',
+    handle: async (request, { store }) => {
       const page = await readPage({ store, prefix: LABELS_PREFIX, decode: decodeLabelRecord }, request);
       return { sites: page.records.map(encodeSiteLabels), nextPageToken: page.nextPageToken };
-    }),
-    adminMethod(authorizer, AdminService.updateLabels, async ({ leaf, node, set, remove }, actor) => {
+    },
+  }),
+  operation(AdminService.updateLabels, {
+    route: 'PATCH /v1/labels/{leaf}',
+    caller: 'admin',
+    viaRootProxy: 'recent-login',
+    handle: async ({ leaf, node, set, remove }, { store, labels, access: { activePolicy }, actor }) => {
       const change = rejectInvalidLabels(() => ({ node, set: parseLabels(set), remove: remove.map(parseLabelKey) }));
       const { site, isChanged } = await labels.update(leaf, change, actor);
       await activePolicy.until(({ policy }) =>
@@ -35,9 +33,9 @@ export function labelMethods({ authorizer, store, labels, activePolicy }: LabelM
       );
       const warnings = set.length === 0 ? [] : await warnOfUnknownTarget(store, leaf, node);
       return { site: encodeSiteLabels(site), changed: isChanged, warnings };
-    }),
-  ];
-}
+    },
+  }),
+];
 
 /** Labels may be set before a machine joins, so an unknown name is only a warning. */
 async function warnOfUnknownTarget(store: RegistryStore, leaf: string, node: string): Promise<string[]> {

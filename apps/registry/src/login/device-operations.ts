@@ -1,20 +1,12 @@
-/** The routes of device login. See "Device login" in docs/reference/protocol.md. */
-import { escapeUnprintable, isUserName } from '@xylem/base';
 import { DEVICE_POLL_PATH, DEVICE_REVIEW_PATH, DEVICE_START_PATH } from '@xylem/api';
+import { escapeUnprintable, isUserName } from '@xylem/base';
 import * as z from 'zod';
-import { DeviceLoginService } from './device-logins.ts';
-import type { DeviceLoginDeps } from './device-logins.ts';
+import { enrolmentOperation } from '../api/operation.ts';
+import type { Operation } from '../api/operation.ts';
+import { byToken } from '../api/proofs.ts';
+import type { RegistryServices } from '../api/services.ts';
 import { RegistryRequestError } from '../errors.ts';
-import { parseBody } from '../join/operations.ts';
-import type { EnrolmentRoute } from '../join/operations.ts';
-import { verifyAccessToken } from './operations.ts';
-import type { LoginRouteDeps } from './operations.ts';
-import type { RouteRequest } from '../api/request-handler.ts';
-
-export interface DeviceLoginRouteDeps extends DeviceLoginDeps, Pick<LoginRouteDeps, 'verifier' | 'refusal'> {
-  /** The `deviceLogin` configuration key. */
-  readonly isEnabled: boolean;
-}
+import type { DeviceLoginService } from './device-logins.ts';
 
 const MAX_LABEL = 64;
 /** Text that the device reports about itself. Escaping prevents it from reordering or hiding text on the page. */
@@ -38,38 +30,43 @@ const reviewBody = z.strictObject({
   approve: z.strictObject({ certificate: z.string().max(4_000), accessToken: z.string().max(4_096) }).optional(),
 });
 
-const START_SHAPE = 'send {"request", "machine", "account", "system", "user" (optional)} with no other fields';
-const POLL_SHAPE = 'send {"userCode", "deviceCode"} with no other fields';
-const REVIEW_SHAPE = 'send {"userCode"}, optionally with "deny" or "approve": {"certificate", "accessToken"}';
+/** See "Device login" in docs/reference/protocol.md. */
+export const DEVICE_LOGIN_OPERATIONS: readonly Operation[] = [
+  enrolmentOperation(
+    { path: DEVICE_START_PATH, body: startBody },
+    {
+      caller: 'anyone',
+      viaRootProxy: 'never',
+      handle: (body, context) => requireEnabled(context).start(body, context.address),
+    },
+  ),
+  enrolmentOperation(
+    { path: DEVICE_POLL_PATH, body: pollBody },
+    {
+      caller: 'anyone',
+      viaRootProxy: 'never',
+      handle: (body, context) => requireEnabled(context).poll(body.userCode, body.deviceCode),
+    },
+  ),
+  enrolmentOperation(
+    { path: DEVICE_REVIEW_PATH, body: reviewBody },
+    {
+      caller: 'anyone',
+      viaRootProxy: 'any-login',
+      handle: async ({ approve, deny, userCode: code }, context) => {
+        const [devices, { address }] = [requireEnabled(context), context];
+        if (deny === true) return devices.deny(code, address).then(() => ({}));
+        if (approve === undefined) return devices.describe(code, address);
+        const { user, token } = await byToken(approve, context);
+        await devices.approve(code, approve.certificate, token, address);
+        return { user };
+      },
+    },
+  ),
+];
 
-export function deviceLoginRoutes(deps: DeviceLoginRouteDeps): readonly EnrolmentRoute[] {
-  const devices = new DeviceLoginService(deps);
-  const route = (path: string, handle: (request: RouteRequest) => Promise<object>): EnrolmentRoute => ({
-    method: 'POST',
-    path,
-    handle: deps.isEnabled ? handle : refuseDisabled,
-  });
-  return [
-    route(DEVICE_START_PATH, ({ body, address }) => devices.start(parseBody(startBody, body, START_SHAPE), address)),
-    route(DEVICE_POLL_PATH, ({ body }) => {
-      const input = parseBody(pollBody, body, POLL_SHAPE);
-      return devices.poll(input.userCode, input.deviceCode);
-    }),
-    route(DEVICE_REVIEW_PATH, async ({ body, address }) => {
-      const { approve, deny, ...input } = parseBody(reviewBody, body, REVIEW_SHAPE);
-      if (deny === true) {
-        await devices.deny(input.userCode, address);
-        return {};
-      }
-      if (approve === undefined) return devices.describe(input.userCode, address);
-      const token = { ...(await verifyAccessToken(deps, approve.accessToken)), text: approve.accessToken };
-      await devices.approve(input.userCode, approve.certificate, token, address);
-      return { user: token.content.user };
-    }),
-  ];
-}
-
-function refuseDisabled(): Promise<never> {
+function requireEnabled({ settings, deviceLogins }: RegistryServices): DeviceLoginService {
+  if (settings.deviceLogin !== false) return deviceLogins;
   const message = 'login with a code is turned off for this root cluster';
-  return Promise.reject(new RegistryRequestError('device-login-off', message, 'use --user NAME or --oidc'));
+  throw new RegistryRequestError('device-login-off', message, 'use --user NAME or --oidc');
 }

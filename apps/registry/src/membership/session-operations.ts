@@ -1,52 +1,56 @@
 import { status as Status } from '@grpc/grpc-js';
-import { handleStream } from '@xylem/grpc';
-import type { MessageStream, MethodBinding } from '@xylem/grpc';
-import type { CloseReason, SessionReply, RegistryRunner, SessionTransport } from '@xylem/control';
+import { upgradeRequiredMessage } from '@xylem/base';
+import type { MessageStream } from '@xylem/grpc';
+import type { CloseReason, SessionIdentity, SessionReply, SessionTransport } from '@xylem/control';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
 import { ATTRIBUTE, SPAN } from '@xylem/service';
-import type { SpanHandle, Tracing } from '@xylem/service';
+import type { SpanHandle } from '@xylem/service';
 import { readsRuleRequirements } from '@xylem/policy';
-import type { RegistryAuthorizer } from '../api/authorizer.ts';
+import { isFormat1Certificate } from '@xylem/pki';
+import { streamOperation } from '../api/operation.ts';
+import type { Operation } from '../api/operation.ts';
+import type { RegistryServices } from '../api/services.ts';
 import { replyToWire, requestFromWire } from './session-messages.ts';
-import type { SecurityBroadcaster } from './security-broadcaster.ts';
 
 type SessionStream = MessageStream<registry.SessionResponse, registry.SessionRequest>;
 
-export interface SessionHandlerDeps {
-  readonly replica: RegistryRunner;
-  readonly authorizer: RegistryAuthorizer;
-  readonly broadcaster: SecurityBroadcaster;
-  /** Returns the enrolment port for the welcome message, or 0 if enrolment is disabled. */
-  readonly enrolPort: () => number;
-  readonly tracing: Tracing;
+/** A root proxy's session, which it opens under the name in its certificate. */
+export const SESSION: Operation = streamOperation(RegistryService.session, {
+  caller: 'root-proxy',
+  viaRootProxy: 'never',
+  handle: (stream, context) => serveSession(stream, { kind: 'proxy', proxy: context.callerName }, context),
+  refuse: (stream, detail, services) => serveSession(stream, { kind: 'denied', detail }, services),
+});
+
+/**
+ * Refuses root proxies of release 0.1 by their certificate, because the hello message does not reveal the release. Newer
+ * root proxies replace such a certificate before they connect.
+ */
+export function identifySession(caller: SessionIdentity, certificate: Uint8Array | undefined): SessionIdentity {
+  return isFormat1Certificate(certificate) ? { kind: 'denied', detail: upgradeRequiredMessage('root proxy') } : caller;
 }
 
-/** Handles RegistryService.Session by passing each message of a root proxy's stream to the replica. */
-export function sessionHandler(deps: SessionHandlerDeps): MethodBinding {
-  const { replica, authorizer } = deps;
-  return handleStream(RegistryService.session, async (stream) => {
-    const port = new StreamPort(stream, deps, () => replica.flowing(session));
-    const since = new Date().toISOString();
-    const session = replica.open(
-      { identity: authorizer.session(stream.peer), address: stream.peer.address, since },
-      port,
-    );
-    try {
-      for await (const message of stream) {
-        const request = requestFromWire(message);
-        // Ignore unknown messages, which newer root proxies may send.
-        if (request === undefined) continue;
-        if (message.kind?.$case === 'acquire') port.recording(message.kind.value);
-        if (message.kind?.$case === 'hello')
-          port.readsRequirements = readsRuleRequirements(message.kind.value.capabilities);
-        replica.received(session, request);
-      }
-    } finally {
-      port.ended();
-      replica.closed(session);
+/** Passes each message of a root proxy's stream to the replica. */
+async function serveSession(stream: SessionStream, caller: SessionIdentity, services: RegistryServices): Promise<void> {
+  const { replica } = services;
+  const identity = identifySession(caller, stream.peer.certificate);
+  const port = new StreamPort(stream, services, () => replica.flowing(session));
+  const session = replica.open({ identity, address: stream.peer.address, since: new Date().toISOString() }, port);
+  try {
+    for await (const message of stream) {
+      const request = requestFromWire(message);
+      // Ignore unknown messages, which newer root proxies may send.
+      if (request === undefined) continue;
+      if (message.kind?.$case === 'acquire') port.recording(message.kind.value);
+      if (message.kind?.$case === 'hello')
+        port.readsRequirements = readsRuleRequirements(message.kind.value.capabilities);
+      replica.received(session, request);
     }
-  });
+  } finally {
+    port.ended();
+    replica.closed(session);
+  }
 }
 
 /** Writes the replica's replies to the stream and, after the welcome, security updates as well. */
@@ -54,14 +58,14 @@ class StreamPort implements SessionTransport {
   /** Whether the root proxy's hello announced the capability `rule-requirements`. */
   readsRequirements = false;
   readonly #stream: SessionStream;
-  readonly #deps: SessionHandlerDeps;
+  readonly #deps: RegistryServices;
   readonly #onFlowing: () => void;
   #stalled = false;
   #unsubscribe: (() => void) | undefined;
   /** Spans of pending claim requests, by request number. */
   readonly #spans = new Map<number, SpanHandle>();
 
-  constructor(stream: SessionStream, deps: SessionHandlerDeps, onFlowing: () => void) {
+  constructor(stream: SessionStream, deps: RegistryServices, onFlowing: () => void) {
     this.#stream = stream;
     this.#deps = deps;
     this.#onFlowing = onFlowing;
@@ -70,14 +74,14 @@ class StreamPort implements SessionTransport {
   recording({ request, leaf, traceparent }: registry.Acquire): void {
     if (traceparent === '') return;
     const attributes = { [ATTRIBUTE.leaf]: leaf };
-    const span = this.#deps.tracing.startSpan(SPAN.claimRecord, { kind: 'server', traceparent, attributes });
+    const span = this.#deps.telemetry.tracing.startSpan(SPAN.claimRecord, { kind: 'server', traceparent, attributes });
     this.#spans.set(Number(request), span);
   }
 
   send(message: SessionReply, statement: string): boolean {
     if ('request' in message) this.#answered(message);
-    const { enrolPort } = this.#deps;
-    const flowing = this.#stream.send(replyToWire(message, { statement, enrolPort: enrolPort() }));
+    const { enrolPort } = this.#deps.caService;
+    const flowing = this.#stream.send(replyToWire(message, { statement, enrolPort }));
     if (message.type === 'welcomed') {
       this.#unsubscribe ??= this.#subscribe();
     }

@@ -1,50 +1,41 @@
 import { isName } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import type { MethodBinding } from '@xylem/grpc';
 import { IDENTITIES_PREFIX, decodeIdentity, identityKey } from '@xylem/pki';
 import type { IdentityRecord } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { ActivePolicy } from '../policy/active-policy.ts';
-import type { LabelStore } from '../labels/label-store.ts';
-import type { IdentityStore } from '../ca/identities.ts';
-import type { JoinTokenStore } from '../ca/join-tokens.ts';
-import type { FleetServices } from '../fleet/open-fleet.ts';
 import { describeKnownAgent } from './inventory.ts';
 import { StoreDownError } from '../store/registry-store.ts';
-import type { RegistryStore } from '../store/registry-store.ts';
 import { RegistryRequestError } from '../errors.ts';
-import type { RegistryAuthorizer } from '../api/authorizer.ts';
-import { adminMethod } from '../api/method.ts';
+import { operation } from '../api/operation.ts';
+import type { CallContext, Operation } from '../api/operation.ts';
 import { readPage } from '../api/paging.ts';
-
-export interface SiteMethodDeps {
-  readonly authorizer: RegistryAuthorizer;
-  readonly store: RegistryStore;
-  readonly identities: IdentityStore;
-  readonly tokens: JoinTokenStore;
-  readonly fleet: FleetServices;
-  readonly activePolicy: ActivePolicy;
-  readonly labels: LabelStore;
-}
 
 const AGENTS_PREFIX = `${IDENTITIES_PREFIX}leaf/`;
 const FINGERPRINT_LENGTH = 8;
 
-/** Returns the handlers for ListAgents and RemoveSite. */
-export function siteMethods(deps: SiteMethodDeps): readonly MethodBinding[] {
-  const { authorizer, store } = deps;
-  return [
-    adminMethod(authorizer, AdminService.listAgents, async (request) => {
+/** The agents that have joined. */
+export const SITE_OPERATIONS: readonly Operation[] = [
+  operation(AdminService.listAgents, {
+    route: 'GET /v1/agents',
+    caller: 'auditor',
+    viaRootProxy: 'any-login',
+    handle: async (request, { store }) => {
       const { records, nextPageToken } = await readPage(
         { store, prefix: AGENTS_PREFIX, decode: decodeIdentity, filter: isActive },
         request,
       );
       return { agents: records.map((record) => describeKnownAgent(store.mirror, record)), nextPageToken };
-    }),
-    adminMethod(authorizer, AdminService.removeSite, (request, actor) => removeSite(deps, request, actor)),
-  ];
-}
+    },
+  }),
+  operation(AdminService.removeSite, {
+    route: 'DELETE /v1/sites/{leaf}',
+    caller: 'admin',
+    viaRootProxy: 'recent-login',
+    handle: removeSite,
+  }),
+];
 
 function isActive({ revoked }: IdentityRecord): boolean {
   return revoked === undefined;
@@ -55,23 +46,21 @@ function isActive({ revoked }: IdentityRecord): boolean {
  * prevents an expired certificate from being renewed. Repeating the call completes an interrupted removal.
  */
 async function removeSite(
-  deps: SiteMethodDeps,
   { leaf, agent, checkOnly }: admin.RemoveSiteRequest,
-  actor: string,
+  { store, identities, caService: { tokens }, access: { activePolicy }, fleet, labels, actor }: CallContext,
 ): Promise<admin.RemoveSiteResponse> {
-  const { store, identities, tokens, activePolicy } = deps;
   if (!isName(leaf) || (agent !== '' && !isName(agent)))
     throw new RegistryRequestError('invalid', 'invalid site or agent name', 'see: xylem machines ls');
   if (!activePolicy.known) throw new StoreDownError('the registry has not loaded the policy yet; try again');
   const fingerprints = (await tokens.list())
     .filter((token) => token.leaf === leaf && (agent === '' || token.name === agent))
     .map(({ hash }) => hash.slice(0, FINGERPRINT_LENGTH));
-  const fleetFingerprints = (await deps.fleet.tokens.list())
+  const fleetFingerprints = (await fleet.tokens.list())
     .filter((token) => token.leaf === leaf && agent === '')
     .map(({ hash }) => hash.slice(0, FINGERPRINT_LENGTH));
   // Delete the join tokens first, so that no agent can join after the list of agents has been read.
   if (!checkOnly) for (const fingerprint of fingerprints) await tokens.remove(fingerprint, actor);
-  if (!checkOnly) for (const fingerprint of fleetFingerprints) await deps.fleet.tokens.remove(fingerprint, actor);
+  if (!checkOnly) for (const fingerprint of fleetFingerprints) await fleet.tokens.remove(fingerprint, actor);
   const all = (await store.list(`${AGENTS_PREFIX}${leaf}/`, decodeIdentity))
     .flatMap(({ record }) => (record !== undefined && isActive(record) ? [record] : []))
     .map((record) => ({ identity: record.identity, ...describeKnownAgent(store.mirror, record) }));
@@ -87,7 +76,7 @@ async function removeSite(
     fingerprints.length === 0 &&
     (await store.read(identityKey(named), String)).record === undefined;
   if (isUnknown) await identities.revoke(named, reason, actor);
-  if (!checkOnly && agent === '') await deps.labels.removeSite(leaf, actor);
+  if (!checkOnly && agent === '') await labels.removeSite(leaf, actor);
 
   const nodesOf = (agents: typeof all): string[] => agents.flatMap(({ nodes }) => nodes.map(({ name }) => name));
   const stillOffered = new Set(nodesOf(remaining));

@@ -21,6 +21,7 @@ import { MfaChallengeStore, challengeExpiredError, challengeId } from './mfa-cha
 import type { ChallengePurpose, ChallengeRecord } from './mfa-challenges.ts';
 import type { PasskeyService } from './passkeys.ts';
 import { hashSecret } from '../store/secrets.ts';
+import { RECENT_LOGIN_MS } from '../users/login-times.ts';
 
 export interface MfaServiceDeps {
   readonly store: RegistryStore;
@@ -50,11 +51,6 @@ export type PassedChallenge = AcceptedFactor & ChallengeRecord & { readonly veri
 /** A verified access token and its text. */
 export type PresentedToken = VerifiedStatement<AccessToken> & { readonly text: string };
 
-/**
- * Maximum age of a login that enrols the user's first second factor. It is also the maximum age of the second-factor
- * verification that authorizes a change to the user's factors.
- */
-const RECENT_MS = 15 * 60_000;
 /**
  * Rate limit on challenges per login on each replica. Challenges for new logins are covered by the first factor's rate
  * limit instead.
@@ -120,7 +116,7 @@ export class MfaService {
     if (record?.disabled !== false) throw challengeExpiredError();
     const isFirst = !isEnrolment && !(await this.#hasFactor(record));
     if (isFirst && record.external !== undefined && (await this.sessions.has(token.text))) throw reauthenticateError();
-    if (isFirst && (content.by !== undefined || Date.now() - issuedAtMs > RECENT_MS)) throw noFactorError();
+    if (isFirst && (content.by !== undefined || Date.now() - issuedAtMs > RECENT_LOGIN_MS)) throw noFactorError();
     const purpose = { kind: 'session', tokenHash: hashSecret(token.text), issuedAtMs, notAfterMs } as const;
     return this.#start(record, purpose, address, isEnrolment || isFirst);
   }
@@ -172,7 +168,7 @@ export class MfaService {
     const hasPasskey = ((await users.find(user)).record?.passkeys.length ?? 0) > 0;
     const passkeysCount = factor === 'totp' || usesMfa(activePolicy.rules.policy);
     if (!hasTotp && !(passkeysCount && hasPasskey)) return;
-    if (Date.now() - (await this.sessions.read(accessToken)) < RECENT_MS) return;
+    if (Date.now() - (await this.sessions.read(accessToken)) < RECENT_LOGIN_MS) return;
     const message = 'second factor required: this change requires verification within the last 15 minutes';
     throw new RegistryRequestError('mfa-stale', message, 'run: xylem mfa verify');
   }

@@ -3,26 +3,12 @@ import { X509Certificate } from 'node:crypto';
 import { test } from 'node:test';
 import { carry, format1TokenSources, isFormat1Open } from '@xylem/wire';
 import { admin } from '@xylem/wire/admin';
-import { RegistryAuthorizer } from '../api/authorizer.ts';
+import { identifySession } from '../membership/session-operations.ts';
 import fixture from './fixtures/format-1.json' with { type: 'json' };
 
 test('a root proxy with a 0.1 certificate is refused with the upgrade step', () => {
-  const audit = { record: () => undefined };
-  const authorizer = new RegistryAuthorizer({
-    domain: 'xylem.internal',
-    audit,
-    isAdmin: () => false,
-    refusal: () => undefined,
-  });
-  const peer = {
-    address: '127.0.0.1:1',
-    uris: ['spiffe://xylem.internal/proxy/p1'],
-    notAfterMs: undefined,
-    notBeforeMs: undefined,
-    certificate: new X509Certificate(fixture.files['p1/v1-00000000/cert.pem']).raw,
-    onEnding: () => () => undefined,
-  };
-  const session = authorizer.session(peer);
+  const certificate = new X509Certificate(fixture.files['p1/v1-00000000/cert.pem']).raw;
+  const session = identifySession({ kind: 'proxy', proxy: 'p1' }, certificate);
   assert.ok(session.kind === 'denied');
   assert.match(session.detail, /0\.1.*install the current xylem release/);
 });

@@ -8,6 +8,7 @@ import {
   findSealRule,
   findNextExpiry,
   isAdmin,
+  mayAudit,
   allowedSshLogins,
   listLoginExpiries,
   listPortBoundLogins,
@@ -227,6 +228,11 @@ export class ActivePolicy {
 
   isAdmin(user: string): boolean {
     return isAdmin(this.#rules.policy, user, this.getUserGroups(user));
+  }
+
+  /** Whether the user is an administrator or an auditor. */
+  mayAudit(user: string): boolean {
+    return mayAudit(this.#rules.policy, user, this.getUserGroups(user));
   }
 
   /** Whether the records have been loaded from the store. Decisions made before that are not meaningful. */

@@ -1,4 +1,3 @@
-import type { MethodBinding } from '@xylem/grpc';
 import { isName, isNetworkHost, isPort, isTargetHost, normalizeGroupName, normalizeUserName } from '@xylem/base';
 import { formatLabels, getNodeLabels } from '@xylem/policy/labels';
 import { requiresMfaToLogIn } from '@xylem/policy';
@@ -6,46 +5,58 @@ import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { RegistryRequestError } from '../errors.ts';
 import type { ActivePolicy } from './active-policy.ts';
-import type { PolicyStore, SetPolicyResult } from './policies.ts';
+import type { SetPolicyResult } from './policies.ts';
 import { RESERVED_NAMES } from '../users/users.ts';
 import { StoreDownError } from '../store/registry-store.ts';
 import { isMfaRequiredFor } from './unconfirmed-groups.ts';
-import type { RegistryAuthorizer } from '../api/authorizer.ts';
-import { adminMethod } from '../api/method.ts';
+import { operation } from '../api/operation.ts';
+import type { Operation } from '../api/operation.ts';
+import { descendingKey, selectPage } from '../api/paging.ts';
 
-/** Returns the handlers for GetPolicy, SetPolicy, ListPolicies and CheckPolicy. */
-export function policyMethods(
-  authorizer: RegistryAuthorizer,
-  policies: PolicyStore,
-  activePolicy: ActivePolicy,
-): readonly MethodBinding[] {
-  return [
-    adminMethod(authorizer, AdminService.getPolicy, async ({ version }) => {
-      const policy = await policies.get(Number(version));
-      return {
-        version: BigInt(policy.version),
-        yaml: policy.yaml,
-        setBy: policy.setBy,
-        setAtMs: BigInt(policy.setAtMs),
-      };
-    }),
-    adminMethod(authorizer, AdminService.setPolicy, async ({ yaml, expectedVersion, checkOnly }, actor) => {
+/** The access policy. */
+export const POLICY_OPERATIONS: readonly Operation[] = [
+  operation(AdminService.getPolicy, {
+    route: 'GET /v1/policy',
+    caller: 'auditor',
+    viaRootProxy: 'any-login',
+    handle: async (request, { access }) => {
+      const { version, yaml, setBy, setAtMs } = await access.policies.get(Number(request.version));
+      return { version: BigInt(version), yaml, setBy, setAtMs: BigInt(setAtMs) };
+    },
+  }),
+  operation(AdminService.setPolicy, {
+    route: 'PUT /v1/policy',
+    caller: 'admin',
+    viaRootProxy: 'recent-login',
+    // Parsing a policy blocks the event loop for up to 250 ms.
+    rateLimit: { perSecond: 1, burst: 60 },
+    handle: async ({ yaml, expectedVersion, checkOnly }, { access: { policies, activePolicy }, actor }) => {
       const outcome = await policies.set(yaml, Number(expectedVersion), actor, checkOnly);
       if (outcome.kind === 'set') await activePolicy.until(({ version }) => version >= outcome.version);
       return outcomeToWire(outcome);
-    }),
-    adminMethod(authorizer, AdminService.listPolicies, async () => ({
-      versions: (await policies.history()).map(({ version, setBy, setAtMs }) => ({
+    },
+  }),
+  operation(AdminService.listPolicies, {
+    route: 'GET /v1/policy/versions',
+    caller: 'auditor',
+    viaRootProxy: 'any-login',
+    handle: async (request, { access }) => {
+      const page = selectPage(await access.policies.history(), ({ version }) => descendingKey(version), request);
+      const versions = page.records.map(({ version, setBy, setAtMs }) => ({
         version: BigInt(version),
         setBy,
         setAtMs: BigInt(setAtMs),
-      })),
-    })),
-    adminMethod(authorizer, AdminService.checkPolicy, async (request) =>
-      Promise.resolve(checkPolicy(activePolicy, request)),
-    ),
-  ];
-}
+      }));
+      return { versions, nextPageToken: page.nextPageToken };
+    },
+  }),
+  operation(AdminService.checkPolicy, {
+    route: 'GET /v1/policy/check',
+    caller: 'auditor',
+    viaRootProxy: 'any-login',
+    handle: (request, { access }) => checkPolicy(access.activePolicy, request),
+  }),
+];
 
 /** Evaluates a hypothetical dial against this replica's active policy. Throws a RegistryRequestError for invalid input. */
 function checkPolicy(activePolicy: ActivePolicy, request: admin.CheckPolicyRequest): admin.CheckPolicyResponse {

@@ -1,18 +1,63 @@
-import { handleUnary } from '@xylem/grpc';
-import type { MethodBinding } from '@xylem/grpc';
+import { PUBLISH_PATH, publishRequestSchema } from '@xylem/api';
+import { parseJson } from '@xylem/base';
+import { UserService } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
-import type { AppPinStore } from './app-pins.ts';
-import { toStatusError } from '../errors.ts';
-import type { RegistryAuthorizer } from '../api/authorizer.ts';
+import * as z from 'zod';
+import { enrolmentOperation, operation } from '../api/operation.ts';
+import type { Operation } from '../api/operation.ts';
+import { selectPage } from '../api/paging.ts';
+import { bySignature } from '../api/proofs.ts';
+import { parseBody, signedBody } from '../api/request-body.ts';
 
-/** Handles PinAppCertificate, which a root proxy calls when it first connects to an HTTPS app. */
-export function appPinMethod(pins: AppPinStore, authorizer: RegistryAuthorizer): MethodBinding {
-  return handleUnary(RegistryService.pinAppCertificate, async (request, { peer }) => {
-    const proxy = authorizer.proxy('/xylem.registry.v1.RegistryService/PinAppCertificate', peer);
-    try {
-      return { fingerprint: await pins.pin(request, proxy) };
-    } catch (error) {
-      throw toStatusError(error);
-    }
-  });
-}
+/** Published ports and host names, and the certificates of web apps. */
+export const PUBLISH_OPERATIONS: readonly Operation[] = [
+  enrolmentOperation(
+    { path: PUBLISH_PATH, body: signedBody(z.string().max(1_000)) },
+    {
+      caller: 'user',
+      viaRootProxy: 'never',
+      proof: bySignature,
+      handle: ({ request }, { access }, { user, issuedAtMs }) =>
+        access.publications.answer(user, issuedAtMs, parseBody(publishRequestSchema, parseJson(request))),
+    },
+  ),
+  operation(UserService.listPublications, {
+    route: 'GET /v1/publications',
+    caller: 'user',
+    viaRootProxy: 'never',
+    handle: async (request, { access, callerName, issuedAtMs }) => {
+      const { published } = await access.publications.answer(callerName, issuedAtMs, {});
+      const { records, nextPageToken } = selectPage(published, ({ at }) => at, request);
+      return { publications: records, nextPageToken };
+    },
+  }),
+  operation(UserService.publish, {
+    route: 'POST /v1/publications',
+    caller: 'user',
+    viaRootProxy: 'never',
+    creates: true,
+    handle: async ({ at, to }, { access, callerName, issuedAtMs }) => {
+      const answer = await access.publications.answer(
+        callerName,
+        issuedAtMs,
+        parseBody(publishRequestSchema, { at, to }),
+      );
+      return { publication: answer.published.find((each) => each.at === answer.at), root: answer.root };
+    },
+  }),
+  operation(UserService.unpublish, {
+    route: 'DELETE /v1/publications/{at}',
+    caller: 'user',
+    viaRootProxy: 'never',
+    handle: async ({ at }, { access, callerName, issuedAtMs }) => {
+      await access.publications.answer(callerName, issuedAtMs, parseBody(publishRequestSchema, { remove: at }));
+      return {};
+    },
+  }),
+  // A root proxy calls this when it first connects to an HTTPS app.
+  operation(RegistryService.pinAppCertificate, {
+    caller: 'root-proxy',
+    viaRootProxy: 'never',
+    handle: async (request, { appPins, callerName }) => ({ fingerprint: await appPins.pin(request, callerName) }),
+  }),
+];

@@ -48,7 +48,7 @@ export class PublicationService {
     const at = 'to' in update ? await this.#publish(user, issuedAtMs, update.at, update.to) : '';
     if ('remove' in update) await this.#remove(user, update.remove);
     const all = [...activePolicy.rules.published.values()];
-    const visible = activePolicy.isAdmin(user) ? all : all.filter((publication) => publication.user === user);
+    const visible = activePolicy.mayAudit(user) ? all : all.filter((publication) => publication.user === user);
     return {
       root: hosts[0] ?? '',
       at,

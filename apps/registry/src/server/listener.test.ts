@@ -2,10 +2,13 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { TestContext } from 'node:test';
 import { CertificateIssuer, createRootCa } from '@xylem/pki';
+import * as z from 'zod';
 import { post, sendRaw } from '../testing/raw-enrolment.ts';
 import type { RawResponse } from '../testing/raw-enrolment.ts';
-import { EnrolmentHandler } from '../api/request-handler.ts';
-import type { EnrolmentHandlerOptions } from '../api/request-handler.ts';
+import { Dispatcher } from '../api/dispatcher.ts';
+import type { DispatcherHooks } from '../api/dispatcher.ts';
+import { enrolmentOperation } from '../api/operation.ts';
+import { RegistryHttpServer } from './http-server.ts';
 import { EnrolmentListener } from './listener.ts';
 
 interface Bench {
@@ -15,32 +18,29 @@ interface Bench {
   readonly errors: unknown[];
 }
 
-async function listen(t: TestContext, change: Partial<EnrolmentHandlerOptions> = {}): Promise<Bench> {
+async function listen(t: TestContext, change: Partial<DispatcherHooks> = {}): Promise<Bench> {
   const authority = new CertificateIssuer({ domain: 'xylem.internal', root: await createRootCa('xylem.internal') });
   const { ca, cert, key } = await authority.issue({ kind: 'registry', registry: 'r1' }, 3_600_000);
   const served: unknown[] = [];
   const errors: unknown[] = [];
   const onError = (_where: string, cause: unknown): void => void errors.push(cause);
-  const handler = new EnrolmentHandler({
-    routes: [
-      {
-        method: 'POST',
-        path: '/v1/join',
-        handle: ({ body }) => {
-          served.push(body);
-          return Promise.resolve({ done: true });
-        },
-      },
-    ],
+  const handle = (body: unknown) => ({ done: served.push(body) > 0 });
+  const join = enrolmentOperation(
+    { path: '/v1/join', body: z.unknown() },
+    { caller: 'anyone', viaRootProxy: 'never', handle },
+  );
+  const dispatcher = new Dispatcher([join], { settings: {} } as never, {
     onError,
     onAnswer: () => undefined,
     ...change,
   });
-  const tls = { cert: `${cert}${ca}`, key: key.reveal() };
+  const tls = { ca, cert: `${cert}${ca}`, key: key.reveal() };
   const challengeFor = () => Promise.resolve(undefined);
   const listener = new EnrolmentListener({
     tls,
-    handler,
+    domain: 'xylem.internal',
+    http: new RegistryHttpServer(dispatcher, onError),
+    admin: { accept: () => Promise.resolve(false) },
     isRelay: (address) => address === '127.0.0.3',
     challengeFor,
     onError,

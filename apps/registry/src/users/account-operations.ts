@@ -6,44 +6,29 @@
  */
 import type { RegistrationResponseJSON } from '@simplewebauthn/server';
 import { ACCOUNT_PATH, INVITATION_PATH } from '@xylem/api';
-import type { AccessToken, VerifiedStatement } from '@xylem/pki/statements';
 import type { AccountSummary } from '@xylem/api';
+import type { AccessToken } from '@xylem/pki/statements';
+import { UserService } from '@xylem/wire/admin';
+import type { user as wire } from '@xylem/wire/admin';
 import * as z from 'zod';
-import type { AccessServices } from '../access/open-access.ts';
-import { fingerprintSshKey } from './ssh-key.ts';
-import type { AccountOwner } from './own-credentials.ts';
-import { isEnabledAdmin } from './user-warnings.ts';
+import { enrolmentOperation, operation } from '../api/operation.ts';
+import type { CallContext, Operation } from '../api/operation.ts';
+import { byToken } from '../api/proofs.ts';
+import { accessTokenField, webAuthnField } from '../api/request-body.ts';
+import type { RegistryServices } from '../api/services.ts';
 import { RegistryRequestError } from '../errors.ts';
 import type { PresentedToken } from '../mfa/mfa.ts';
+import { getServiceAccountId } from '../workloads/workload-records.ts';
+import { isRecentLogin } from './login-times.ts';
+import { checkMayChangeCredentials } from './own-credentials.ts';
+import type { AccountOwner } from './own-credentials.ts';
+import { fingerprintSshKey } from './ssh-key.ts';
 import { getUserGroups, hasUsablePassword } from './user-record.ts';
 import type { UserRecord } from './user-record.ts';
-import { parseBody } from '../join/operations.ts';
-import type { EnrolmentRoute } from '../join/operations.ts';
-import { checkMayChangeCredentials, verifyAccessToken } from '../login/operations.ts';
-import type { LoginRouteDeps } from '../login/operations.ts';
-
-export interface AccountRouteDeps extends Pick<LoginRouteDeps, 'logins' | 'verifier' | 'refusal' | 'domain'> {
-  readonly access: Pick<AccessServices, 'users' | 'ownCredentials' | 'invitations' | 'activePolicy' | 'factors'>;
-  /** The host:port at which users log in, or an empty string if it is not configured. */
-  readonly root: string;
-  /** Returns the pin of the active root certificate. */
-  readonly pin: () => string;
-}
-
-/**
- * Maximum age of a login that counts as recent. The limit is needed because a root proxy holds its users' access tokens
- * for hours.
- */
-const RECENT_LOGIN_MS = 15 * 60_000;
+import { isEnabledAdmin } from './user-warnings.ts';
 
 const password = z.string().max(2_048);
-/** Checks only the basic structure of a new passkey. The WebAuthn library validates the rest. */
-const newPasskey = z.strictObject({
-  name: z.string().max(64),
-  response: z.custom<RegistrationResponseJSON>(
-    (value) => typeof value === 'object' && value !== null && 'id' in value && 'response' in value,
-  ),
-});
+const newPasskey = z.strictObject({ name: z.string().max(64), response: webAuthnField<RegistrationResponseJSON>() });
 
 const changeSchema = z.discriminatedUnion('action', [
   z.strictObject({ action: z.literal('set-password'), password }),
@@ -66,7 +51,7 @@ const FACTOR_ACTIONS: Partial<Record<AccountChange['action'], 'totp' | 'passkey'
 type AccountChange = z.output<typeof changeSchema>;
 
 const accountBody = z.strictObject({
-  accessToken: z.string().min(1).max(4_096),
+  accessToken: accessTokenField,
   currentPassword: password.optional(),
   change: changeSchema.optional(),
 });
@@ -74,35 +59,121 @@ const invitationBody = z
   .strictObject({ token: z.string().max(512), password: password.optional(), passkey: newPasskey.optional() })
   .refine((body) => body.password === undefined || body.passkey === undefined);
 
-const ACCOUNT_SHAPE = 'send {"accessToken", "currentPassword" (optional), "change": {"action", ...} (optional)}';
-const INVITATION_SHAPE = 'send {"token"}, optionally with either "password" or "passkey": {"name", "response"}';
+export const ACCOUNT_OPERATIONS: readonly Operation[] = [
+  enrolmentOperation(
+    { path: ACCOUNT_PATH, body: accountBody },
+    {
+      caller: 'user',
+      viaRootProxy: 'any-login',
+      proof: byToken,
+      handle: async ({ currentPassword, change }, context, { user, token }) => {
+        const { logins, address } = context;
+        const record = await logins.readAccount(user, token.issuedAtMs);
+        let result: ChangeResult = { record };
+        if (change !== undefined) {
+          const factor = FACTOR_ACTIONS[change.action];
+          if (factor !== undefined) await logins.mfa.authorizeFactorChange(user, token.text, factor);
+          await authorizeChange(context, { record, address }, token, change.action, currentPassword);
+          result = await applyChange(context, { record, address }, change, token);
+        }
+        const { record: changed, ...secrets } = result;
+        const passkeys = { pendingCode: await logins.passkeys.pendingCode(user), question: logins.passkeys.question() };
+        return { ...(await describeAccount(context, changed)), ...secrets, ...passkeys };
+      },
+    },
+  ),
+  // A request without a credential only verifies the link, so that opening the link does not use it up.
+  enrolmentOperation(
+    { path: INVITATION_PATH, body: invitationBody },
+    {
+      caller: 'anyone',
+      viaRootProxy: 'any-login',
+      handle: async (input, { access: { invitations, users }, logins, root, domain, pin, address }) => {
+        const { passkeys } = logins;
+        const invitation = await invitations.verify(input.token, address);
+        const { user, purpose, expiresAtMs } = invitation;
+        if (input.password !== undefined) await invitations.redeem(invitation, { password: input.password }, address);
+        if (input.passkey !== undefined) {
+          // An administrator issued the link, so this passkey does not need the usual approval from the command line.
+          const passkey = await passkeys.verifyRegistration(user, input.passkey.name, input.passkey.response);
+          await invitations.redeem(invitation, { passkey }, address);
+        }
+        const { record } = await users.find(user);
+        const isMfaRequired = record !== undefined && logins.mfa.isRequired(record);
+        return { user, purpose, expiresAtMs, isMfaRequired, root, domain, pin: pin(), question: passkeys.question() };
+      },
+    },
+  ),
+  operation(UserService.getAccount, {
+    route: 'GET /v1/me',
+    caller: 'user',
+    viaRootProxy: 'never',
+    needsBuiltInCa: true,
+    handle: async (_request, context) =>
+      accountToWire(context, await context.logins.readAccount(context.callerName, context.issuedAtMs)),
+  }),
+  operation(UserService.changePassword, {
+    route: 'PUT /v1/me/password',
+    caller: 'user',
+    viaRootProxy: 'never',
+    needsBuiltInCa: true,
+    handle: async (request, context) => {
+      const owner = await authorizeCaller(context, 'set-password', request.currentPassword);
+      await context.access.ownCredentials.setPassword(owner, request.password);
+      return {};
+    },
+  }),
+  operation(UserService.addSshKey, {
+    route: 'POST /v1/me/ssh-keys',
+    caller: 'user',
+    viaRootProxy: 'never',
+    creates: true,
+    needsBuiltInCa: true,
+    handle: async ({ key, currentPassword }, context) => {
+      const owner = await authorizeCaller(context, 'add-ssh-key', currentPassword);
+      return accountToWire(context, await context.access.ownCredentials.addSshKeys(owner, key));
+    },
+  }),
+  operation(UserService.removeSshKey, {
+    route: 'DELETE /v1/me/ssh-keys/{fingerprint}',
+    caller: 'user',
+    viaRootProxy: 'never',
+    needsBuiltInCa: true,
+    handle: async ({ fingerprint }, context) => {
+      const owner = await authorizeCaller(context, 'remove-ssh-key', '');
+      return accountToWire(context, await context.access.ownCredentials.removeSshKey(owner, fingerprint));
+    },
+  }),
+];
 
-export function accountRoutes(deps: AccountRouteDeps): readonly EnrolmentRoute[] {
-  return [accountRoute(deps), invitationRoute(deps)];
+/** Like `authorizeChange`, for the holder of a client certificate. An empty password stands for none. */
+async function authorizeCaller(
+  context: CallContext,
+  action: AccountChange['action'],
+  currentPassword: string,
+): Promise<AccountOwner> {
+  const { logins, callerName, issuedAtMs, address } = context;
+  const owner = { record: await logins.readAccount(callerName, issuedAtMs), address };
+  const content = getServiceAccountId(owner.record) === undefined ? {} : ({ by: 'ssh-key' } as const);
+  await authorizeChange(
+    context,
+    owner,
+    { content, issuedAtMs },
+    action,
+    currentPassword === '' ? undefined : currentPassword,
+  );
+  return owner;
 }
 
-function accountRoute(deps: AccountRouteDeps): EnrolmentRoute {
-  const { passkeys } = deps.logins;
-  return {
-    method: 'POST',
-    path: ACCOUNT_PATH,
-    handle: async ({ body, address }) => {
-      const { accessToken, currentPassword, change } = parseBody(accountBody, body, ACCOUNT_SHAPE);
-      const token = await verifyAccessToken(deps, accessToken);
-      const record = await deps.logins.readAccount(token.content.user, token.issuedAtMs);
-      let result: ChangeResult = { record };
-      if (change !== undefined) {
-        const owner = { record, address };
-        const factor = FACTOR_ACTIONS[change.action];
-        if (factor !== undefined) await deps.logins.mfa.authorizeFactorChange(record.name, accessToken, factor);
-        await authorizeChange(deps, owner, token, change, currentPassword);
-        result = await applyChange(deps, owner, change, { ...token, text: accessToken });
-      }
-      const { record: changed, ...secrets } = result;
-      const pendingCode = await passkeys.pendingCode(record.name);
-      return { ...(await describeAccount(deps, changed)), ...secrets, pendingCode, question: passkeys.question() };
-    },
+async function accountToWire(services: RegistryServices, record: UserRecord): Promise<wire.GetAccountResponse> {
+  const { groups, logins, passkeys, mfa, ...account } = await describeAccount(services, record);
+  const factors = {
+    passkeys: passkeys.map(({ name }) => name),
+    hasTotp: (mfa?.totpAddedAtMs ?? 0) > 0,
+    isMfaRequired: mfa?.isRequired === true,
   };
+  const isAuditor = services.access.activePolicy.mayAudit(record.name) && !account.isAdmin;
+  return { account: { ...account, groups, logins, isAuditor, ...factors } };
 }
 
 /**
@@ -110,17 +181,16 @@ function accountRoute(deps: AccountRouteDeps): EnrolmentRoute {
  * someone with a stolen session cannot lock the owner out. Failures use status 403, because the login remains valid.
  */
 async function authorizeChange(
-  { logins }: AccountRouteDeps,
+  { logins }: RegistryServices,
   { record, address }: AccountOwner,
-  { content, issuedAtMs }: VerifiedStatement<AccessToken>,
-  { action }: AccountChange,
+  { content, issuedAtMs }: { readonly content: Pick<AccessToken, 'by'>; readonly issuedAtMs: number },
+  action: AccountChange['action'],
   currentPassword: string | undefined,
 ): Promise<void> {
   checkMayChangeCredentials(record, content);
   const hasPassword = hasUsablePassword(record);
   if (hasPassword && currentPassword !== undefined) return logins.confirmPassword(record, currentPassword, address);
-  const isRecent = Date.now() - issuedAtMs < RECENT_LOGIN_MS;
-  if (isRecent && !(hasPassword && action === 'set-password')) return undefined;
+  if (isRecentLogin(issuedAtMs) && !(hasPassword && action === 'set-password')) return undefined;
   throw hasPassword
     ? new RegistryRequestError('password-required', 'this change requires your current password')
     : new RegistryRequestError('login-too-old', 'this change requires a recent login; sign in again');
@@ -130,7 +200,7 @@ async function authorizeChange(
 type ChangeResult = { readonly record: UserRecord } & Pick<AccountSummary, 'mfaChallenge' | 'recoveryCodes'>;
 
 async function applyChange(
-  { access: { ownCredentials, factors }, logins }: AccountRouteDeps,
+  { access: { ownCredentials, factors }, logins }: RegistryServices,
   owner: AccountOwner,
   change: AccountChange,
   token: PresentedToken,
@@ -160,7 +230,7 @@ async function applyChange(
   }
 }
 
-async function describeAccount({ access, logins }: AccountRouteDeps, record: UserRecord): Promise<AccountSummary> {
+async function describeAccount({ access, logins }: RegistryServices, record: UserRecord): Promise<AccountSummary> {
   const { totp, recoveryCodes } = await access.factors.of(record.name);
   const nowMs = Date.now();
   const { policy } = access.activePolicy.rules;
@@ -181,38 +251,6 @@ async function describeAccount({ access, logins }: AccountRouteDeps, record: Use
       totpAddedAtMs: totp?.addedAtMs ?? 0,
       recoveryCodesLeft: recoveryCodes.length,
       isRequired: logins.mfa.isRequired(record),
-    },
-  };
-}
-
-/**
- * Returns the invitation route. A request without a credential only verifies the link, so that opening the link does
- * not use it up.
- */
-function invitationRoute({
-  access: { invitations, users },
-  logins,
-  root,
-  domain,
-  pin,
-}: AccountRouteDeps): EnrolmentRoute {
-  const { passkeys } = logins;
-  return {
-    method: 'POST',
-    path: INVITATION_PATH,
-    handle: async ({ body, address }) => {
-      const input = parseBody(invitationBody, body, INVITATION_SHAPE);
-      const invitation = await invitations.verify(input.token, address);
-      const { user, purpose, expiresAtMs } = invitation;
-      if (input.password !== undefined) await invitations.redeem(invitation, { password: input.password }, address);
-      if (input.passkey !== undefined) {
-        // An administrator issued the link, so this passkey does not need the usual approval from the command line.
-        const passkey = await passkeys.verifyRegistration(user, input.passkey.name, input.passkey.response);
-        await invitations.redeem(invitation, { passkey }, address);
-      }
-      const { record } = await users.find(user);
-      const isMfaRequired = record !== undefined && logins.mfa.isRequired(record);
-      return { user, purpose, expiresAtMs, isMfaRequired, root, domain, pin: pin(), question: passkeys.question() };
     },
   };
 }

@@ -54,3 +54,10 @@ export class LoginTimeAllocator {
     return this.#store.commit({ compares: [{ key, modRevision: 0n }], steps: [put] });
   }
 }
+
+/** How long a login counts as recent. A root proxy holds its users' access tokens for much longer. */
+export const RECENT_LOGIN_MS = 15 * 60_000;
+
+export function isRecentLogin(issuedAtMs: number): boolean {
+  return Date.now() - issuedAtMs < RECENT_LOGIN_MS;
+}

@@ -1,5 +1,4 @@
 import { normalizeGroupName, normalizeUserName } from '@xylem/base';
-import type { MethodBinding } from '@xylem/grpc';
 import { USERS_PREFIX } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
@@ -14,90 +13,131 @@ import { readLastLogin } from './last-login.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { decodeUser, getUserGroups, hasUsablePassword } from './user-record.ts';
 import type { UserRecord } from './user-record.ts';
-import type { RegistryAuthorizer } from '../api/authorizer.ts';
-import { adminMethod } from '../api/method.ts';
+import { operation } from '../api/operation.ts';
+import type { Operation } from '../api/operation.ts';
+import type { RegistryServices } from '../api/services.ts';
+import { notFoundError } from '../errors.ts';
 import { readPage } from '../api/paging.ts';
 
-export interface UserMethodDeps {
-  readonly authorizer: RegistryAuthorizer;
-  readonly store: RegistryStore;
-  readonly access: AccessServices;
-  /** The host:port at which users log in, or an empty string if it is not configured. */
-  readonly root: string;
-  /** Returns the pin of the active root certificate. */
-  readonly pin: () => string;
-}
-
-/** Returns the handlers that list, change and invite users. */
-export function userMethods(deps: UserMethodDeps): readonly MethodBinding[] {
-  const { authorizer, store, access, root, pin } = deps;
-  const { users, activePolicy } = access;
-  return [
-    adminMethod(authorizer, AdminService.putUser, async (request, actor) => {
+/** The administration of users. */
+export const USER_OPERATIONS: readonly Operation[] = [
+  operation(AdminService.putUser, {
+    route: 'POST /v1/users',
+    caller: 'admin',
+    viaRootProxy: 'recent-login',
+    handle: async (request, { access, root, pin, actor }) => {
       const { password, replace, keepGroups, sshKeys, logins } = request;
       const disabled = request.keepDisabled === true ? undefined : request.disabled;
       const name = normalizeName(request.name);
       const groups = keepGroups ? undefined : normalizeGroups(request.groups);
-      const isNew = !replace || (await users.find(name)).record === undefined;
+      const isNew = !replace || (await access.users.find(name)).record === undefined;
       const update = { name, groups, logins: logins?.names, sshKeys: sshKeys?.lines, disabled, replace };
-      const record = await users.put({ ...update, password: password === '' ? undefined : password }, actor);
+      const record = await access.users.put({ ...update, password: password === '' ? undefined : password }, actor);
       const warnings = warningsAfterChange(access, record, isNew);
       return { pin: pin(), root, warnings, logins: { names: record.logins ?? [] } };
-    }),
-    adminMethod(authorizer, AdminService.updateUser, async (request, actor) => {
-      const record = await users.edit(editFromWire(request), actor);
+    },
+  }),
+  operation(AdminService.updateUser, {
+    route: 'PATCH /v1/users/{name}',
+    caller: 'admin',
+    viaRootProxy: 'recent-login',
+    handle: async (request, { store, access, actor }) => {
+      const record = await access.users.edit(editFromWire(request), actor);
       return { user: userToWire(record, store, access), warnings: warningsAfterChange(access, record, false) };
-    }),
-    adminMethod(authorizer, AdminService.listUsers, async (request) => {
+    },
+  }),
+  operation(AdminService.listUsers, {
+    route: 'GET /v1/users',
+    caller: 'auditor',
+    viaRootProxy: 'any-login',
+    handle: async (request, { store, access }) => {
       const toWire = (record: UserRecord): admin.User => userToWire(record, store, access);
       if (request.name !== '') {
-        const { record } = await users.find(normalizeName(request.name));
+        const { record } = await access.users.find(normalizeName(request.name));
         return { users: record === undefined ? [] : [toWire(record)], nextPageToken: '' };
       }
       const { records, nextPageToken } = await readPage({ store, prefix: USERS_PREFIX, decode: decodeUser }, request);
       return { users: records.map(toWire), nextPageToken };
-    }),
-    adminMethod(authorizer, AdminService.removeUser, async (request, actor) => {
+    },
+  }),
+  operation(AdminService.getUser, {
+    route: 'GET /v1/users/{name}',
+    caller: 'auditor',
+    viaRootProxy: 'any-login',
+    handle: async ({ name }, { store, access }) => {
+      const { record } = await access.users.find(normalizeName(name));
+      if (record === undefined) throw notFoundError('absent', 'user not found', 'see: xylem users ls');
+      return { user: userToWire(record, store, access) };
+    },
+  }),
+  operation(AdminService.removeUser, {
+    route: 'DELETE /v1/users/{name}',
+    caller: 'admin',
+    viaRootProxy: 'recent-login',
+    foundIf: 'removed',
+    handle: async (request, { access: { users, activePolicy }, actor }) => {
       const name = normalizeName(request.name);
       const removed = await users.remove(name, actor);
       return { removed, warnings: removed ? removalWarnings(activePolicy.rules.policy, name) : [] };
-    }),
-    adminMethod(authorizer, AdminService.checkUserChange, async ({ name, deactivate, groups }) => {
-      const { record } = await users.find(normalizeName(name));
+    },
+  }),
+  operation(AdminService.checkUserChange, {
+    route: 'GET /v1/users/{name}/check-change',
+    caller: 'auditor',
+    viaRootProxy: 'any-login',
+    handle: async ({ name, deactivate, groups }, { access }) => {
+      const { record } = await access.users.find(normalizeName(name));
       const context = warningContext(access);
       if (record === undefined || !isEnabledAdmin(record, context)) return { warnings: [] };
       const after = deactivate ? undefined : { ...record, groups: normalizeGroups(groups) };
-      return { warnings: findLastAdminWarnings(record, after, await users.list(), context) };
-    }),
-    adminMethod(authorizer, AdminService.resetUserMfa, async ({ name }, actor) => {
+      return { warnings: findLastAdminWarnings(record, after, await access.users.list(), context) };
+    },
+  }),
+  operation(AdminService.resetUserMfa, {
+    route: 'POST /v1/users/{name}/reset-mfa',
+    caller: 'admin',
+    viaRootProxy: 'recent-login',
+    handle: async ({ name }, { access, actor }) => {
       await access.factors.reset(normalizeName(name), actor);
       return {};
-    }),
-    ...invitationMethods(deps),
-  ];
-}
-
-function invitationMethods({ authorizer, access, root }: UserMethodDeps): readonly MethodBinding[] {
-  const toWire = ({ token, expiresAtMs, record }: IssuedInvitation, isNew: boolean): admin.InvitationLink => ({
-    path: `/invite#${token}`,
-    root,
-    expiresAtMs: BigInt(expiresAtMs),
-    warnings: warningsAfterChange(access, record, isNew),
-  });
-  return [
-    adminMethod(authorizer, AdminService.inviteUser, async ({ name, groups, logins, ttlSeconds }, actor) => {
+    },
+  }),
+  operation(AdminService.inviteUser, {
+    route: 'POST /v1/invitations',
+    caller: 'admin',
+    viaRootProxy: 'recent-login',
+    creates: true,
+    handle: async ({ name, groups, logins, ttlSeconds }, context) => {
       const request = {
         name: normalizeName(name),
         groups: groups.length === 0 ? undefined : normalizeGroups(groups),
         logins: logins.length === 0 ? undefined : logins,
         ttlSeconds,
       };
-      return { link: toWire(await access.invitations.invite(request, actor), true) };
+      return { link: linkToWire(await context.access.invitations.invite(request, context.actor), true, context) };
+    },
+  }),
+  operation(AdminService.resetUser, {
+    route: 'POST /v1/users/{name}/reset',
+    caller: 'admin',
+    viaRootProxy: 'recent-login',
+    handle: async ({ name, ttlSeconds }, context) => ({
+      link: linkToWire(
+        await context.access.invitations.reset(normalizeName(name), ttlSeconds, context.actor),
+        false,
+        context,
+      ),
     }),
-    adminMethod(authorizer, AdminService.resetUser, async ({ name, ttlSeconds }, actor) => ({
-      link: toWire(await access.invitations.reset(normalizeName(name), ttlSeconds, actor), false),
-    })),
-  ];
+  }),
+];
+
+function linkToWire(
+  { token, expiresAtMs, record }: IssuedInvitation,
+  isNew: boolean,
+  { access, root }: RegistryServices,
+): admin.InvitationLink {
+  const warnings = warningsAfterChange(access, record, isNew);
+  return { path: `/invite#${token}`, root, expiresAtMs: BigInt(expiresAtMs), warnings };
 }
 
 function editFromWire(request: admin.UpdateUserRequest): UserEdit {
@@ -107,6 +147,7 @@ function editFromWire(request: admin.UpdateUserRequest): UserEdit {
     logins: { add: request.addLogins, remove: request.removeLogins },
     sshKeys: { add: request.addSshKeys, remove: request.removeSshKeys },
     password: request.password === '' ? undefined : request.password,
+    disabled: request.disabled,
   };
 }
 

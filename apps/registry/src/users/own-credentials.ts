@@ -1,3 +1,4 @@
+import type { AccessToken } from '@xylem/pki/statements';
 import { RegistryRequestError, notFoundError } from '../errors.ts';
 import { extractSshKey } from './user-record.ts';
 import type { UserRecord } from './user-record.ts';
@@ -90,4 +91,14 @@ export class OwnCredentials {
 
 function changedConcurrently(): RegistryRequestError {
   return new RegistryRequestError('conflict', 'your account was modified concurrently', 'try again');
+}
+
+/** Throws unless a login of this kind may change credentials. Failures use status 403, because the login remains valid. */
+export function checkMayChangeCredentials(record: UserRecord, { by }: Pick<AccessToken, 'by'>): void {
+  if (by === 'ssh-key') {
+    const message = 'you cannot change credentials when logged in with an SSH key or as a service account';
+    throw new RegistryRequestError('denied', message, 'run: xylem login');
+  }
+  if (record.invitation !== undefined)
+    throw new RegistryRequestError('denied', 'your credentials were reset', 'use the link from your administrator');
 }

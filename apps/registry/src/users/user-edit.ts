@@ -19,6 +19,8 @@ export interface UserEdit {
   readonly sshKeys: ListEdit;
   /** The new password, or undefined to leave it unchanged. */
   readonly password: string | undefined;
+  /** Undefined leaves the user enabled or disabled. */
+  readonly disabled?: boolean | undefined;
 }
 
 /** Returns the user's lists after an edit. Throws a RegistryRequestError if an entry cannot be removed. */

@@ -131,7 +131,7 @@ export class UserStore {
       const lists = applyUserEdit(record, { ...edit, sshKeys: { ...edit.sshKeys, add: added } });
       if (lists.sshKeys.length > MAX_SSH_KEYS)
         throw new RegistryRequestError('invalid', `a user can have at most ${MAX_SSH_KEYS} SSH keys`);
-      return this.#planUpdate(record, { name, ...lists, password, disabled: undefined }, actor);
+      return this.#planUpdate(record, { name, ...lists, password, disabled: edit.disabled }, actor);
     });
   }
 

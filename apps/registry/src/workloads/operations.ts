@@ -1,46 +1,51 @@
 import { normalizeGroupName, normalizeUserName } from '@xylem/base';
-import type { MethodBinding } from '@xylem/grpc';
-import { formatCaPin } from '@xylem/api';
 import { WorkloadService } from '@xylem/wire/admin';
 import type { workload } from '@xylem/wire/admin';
 import { creationWarnings, removalWarnings } from '../policy/name-reuse.ts';
-import type { AccessServices } from '../access/open-access.ts';
 import type { CreatedApiKey } from './service-accounts.ts';
 import { findUserWarnings } from '../users/user-warnings.ts';
-import type { CaService } from '../ca/ca-service.ts';
 import { RegistryRequestError } from '../errors.ts';
 import type { UserRecord } from '../users/user-record.ts';
 import type { ApiKeyRecord } from './workload-records.ts';
-import type { RegistryAuthorizer } from '../api/authorizer.ts';
-import { adminMethod } from '../api/method.ts';
+import { operation } from '../api/operation.ts';
+import type { Operation } from '../api/operation.ts';
+import { selectPage } from '../api/paging.ts';
+import type { RegistryServices } from '../api/services.ts';
 
-export interface WorkloadMethodDeps {
-  readonly authorizer: RegistryAuthorizer;
-  readonly access: AccessServices;
-  readonly caService: Pick<CaService, 'keyring'>;
-  /** The public host:port of the root cluster, or an empty string if it is not configured. */
-  readonly root: string;
-}
-
-/** Returns the handlers of WorkloadService. */
-export function workloadMethods(deps: WorkloadMethodDeps): readonly MethodBinding[] {
-  return [...serviceAccountMethods(deps), ...apiKeyMethods(deps), ...ruleMethods(deps)];
-}
-
-function serviceAccountMethods({ authorizer, access }: WorkloadMethodDeps): readonly MethodBinding[] {
-  const { serviceAccounts, activePolicy, hasSingleSignOn } = access;
-  return [
-    adminMethod(authorizer, WorkloadService.addServiceAccount, async ({ name, groups }, actor) => {
+/** Service accounts, their API keys, and workload rules. They give lasting access, so the web UI has none of them. */
+export const WORKLOAD_OPERATIONS: readonly Operation[] = [
+  operation(WorkloadService.addServiceAccount, {
+    route: 'POST /v1/service-accounts',
+    caller: 'admin',
+    viaRootProxy: 'never',
+    creates: true,
+    needsBuiltInCa: true,
+    handle: async ({ name, groups }, { access: { serviceAccounts, activePolicy, hasSingleSignOn }, actor }) => {
       const normalized = groups.map((group) => normalizeGroupName(group) ?? group);
       const record = await serviceAccounts.add(normalizeAccount(name), normalized, actor);
       const context = { policy: activePolicy.rules.policy, hasSingleSignOn, nowMs: Date.now() };
       const warnings = [...creationWarnings(context.policy, record.name), ...findUserWarnings(record, context)];
       return { account: accountToWire(record), warnings };
-    }),
-    adminMethod(authorizer, WorkloadService.listServiceAccounts, async () => ({
-      accounts: (await serviceAccounts.list()).map(accountToWire),
-    })),
-    adminMethod(authorizer, WorkloadService.removeServiceAccount, async (request, actor) => {
+    },
+  }),
+  operation(WorkloadService.listServiceAccounts, {
+    route: 'GET /v1/service-accounts',
+    caller: 'auditor',
+    viaRootProxy: 'never',
+    needsBuiltInCa: true,
+    handle: async (request, { access }) => {
+      const { records, nextPageToken } = selectPage(await access.serviceAccounts.list(), ({ name }) => name, request);
+      return { accounts: records.map(accountToWire), nextPageToken };
+    },
+  }),
+  operation(WorkloadService.removeServiceAccount, {
+    route: 'DELETE /v1/service-accounts/{name}',
+    caller: 'admin',
+    viaRootProxy: 'never',
+    foundIf: 'removed',
+    needsBuiltInCa: true,
+    handle: async (request, { access, actor }) => {
+      const { serviceAccounts, activePolicy } = access;
       const name = normalizeAccount(request.name);
       const removed = await serviceAccounts.remove(name, actor);
       const ruleWarnings = access.workloadRules.cached
@@ -50,40 +55,59 @@ function serviceAccountMethods({ authorizer, access }: WorkloadMethodDeps): read
         removed,
         warnings: removed ? [...removalWarnings(activePolicy.rules.policy, name), ...ruleWarnings] : [],
       };
-    }),
-  ];
-}
-
-function apiKeyMethods(deps: WorkloadMethodDeps): readonly MethodBinding[] {
-  const { authorizer, access } = deps;
-  const { serviceAccounts } = access;
-  const addedToWire = ({ record, text }: CreatedApiKey): workload.AddApiKeyResponse => ({
-    key: keyToWire(record),
-    secret: text.reveal(),
-    root: describeRoot(deps),
-  });
-  return [
-    adminMethod(authorizer, WorkloadService.addApiKey, async ({ account, ttlSeconds }, actor) =>
-      addedToWire(await serviceAccounts.addKey(normalizeAccount(account), ttlSeconds, actor)),
-    ),
-    adminMethod(authorizer, WorkloadService.rotateApiKey, async (request, actor) => {
-      const rotated = await serviceAccounts.rotateKey(request.id, request, actor);
-      return { added: addedToWire(rotated), previous: keyToWire(rotated.previous) };
-    }),
-    adminMethod(authorizer, WorkloadService.listApiKeys, async ({ account }) => ({
-      keys: (await serviceAccounts.listKeys(normalizeAccount(account))).map(keyToWire),
-    })),
-    adminMethod(authorizer, WorkloadService.revokeApiKey, async ({ id }, actor) => ({
-      revoked: await serviceAccounts.revokeKey(id, actor),
-    })),
-  ];
-}
-
-function ruleMethods(deps: WorkloadMethodDeps): readonly MethodBinding[] {
-  const { authorizer, access } = deps;
-  const { workloadRules } = access;
-  return [
-    adminMethod(authorizer, WorkloadService.putWorkloadRule, async ({ rule, replace }, actor) => {
+    },
+  }),
+  operation(WorkloadService.addApiKey, {
+    route: 'POST /v1/api-keys',
+    caller: 'admin',
+    viaRootProxy: 'never',
+    creates: true,
+    needsBuiltInCa: true,
+    handle: async ({ account, ttlSeconds }, context) =>
+      addedToWire(
+        await context.access.serviceAccounts.addKey(normalizeAccount(account), ttlSeconds, context.actor),
+        context,
+      ),
+  }),
+  operation(WorkloadService.rotateApiKey, {
+    route: 'POST /v1/api-keys/{id}/rotate',
+    caller: 'admin',
+    viaRootProxy: 'never',
+    needsBuiltInCa: true,
+    handle: async (request, context) => {
+      const rotated = await context.access.serviceAccounts.rotateKey(request.id, request, context.actor);
+      return { added: addedToWire(rotated, context), previous: keyToWire(rotated.previous) };
+    },
+  }),
+  operation(WorkloadService.listApiKeys, {
+    route: 'GET /v1/api-keys',
+    caller: 'auditor',
+    viaRootProxy: 'never',
+    needsBuiltInCa: true,
+    handle: async (request, { access }) => {
+      const all = await access.serviceAccounts.listKeys(normalizeAccount(request.account));
+      const { records, nextPageToken } = selectPage(
+        all,
+        ({ account, createdAtMs, id }) => `${account} ${createdAtMs} ${id}`,
+        request,
+      );
+      return { keys: records.map(keyToWire), nextPageToken };
+    },
+  }),
+  operation(WorkloadService.revokeApiKey, {
+    route: 'DELETE /v1/api-keys/{id}',
+    caller: 'admin',
+    viaRootProxy: 'never',
+    foundIf: 'revoked',
+    needsBuiltInCa: true,
+    handle: async ({ id }, { access, actor }) => ({ revoked: await access.serviceAccounts.revokeKey(id, actor) }),
+  }),
+  operation(WorkloadService.putWorkloadRule, {
+    route: 'POST /v1/workload-rules',
+    caller: 'admin',
+    viaRootProxy: 'never',
+    needsBuiltInCa: true,
+    handle: async ({ rule, replace }, context) => {
       if (rule === undefined) throw new RegistryRequestError('invalid', 'the request contains no rule');
       // Dropping a field from a newer client could drop a restriction.
       if ([rule, ...rule.claims].some(({ _unknownFields = {} }) => Object.keys(_unknownFields).length > 0))
@@ -96,15 +120,34 @@ function ruleMethods(deps: WorkloadMethodDeps): readonly MethodBinding[] {
       const claims = rule.claims.map(({ claim, patterns }) => ({ claim, patterns }));
       const account = normalizeAccount(rule.account);
       const input = { name, issuer, audience, claims, account, ttlSeconds, leaf, labels, jwks, ca };
-      return { rule: await workloadRules.put(input, replace, actor), root: describeRoot(deps) };
-    }),
-    adminMethod(authorizer, WorkloadService.listWorkloadRules, async () => ({
-      rules: [...(await workloadRules.list())],
-    })),
-    adminMethod(authorizer, WorkloadService.removeWorkloadRule, async ({ name }, actor) => ({
-      removed: await workloadRules.remove(name, actor),
-    })),
-  ];
+      return {
+        rule: await context.access.workloadRules.put(input, replace, context.actor),
+        root: describeRoot(context),
+      };
+    },
+  }),
+  operation(WorkloadService.listWorkloadRules, {
+    route: 'GET /v1/workload-rules',
+    caller: 'auditor',
+    viaRootProxy: 'never',
+    needsBuiltInCa: true,
+    handle: async (request, { access }) => {
+      const { records, nextPageToken } = selectPage(await access.workloadRules.list(), ({ name }) => name, request);
+      return { rules: records, nextPageToken };
+    },
+  }),
+  operation(WorkloadService.removeWorkloadRule, {
+    route: 'DELETE /v1/workload-rules/{name}',
+    caller: 'admin',
+    viaRootProxy: 'never',
+    foundIf: 'removed',
+    needsBuiltInCa: true,
+    handle: async ({ name }, { access, actor }) => ({ removed: await access.workloadRules.remove(name, actor) }),
+  }),
+];
+
+function addedToWire({ record, text }: CreatedApiKey, services: RegistryServices): workload.AddApiKeyResponse {
+  return { key: keyToWire(record), secret: text.reveal(), root: describeRoot(services) };
 }
 
 /** A name that cannot be normalized is passed through, so that it is rejected with the reason. */
@@ -112,8 +155,8 @@ function normalizeAccount(name: string): string {
   return normalizeUserName(name) ?? name;
 }
 
-function describeRoot({ root, caService }: WorkloadMethodDeps): workload.RootCluster {
-  return { address: root, pin: formatCaPin(caService.keyring.rootPem) };
+function describeRoot({ root, pin }: RegistryServices): workload.RootCluster {
+  return { address: root, pin: pin() };
 }
 
 function accountToWire({ name, groups, disabled }: UserRecord): workload.ServiceAccount {

@@ -45,7 +45,10 @@ export class JsonGateway {
    *
    * @param authorize Returns the call of a gRPC method for this caller, or throws a StatusError or a JsonApiError.
    */
-  async answer(request: JsonRequest, authorize: (path: string) => EncodedCall | Promise<EncodedCall>): Promise<JsonAnswer> {
+  async answer(
+    request: JsonRequest,
+    authorize: (path: string) => EncodedCall | Promise<EncodedCall>,
+  ): Promise<JsonAnswer> {
     let where = 'the JSON API';
     try {
       const [path = ''] = request.url.split('?', 1);

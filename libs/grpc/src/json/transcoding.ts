@@ -1,5 +1,13 @@
 /** Converts between HTTP requests and protobuf messages, by the ProtoJSON mapping. */
-import { ScalarType, createFileRegistry, createRegistry, fromBinary, fromJson, toBinary, toJson } from '@bufbuild/protobuf';
+import {
+  ScalarType,
+  createFileRegistry,
+  createRegistry,
+  fromBinary,
+  fromJson,
+  toBinary,
+  toJson,
+} from '@bufbuild/protobuf';
 import type { DescField, DescMessage, DescMethod, JsonObject, JsonValue, Registry } from '@bufbuild/protobuf';
 import { FileDescriptorProtoSchema } from '@bufbuild/protobuf/wkt';
 import type { FileDescriptorProto } from '@bufbuild/protobuf/wkt';

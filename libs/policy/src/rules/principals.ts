@@ -34,8 +34,14 @@ export function matchesSubject(subject: Subject, principals: Principals): boolea
 
 /** Whether the user is an administrator. `everyone` is ignored, even if a programmatically built policy lists it. */
 export function isAdmin(policy: Policy, user: string, groups: readonly string[]): boolean {
-  const principals = resolvePrincipals(policy, user, groups);
-  return policy.admins.some(
-    (subject) => (subject.kind === 'user' || subject.kind === 'group') && matchesSubject(subject, principals),
-  );
+  return isListed(policy.admins, resolvePrincipals(policy, user, groups));
+}
+
+/** Whether the user may read what administrators read: an administrator or an auditor. */
+export function mayAudit(policy: Policy, user: string, groups: readonly string[]): boolean {
+  return isListed([...policy.admins, ...(policy.auditors ?? [])], resolvePrincipals(policy, user, groups));
+}
+
+function isListed(subjects: readonly Subject[], principals: Principals): boolean {
+  return subjects.some((subject) => subject.kind !== 'everyone' && matchesSubject(subject, principals));
 }

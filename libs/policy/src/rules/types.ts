@@ -100,6 +100,8 @@ export interface Policy {
   readonly groups: ReadonlyMap<string, readonly string[]>;
   /** Who may call AdminService: users and groups only. */
   readonly admins: readonly Subject[];
+  /** Users who may read what administrators read, and change nothing. */
+  readonly auditors?: readonly Subject[];
   /** Who must present a second factor to log in. */
   readonly requireMfa?: readonly Subject[];
   readonly rules: readonly Rule[];

@@ -6,10 +6,11 @@ import { StatusError } from '@xylem/grpc';
 import type { GrpcChannel } from '@xylem/grpc';
 import { ConnectError } from '@xylem/net';
 import { health, RenewalService } from '@xylem/wire';
-import { AdminService, WorkloadService, admin } from '@xylem/wire/admin';
+import { AdminService, UserService, WorkloadService, admin } from '@xylem/wire/admin';
 import { reflection } from '@xylem/wire/reflection';
 import { RegistryService, registry } from '@xylem/wire/registry';
 import { UpgradeSigningService } from '@xylem/wire/upgrade';
+import { PASSWORD } from './callers.ts';
 import type { Caller, PermissionBench } from './callers.ts';
 import { callOnce, DEADLINE_MS } from './wire.ts';
 
@@ -37,6 +38,7 @@ const SERVICES: readonly Readonly<Record<string, unknown>>[] = [
   RenewalService,
   AdminService,
   WorkloadService,
+  UserService,
   UpgradeSigningService,
   health.HealthService,
   { v1: INFO, v1alpha: { ...INFO, path: INFO.path.replace('.v1.', '.v1alpha.') } },
@@ -91,6 +93,7 @@ const REQUESTS: Readonly<Record<string, GrpcRequest | readonly GrpcRequest[]>> =
   },
   PutUser: { fields: named },
   UpdateUser: { fields: () => ({ name: 'user', addGroups: [newName()] }) },
+  GetUser: { fields: () => ({ name: 'user' }) },
   RemoveUser: { fields: nobody },
   InviteUser: { fields: named },
   ResetUser: { fields: nobody, allowedAs: Status.FAILED_PRECONDITION },
@@ -110,6 +113,14 @@ const REQUESTS: Readonly<Record<string, GrpcRequest | readonly GrpcRequest[]>> =
   RevokeApiKey: { fields: () => ({ id: '0'.repeat(16) }) },
   PutWorkloadRule: { fields: workloadRule },
   RemoveWorkloadRule: { fields: nobody },
+  ChangePassword: { fields: () => ({ password: 'short', currentPassword: PASSWORD }), allowedAs: ABSENT },
+  AddSshKey: { fields: () => ({ key: 'none' }), allowedAs: ABSENT },
+  RemoveSshKey: { fields: () => ({ fingerprint: 'none' }), allowedAs: ABSENT },
+  GetAccessRequest: { allowedAs: ABSENT },
+  CreateAccessRequest: { allowedAs: ABSENT },
+  DecideAccessRequest: { fields: () => ({ action: 'approve' }), allowedAs: ABSENT },
+  Publish: { allowedAs: ABSENT },
+  Unpublish: { fields: () => ({ at: '8080' }), allowedAs: ABSENT },
   SignOrder: { fields: () => ({ ...order, sha256: '0'.repeat(64), reconnectTimeoutMs: 60_000 }) },
   ServerReflectionInfo: { fields: () => ({ messageRequest: { $case: 'listServices', value: '' } }) },
 };

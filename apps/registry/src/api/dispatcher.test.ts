@@ -6,9 +6,8 @@ import { identityUri } from '@xylem/pki';
 import type { AccessToken } from '@xylem/pki/statements';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
-import { RegistryAuthorizer } from './authorizer.ts';
-import { adminMethod } from './method.ts';
-import { administerMethod } from './administer.ts';
+import { Dispatcher } from './dispatcher.ts';
+import { OPERATIONS } from './table.ts';
 
 const DOMAIN = 'xylem.internal';
 const MINUTE_MS = 60_000;
@@ -24,43 +23,47 @@ const PROXY: StreamPeer = {
 };
 
 /**
- * Calls Administer as a root proxy with a token for the given login. Resolves with the caller that AdminService sees.
+ * Calls Administer as a root proxy with a token for the given login. Resolves with the caller that AddToken sees.
  */
 async function administer(
-  method: typeof AdminService.addToken | typeof AdminService.listTokens,
+  method: typeof AdminService.addToken | typeof AdminService.getPolicy,
   request: admin.AddTokenRequest,
   login: { readonly ageMs?: number; readonly user?: string; readonly by?: AccessToken['by'] } = {},
 ): Promise<string> {
   const { ageMs = 0, user = 'root', by } = login;
-  const authorizer = new RegistryAuthorizer({
-    domain: DOMAIN,
-    isAdmin: (name) => name === 'root',
-    refusal: () => undefined,
-    audit: { record: () => undefined },
-  });
   let actor = '';
-  const methods = [
-    adminMethod(authorizer, AdminService.addToken, async (_request, who) => {
+  const activePolicy = { isAdmin: (name: string) => name === 'root', mayAudit: (name: string) => name === 'root' };
+  const tokens = {
+    add: (_terms: unknown, who: string) => {
       actor = who;
-      return Promise.resolve({ token: '', fingerprint: '', expiresAtMs: 0n });
-    }),
-    adminMethod(authorizer, AdminService.listTokens, async (_request, who) => {
-      actor = who;
-      return Promise.resolve({ tokens: [], nextPageToken: '' });
-    }),
-  ];
+      return { text: { reveal: () => '' }, fingerprint: '', expiresAtMs: 0, ranges: [] };
+    },
+  };
+  const policies = { get: () => ({ version: 1, yaml: '', setBy: '', setAtMs: 0 }) };
   const issuedAtMs = Date.now() - ageMs;
   const content = { user, domain: DOMAIN, login: 'x', by };
   const token = { kind: 'verified', content, issuedAtMs, expiresAtMs: Date.now() + MINUTE_MS, registry: 'r1' } as const;
   const verifier = { accessToken: async () => Promise.resolve(token) };
-  const { call } = administerMethod({ domain: DOMAIN, authorizer, verifier, methods });
+  const services = {
+    settings: {},
+    domain: DOMAIN,
+    verifier,
+    access: { activePolicy, policies },
+    caService: { tokens },
+    callers: { refusal: () => undefined },
+    audit: { record: () => undefined },
+  };
+  const dispatcher = new Dispatcher(OPERATIONS, services as never, {
+    onError: assert.ifError,
+    onAnswer: () => undefined,
+  });
   const asked = {
     accessToken: 'token',
     method: method.path,
     request: Buffer.from(method === AdminService.addToken ? admin.AddTokenRequest.encode(request).finish() : []),
   };
   const bytes = Buffer.from(RegistryService.administer.requestSerialize(asked));
-  await call?.(bytes, { peer: PROXY, metadata: () => undefined });
+  await dispatcher.open(RegistryService.administer.path, PROXY)(bytes);
   return actor;
 }
 
@@ -70,22 +73,22 @@ function refuses(why: RegExp): (error: unknown) => boolean {
 
 test('A39: web UI administrators need a recent login to make changes, but not to read', async () => {
   assert.equal(await administer(AdminService.addToken, AGENT, { ageMs: 14 * MINUTE_MS }), 'user/root');
-  assert.equal(await administer(AdminService.listTokens, AGENT, { ageMs: 600 * MINUTE_MS }), 'user/root');
+  await assert.doesNotReject(administer(AdminService.getPolicy, AGENT, { ageMs: 600 * MINUTE_MS }));
   await assert.rejects(administer(AdminService.addToken, AGENT, { ageMs: 16 * MINUTE_MS }), refuses(/^Sign in again/));
 });
 
 test('A39: tokens of non-administrators and tokens from SSH key logins are rejected', async () => {
   await assert.rejects(
-    administer(AdminService.listTokens, AGENT, { user: 'ada' }),
+    administer(AdminService.getPolicy, AGENT, { user: 'ada' }),
     refuses(/restricted to administrators/),
   );
   await assert.rejects(
-    administer(AdminService.listTokens, AGENT, { by: 'ssh-key' }),
+    administer(AdminService.getPolicy, AGENT, { by: 'ssh-key' }),
     refuses(/cannot be used for administration/),
   );
 });
 
 test('A39: the web UI can create join tokens only for agents', async () => {
   const proxy = { ...AGENT, role: admin.Role.ROLE_PROXY, leaf: '' };
-  await assert.rejects(administer(AdminService.addToken, proxy), refuses(/can only create agent join tokens/));
+  await assert.rejects(administer(AdminService.addToken, proxy), refuses(/cannot create join tokens for root proxies/));
 });

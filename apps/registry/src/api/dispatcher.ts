@@ -1,0 +1,215 @@
+import { parseJson } from '@xylem/base';
+import type { StreamPeer } from '@xylem/connection';
+import { handleUnary } from '@xylem/grpc';
+import type { MethodBinding } from '@xylem/grpc';
+import type { EncodedCall, JsonRoute } from '@xylem/grpc/json';
+import { parseHostPort, withDeadline } from '@xylem/net';
+import { unmapIpv4Address } from '@xylem/service';
+import { BACKDATE_MS, identityUri } from '@xylem/pki';
+import { RegistryRequestError, toRequestError, toStatusError } from '../errors.ts';
+import { isRecentLogin } from '../users/login-times.ts';
+import { RegistryAuthorizer } from './authorizer.ts';
+import type {
+  CallContext,
+  EnrolmentContext,
+  EnrolmentOperation,
+  EnrolmentResponse,
+  Operation,
+  Relay,
+  RootProxyAccess,
+  StreamOperation,
+  UnaryOperation,
+} from './operation.ts';
+import type { RegistryServices } from './services.ts';
+
+/** Deadline for handling an enrolment request. Clients time out after 6 s. */
+export const RESPONSE_TIMEOUT_MS = 5_000;
+const MAX_BODY_BYTES = 8 * 1024;
+
+export interface DispatcherHooks {
+  /** Called with internal errors, which are never sent to clients. */
+  readonly onError: (where: string, cause: unknown) => void;
+  /** Called for each response of the enrolment API. `code` is `ok` on success. */
+  readonly onAnswer: (path: string, code: string, address: string) => void;
+}
+
+/** A request to the enrolment API that was received over HTTPS or forwarded over gRPC. */
+export interface EnrolmentRequest extends Pick<EnrolmentContext, 'path' | 'address' | 'origin' | 'isRelayed'> {
+  readonly method: string;
+  /** Reads and parses the JSON body. It is called only if a route matches. */
+  readonly body: (maxBytes: number) => Promise<unknown>;
+}
+
+const unchanged = (bytes: Buffer): Buffer => bytes;
+/** Leaves decoding to the operation, so that nothing is decoded for a caller who is refused. */
+const ENCODED = {
+  requestStream: false,
+  responseStream: false,
+  requestSerialize: unchanged,
+  requestDeserialize: unchanged,
+  responseSerialize: unchanged,
+  responseDeserialize: unchanged,
+} as const;
+
+/** Runs operations for every transport: it authenticates the caller, applies the declared permission, and maps errors. */
+export class Dispatcher implements Relay {
+  readonly #operations: readonly Operation[];
+  readonly #services: RegistryServices;
+  readonly #hooks: DispatcherHooks;
+  readonly #authorizer: RegistryAuthorizer;
+
+  constructor(operations: readonly Operation[], services: RegistryServices, hooks: DispatcherHooks) {
+    this.#operations = operations.filter((each) => each.needsBuiltInCa !== true || services.settings.tls === undefined);
+    this.#services = services;
+    this.#hooks = hooks;
+    this.#authorizer = new RegistryAuthorizer(services);
+  }
+
+  /** Returns the gRPC methods. A port that users reach through root proxies has none of those for root proxies. */
+  bind(port: 'private' | 'public'): readonly MethodBinding[] {
+    return this.#operations.flatMap((each) => {
+      if (each.kind === 'enrolment' || (port === 'public' && each.caller === 'root-proxy')) return [];
+      if (each.kind === 'stream') return this.#bindStream(each);
+      return handleUnary({ ...ENCODED, path: each.path }, async (bytes, { peer }) => this.open(each.path, peer)(bytes));
+    });
+  }
+
+  /** The routes of the public JSON API. */
+  get routes(): readonly JsonRoute[] {
+    return this.#operations.flatMap((each) =>
+      each.kind === 'unary' && each.route !== undefined ? { ...each, route: each.route } : [],
+    );
+  }
+
+  /** Authorizes a call of a unary method, and returns the function that makes it. Both fail with a StatusError. */
+  open(path: string, peer: StreamPeer): EncodedCall {
+    try {
+      const operation = this.#findUnary(path);
+      const context = this.#authorize(operation, peer);
+      return (request) => withStatusErrors(() => operation.prepare(request).run(context));
+    } catch (error) {
+      throw toStatusError(error);
+    }
+  }
+
+  /** Calls a method for a user who is signed in to a root proxy's web UI. */
+  async administer(
+    { accessToken, method, request }: Parameters<Relay['administer']>[0],
+    proxy: StreamPeer,
+  ): Promise<Buffer> {
+    const { verifier, domain } = this.#services;
+    const token = await verifier.accessToken(accessToken);
+    if (token.kind === 'refused') throw new RegistryRequestError('token-refused', token.detail);
+    const { content, issuedAtMs, expiresAtMs: notAfterMs } = token;
+    if (content.by === 'ssh-key') {
+      const message = 'an SSH key or service account login cannot be used for administration in the web UI';
+      throw new RegistryRequestError('denied', message);
+    }
+    const operation = this.#findUnary(method);
+    const uris = [identityUri({ kind: 'user', user: content.user }, domain)];
+    // Certificates are backdated, so backdate this time equally to match the certificate of the same login.
+    const peer = { ...proxy, uris, notBeforeMs: issuedAtMs - BACKDATE_MS, notAfterMs, certificate: undefined };
+    const context = this.#authorize(operation, peer);
+    const { viaRootProxy, run } = operation.prepare(request);
+    checkRootProxyAccess(operation, viaRootProxy, issuedAtMs);
+    return run(context);
+  }
+
+  forward(path: string, body: string, address: string, isRelayed: boolean): Promise<EnrolmentResponse> {
+    if (isRelayed && !this.#findEnrolment(path).some(({ viaRootProxy }) => viaRootProxy !== 'never'))
+      throw new RegistryRequestError('invalid', 'invalid login path');
+    const method = isRelayed && body === '' ? 'GET' : 'POST';
+    return this.answer({ method, path, address, origin: undefined, isRelayed, body: async () => parseJson(body) });
+  }
+
+  /** Handles a request to the enrolment API. Invalid input produces an error response, never a rejection. */
+  async answer(request: EnrolmentRequest): Promise<EnrolmentResponse> {
+    const routes = this.#findEnrolment(request.path);
+    // Report only known paths, so that clients cannot inject arbitrary values into metrics and logs.
+    const where = routes.length === 0 ? 'unknown' : request.path;
+    const { code, ...response } = await this.#runEnrolment(routes, request).then(
+      (body) => ({ code: 'ok', status: 200, retryAfter: undefined, text: JSON.stringify(body) }),
+      (error: unknown) => this.#describeFailure(where, error),
+    );
+    this.#hooks.onAnswer(where, code, request.address);
+    return response;
+  }
+
+  async #runEnrolment(
+    routes: readonly EnrolmentOperation[],
+    { method, body, ...from }: EnrolmentRequest,
+  ): Promise<object> {
+    if (routes.length === 0) throw new RegistryRequestError('unknown', 'path not found');
+    const operation = routes.find((each) => (each.method ?? 'POST') === method);
+    if (operation === undefined) throw new RegistryRequestError('unknown', 'method not allowed', '', { status: 405 });
+    const input = method === 'POST' ? await body(operation.maxBodyBytes ?? MAX_BODY_BYTES) : undefined;
+    const work = async (): Promise<object> => {
+      const { viaRootProxy, login, run } = await operation.prepare(input, { ...this.#services, ...from });
+      // A root proxy may hold an access token, whoever connects. It cannot sign with the key of a command line login.
+      const tokenIssuedAtMs = login?.token === undefined ? undefined : login.issuedAtMs;
+      if (from.isRelayed || tokenIssuedAtMs !== undefined)
+        checkRootProxyAccess(operation, viaRootProxy, tokenIssuedAtMs);
+      return run();
+    };
+    // The handler keeps running after a timeout, so a client that retries with the same key receives its result.
+    return withDeadline(work(), operation.timeoutMs ?? RESPONSE_TIMEOUT_MS, () => {
+      throw new RegistryRequestError('unavailable', 'the store timed out', 'try again');
+    });
+  }
+
+  #describeFailure(where: string, cause: unknown): EnrolmentResponse & { readonly code: string } {
+    const known = toRequestError(cause);
+    if (known === undefined) this.#hooks.onError(where, cause);
+    const { status, code, message, remedy, retryAfter, challenge } =
+      known ?? new RegistryRequestError('internal', 'internal error', 'see the registry log');
+    return { code, status, retryAfter, text: JSON.stringify({ code, error: message, remedy, mfa: challenge }) };
+  }
+
+  #bindStream(operation: StreamOperation): MethodBinding {
+    return operation.bind(({ peer, handle, refuse }) =>
+      withStatusErrors(() => {
+        let context: CallContext;
+        try {
+          context = this.#authorize(operation, peer);
+        } catch (error) {
+          if (refuse === undefined || !(error instanceof RegistryRequestError)) throw error;
+          return refuse(error.message, this.#services);
+        }
+        return handle(context);
+      }),
+    );
+  }
+
+  #authorize(operation: UnaryOperation | StreamOperation, peer: StreamPeer): CallContext {
+    const address = unmapIpv4Address(parseHostPort(peer.address)?.host ?? '');
+    return { ...this.#services, ...this.#authorizer.authorize(operation, peer), peer, address, relay: this };
+  }
+
+  #findUnary(path: string): UnaryOperation {
+    const found = this.#operations.find((each) => each.path === path);
+    if (found?.kind === 'unary') return found;
+    throw new RegistryRequestError('unknown', 'unknown method');
+  }
+
+  #findEnrolment(path: string): readonly EnrolmentOperation[] {
+    return this.#operations.flatMap((each) => (each.kind === 'enrolment' && each.path === path ? each : []));
+  }
+}
+
+/** @param issuedAtMs The issue time of the access token, if the request has one. */
+function checkRootProxyAccess(operation: Operation, access: RootProxyAccess, issuedAtMs: number | undefined): void {
+  if (access === 'never') {
+    const what = operation.viaRootProxy === 'never' ? 'do this' : operation.except?.what;
+    throw new RegistryRequestError('denied', `the web UI cannot ${what}`, 'use the xylem command');
+  }
+  if (access === 'recent-login' && issuedAtMs !== undefined && !isRecentLogin(issuedAtMs))
+    throw new RegistryRequestError('login-too-old', 'Sign in again to make this change.');
+}
+
+async function withStatusErrors<T>(run: () => Promise<T>): Promise<T> {
+  try {
+    return await run();
+  } catch (error) {
+    throw toStatusError(error);
+  }
+}

@@ -1,0 +1,230 @@
+/**
+ * Declares an operation of the registry: its contract, who may call it, and its handler. `table.ts` lists the
+ * declarations, and `dispatcher.ts` enforces them. See "Add an operation" in CONTRIBUTING.md.
+ */
+import type { MethodDefinition } from '@grpc/grpc-js';
+import type { RateLimits } from '@xylem/base';
+import type { StreamPeer } from '@xylem/connection';
+import { handleStream } from '@xylem/grpc';
+import type { MessageStream, MethodBinding } from '@xylem/grpc';
+import type { JsonRoute } from '@xylem/grpc/json';
+import type * as z from 'zod';
+import type { JoinOrigin } from '../ca/token-sources.ts';
+import { RegistryRequestError } from '../errors.ts';
+import { parseBody } from './request-body.ts';
+import type { RegistryServices } from './services.ts';
+
+/**
+ * Who may call a gRPC method, judged by the client certificate. `auditor` includes administrators, and `admin` includes
+ * the registry's local administrator, who is no `user`. An `auditor` operation must change nothing.
+ */
+export type Role = 'user' | 'auditor' | 'admin' | 'local-admin' | 'root-proxy';
+
+/**
+ * Whether a root proxy may call an operation for someone who uses its web UI. A root proxy holds access tokens for
+ * hours, so whatever could give it lasting access requires a `recent-login`.
+ */
+export type RootProxyAccess = 'never' | 'any-login' | 'recent-login';
+
+export interface Permission<Caller, Request> {
+  readonly caller: Caller;
+  readonly viaRootProxy: RootProxyAccess;
+  /** A stricter `viaRootProxy` for some requests. `what` names them in errors and in the table of permissions. */
+  readonly except?: {
+    readonly what: string;
+    readonly when: (request: Request) => boolean;
+    readonly viaRootProxy: RootProxyAccess;
+  };
+  /** Whether the operation is left out when the deployment uses an external CA (`tls.*`). */
+  readonly needsBuiltInCa?: boolean;
+}
+
+/** What a handler of a gRPC method gets besides the request. */
+export interface CallContext extends RegistryServices {
+  /** The caller's identity for the audit log, such as `user/alice`. */
+  readonly actor: string;
+  /** The name of the calling user or root proxy. */
+  readonly callerName: string;
+  /** When the caller's credential was issued, in Unix milliseconds. */
+  readonly issuedAtMs: number;
+  readonly peer: StreamPeer;
+  /** The IP address of `peer`. */
+  readonly address: string;
+  readonly relay: Relay;
+}
+
+/** Runs the operations that a root proxy forwards. */
+export interface Relay {
+  administer(call: { accessToken: string; method: string; request: Buffer }, proxy: StreamPeer): Promise<Buffer>;
+  forward(path: string, body: string, address: string, isRelayed: boolean): Promise<EnrolmentResponse>;
+}
+
+export interface EnrolmentResponse {
+  /** HTTP status code. */
+  readonly status: number;
+  /** Value of the Retry-After header in seconds, if any. */
+  readonly retryAfter: number | undefined;
+  readonly text: string;
+}
+
+interface UnaryDeclaration<Request, Response>
+  extends Permission<Role, Request>, Partial<Pick<JsonRoute, 'route' | 'creates'>> {
+  /** A field of the response. If it is false, the JSON API answers 404. */
+  readonly foundIf?: keyof Response & string;
+  /** Replaces the usual limit per caller. */
+  readonly rateLimit?: RateLimits;
+  readonly handle: (request: Request, context: CallContext) => Response | Promise<Response>;
+}
+
+/** A decoded request, with the access that it needs. */
+export interface PreparedCall<Run> {
+  readonly viaRootProxy: RootProxyAccess;
+  readonly run: Run;
+}
+
+export interface UnaryOperation extends Permission<Role, never>, Partial<JsonRoute> {
+  readonly kind: 'unary';
+  readonly path: string;
+  readonly rateLimit?: RateLimits;
+  readonly prepare: (request: Buffer) => PreparedCall<(context: CallContext) => Promise<Buffer>>;
+}
+
+/** Declares a unary gRPC method. With a `route`, it is part of the public JSON API too. */
+export function operation<Request, Response>(
+  method: MethodDefinition<Request, Response>,
+  { handle, ...declared }: NoInfer<UnaryDeclaration<Request, Response>>,
+): UnaryOperation {
+  const prepare: UnaryOperation['prepare'] = (bytes) => {
+    const request = decode(method, bytes);
+    return {
+      viaRootProxy: findRootProxyAccess(declared, request),
+      run: async (context) => method.responseSerialize(await handle(request, context)),
+    };
+  };
+  return { ...declared, kind: 'unary', path: method.path, prepare };
+}
+
+function decode<Request>(method: Pick<MethodDefinition<Request, never>, 'requestDeserialize'>, bytes: Buffer): Request {
+  try {
+    return method.requestDeserialize(bytes);
+  } catch {
+    throw new RegistryRequestError('invalid', 'the request is not a valid protobuf message');
+  }
+}
+
+function findRootProxyAccess<Request>(
+  { viaRootProxy, except }: Permission<unknown, Request>,
+  request: Request,
+): RootProxyAccess {
+  return except?.when(request) === true ? except.viaRootProxy : viaRootProxy;
+}
+
+interface StreamDeclaration<Stream> extends Permission<Role, never> {
+  readonly viaRootProxy: 'never';
+  readonly handle: (stream: Stream, context: CallContext) => Promise<void>;
+  /** Tells a refused caller why within the stream. By default, the stream fails. */
+  readonly refuse?: (stream: Stream, detail: string, services: RegistryServices) => Promise<void>;
+}
+
+/** A stream's handlers, bound to one call. */
+export interface StreamCall {
+  readonly peer: StreamPeer;
+  readonly handle: (context: CallContext) => Promise<void>;
+  readonly refuse: ((detail: string, services: RegistryServices) => Promise<void>) | undefined;
+}
+
+export interface StreamOperation extends Permission<Role, never> {
+  readonly kind: 'stream';
+  readonly path: string;
+  readonly bind: (serve: (call: StreamCall) => Promise<void>) => MethodBinding;
+}
+
+/** Declares a streaming gRPC method. */
+export function streamOperation<Request, Response>(
+  method: MethodDefinition<Request, Response>,
+  { handle, refuse, ...declared }: StreamDeclaration<MessageStream<Response, Request>>,
+): StreamOperation {
+  const bind: StreamOperation['bind'] = (serve) =>
+    handleStream(method, (stream) =>
+      serve({
+        peer: stream.peer,
+        handle: (context) => handle(stream, context),
+        refuse: refuse && ((detail, services) => refuse(stream, detail, services)),
+      }),
+    );
+  return { ...declared, kind: 'stream', path: method.path, bind };
+}
+
+/** What a handler of an enrolment route gets besides the request. */
+export interface EnrolmentContext extends RegistryServices {
+  readonly path: string;
+  /** The client's IP address, if known. */
+  readonly address: string;
+  /** By default, the client connected directly from `address`. */
+  readonly origin: JoinOrigin | undefined;
+  /** Whether a root proxy composed the request or could read it. */
+  readonly isRelayed: boolean;
+}
+
+/** A login that a request has proven. */
+export interface ProvenLogin {
+  readonly issuedAtMs: number;
+  /** Present if the proof is an access token, which a root proxy may hold, and not a signature. */
+  readonly token?: object;
+}
+
+interface EnrolmentContract<Body> {
+  readonly path: string;
+  /** Default POST. */
+  readonly method?: 'GET';
+  readonly body: z.ZodType<Body>;
+  /** Raises the limit on the size of the body. */
+  readonly maxBodyBytes?: number;
+  /** Raises the deadline, for a route that also waits for a service other than the store. */
+  readonly timeoutMs?: number;
+}
+
+/** `anyone` means that the request needs no login. Its handler checks the token, password or link that it contains. */
+type EnrolmentDeclaration<Body, Login> = Permission<'anyone' | 'user' | 'user-or-agent', Body> &
+  (
+    | {
+        readonly caller: 'anyone';
+        readonly handle: (body: Body, context: EnrolmentContext) => object | Promise<object>;
+      }
+    | {
+        readonly caller: 'user' | 'user-or-agent';
+        /** Authenticates the caller. See proofs.ts. */
+        readonly proof: (body: Body, context: EnrolmentContext) => Login | Promise<Login>;
+        readonly handle: (body: Body, context: EnrolmentContext, login: Login) => object | Promise<object>;
+      }
+  );
+
+export interface EnrolmentOperation
+  extends Permission<'anyone' | 'user' | 'user-or-agent', never>, Omit<EnrolmentContract<unknown>, 'body'> {
+  readonly kind: 'enrolment';
+  /** Validates the body and authenticates the caller. */
+  readonly prepare: (
+    body: unknown,
+    context: EnrolmentContext,
+  ) => Promise<PreparedCall<() => object | Promise<object>> & { readonly login?: ProvenLogin }>;
+}
+
+/**
+ * Declares a route of the enrolment API, whose callers have no client certificate: they are about to obtain one, or
+ * they prove their login within the request. See "Enrolment" in docs/reference/protocol.md.
+ */
+export function enrolmentOperation<Body, Login extends ProvenLogin>(
+  { body: schema, ...contract }: EnrolmentContract<Body>,
+  declared: EnrolmentDeclaration<NoInfer<Body>, Login>,
+): EnrolmentOperation {
+  const prepare: EnrolmentOperation['prepare'] = async (input, context) => {
+    const body = parseBody(schema, input);
+    const viaRootProxy = findRootProxyAccess(declared, body);
+    if (declared.caller === 'anyone') return { viaRootProxy, run: () => declared.handle(body, context) };
+    const login = await declared.proof(body, context);
+    return { viaRootProxy, login, run: () => declared.handle(body, context, login) };
+  };
+  return { ...declared, ...contract, kind: 'enrolment', prepare };
+}
+
+export type Operation = UnaryOperation | StreamOperation | EnrolmentOperation;

@@ -1,0 +1,62 @@
+/** How a request to the enrolment API proves a login. Each function fails with a RegistryRequestError. */
+import { verifySignedRequest } from '@xylem/pki';
+import type { PresentedCertificate, SignedRequest } from '@xylem/pki';
+import { RegistryRequestError } from '../errors.ts';
+import type { PresentedToken } from '../mfa/mfa.ts';
+import type { EnrolmentContext } from './operation.ts';
+
+export interface TokenLogin {
+  readonly user: string;
+  readonly issuedAtMs: number;
+  readonly token: PresentedToken;
+}
+
+export interface SignedLogin extends PresentedCertificate {
+  readonly user: string;
+}
+
+const LOG_IN = 'run: xylem login';
+
+/** Accepts an access token that has neither expired nor been revoked. */
+export async function byToken(
+  { accessToken }: { readonly accessToken: string },
+  { verifier, callers }: EnrolmentContext,
+): Promise<TokenLogin> {
+  const token = await verifier.accessToken(accessToken);
+  if (token.kind === 'refused') throw new RegistryRequestError('token-refused', token.detail, LOG_IN);
+  const { content, issuedAtMs } = token;
+  const ended = callers.finalRefusal(`user/${content.user}`, issuedAtMs);
+  if (ended !== undefined) throw new RegistryRequestError('revoked', ended.detail, ended.remedy, { status: 401 });
+  return { user: content.user, issuedAtMs, token: { ...token, text: accessToken } };
+}
+
+/** Accepts a request that is signed with the key of a user's valid login. */
+export function bySignature(request: SignedRequest, context: EnrolmentContext): SignedLogin {
+  return requireUser(verifySignature(request, context), context);
+}
+
+/** Returns the certificate whose key signed the request. It may have expired or been revoked. */
+export function verifySignature(request: SignedRequest, context: EnrolmentContext): PresentedCertificate {
+  const presented = checkSignature(request, context);
+  if (presented.kind === 'problem') throw new RegistryRequestError('certificate-refused', presented.detail, LOG_IN);
+  return presented;
+}
+
+/** Like `verifySignature`, but returns the problem. */
+export function checkSignature(
+  request: SignedRequest,
+  { path, caService, domain }: EnrolmentContext,
+): ReturnType<typeof verifySignedRequest> {
+  return verifySignedRequest(path, request, caService.keyring.issuer.ca, domain);
+}
+
+export function requireUser(presented: PresentedCertificate, { callers }: EnrolmentContext): SignedLogin {
+  const { identity, issuedAtMs, notAfterMs } = presented;
+  if (identity.kind !== 'user') throw new RegistryRequestError('invalid', 'this request requires a user certificate');
+  const ended =
+    notAfterMs < Date.now()
+      ? { detail: 'your login has expired', remedy: LOG_IN }
+      : callers.finalRefusal(`user/${identity.user}`, issuedAtMs);
+  if (ended !== undefined) throw new RegistryRequestError('revoked', ended.detail, ended.remedy);
+  return { ...presented, user: identity.user };
+}

@@ -1,0 +1,57 @@
+import type { AuditLog } from '@xylem/audit';
+import type { RegistryRunner } from '@xylem/control';
+import type { StatementSigner, StatementVerifier } from '@xylem/pki/statements';
+import type { Telemetry } from '@xylem/service';
+import type { access } from '@xylem/wire/access';
+import type { AccessServices } from '../access/open-access.ts';
+import type { CaService } from '../ca/ca-service.ts';
+import type { IdentityStore } from '../ca/identities.ts';
+import type { CaRotation } from '../ca/rotation.ts';
+import type { RegistrySettings } from '../config.ts';
+import type { FleetServices } from '../fleet/open-fleet.ts';
+import type { GrantIssuer } from '../grants/grant-issuer.ts';
+import type { SshCertificateIssuer } from '../grants/ssh-certificates.ts';
+import type { RegistryMaintenance } from '../health/maintenance.ts';
+import type { LabelStore } from '../labels/label-store.ts';
+import type { DeviceLoginService } from '../login/device-logins.ts';
+import type { LoginService } from '../login/logins.ts';
+import type { WorkloadLoginService } from '../login/workload-logins.ts';
+import type { RegistryInventory } from '../membership/inventory.ts';
+import type { SecurityBroadcaster } from '../membership/security-broadcaster.ts';
+import type { AppPinStore } from '../publish/app-pins.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
+import type { CallerChecker } from '../users/callers.ts';
+
+/** Everything that the handler of an operation may use. `open-services.ts` creates it. */
+export interface RegistryServices {
+  readonly settings: RegistrySettings;
+  readonly domain: string;
+  /** The host:port at which users log in, or an empty string if it is not configured. */
+  readonly root: string;
+  readonly telemetry: Telemetry;
+  readonly audit: AuditLog;
+  readonly store: RegistryStore;
+  readonly maintenance: RegistryMaintenance;
+  readonly caService: CaService;
+  /** Returns the pin of the active root certificate. */
+  readonly pin: () => string;
+  /** Returns the state of the ACME certificate, or undefined if ACME is not configured. */
+  readonly webCertificate: () => access.WebCertificateStatus | undefined;
+  readonly identities: IdentityStore;
+  readonly rotation: CaRotation;
+  readonly signer: StatementSigner;
+  readonly verifier: StatementVerifier;
+  readonly replica: RegistryRunner;
+  readonly inventory: RegistryInventory;
+  readonly broadcaster: SecurityBroadcaster;
+  readonly access: AccessServices;
+  readonly callers: CallerChecker;
+  readonly labels: LabelStore;
+  readonly appPins: AppPinStore;
+  readonly grants: GrantIssuer;
+  readonly ssh: SshCertificateIssuer;
+  readonly logins: LoginService;
+  readonly deviceLogins: DeviceLoginService;
+  readonly workloadLogins: WorkloadLoginService;
+  readonly fleet: FleetServices;
+}

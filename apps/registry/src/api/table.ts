@@ -1,0 +1,51 @@
+import { ACCESS_REQUEST_OPERATIONS } from '../access-requests/operations.ts';
+import { BACKUP } from '../backup/operations.ts';
+import { CA_OPERATIONS } from '../ca/operations.ts';
+import { JOIN_FLEET } from '../fleet/join-operations.ts';
+import { FLEET_OPERATIONS } from '../fleet/operations.ts';
+import { SIGN_UPGRADE_ORDER } from '../fleet/upgrade-operations.ts';
+import { GRANT_OPERATIONS } from '../grants/operations.ts';
+import { JOIN_OPERATIONS } from '../join/operations.ts';
+import { TOKEN_OPERATIONS } from '../join/token-operations.ts';
+import { LABEL_OPERATIONS } from '../labels/operations.ts';
+import { DEVICE_LOGIN_OPERATIONS } from '../login/device-operations.ts';
+import { LOGIN_OPERATIONS } from '../login/operations.ts';
+import { ROOT_PROXY_OPERATIONS } from '../membership/operations.ts';
+import { SESSION } from '../membership/session-operations.ts';
+import { SITE_OPERATIONS } from '../membership/site-operations.ts';
+import { PRESENT_FACTOR } from '../mfa/operations.ts';
+import { PASSKEY_OPERATIONS } from '../mfa/passkey-operations.ts';
+import { POLICY_OPERATIONS } from '../policy/operations.ts';
+import { PUBLISH_OPERATIONS } from '../publish/operations.ts';
+import { ACCOUNT_OPERATIONS } from '../users/account-operations.ts';
+import { USER_OPERATIONS } from '../users/operations.ts';
+import { WORKLOAD_LOGIN_OPERATIONS } from '../workloads/login-operations.ts';
+import { WORKLOAD_OPERATIONS } from '../workloads/operations.ts';
+import type { Operation } from './operation.ts';
+
+/** Every operation that a registry serves. docs/reference/permissions.md is generated from it. */
+export const OPERATIONS: readonly Operation[] = [
+  ...ACCESS_REQUEST_OPERATIONS,
+  BACKUP,
+  ...CA_OPERATIONS,
+  JOIN_FLEET,
+  ...FLEET_OPERATIONS,
+  SIGN_UPGRADE_ORDER,
+  ...GRANT_OPERATIONS,
+  ...JOIN_OPERATIONS,
+  ...TOKEN_OPERATIONS,
+  ...LABEL_OPERATIONS,
+  ...DEVICE_LOGIN_OPERATIONS,
+  ...LOGIN_OPERATIONS,
+  ...ROOT_PROXY_OPERATIONS,
+  SESSION,
+  ...SITE_OPERATIONS,
+  PRESENT_FACTOR,
+  ...PASSKEY_OPERATIONS,
+  ...POLICY_OPERATIONS,
+  ...PUBLISH_OPERATIONS,
+  ...ACCOUNT_OPERATIONS,
+  ...USER_OPERATIONS,
+  ...WORKLOAD_LOGIN_OPERATIONS,
+  ...WORKLOAD_OPERATIONS,
+];

@@ -1,0 +1,109 @@
+import { SEALING_PATH, SSH_PATH, SSH_SIGN_PATH, sshSignRequestSchema } from '@xylem/api';
+import { parseJson, parseTarget } from '@xylem/base';
+import type { Target } from '@xylem/base';
+import { sshGatewayKey, verifyHostKey } from '@xylem/pki';
+import { RegistryService } from '@xylem/wire/registry';
+import * as z from 'zod';
+import { enrolmentOperation, operation } from '../api/operation.ts';
+import type { Operation } from '../api/operation.ts';
+import { bySignature, requireUser, verifySignature } from '../api/proofs.ts';
+import { parseBody, signedBody } from '../api/request-body.ts';
+import { RegistryRequestError } from '../errors.ts';
+
+/** Matches `[login@]node.leaf:port`. */
+const SSH_TARGET = /^(?:(.{1,256})@)?([a-z0-9-]{1,63})\.([a-z0-9-]{1,63}):([1-9][0-9]{0,4})$/;
+
+/** The statements and SSH certificates on which dials are decided. Each is bound to the root proxy or user who asks. */
+export const GRANT_OPERATIONS: readonly Operation[] = [
+  operation(RegistryService.getLeafPolicy, {
+    caller: 'root-proxy',
+    viaRootProxy: 'never',
+    handle: (request, { grants, callerName }) => grants.leafPolicy(request, callerName),
+  }),
+  operation(RegistryService.getSession, {
+    caller: 'root-proxy',
+    viaRootProxy: 'never',
+    handle: (request, { grants, callerName, settings }) => {
+      // A session would let a root proxy sign dials on a user's behalf.
+      if (settings.grants?.requireSigned !== true) return grants.session(request, callerName);
+      const message = 'grants.requireSigned allows only dials that the xylem client signs';
+      throw new RegistryRequestError('denied', message, 'use xylem connect, forward or proxy');
+    },
+  }),
+  operation(RegistryService.getSshCertificate, {
+    caller: 'root-proxy',
+    viaRootProxy: 'never',
+    handle: (request, { grants, callerName }) => grants.sshCertificate(request, callerName),
+  }),
+  operation(RegistryService.getSshGateway, {
+    caller: 'root-proxy',
+    viaRootProxy: 'never',
+    handle: (_request, { caService, root }) => ({ hostKey: sshGatewayKey(caService.keyring.secrets[0]), root }),
+  }),
+  enrolmentOperation(
+    { path: SSH_PATH, body: signedBody(z.string().regex(SSH_TARGET)) },
+    {
+      caller: 'user-or-agent',
+      viaRootProxy: 'never',
+      proof: (body, context) => {
+        const presented = verifySignature(body, context);
+        const { identity } = presented;
+        const isOwnSite = identity.kind === 'agent' && identity.leaf === SSH_TARGET.exec(body.request)?.[3];
+        return isOwnSite ? { ...presented, user: undefined } : requireUser(presented, context);
+      },
+      handle: ({ request }, { ssh }, { user, publicKey: key }) => {
+        const [, login, node = '', leaf = '', port = ''] = SSH_TARGET.exec(request) ?? [];
+        if (user !== undefined) return ssh.answer({ user, leaf, node, port: Number(port), key, login });
+        // Agents fetch the CA keys to configure the SSH servers in their own leaf cluster.
+        const keys = {
+          authorities: ssh.authorities(node, leaf),
+          portAuthorities: ssh.authorities(node, leaf, Number(port)),
+        };
+        return { ...keys, certificate: '', logins: [], notAfterMs: 0, denial: 'only users can log in to SSH servers' };
+      },
+    },
+  ),
+  // Signs a login to an account that the user has on only one of a node's SSH servers.
+  enrolmentOperation(
+    { path: SSH_SIGN_PATH, body: signedBody(z.string().max(6_000)) },
+    {
+      caller: 'user',
+      viaRootProxy: 'never',
+      proof: bySignature,
+      handle: (body, { ssh, caService, domain }, { user }) => {
+        const request = parseBody(sshSignRequestSchema, parseJson(body.request));
+        const target = readTarget(parseTarget(request.target, 'required'));
+        const dial = { ...target, nonce: Buffer.from(request.nonce, 'base64') };
+        const hostKey = verifyHostKey(
+          Buffer.from(request.attestation, 'base64'),
+          caService.keyring.issuer.ca,
+          domain,
+          dial,
+        );
+        const signed =
+          typeof hostKey === 'string'
+            ? hostKey
+            : ssh.signLogin({ ...target, user }, hostKey, Buffer.from(request.data, 'base64'));
+        if (typeof signed === 'string') throw new RegistryRequestError('denied', signed);
+        return { signature: signed.toString('base64') };
+      },
+    },
+  ),
+  // Tells a client whether it may accept an unsealed connection to a target.
+  enrolmentOperation(
+    { path: SEALING_PATH, body: signedBody(z.string().max(200)) },
+    {
+      caller: 'user',
+      viaRootProxy: 'never',
+      proof: bySignature,
+      handle: ({ request }, { access }, { user }) => ({
+        rule: access.activePolicy.sealRuleFor({ ...readTarget(parseTarget(request)), user }) ?? '',
+      }),
+    },
+  ),
+];
+
+function readTarget(parsed: ReturnType<typeof parseTarget>): Target {
+  if (parsed.ok) return parsed.target;
+  throw new RegistryRequestError('invalid', 'invalid target', 'write <node>.<site>:<port>');
+}

@@ -1,0 +1,253 @@
+/** Creates the registry's features in the order of their layers, and connects them. */
+import { createHash } from 'node:crypto';
+import { formatCaPin } from '@xylem/api';
+import { parsePort } from '@xylem/base';
+import { DEFAULT_REGISTRY_CONFIG } from '@xylem/control';
+import type { RegistryConfig } from '@xylem/control';
+import type { TlsSource } from '@xylem/pki';
+import { StatementSigner, StatementVerifier } from '@xylem/pki/statements';
+import { EVENT } from '@xylem/service';
+import type { RecordStore } from '@xylem/store';
+import { openAccess } from './access/open-access.ts';
+import type { AccessServices } from './access/open-access.ts';
+import type { RegistryServices } from './api/services.ts';
+import { AcmeManager } from './ca/acme/renewal.ts';
+import { encodeAcmeStatus, observeAcme } from './ca/acme/status.ts';
+import { BrowserKeys } from './ca/browser-keys.ts';
+import { openExternalCa } from './ca/external-ca.ts';
+import { IdentityStore } from './ca/identities.ts';
+import { openCaService } from './ca/open-ca.ts';
+import { RegistryRevocationChecker } from './ca/revocation-checker.ts';
+import { CaRotation } from './ca/rotation.ts';
+import { getWebUiHostNames } from './config.ts';
+import type { RegistrySettings } from './config.ts';
+import { openFleet } from './fleet/open-fleet.ts';
+import { GrantIssuer } from './grants/grant-issuer.ts';
+import { LeafPolicySigner } from './grants/leaf-policies.ts';
+import { SshCertificateIssuer } from './grants/ssh-certificates.ts';
+import { LabelStore } from './labels/label-store.ts';
+import { DeviceLoginService } from './login/device-logins.ts';
+import { openLogins } from './login/logins.ts';
+import { WorkloadLoginService } from './login/workload-logins.ts';
+import { MembershipSigner, startReattesting } from './membership/attestor.ts';
+import { RegistryInventory } from './membership/inventory.ts';
+import type { ReplicaObserver } from './membership/observer.ts';
+import { startReplica } from './membership/replica.ts';
+import { SecurityBroadcaster } from './membership/security-broadcaster.ts';
+import type { SecurityPolicyFields } from './membership/security-broadcaster.ts';
+import { AppPinStore } from './publish/app-pins.ts';
+import { openRegistryStore } from './store/registry-store.ts';
+import { CallerChecker } from './users/callers.ts';
+import type { PasswordCost } from './users/passwords.ts';
+
+export type Closer = () => Promise<void> | void;
+
+/** Process-wide resources that every component may use. */
+export interface Context extends Pick<RegistryServices, 'settings' | 'telemetry' | 'audit' | 'maintenance'> {
+  readonly backend: RecordStore;
+  /** Cleanup functions, which run in reverse order of registration. */
+  readonly closers: Closer[];
+}
+
+/** Settings that have no configuration key, for tests. */
+export interface ServiceOverrides {
+  readonly core?: Partial<RegistryConfig>;
+  readonly passwordCost?: PasswordCost;
+}
+
+/** The services, and what the servers need besides them. */
+export interface OpenedServices {
+  readonly services: RegistryServices;
+  readonly tls: TlsSource;
+  readonly revoked: RegistryRevocationChecker;
+  readonly acme: AcmeManager | undefined;
+}
+
+type CoreServices = Pick<
+  RegistryServices,
+  'store' | 'caService' | 'signer' | 'verifier' | 'replica' | 'access' | 'callers'
+>;
+
+export async function openServices(
+  context: Context,
+  observer: ReplicaObserver,
+  overrides: ServiceOverrides,
+): Promise<OpenedServices> {
+  const { settings, telemetry, audit, backend, closers } = context;
+  const { domain } = settings;
+  const store = openRegistryStore(backend, (detail) => telemetry.log.info(EVENT.watchRestarted, { detail }));
+  closers.push(() => store.close());
+  const external = openExternalCa(settings, telemetry);
+  closers.push(() => external?.tls.close());
+  // With an external CA the built-in one issues nothing; its key only seeds derived secrets.
+  const caService = await openCaService(settings, backend, store, audit, telemetry);
+  closers.push(() => caService.close());
+  const { keyring } = caService;
+  const { tls, issuer } = external ?? { tls: caService.tls, issuer: () => keyring.issuer };
+  const signer = new StatementSigner({ issuer });
+  const attestor = new MembershipSigner(signer, settings.authority.certificateTtlMs, (detail) =>
+    telemetry.log.error(EVENT.statementFailed, { detail }),
+  );
+  const replica = startReplica(buildCoreConfig(settings, backend, overrides.core), backend, attestor, observer);
+  closers.push(() => replica.stop(), startReattesting(attestor, replica, tls));
+  const access = openAccess({ settings, records: store, audit, telemetry, passwordCost: overrides.passwordCost });
+  closers.push(() => access.close());
+  await access.check();
+  const revoked = new RegistryRevocationChecker(store.mirror, domain);
+  const { directory } = access;
+  const callers = new CallerChecker({
+    mirror: store.mirror,
+    revoked,
+    directory,
+    hasExternalCa: external !== undefined,
+  });
+  const verifier = new StatementVerifier({ domain, trust: () => tls.current().ca });
+  const core = { store, caService, signer, verifier, replica, access, callers };
+  const features = await openFeatures(context, core);
+  const acme = startAcme(context, core);
+  return { services: { ...features, webCertificate: () => acme && encodeAcmeStatus(acme) }, tls, revoked, acme };
+}
+
+async function openFeatures(context: Context, core: CoreServices): Promise<Omit<RegistryServices, 'webCertificate'>> {
+  const { settings, telemetry, audit, maintenance, closers } = context;
+  const { store, caService, signer, verifier, access, callers } = core;
+  const { domain, root = '', authority } = settings;
+  const [{ keyring }, { activePolicy }, { mirror }] = [caService, access, store];
+  const shared = {
+    ...core,
+    settings,
+    domain,
+    root,
+    telemetry,
+    audit,
+    maintenance,
+    activePolicy,
+    now: () => Date.now(),
+  };
+  const browserKeys = new BrowserKeys({ keyring, domain, page: root });
+  const ssh = new SshCertificateIssuer({ keyring, policy: activePolicy, audit });
+  const logins = openLogins({ ...shared, browserKeys });
+  await logins.oidc?.checkCredential();
+  const fleet = openFleet(shared);
+  closers.push(() => fleet.close());
+  const identities = new IdentityStore({
+    ...shared,
+    longestTtlMs: Math.max(authority.certificateTtlMs, authority.userTtlMs),
+  });
+  const appPins = new AppPinStore(shared);
+  const broadcaster = new SecurityBroadcaster({
+    mirror,
+    policy: () => encodePolicy(access, appPins),
+    labels: () => activePolicy.rules.policy.siteLabels,
+    isDeactivated: (identity) => callers.isDeactivated(identity),
+    browserKeys,
+  });
+  activePolicy.onChange(() => broadcaster.refresh());
+  caService.onChange(() => broadcaster.refresh());
+  const grants = new GrantIssuer({
+    signer,
+    verifier,
+    refusal: (identity, issuedAtMs) => callers.refusal(identity, issuedAtMs),
+    findUserState: (user) => access.directory.get(user).state,
+    leafPolicies: new LeafPolicySigner({ signer, policy: activePolicy, mirror }),
+    browserKeys,
+    ssh,
+    published: (at) => access.publications.at(at),
+    mfaSessions: logins.mfa.sessions,
+    ready: (waitMs) => activePolicy.waitUntilLoaded(waitMs),
+    onProblem: (detail) => telemetry.log.error(EVENT.statementFailed, { detail }),
+  });
+  const own = { ssh, logins, fleet, identities, appPins, broadcaster, grants };
+  return {
+    ...shared,
+    ...own,
+    pin: () => formatCaPin(keyring.rootPem),
+    rotation: new CaRotation({ ...shared, identities }),
+    inventory: new RegistryInventory(store),
+    labels: new LabelStore(store, audit),
+    deviceLogins: new DeviceLoginService({
+      ...shared,
+      logins,
+      refusal: (identity, issuedAtMs) => callers.finalRefusal(identity, issuedAtMs),
+    }),
+    workloadLogins: new WorkloadLoginService({ ...shared, userTtlMs: authority.userTtlMs }),
+  };
+}
+
+function startAcme(
+  { settings, telemetry: { log, metrics }, closers }: Context,
+  { caService, replica, access }: CoreServices,
+): AcmeManager | undefined {
+  const { acme } = settings;
+  if (acme === undefined) return undefined;
+  const certificates = new AcmeManager({
+    ...acme,
+    names: getWebUiHostNames(settings),
+    apps: () => [
+      ...(access.activePolicy.rules.policy.apps?.keys() ?? []),
+      ...[...access.activePolicy.rules.published.keys()].filter((at) => parsePort(at) === undefined).toReversed(),
+    ],
+    store: caService.store,
+    hasRootProxy: () => replica.status().sessions.length > 0,
+    onEvent: ({ kind, ...fields }) => {
+      if (kind === 'renewed') log.info(EVENT.pageCertificateRenewed, fields);
+      else log.error(EVENT.pageCertificateFailed, fields);
+    },
+  });
+  closers.push(() => certificates.close());
+  observeAcme(metrics, certificates);
+  certificates.start();
+  return certificates;
+}
+
+/**
+ * Encodes the active policy for root proxies. It is sent as canonical JSON, which is also valid YAML. Until a policy
+ * has been set the text is empty, which denies everything.
+ */
+function encodePolicy({ activePolicy }: AccessServices, appPins: AppPinStore): SecurityPolicyFields {
+  const {
+    version,
+    distributed,
+    userLogins,
+    canonical,
+    temporaryRules,
+    labelRules,
+    appsWithOptions,
+    groups,
+    published,
+  } = activePolicy.rules;
+  return {
+    policyVersion: BigInt(version),
+    policy: version === 0 ? '' : canonical,
+    rules: distributed,
+    userLoginsDigest: createHash('sha256')
+      .update(JSON.stringify([...userLogins]))
+      .digest('base64'),
+    temporaryRules,
+    labelRules,
+    appsWithOptions,
+    appPins: appPins.list(),
+    groups: [...groups].sort(([a], [b]) => (a < b ? -1 : 1)).map(([user, own]) => ({ user, groups: [...own] })),
+    published: [...published.values()].map(({ at, user, leaf, node, port }) => ({
+      at,
+      target: { leaf, node, port },
+      user,
+    })),
+  };
+}
+
+function buildCoreConfig(
+  { id, leaseTtlMs, heartbeatIntervalMs }: RegistrySettings,
+  { name }: RecordStore,
+  core: Partial<RegistryConfig> | undefined,
+): Omit<RegistryConfig, 'boot'> {
+  return {
+    ...DEFAULT_REGISTRY_CONFIG,
+    registry: id,
+    storeName: name,
+    leaseTtlMs,
+    heartbeatIntervalMs,
+    sessionTimeoutMs: 3 * heartbeatIntervalMs,
+    ...core,
+  };
+}

@@ -1,0 +1,107 @@
+import { createServer } from 'node:http';
+import type { IncomingMessage, Server, ServerResponse } from 'node:http';
+import type { Socket } from 'node:net';
+import type { StreamPeer } from '@xylem/connection';
+import { JsonApiError, JsonGateway, sendJsonAnswer, toJsonRequest } from '@xylem/grpc/json';
+import type { JsonAnswer } from '@xylem/grpc/json';
+import { readBody } from '@xylem/net';
+import type { Dispatcher } from '../api/dispatcher.ts';
+import type { JoinOrigin } from '../ca/token-sources.ts';
+import { RegistryRequestError } from '../errors.ts';
+
+/** Time allowed for the handshake and request together, and also for reading the body of an enrolment request. */
+export const REQUEST_MS = 5_000;
+/** The largest request or response, in gRPC as in JSON. It fits a view with the maximum of 100,000 claims. */
+export const MAX_MESSAGE_BYTES = 16 * 1024 * 1024;
+const MAX_HEADER_BYTES = 8 * 1024;
+const MAX_HEADERS = 32;
+
+/** Who is at the other end of a connection. */
+export interface HttpClient {
+  /** The holder of the client certificate, or why there is none. */
+  readonly peer: StreamPeer | string;
+  /** Set on the enrolment port, which alone serves the enrolment API. */
+  readonly origin?: JoinOrigin;
+}
+
+/** Serves one HTTP/1.1 request on each connection: to the public JSON API, or to the enrolment API. */
+export class RegistryHttpServer {
+  readonly #dispatcher: Dispatcher;
+  readonly #gateway: JsonGateway;
+  readonly #server: Server;
+  readonly #clients = new Map<Socket, HttpClient>();
+
+  /** @param onError Called with internal errors, which are never sent to clients. */
+  constructor(dispatcher: Dispatcher, onError: (where: string, cause: unknown) => void) {
+    this.#dispatcher = dispatcher;
+    this.#gateway = new JsonGateway({ routes: dispatcher.routes, onError });
+    // An error, even in a callback, affects only this request.
+    const serve = (request: IncomingMessage, response: ServerResponse): void =>
+      void this.#answer(request, response).then(
+        (answer) => sendJsonAnswer(response, { ...answer, headers: { ...answer.headers, connection: 'close' } }),
+        (cause: unknown) => {
+          request.socket.destroy();
+          onError('enrolment', cause);
+        },
+      );
+    this.#server = createServer({ keepAlive: false, maxHeaderSize: MAX_HEADER_BYTES, requireHostHeader: true }, serve);
+    this.#server.maxHeadersCount = MAX_HEADERS;
+    this.#server.maxRequestsPerSocket = 1;
+    this.#server.on('clientError', (_error, socket) => socket.destroy());
+    // Handle requests with an Expect header immediately, instead of inviting the client to send a body.
+    this.#server.on('checkContinue', serve).on('checkExpectation', serve);
+    this.#server.on('upgrade', (_request, socket) => socket.destroy());
+  }
+
+  /** Takes a connection whose TLS handshake is complete. The caller sets its deadline. */
+  serve(socket: Socket, client: HttpClient): void {
+    this.#clients.set(socket, client);
+    socket.once('close', () => this.#clients.delete(socket));
+    this.#server.emit('connection', socket);
+  }
+
+  close(): void {
+    for (const socket of this.#clients.keys()) socket.destroy();
+  }
+
+  async #answer(request: IncomingMessage, response: ServerResponse): Promise<JsonAnswer> {
+    const { method = '', url = '', socket } = request;
+    const { peer = 'the connection has closed', origin } = this.#clients.get(socket) ?? {};
+    if (origin === undefined || this.#gateway.serves(url))
+      return this.#gateway.answer(toJsonRequest(request, response, MAX_MESSAGE_BYTES), (path) => {
+        if (typeof peer !== 'string') return this.#dispatcher.open(path, peer);
+        throw new JsonApiError('unauthenticated', `${peer}; present the client certificate that xylem login saves`);
+      });
+    const body = (maxBytes: number): Promise<unknown> => readJson(request, maxBytes);
+    const from = { address: origin.client ?? origin.peer, origin, isRelayed: false };
+    const { status, retryAfter, text } = await this.#dispatcher.answer({ method, path: url, ...from, body });
+    return { status, text, headers: retryAfter === undefined ? {} : { 'retry-after': String(retryAfter) } };
+  }
+}
+
+/** Reads the body of an enrolment request. Anyone can send one, so only the plainest form is accepted. */
+async function readJson(request: IncomingMessage, maxBytes: number): Promise<unknown> {
+  const {
+    'content-type': type,
+    'content-length': length = '',
+    'transfer-encoding': encoding,
+    expect,
+  } = request.headers;
+  if (type?.toLowerCase() !== 'application/json')
+    throw new RegistryRequestError('invalid', 'the body is not JSON', 'send Content-Type: application/json');
+  if (!/^[0-9]{1,9}$/.test(length) || encoding !== undefined) {
+    const remedy = 'send Content-Length and do not use chunked encoding';
+    throw new RegistryRequestError('invalid', 'missing or invalid Content-Length', remedy);
+  }
+  if (expect !== undefined) throw new RegistryRequestError('invalid', 'the Expect header is not supported', 'omit it');
+  if (Number(length) > maxBytes)
+    throw new RegistryRequestError('too-large', `the request body must be at most ${maxBytes} bytes`);
+  const timer = setTimeout(() => request.destroy(), REQUEST_MS);
+  try {
+    return JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(await readBody(request, maxBytes)));
+  } catch {
+    throw new RegistryRequestError('invalid', 'the body is not JSON');
+  } finally {
+    clearTimeout(timer);
+  }
+}

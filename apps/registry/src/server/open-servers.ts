@@ -1,0 +1,89 @@
+/** Connects the dispatcher to the registry's two ports: the private gRPC port, and the enrolment port. */
+import { errorMessage, upgradeRequiredMessage } from '@xylem/base';
+import { GrpcServer } from '@xylem/grpc';
+import type { ServerFault } from '@xylem/grpc';
+import { parseHostPort } from '@xylem/net';
+import type { TlsSource } from '@xylem/pki';
+import { EVENT, METRIC, unmapIpv4Address } from '@xylem/service';
+import type { Telemetry } from '@xylem/service';
+import { Dispatcher } from '../api/dispatcher.ts';
+import type { DispatcherHooks } from '../api/dispatcher.ts';
+import type { RegistryServices } from '../api/services.ts';
+import { OPERATIONS } from '../api/table.ts';
+import { RemoteAdminServer } from './admin-listener.ts';
+import { MAX_MESSAGE_BYTES, RegistryHttpServer } from './http-server.ts';
+import { EnrolmentListener, USER_CONNECTION_MS } from './listener.ts';
+import type { EnrolmentListenerOptions } from './listener.ts';
+
+const QUEUE_LIMIT_BYTES = 20 * 1024 * 1024;
+
+/** Servers that do not listen yet. */
+export interface RegistryServers {
+  readonly grpc: GrpcServer;
+  readonly enrolment: EnrolmentListener;
+  close(): Promise<void>;
+}
+
+export function openServers(
+  services: RegistryServices,
+  tls: TlsSource,
+  challengeFor: EnrolmentListenerOptions['challengeFor'],
+): RegistryServers {
+  const { domain, caService, replica, telemetry } = services;
+  const hooks = createHooks(telemetry);
+  const dispatcher = new Dispatcher(OPERATIONS, services, hooks);
+  const http = new RegistryHttpServer(dispatcher, hooks.onError);
+  const common = {
+    tls,
+    maxMessageBytes: MAX_MESSAGE_BYTES,
+    queueLimitBytes: QUEUE_LIMIT_BYTES,
+    onError: ({ kind, where, cause }: ServerFault): void =>
+      kind === 'handler'
+        ? hooks.onError(where, cause)
+        : telemetry.log.warn(EVENT.handshakeFailed, { where, detail: errorMessage(cause) }),
+  };
+  const grpc = new GrpcServer({
+    ...common,
+    services: dispatcher.bind('private'),
+    serveHttp1: ({ socket, peer }) => {
+      const deadline = setTimeout(() => socket.destroy(), USER_CONNECTION_MS);
+      socket.once('close', () => clearTimeout(deadline));
+      http.serve(socket, { peer });
+    },
+  });
+  const admin = new RemoteAdminServer(domain, { ...common, services: dispatcher.bind('public') });
+  const isRelay = (address: string): boolean =>
+    replica.status().sessions.some((each) => unmapIpv4Address(parseHostPort(each.address)?.host ?? '') === address);
+  const { onError } = hooks;
+  const enrolment = new EnrolmentListener({
+    domain,
+    tls: caService.enrolTls,
+    http,
+    admin,
+    isRelay,
+    challengeFor,
+    onError,
+  });
+  // The listener presents the replica's own certificate and picks up renewals.
+  caService.onChange(() => enrolment.useTls(caService.enrolTls));
+  const close = async (): Promise<void> => {
+    await grpc.close(0);
+    await admin.close();
+    http.close();
+    await enrolment.close();
+  };
+  return { grpc, enrolment, close };
+}
+
+function createHooks({ log, metrics }: Telemetry): DispatcherHooks {
+  const requests = metrics.labelledCounter(METRIC.enrolments);
+  return {
+    onError: (where, error) => log.error(EVENT.internalError, { where, error }),
+    onAnswer: (path, code, address) => {
+      requests.add({ path, code });
+      if (code === 'upgrade-required')
+        log.warn(EVENT.upgradeRequired, { address, detail: upgradeRequiredMessage('service') });
+      if (code !== 'ok') log.info(EVENT.enrolmentRefused, { path, code, address });
+    },
+  };
+}
