@@ -1,5 +1,5 @@
-import { errors, jwtVerify } from 'jose';
-import type { JWTPayload, JWTVerifyGetKey, JWTVerifyOptions } from 'jose';
+import { errors } from 'jose';
+import type { JWTPayload, JWTVerifyOptions } from 'jose';
 import { GOOGLE_ISSUER } from '../config/oidc-settings.ts';
 import type { OidcSettings } from '../config/oidc-settings.ts';
 import { loginRefused } from './oidc-error.ts';
@@ -20,12 +20,6 @@ export interface IdTokenExpectations {
 /** The claims of a verified ID token. `iss` is in the form that the provider publishes. */
 export type IdTokenClaims = JWTPayload & { readonly iss: string; readonly sub: string };
 
-/** Only asymmetric algorithms are accepted, which rules out `none` and signatures made with a client secret. */
-export const ID_TOKEN_ALGORITHMS = [
-  ...['RS', 'PS', 'ES'].flatMap((family) => [`${family}256`, `${family}384`, `${family}512`]),
-  'EdDSA',
-  'Ed25519',
-];
 const DEFAULT_CLOCK_SKEW_MS = 60_000;
 /** Maximum age of an ID token, which allows time for the user to finish logging in. */
 const MAX_AGE_S = 600;
@@ -70,17 +64,12 @@ export class IdTokenVerifier {
   }
 
   async #verifyJwt(what: string, token: string, isFromProvider: boolean, checks: JWTVerifyOptions) {
-    const keys = await this.#provider.keys();
     if (token.split('.').length === JWE_PARTS)
       throw loginRefused(`the ${what} is encrypted; turn off encryption for this client at the provider`);
     const clockTolerance = (this.#settings.clockSkewMs ?? DEFAULT_CLOCK_SKEW_MS) / 1_000;
-    const options = { ...checks, algorithms: ID_TOKEN_ALGORITHMS, clockTolerance };
+    const maxAgeMs = isFromProvider ? 0 : KEY_COOLDOWN_MS;
     try {
-      return await verifyWithAnyKey(token, keys, options).catch(async (error: unknown) => {
-        if (!(error instanceof errors.JWKSNoMatchingKey || error instanceof errors.JWSSignatureVerificationFailed))
-          throw error;
-        return verifyWithAnyKey(token, await this.#provider.keys(isFromProvider ? 0 : KEY_COOLDOWN_MS), options);
-      });
+      return await this.#provider.keys.verify(token, { ...checks, clockTolerance }, maxAgeMs);
     } catch (error) {
       throw error instanceof errors.JOSEError ? loginRefused(describeJwtError(what, error)) : error;
     }
@@ -92,27 +81,6 @@ export class IdTokenVerifier {
     // Google documents that its tokens may name the issuer without the scheme.
     if (iss === expected || (issuer === GOOGLE_ISSUER && `https://${iss}` === issuer)) return expected;
     throw loginRefused("the ID token's iss failed validation");
-  }
-}
-
-/** Verifies a JWT. A token without a key ID may match several keys, each of which is tried. */
-export async function verifyWithAnyKey(
-  token: string,
-  keys: JWTVerifyGetKey,
-  options: JWTVerifyOptions,
-): Promise<JWTPayload> {
-  try {
-    return (await jwtVerify(token, keys, options)).payload;
-  } catch (error) {
-    if (!(error instanceof errors.JWKSMultipleMatchingKeys)) throw error;
-    for await (const key of error) {
-      try {
-        return (await jwtVerify(token, key, options)).payload;
-      } catch (failure) {
-        if (!(failure instanceof errors.JWSSignatureVerificationFailed)) throw failure;
-      }
-    }
-    throw new errors.JWSSignatureVerificationFailed();
   }
 }
 

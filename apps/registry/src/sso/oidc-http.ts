@@ -5,8 +5,8 @@ import { connect as connectTcp, isIP } from 'node:net';
 import type { Socket } from 'node:net';
 import { connect as connectTls, createSecureContext, getCACertificates } from 'node:tls';
 import type { SecureContext } from 'node:tls';
-import { errorMessage } from '@xylem/base';
-import { ConnectError, openTls } from '@xylem/net';
+import { errorMessage, parseJson } from '@xylem/base';
+import { ConnectError, openTls, readBody } from '@xylem/net';
 import { httpProxyFor } from '@xylem/service';
 import * as z from 'zod';
 import { isSafeUrl } from '../config/oidc-settings.ts';
@@ -67,7 +67,8 @@ export class ProviderHttpClient {
       // After the response has begun, reading its body reports any error.
       outgoing.on('error', () => undefined).end(body);
       const [response] = (await once(outgoing, 'response')) as [IncomingMessage];
-      return await readResponse(response);
+      const text = new TextDecoder().decode(await readBody(response, MAX_RESPONSE_BYTES));
+      return { status: response.statusCode ?? 0, headers: response.headers, text, json: parseJson(text) };
     } catch (error) {
       const cause = signal.aborted ? `${url.host} did not respond in time` : errorMessage(error);
       const isUntrusted = !signal.aborted && error instanceof ConnectError && error.reason === 'untrusted-ca';
@@ -76,6 +77,23 @@ export class ProviderHttpClient {
     } finally {
       socket?.destroy();
     }
+  }
+
+  /**
+   * Resolves with the JSON body of a successful response.
+   *
+   * @param explain Words the error, given the provider's explanation, or nothing if the body does not fit the schema.
+   */
+  async readDocument<Value>(
+    asked: ProviderRequest,
+    schema: z.ZodType<Value>,
+    explain: (cause?: string) => string,
+  ): Promise<Value> {
+    const response = await this.send(asked);
+    if (response.status !== 200) throw providerUnavailable(explain(describeProviderError(response)));
+    const value = schema.safeParse(response.json).data;
+    if (value === undefined) throw providerUnavailable(explain());
+    return value;
   }
 
   async #connect(url: URL, signal: AbortSignal): Promise<Socket> {
@@ -89,24 +107,8 @@ export class ProviderHttpClient {
   }
 }
 
-async function readResponse(response: IncomingMessage): Promise<ProviderResponse> {
-  const chunks: Buffer[] = [];
-  let bytes = 0;
-  for await (const chunk of response as AsyncIterable<Buffer>) {
-    bytes += chunk.length;
-    if (bytes > MAX_RESPONSE_BYTES) throw new Error(`the response is longer than ${MAX_RESPONSE_BYTES} bytes`);
-    chunks.push(chunk);
-  }
-  const text = new TextDecoder().decode(Buffer.concat(chunks));
-  return { status: response.statusCode ?? 0, headers: response.headers, text, json: parseJsonBody(text) };
-}
-
-function parseJsonBody(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch {
-    return undefined;
-  }
+export function discoveryUrl(issuer: string): string {
+  return `${issuer.replace(/\/$/, '')}/.well-known/openid-configuration`;
 }
 
 const oauthError = z.object({ error: z.string(), error_description: z.string().nullish() });

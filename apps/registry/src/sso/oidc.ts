@@ -46,6 +46,9 @@ const memberObjects = z.object({ value: z.array(z.string()) });
  * The registry's side of single sign-on: the authorization code flow with PKCE. It stores nothing between `start` and
  * `finish`, which may run on different replicas. Both derive the nonce and the PKCE verifier from the client's key and
  * secret salt, so a code is useless to any other client. Methods reject with an OidcError.
+ *
+ * openid-client cannot redeem the codes: it compares an ID token's `iss` with one fixed issuer, which refuses Google's
+ * form without a scheme, and Entra's multi-tenant tokens unless the issuer is at login.microsoftonline.com.
  */
 export class OidcRelyingParty {
   readonly settings: OidcSettings;

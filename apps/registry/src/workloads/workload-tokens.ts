@@ -2,14 +2,14 @@ import { createHash } from 'node:crypto';
 import { toPrintableAscii } from '@xylem/base';
 import { decodeJwt, errors } from 'jose';
 import type { JWTPayload } from 'jose';
+import { isUnknownKey } from '../sso/signing-keys.ts';
+import type { SigningKeys } from '../sso/signing-keys.ts';
 import { findClaimMismatches } from './workload-claims.ts';
 import type { WorkloadRuleRecord } from './workload-records.ts';
 import { RegistryRequestError } from '../errors.ts';
 import type { RegistryErrorCode } from '../errors.ts';
-import { ID_TOKEN_ALGORITHMS, verifyWithAnyKey } from '../sso/id-token.ts';
 import { OidcError } from '../sso/oidc-error.ts';
 import { IssuerKeyCache } from './workload-issuers.ts';
-import type { IssuerKeys } from './workload-issuers.ts';
 
 /** An authentic ID token, and the rules that it satisfies. */
 export interface MatchedIdToken {
@@ -102,21 +102,13 @@ function decodeUnverified(token: string): JWTPayload {
 }
 
 /** Returns why the keys do not verify the token's signature and validity period, or undefined if they do. */
-async function findFailure(token: string, keys: IssuerKeys): Promise<unknown> {
-  const options = { algorithms: ID_TOKEN_ALGORITHMS, clockTolerance: CLOCK_TOLERANCE_S, requiredClaims: ['exp'] };
+async function findFailure(token: string, keys: SigningKeys): Promise<unknown> {
   try {
-    await verifyWithAnyKey(token, await keys.get(), options).catch(async (error: unknown) => {
-      if (!isUnknownKey(error)) throw error;
-      await verifyWithAnyKey(token, await keys.get(true), options);
-    });
+    await keys.verify(token, { clockTolerance: CLOCK_TOLERANCE_S, requiredClaims: ['exp'] });
     return undefined;
   } catch (error) {
     return error;
   }
-}
-
-function isUnknownKey(error: unknown): boolean {
-  return error instanceof errors.JWKSNoMatchingKey || error instanceof errors.JWSSignatureVerificationFailed;
 }
 
 function toRefusal(error: unknown): unknown {
