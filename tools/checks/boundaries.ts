@@ -3,6 +3,7 @@ import { isBuiltin } from 'node:module';
 import { join } from 'node:path';
 
 import { toCheckOutcome, type Check, type CheckOutcome, type Problem } from './check.ts';
+import { cycleProblems } from './cycles.ts';
 import { readImports, packageName, type Import } from './imports.ts';
 import { layerProblems } from './layers.ts';
 import { isCode, isTestCode, listFiles, readWorkspace, type Project, type Workspace } from './workspace.ts';
@@ -13,14 +14,24 @@ const PROJECT_ROW = /^\| `([\w/-]+)` \|/gm;
 /** Checks that a project imports only earlier projects in the "Projects" table, by package name, and declares them. */
 export const boundaries: Check = {
   name: 'boundaries',
-  purpose: `imports follow the order of projects in ${ARCHITECTURE}`,
+  purpose: `imports follow the order of projects in ${ARCHITECTURE}, and form no cycle`,
   run: checkBoundaries,
 };
 
 function checkBoundaries(root: string): Promise<CheckOutcome> {
   const workspace = readWorkspace(root);
+  const imports = new Map(
+    listFiles(root)
+      .filter(isCode)
+      .map((file) => [file, readImports(root, file)]),
+  );
   return Promise.resolve(
-    toCheckOutcome([...orderProblems(workspace), ...sourceProblems(workspace), ...layerProblems(workspace)]),
+    toCheckOutcome([
+      ...orderProblems(workspace),
+      ...sourceProblems(workspace, imports),
+      ...layerProblems(workspace),
+      ...cycleProblems(imports),
+    ]),
   );
 }
 
@@ -37,18 +48,15 @@ function orderProblems({ root, projects }: Workspace): readonly Problem[] {
   });
 }
 
-function sourceProblems(workspace: Workspace): readonly Problem[] {
-  const { root, projects } = workspace;
-  return listFiles(root)
-    .filter(isCode)
-    .flatMap((file) => {
-      const project = projects.find(({ directory }) => file.startsWith(`${directory}/`));
-      if (project === undefined) return [];
-      return readImports(root, file).flatMap((entry) => {
-        const message = findViolation(workspace, project, file, entry);
-        return message === undefined ? [] : [{ file, line: entry.line, message }];
-      });
+function sourceProblems(workspace: Workspace, imports: ReadonlyMap<string, readonly Import[]>): readonly Problem[] {
+  return [...imports].flatMap(([file, entries]) => {
+    const project = workspace.projects.find(({ directory }) => file.startsWith(`${directory}/`));
+    if (project === undefined) return [];
+    return entries.flatMap((entry) => {
+      const message = findViolation(workspace, project, file, entry);
+      return message === undefined ? [] : [{ file, line: entry.line, message }];
     });
+  });
 }
 
 function findViolation(workspace: Workspace, project: Project, file: string, entry: Import): string | undefined {

@@ -76,5 +76,6 @@ export async function buildWebAssets(): Promise<ReadonlyMap<string, WebAsset>> {
 
 async function packed(path: string, content: Uint8Array | string): Promise<WebAsset> {
   const type = TYPES[extname(path)] ?? 'application/octet-stream';
-  return { type, gzipped: await promisify(gzip)(content, { level: 9 }) };
+  // A lower memLevel ends blocks sooner, which makes a bundle of dissimilar modules slightly smaller.
+  return { type, gzipped: await promisify(gzip)(content, { level: 9, memLevel: 6 }) };
 }

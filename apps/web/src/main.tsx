@@ -1,4 +1,5 @@
 import { render } from 'preact';
+import './factor-dialogs.ts';
 import { App } from './app.tsx';
 import '@xterm/xterm/css/xterm.css';
 import './style.css';

@@ -58,9 +58,25 @@ export function needsSecondFactor(code: string | undefined, message: string): bo
   return code ? code === 'mfa-required' || code === 'mfa-stale' : message.includes('second factor required: ');
 }
 
+/** The dialogs that ask for a second factor. */
+interface FactorDialogs {
+  readonly verifySession: () => Promise<void>;
+  readonly answerChallenge: (
+    challenge: FactorChallenge,
+    send: (answer: object) => Promise<FactorResult>,
+  ) => Promise<void>;
+}
+
+let loadFactorDialogs: () => Promise<FactorDialogs>;
+
+/** Supplies the dialogs, before the first request. They send requests themselves, so this module cannot import them. */
+export function setFactorDialogs(load: typeof loadFactorDialogs): void {
+  loadFactorDialogs = load;
+}
+
 /** Asks for a second factor in a dialog. Rejects if the user cancels. */
 export async function askForSecondFactor(): Promise<void> {
-  await (await import('./lazy-screens.ts')).verifySession();
+  await (await loadFactorDialogs()).verifySession();
 }
 
 /**
@@ -169,10 +185,7 @@ async function submitCredentials(url: string, credentials: object): Promise<void
     .json()
     .catch(() => ({}))) as { readonly mfa?: FactorChallenge };
   if (mfa === undefined) await finish(first);
-  else
-    await (
-      await import('./lazy-screens.ts')
-    ).answerChallenge(mfa, async (answer) => finish(await post({ mfa: answer })));
+  else await (await loadFactorDialogs()).answerChallenge(mfa, async (answer) => finish(await post({ mfa: answer })));
 }
 
 /** Loads the session. A one-time sign-in link in the URL is redeemed and removed from the address bar. */

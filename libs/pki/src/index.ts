@@ -84,10 +84,10 @@ export {
   keyFingerprint,
   generatePrivateKey,
   createCsr,
-  csrKeyFingerprint,
   derivePublicKey,
   certificateFingerprint,
 } from './certificates/keys.ts';
+export { csrKeyFingerprint } from './certificates/csr-fingerprint.ts';
 export type { KeyWithCsr } from './certificates/keys.ts';
 export { createLoopbackCertificate } from './certificates/loopback.ts';
 export { pemToDer, derToPem } from './certificates/pem.ts';

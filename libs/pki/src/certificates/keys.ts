@@ -55,12 +55,6 @@ function encodeDerElement(tag: number, ...parts: readonly Buffer[]): Buffer {
   return Buffer.concat([Buffer.of(tag, ...length), content]);
 }
 
-/** Returns the fingerprint of a CSR's key. Rejects if the CSR is malformed, not self-signed or not P-256. */
-export async function csrKeyFingerprint(request: string): Promise<string> {
-  const { readCsrPublicKey } = await import('./x509.ts');
-  return keyFingerprint(await readCsrPublicKey(request));
-}
-
 export function derivePublicKey(key: Secret<string>): KeyObject {
   return createPublicKey({ key: key.reveal(), format: 'pem' });
 }

@@ -21,7 +21,6 @@ import type { JsonGeneralNames } from '@peculiar/x509';
 import { identityUri } from './identity.ts';
 import type { Identity } from './identity.ts';
 import { isP256, CsrError, exportSpki } from './keys.ts';
-import type { RootKey } from './root.ts';
 import { BACKDATE_MS } from './verified-certificate.ts';
 
 cryptoProvider.set(webcrypto);
@@ -43,7 +42,7 @@ export function exportPrivateKey(key: webcrypto.CryptoKey): string {
   return KeyObject.from(key).export({ type: 'pkcs8', format: 'pem' }).toString();
 }
 
-export async function importCaSigner({ pem, key }: RootKey): Promise<CaSigner> {
+export async function importCaSigner({ pem, key }: { readonly pem: string; readonly key: string }): Promise<CaSigner> {
   const der = PemConverter.decodeFirst(key);
   const privateKey = await webcrypto.subtle.importKey('pkcs8', der, KEY_ALGORITHM, false, ['sign']);
   return { certificate: new X509Certificate(pem), privateKey };
