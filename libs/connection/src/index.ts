@@ -33,7 +33,7 @@ export {
 } from './outcome.ts';
 export type { DialOutcome, ResetReason } from './outcome.ts';
 export { FairScheduler, READ_BUDGET, START_BUDGET } from './fair-scheduler.ts';
-export { waitForSocketDelivery } from './reset-on-exit.ts';
+export { waitForSocketDelivery } from '@xylem/net/node-internals';
 export { ControlLane } from './sealed/control-lane.ts';
 export type { SealedControlMessage } from './sealed/control-lane.ts';
 export { CiphertextRelay } from './sealed/relay.ts';

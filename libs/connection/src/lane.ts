@@ -11,6 +11,8 @@
  * earlier close counts as a lost lane, because Node's TLS cannot distinguish a killed peer from a clean close; the
  * connection may then be resumed on another lane.
  */
+import { TlsReadAhead, writeLargeChunksSeparately } from '@xylem/net/node-internals';
+import type { StreamReader } from '@xylem/net/node-internals';
 import { carry } from '@xylem/wire';
 import type { Duplex } from 'node:stream';
 import { TLSSocket } from 'node:tls';
@@ -21,9 +23,7 @@ import { toPrintableAscii } from '@xylem/base';
 import { MAX_BUFFERED_BYTES } from './endpoint.ts';
 import type { Endpoint, EndpointListener } from './endpoint.ts';
 import { readStream } from './stream-reader.ts';
-import type { StreamReader } from './stream-reader.ts';
-import { releaseAfterWrite, writeLargeChunksSeparately } from './stream-writer.ts';
-import { TlsReadAhead } from './tls-read-ahead.ts';
+import { releaseAfterWrite } from './stream-writer.ts';
 
 const HEADER_BYTES = 4;
 const PAYLOAD = 0;

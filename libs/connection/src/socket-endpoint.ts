@@ -1,14 +1,14 @@
 import { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { TLSSocket } from 'node:tls';
+import { interceptWrites, resetOnExit } from '@xylem/net/node-internals';
+import type { StreamReader } from '@xylem/net/node-internals';
 import { copyOutOfPool } from './buffer-pool.ts';
 import type { PooledBuffer } from './buffer-pool.ts';
 import type { ResetReason } from './outcome.ts';
-import { resetOnExit } from './reset-on-exit.ts';
 import { MAX_BUFFERED_BYTES } from './endpoint.ts';
 import type { Endpoint, EndpointListener } from './endpoint.ts';
 import { readStream } from './stream-reader.ts';
-import type { StreamReader } from './stream-reader.ts';
 import { finishesWithWrittenBytes, releaseAfterWrite } from './stream-writer.ts';
 
 /** Time to wait for a slow reader before a reset, which discards data that the kernel has not sent. */
@@ -129,23 +129,13 @@ export class SocketEndpoint implements Endpoint {
    * 413), and Node would otherwise destroy the socket and discard the unread response.
    */
   #keepReadingAfterFailedWrites(socket: Socket): void {
-    const write = socket._write.bind(socket);
-    const writev = socket._writev?.bind(socket);
-    const survive =
-      (done: (error?: Error | null) => void) =>
-      (error?: Error | null): void => {
+    interceptWrites(socket, (write, done) => {
+      if (this.#writeFailure !== undefined) return done();
+      write((error) => {
         if (error) this.#writeFailure ??= error.message;
         done(this.#hasLingered ? error : null);
-      };
-    socket._write = (chunk, encoding, done) => {
-      if (this.#writeFailure === undefined) write(chunk, encoding, survive(done));
-      else done();
-    };
-    if (writev === undefined) return;
-    socket._writev = (chunks, done) => {
-      if (this.#writeFailure === undefined) writev(chunks, survive(done));
-      else done();
-    };
+      });
+    });
   }
 }
 

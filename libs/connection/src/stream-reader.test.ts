@@ -4,10 +4,10 @@ import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { test } from 'node:test';
 import { setImmediate as nextTick } from 'node:timers/promises';
+import { TlsReadAhead } from '@xylem/net/node-internals';
 import { MAX_POOLED_BYTES } from './buffer-pool.ts';
 import { readStream } from './stream-reader.ts';
 import { createTcpPair, createTlsPair } from './testing/socket-pairs.ts';
-import { TlsReadAhead } from './tls-read-ahead.ts';
 
 const DATA = randomBytes(8 * 1_048_576);
 

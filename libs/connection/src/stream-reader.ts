@@ -1,51 +1,15 @@
-/**
- * Reads from sockets without allocating. By default, Node allocates a buffer for every read and every TLS record. Its
- * `onread` option avoids that, but is available only for sockets that Node itself connects, so this file sets the same
- * private fields on any socket. If a version of Node lacks them, ordinary reads are used and a test fails.
- */
-import { Socket } from 'node:net';
-import { Duplex } from 'node:stream';
+import type { Duplex } from 'node:stream';
 import { WebSocketStream } from '@xylem/net';
 import type { BorrowingReader } from '@xylem/net';
+import { readIntoSharedBuffer, TlsReadAhead } from '@xylem/net/node-internals';
+import type { StreamReader } from '@xylem/net/node-internals';
 import { MAX_POOLED_BYTES } from './buffer-pool.ts';
-import { TlsReadAhead } from './tls-read-ahead.ts';
-
-/** The parts of Node's internal stream handle that this file uses. */
-interface StreamHandle {
-  reading: boolean;
-  readStop(): number;
-  useUserBuffer?(buffer: Buffer): void;
-}
-
-/** The keys of the private socket fields behind the `onread` option. */
-interface OnreadFields {
-  readonly buffer: symbol;
-  readonly callback: symbol;
-}
 
 /** Size of the shared buffer. Two reads fill the largest pooled buffer. */
 export const MAX_READ_BYTES = MAX_POOLED_BYTES / 2;
-/**
- * Offset of the shared buffer in its allocation. Large allocations all start at the same position in a page, and on AMD
- * processors a copy is 15 times slower if its destination is a few bytes further into a page than its source.
- */
-const SKEW_BYTES = 2_048;
-
-/** All sockets read into this one buffer, so an idle connection holds no read buffer. */
-let sharedBuffer: Buffer | undefined;
-let onreadFields: OnreadFields | undefined;
-const sharedReaders = new WeakMap<Duplex, SharedBufferReader>();
-
-/** Delivers a stream's data to one consumer. */
-export interface StreamReader {
-  /** Pauses the stream and stops reading from the kernel. `stream.resume()` undoes it. */
-  pause(): void;
-  /** Stops delivering data. The stream can then be read in the usual ways. */
-  detach(): void;
-}
 
 /**
- * Starts reading from a stream.
+ * Starts reading from a stream, without allocating if it is a socket or a WebSocket.
  *
  * The bytes passed to `onData` are borrowed: the next read from any socket overwrites them. The consumer must copy
  * whatever it still needs before it returns, and before it calls code that uses a socket. TLS records that have already
@@ -56,10 +20,8 @@ export function readStream(stream: Duplex, onData: (bytes: Buffer) => void): Str
   stream.on('data', onData);
   WebSocketStream.beneath(stream)?.readWith(readOuterSocket);
   if (stream instanceof WebSocketStream) return borrowFromWebSocket(stream, onData);
-  const shared = sharedReaders.get(stream) ?? createSharedReader(stream);
-  if (shared === undefined) return { pause: () => void stream.pause(), detach: () => void stream.off('data', onData) };
-  shared.onData = onData;
-  return shared;
+  const shared = readIntoSharedBuffer(stream, onData, MAX_READ_BYTES);
+  return shared ?? { pause: () => void stream.pause(), detach: () => void stream.off('data', onData) };
 }
 
 /** Reads the socket that carries a WebSocket. As for a lane, a reset and a close without a final message are alike. */
@@ -80,85 +42,4 @@ function borrowFromWebSocket(stream: WebSocketStream, onData: (bytes: Buffer) =>
       stream.off('data', onData);
     },
   };
-}
-
-function createSharedReader(stream: Duplex): SharedBufferReader | undefined {
-  if (!(stream instanceof Socket) || stream.connecting) return undefined;
-  const handle = handleOf(stream);
-  const fields = (onreadFields ??= findOnreadFields(stream));
-  if (fields === undefined || handle?.useUserBuffer === undefined) return undefined;
-  const buffer = (sharedBuffer ??= Buffer.allocUnsafeSlow(SKEW_BYTES + MAX_READ_BYTES).subarray(SKEW_BYTES));
-  const reader = new SharedBufferReader(stream);
-  sharedReaders.set(stream, reader);
-  Reflect.set(stream, fields.buffer, buffer);
-  Reflect.set(stream, fields.callback, (length: number) => reader.deliver(buffer.subarray(0, length)));
-  handle.useUserBuffer(buffer);
-  return reader;
-}
-
-function findOnreadFields(socket: Socket): OnreadFields | undefined {
-  const symbols = Object.getOwnPropertySymbols(socket);
-  const [buffer, callback] = ['kBuffer', 'kBufferCb'].map((name) => symbols.find((key) => key.description === name));
-  return buffer && callback && { buffer, callback };
-}
-
-function handleOf(socket: Socket): StreamHandle | undefined {
-  return (Reflect.get(socket, '_handle') as StreamHandle | null) ?? undefined;
-}
-
-class SharedBufferReader implements StreamReader {
-  onData: ((bytes: Buffer) => void) | undefined;
-  readonly #socket: Socket;
-  #isStopped = false;
-
-  constructor(socket: Socket) {
-    this.#socket = socket;
-    // With `onread` set, a socket's own methods start reading however much data is already buffered. The generic
-    // methods keep the usual flow control, which the next owner of the socket relies on.
-    socket.read = Duplex.prototype.read.bind(socket);
-    socket.pause = Duplex.prototype.pause.bind(socket) as Socket['pause'];
-    socket.resume = (): Socket => {
-      this.#restart();
-      Duplex.prototype.resume.call(socket);
-      return socket;
-    };
-    socket._read = (size): void => {
-      if (!this.#isStopped) Socket.prototype._read.call(socket, size);
-    };
-  }
-
-  /** Handles one read. Returns whether reading may continue. */
-  deliver(bytes: Buffer): boolean {
-    const socket = this.#socket;
-    const mustQueue = socket.readableLength > 0 || (socket.isPaused() && !this.#isStopped);
-    // Another 'data' listener, such as one that inspects a request before it is forwarded, must see every byte.
-    if (this.onData === undefined || mustQueue || socket.listenerCount('data') > 1)
-      return socket.push(Buffer.from(bytes)) && !this.#isStopped;
-    this.onData(bytes);
-    return !this.#isStopped;
-  }
-
-  pause(): void {
-    const socket = this.#socket;
-    socket.pause();
-    const handle = handleOf(socket);
-    // While the stream has buffered data, its own flow control decides when to read more.
-    if (this.#isStopped || socket.readableLength > 0 || socket.destroyed || handle === undefined) return;
-    this.#isStopped = true;
-    handle.reading = false;
-    handle.readStop();
-  }
-
-  detach(): void {
-    // After `removeAllListeners('data')`, Node would restart the flow when a 'readable' listener is removed, and lose data.
-    if (this.onData !== undefined) this.#socket.off('data', this.onData);
-    this.onData = undefined;
-    this.#restart();
-  }
-
-  #restart(): void {
-    if (!this.#isStopped) return;
-    this.#isStopped = false;
-    if (!this.#socket.destroyed && !this.#socket.readableEnded) this.#socket._read(0);
-  }
 }

@@ -1,6 +1,6 @@
-import { Socket } from 'node:net';
-import { Duplex, PassThrough } from 'node:stream';
-import { TLSSocket } from 'node:tls';
+import type { Socket } from 'node:net';
+import { Duplex } from 'node:stream';
+import { getParentSocket, wrapInSocket } from '../node-internals/stream-socket.ts';
 import { BLOCK_BYTES, freeBuffer, releaseBlock, takeBlock } from './blocks.ts';
 import { encodeWebSocketFrame, MAX_WEBSOCKET_HEADER_BYTES, WEBSOCKET_OPCODE, WebSocketFrameDecoder } from './frames.ts';
 
@@ -74,7 +74,8 @@ export class WebSocketStream extends Duplex {
   /** Returns the WebSocket that a stream is, or that carries its TLS session. */
   static beneath(stream: Duplex): WebSocketStream | undefined {
     if (stream instanceof WebSocketStream) return stream;
-    return carriers.get(Reflect.get(stream, '_parent') as object);
+    const parent = getParentSocket(stream);
+    return parent && carriers.get(parent);
   }
 
   /** Reads the underlying socket with a faster reader from now on. Only the first call has an effect. */
@@ -90,18 +91,10 @@ export class WebSocketStream extends Duplex {
    * this version of Node lacks the internal class that it needs.
    */
   toSocket(): Socket {
-    const wrapper = new (streamSocketClass())(this);
+    const wrapper = wrapInSocket(this, this.#socket);
     carriers.set(wrapper, this);
     this.lendsBuffers = true;
     this.#ownsWrites = true;
-    const socket = this.#socket;
-    const { remoteAddress, remotePort, remoteFamily, localAddress, localPort, localFamily } = socket;
-    Object.assign(Reflect.get(wrapper, '_handle') as object, {
-      getpeername: reportAddress({ address: remoteAddress, port: remotePort, family: remoteFamily }),
-      getsockname: reportAddress({ address: localAddress, port: localPort, family: localFamily }),
-      ref: () => socket.ref(),
-      unref: () => socket.unref(),
-    });
     return wrapper.on('error', () => undefined);
   }
 
@@ -244,30 +237,4 @@ export class WebSocketStream extends Duplex {
     this.#flush();
     if (!this.#hasClose) this.destroy(error);
   }
-}
-
-/** Returns a function with the signature of a socket handle's `getpeername`. */
-function reportAddress(address: object): (out: object) => number {
-  return (out) => {
-    Object.assign(out, address);
-    return 0;
-  };
-}
-
-type StreamSocketClass = new (stream: Duplex) => Socket;
-let foundClass: StreamSocketClass | undefined;
-
-/** Returns JSStreamSocket, the adapter that Node puts between TLS and a plain stream. Node does not export it. */
-function streamSocketClass(): StreamSocketClass {
-  if (foundClass !== undefined) return foundClass;
-  const probe = new TLSSocket(new PassThrough());
-  const adapter: unknown = Reflect.get(Object(Reflect.get(probe, '_handle')) as object, '_parentWrap');
-  probe.destroy();
-  if (!(adapter instanceof Socket)) {
-    throw new Error(
-      `the WebSocket transport does not work on Node.js ${process.version}, which lacks the expected TLS stream adapter; use Node.js 24 or the standalone xylem executable`,
-    );
-  }
-  foundClass = adapter.constructor as StreamSocketClass;
-  return foundClass;
 }

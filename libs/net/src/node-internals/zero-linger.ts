@@ -9,31 +9,8 @@
 import { randomBytes } from 'node:crypto';
 import { readSync, writeSync } from 'node:fs';
 import { createServer, Socket } from 'node:net';
-
-/** The subset of Node's TCPWrap that this package uses. */
-export interface TcpHandle {
-  readonly fd: number;
-  close(closed?: () => void): void;
-  reset(closed: () => void): number;
-  readStop(): number;
-  getpeername(address: object): number;
-}
-
-interface IpcPipe {
-  readonly writeQueueSize: number;
-  pendingHandle?: TcpHandle | undefined;
-  onread: () => void;
-  open(fd: number): number;
-  readStart(): number;
-  unref(): void;
-  writeUtf8String(request: object, text: string, handle: TcpHandle): number;
-}
-
-interface Bindings {
-  readonly Pipe: new (type: number) => IpcPipe;
-  readonly constants: { readonly IPC: number };
-  readonly WriteWrap: new () => { oncomplete: (status: number) => void };
-}
+import { getDescriptor, getTcpHandle, loadIpcBindings } from './handles.ts';
+import type { IpcBindings, IpcPipe, TcpHandle } from './handles.ts';
 
 /**
  * Maximum number of descriptors in transit. It is far below the Unix socket's capacity, so that libuv never has to
@@ -45,7 +22,9 @@ const TOKEN_BYTES = 16;
 /** Queued sockets, each with its callback. */
 const waiting = new Map<Socket, (handle: TcpHandle) => void>();
 /** The IPC channel. It holds references to the sockets because they own the descriptors that the pipes use. */
-let channel: { readonly sender: IpcPipe; readonly bindings: Bindings; readonly owners: readonly object[] } | undefined;
+let channel:
+  | { readonly sender: IpcPipe; readonly bindings: IpcBindings; readonly owners: readonly object[] }
+  | undefined;
 let state: 'new' | 'started' | 'unavailable' = process.platform === 'linux' ? 'new' : 'unavailable';
 let inFlight = 0;
 
@@ -63,7 +42,7 @@ function sendWaiting(): void {
   for (const [socket, committed] of waiting) {
     if (channel === undefined || inFlight >= MAX_IN_FLIGHT || channel.sender.writeQueueSize > 0) return;
     waiting.delete(socket);
-    const handle = getHandle(socket);
+    const handle = getTcpHandle(socket);
     if (socket.destroyed || handle === undefined || handle.fd < 0) continue;
     const request = new channel.bindings.WriteWrap();
     request.oncomplete = (status) => (status === 0 ? undefined : onTransferDone());
@@ -109,7 +88,7 @@ function openChannel(): void {
   try {
     server.on('error', giveUp).listen({ path, exclusive: true }).unref();
     if (!server.listening) return giveUp();
-    writeSync(getHandle(client.connect(path))?.fd ?? -1, token);
+    writeSync(getDescriptor(client.connect(path)), token);
   } catch {
     giveUp();
   }
@@ -119,20 +98,19 @@ function openChannel(): void {
 function hasToken(socket: Socket, token: Buffer): boolean {
   const received = Buffer.alloc(token.length);
   try {
-    return readSync(getHandle(socket)?.fd ?? -1, received) === token.length && received.equals(token);
+    return readSync(getDescriptor(socket), received) === token.length && received.equals(token);
   } catch {
     return false;
   }
 }
 
 function joinPipes(client: Socket, accepted: Socket): NonNullable<typeof channel> {
-  const binding = Reflect.get(process, 'binding') as (name: string) => Bindings;
-  const { Pipe, constants } = binding('pipe_wrap');
-  const bindings = { Pipe, constants, WriteWrap: binding('stream_wrap').WriteWrap };
+  const bindings = loadIpcBindings();
+  if (bindings === undefined) throw new Error('the IPC bindings are missing');
   const pipeOn = (socket: Socket): IpcPipe => {
-    const pipe = new Pipe(constants.IPC);
+    const pipe = new bindings.Pipe(bindings.constants.IPC);
     pipe.unref();
-    if (pipe.open(getHandle(socket)?.fd ?? -1) !== 0) throw new Error('cannot open the Unix socket for IPC');
+    if (pipe.open(getDescriptor(socket)) !== 0) throw new Error('cannot open the Unix socket for IPC');
     return pipe;
   };
   const [sender, receiver] = [pipeOn(client), pipeOn(accepted)];
@@ -145,8 +123,4 @@ function joinPipes(client: Socket, accepted: Socket): NonNullable<typeof channel
   };
   receiver.readStart();
   return { sender, bindings, owners: [client, accepted, receiver] };
-}
-
-function getHandle(socket: Socket): TcpHandle | undefined {
-  return (Reflect.get(socket, '_handle') as TcpHandle | null) ?? undefined;
 }

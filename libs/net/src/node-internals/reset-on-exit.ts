@@ -1,8 +1,8 @@
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
+import type { TcpHandle } from './handles.ts';
 import { setZeroLinger } from './zero-linger.ts';
-import type { TcpHandle } from './zero-linger.ts';
 
 /** Time allowed for the peer to acknowledge the last bytes before the socket is reset. */
 const CLOSE_TIMEOUT_MS = 300_000;

@@ -9,14 +9,8 @@
  */
 import { readSync } from 'node:fs';
 import type { Socket } from 'node:net';
-import { TLS_RECORD_BYTES } from '@xylem/net';
-
-/** The parts of Node's internal TLS handle that this file uses. */
-interface TlsHandle {
-  /** The transport beneath the TLS layer. */
-  readonly _parent?: { readonly fd?: number };
-  receive?(ciphertext: Buffer): void;
-}
+import { TLS_RECORD_BYTES } from '../websocket/stream.ts';
+import { getTlsHandle } from './handles.ts';
 
 const READ_AHEAD_BYTES = 262_144;
 /** Maximum number of reads per socket and event loop tick, so that one transfer does not delay the others. */
@@ -44,15 +38,17 @@ export class TlsReadAhead {
     if (this.#bytesUntilRead > 0 || bytes < TLS_RECORD_BYTES || this.#readsInTick === MAX_READS_PER_TICK) return;
     const socket = this.#socket;
     if (socket.isPaused() || socket.readableLength > 0 || socket.destroyed) return;
-    const handle = handleOf(socket);
-    const descriptor = descriptorOf(handle);
+    const handle = getTlsHandle(socket);
+    // For TLS inside TLS, the descriptor would yield the bytes of the outer session. Windows exposes no descriptor.
+    if (handle?._parent?.constructor.name !== 'TCP') return;
+    const descriptor = handle._parent.fd ?? -1;
     if (descriptor < 0) return;
     this.#bytesUntilRead = READ_AHEAD_BYTES - TLS_RECORD_BYTES;
     if (this.#readsInTick === 0) setImmediate(() => (this.#readsInTick = 0));
     this.#readsInTick += 1;
     ciphertext ??= Buffer.allocUnsafeSlow(READ_AHEAD_BYTES);
     const length = readAvailable(descriptor, ciphertext);
-    if (length > 0) handle?.receive?.(ciphertext.subarray(0, length));
+    if (length > 0) handle.receive(ciphertext.subarray(0, length));
   }
 }
 
@@ -63,18 +59,4 @@ function readAvailable(descriptor: number, buffer: Buffer): number {
   } catch {
     return 0;
   }
-}
-
-function handleOf(socket: Socket): TlsHandle | undefined {
-  return (Reflect.get(socket, '_handle') as TlsHandle | null) ?? undefined;
-}
-
-/**
- * Returns -1 on Windows, which exposes no descriptor, and if the transport is not TCP. For TLS inside TLS, the descriptor
- * would yield the bytes of the outer session.
- */
-function descriptorOf(handle: TlsHandle | undefined): number {
-  const transport = handle?._parent;
-  if (handle?.receive === undefined || transport?.constructor.name !== 'TCP') return -1;
-  return transport.fd ?? -1;
 }

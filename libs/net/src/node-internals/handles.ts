@@ -1,0 +1,90 @@
+/** Node's private types. Each accessor returns undefined if the socket is closed or Node lacks what the type declares. */
+import type { Socket } from 'node:net';
+
+/** Node's TCPWrap. */
+export interface TcpHandle {
+  readonly fd: number;
+  close(closed?: () => void): void;
+  reset(closed: () => void): number;
+  readStop(): number;
+  getpeername(address: object): number;
+}
+
+/** The handle of any socket. */
+interface StreamHandle {
+  reading: boolean;
+  readStop(): number;
+  useUserBuffer(buffer: Buffer): void;
+}
+
+/** Node's TLSWrap. */
+interface TlsHandle {
+  /** The transport beneath the TLS layer. */
+  readonly _parent?: { readonly fd?: number };
+  receive(ciphertext: Buffer): void;
+}
+
+/** Node's PipeWrap in IPC mode. */
+export interface IpcPipe {
+  readonly writeQueueSize: number;
+  pendingHandle?: TcpHandle | undefined;
+  onread: () => void;
+  open(fd: number): number;
+  readStart(): number;
+  unref(): void;
+  writeUtf8String(request: object, text: string, handle: TcpHandle): number;
+}
+
+/** The native classes behind `child_process` IPC. */
+export interface IpcBindings {
+  readonly Pipe: new (type: number) => IpcPipe;
+  readonly constants: { readonly IPC: number };
+  readonly WriteWrap: new () => { oncomplete: (status: number) => void };
+}
+
+/** The keys of the socket fields behind the `onread` option. */
+export interface OnreadFields {
+  readonly buffer: symbol;
+  readonly callback: symbol;
+}
+
+/** Reads a field of any value. */
+export function inner(owner: unknown, field: string): unknown {
+  return Reflect.get(Object(owner) as object, field);
+}
+
+function withMethods<Type>(value: unknown, ...methods: readonly (keyof Type & string)[]): Type | undefined {
+  return methods.every((name) => typeof inner(value, name) === 'function') ? (value as Type) : undefined;
+}
+
+export function getTcpHandle(socket: Socket): TcpHandle | undefined {
+  return withMethods<TcpHandle>(inner(socket, '_handle'), 'close', 'reset', 'readStop', 'getpeername');
+}
+
+export function getStreamHandle(socket: Socket): StreamHandle | undefined {
+  return withMethods<StreamHandle>(inner(socket, '_handle'), 'readStop', 'useUserBuffer');
+}
+
+export function getTlsHandle(socket: Socket): TlsHandle | undefined {
+  return withMethods<TlsHandle>(inner(socket, '_handle'), 'receive');
+}
+
+/** Returns -1 if the socket has no descriptor, as on Windows. */
+export function getDescriptor(socket: Socket): number {
+  const descriptor = inner(inner(socket, '_handle'), 'fd');
+  return typeof descriptor === 'number' ? descriptor : -1;
+}
+
+export function findOnreadFields(socket: Socket): OnreadFields | undefined {
+  const symbols = Object.getOwnPropertySymbols(socket);
+  const [buffer, callback] = ['kBuffer', 'kBufferCb'].map((name) => symbols.find((key) => key.description === name));
+  return buffer && callback && { buffer, callback };
+}
+
+/** Throws if Node no longer gives access to its bindings. */
+export function loadIpcBindings(): IpcBindings | undefined {
+  const binding = inner(process, 'binding') as (name: string) => Partial<IpcBindings>;
+  const [{ Pipe, constants }, { WriteWrap }] = [binding('pipe_wrap'), binding('stream_wrap')];
+  const pipe = withMethods<IpcPipe>(Pipe?.prototype, 'open', 'readStart', 'unref', 'writeUtf8String');
+  return pipe && Pipe && constants && WriteWrap && { Pipe, constants, WriteWrap };
+}

@@ -1,0 +1,10 @@
+/**
+ * The only place that uses private interfaces of Node. docs/internals/private-interfaces.md says what each use gains
+ * and what happens without it.
+ */
+export { resetOnExit, waitForSocketDelivery } from './reset-on-exit.ts';
+export { readIntoSharedBuffer } from './shared-reader.ts';
+export type { StreamReader } from './shared-reader.ts';
+export { interceptWrites, writeLargeChunksSeparately } from './socket-writes.ts';
+export type { WriteCallback } from './socket-writes.ts';
+export { TlsReadAhead } from './tls-read-ahead.ts';
