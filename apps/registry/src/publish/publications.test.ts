@@ -38,6 +38,23 @@ test('A103: revoking an API key removes what its account has published, and rota
   assert.equal(await countStored('ci'), 0);
 });
 
+test('a publication beyond the limit is refused, and the user stays valid', async (t) => {
+  const { send, putUser, logIn, findUser, countStored } = await openBench(t);
+  await putUser('alice');
+  const { certificate: cert, trust: ca, key } = await logIn('alice');
+  const publishAt = (port: number) => {
+    const request = JSON.stringify({ at: String(port), to: 'web.berlin:80' });
+    return send(PUBLISH_PATH, signRequest(PUBLISH_PATH, { ca, cert, key: key.reveal() }, request));
+  };
+  for (let port = 20_000; port < 20_032; port++) await eventually(async () => (await publishAt(port)).status === 200);
+  const refusal = await publishAt(20_032);
+  assert.equal((await findUser('alice'))?.name, 'alice');
+  assert.equal(refusal.status, 400);
+  assert.match(JSON.stringify(refusal), /32 ports and host names.*xylem publish rm/);
+  assert.equal(await countStored('alice'), 32);
+  assert.equal((await publishAt(20_000)).status, 200, 'an existing publication can still be changed');
+});
+
 test('a publication that an older registry has only blocked with a revocation is removed', async (t) => {
   const { store, putUser, logIn, publish, countStored } = await openBench(t);
   await putUser('alice');

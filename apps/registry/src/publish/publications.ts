@@ -10,6 +10,7 @@ import type { PolicyQuery, PublishLocation } from '@xylem/policy';
 import type { PublishResponse, PublishRequest } from '@xylem/api';
 import { formatTarget, isUdp, parsePort, formatPort, parseTarget } from '@xylem/base';
 import { RegistryRequestError, notFoundError } from '../errors.ts';
+import { MAX_PUBLISHED } from '../users/user-record.ts';
 import type { PublicationRecord } from '../users/user-record.ts';
 import type { ActivePolicy, UserPublication } from '../policy/active-policy.ts';
 import type { UserDirectory } from '../users/user-directory.ts';
@@ -87,10 +88,12 @@ export class PublicationService {
     this.#check(user, at, places, port);
     // Even if this replica's clock is slow, no revocation from before the login may cover the publication.
     const published = { at, leaf, node, port, sinceMs: Math.max(Date.now(), issuedAtMs) };
-    const add = (own: readonly PublicationRecord[]): PublicationRecord[] => [
-      ...own.filter((publication) => publication.at !== at),
-      published,
-    ];
+    const add = (own: readonly PublicationRecord[]): PublicationRecord[] => {
+      const others = own.filter((publication) => publication.at !== at);
+      if (others.length < MAX_PUBLISHED) return [...others, published];
+      const problem = `you have already published ${MAX_PUBLISHED} ports and host names, which is the limit`;
+      throw new RegistryRequestError('invalid', problem, 'remove one with: xylem publish rm');
+    };
     await this.#deps.users.changePublished(user, `user/${user}`, at, add, issuedAtMs);
     await this.#deps.activePolicy.until((rules) => rules.published.get(at)?.sinceMs === published.sinceMs);
     return at;

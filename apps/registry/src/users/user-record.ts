@@ -13,6 +13,8 @@ import { jsonDecoder } from '../store/collection.ts';
 const ENCODED_GROUP = 'b64:';
 /** The longest group name whose encoded form is a valid 0.2 group name. */
 export const MAX_ENCODED_GROUP_BYTES = 93;
+/** Every release treats a user record with more publications as invalid. */
+export const MAX_PUBLISHED = 32;
 
 /** Placeholder for the password hash until the user has chosen a password. No password matches it. */
 export const UNUSABLE_HASH = '!';
@@ -94,7 +96,7 @@ const userRecord = z.object({
   /** Creation time. Absent if the user was created by an older registry or through single sign-on. */
   createdAtMs: instant.optional(),
   passkeys: z.array(passkey).max(16).default([]),
-  published: z.array(published).max(32).default([]),
+  published: z.array(published).max(MAX_PUBLISHED).default([]),
   disabled: z.boolean(),
   changedBy: text.max(256),
   changedAtMs: instant,
