@@ -10,7 +10,7 @@ import type { Labelled, State } from '../oracle/state.ts';
 import { WITHOUT_FACTOR, WITH_FACTOR } from '../oracle/steps.ts';
 import type { Action, Actions } from '../oracle/steps.ts';
 import { keysOf } from '../oracle/world.ts';
-import { refused } from './channel.ts';
+import { pollUntil, refused } from './channel.ts';
 import type { Observation } from './channel.ts';
 import { BRIEF_MS, WORKLOAD_RULE } from './deployment.ts';
 import type { ModelDeployment } from './deployment.ts';
@@ -215,6 +215,7 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
     await programs.run('restore', ...flags, join(directory, 'model.backup'));
     people.discardRecoveryCodes();
     await deployment.startRegistry(false);
+    if (noReplay) await pollUntil('the keeper to log in again', () => people.logIn(KEEPER, KEEPER, false));
   },
   /** The run closes every connection that the oracle has forgotten. */
   close: () => Promise.resolve(),
