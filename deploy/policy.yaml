@@ -3,5 +3,5 @@ admins: [demo]
 rules:
   - name: demo-user
     allow: [demo]
-    leaves: [berlin, tokyo]
+    sites: [berlin, tokyo]
     nodes: ['*:22,80']

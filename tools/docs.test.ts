@@ -48,6 +48,12 @@ test('every section of a page that a file names exists', () => {
   }
 });
 
+test('an old release is named by its version, not by its store format', () => {
+  const byFormat = /\bformat [12] (?:agent|cli\b|client|component|registr|release|root prox|service)/i;
+  const files = listFiles(ROOT).filter((file) => byFormat.test(read(file).replaceAll(/\s+/g, ' ')));
+  assert.deepEqual(files, [], 'write 0.1, 0.2 or 0.3; see docs/reference/compatibility.md');
+});
+
 test('the audit event reference lists exactly the event kinds that exist', () => {
   const kinds = read('libs/audit/src/types.ts').matchAll(/^ {2}\| '([a-z.-]+)'/gm);
   const page = read('docs/reference/audit-events.md');

@@ -96,7 +96,7 @@ async function convertAll(records: RegistryStore, convert: RecordConversion): Pr
     }
   }
   throw new OperatingError(
-    'cannot migrate the store from format 1: its records keep changing; stop all format 1 registries',
+    'cannot migrate the store from format 1: its records keep changing; stop all registries of 0.1',
   );
 }
 
