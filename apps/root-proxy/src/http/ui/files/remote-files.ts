@@ -13,7 +13,8 @@ const MAX_ENTRIES = 10_000;
  */
 const NO_NAME = 1_000;
 /** Maximum name and path lengths, as on Linux. SFTP itself allows 256 KiB for each. */
-const [LONGEST_NAME, LONGEST_PATH] = [255, 4_096];
+const LONGEST_NAME = 255;
+const LONGEST_PATH = 4_096;
 const PIECE_BYTES = 65_536;
 /**
  * Maximum concurrent SFTP requests per transfer. They fill the 2 MiB window of an SSH channel, which allows 40 MB/s at
