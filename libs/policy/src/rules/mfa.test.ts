@@ -77,5 +77,5 @@ test('every valid rule with mfa can be encoded, although the marker takes one en
     return `rules: [{ name: db, allow: [alice], leaves: [${leaves.join(', ')}], nodes: [db], mfa: 1h }]`;
   };
   assert.ok(readCanonicalPolicy(canonicalPolicy(encodeMfaRules(parse(yaml(255))))));
-  assert.throws(() => parse(yaml(256)), /has more than 255 leaves/);
+  assert.throws(() => parse(yaml(256)), /has more than 255 sites/);
 });
