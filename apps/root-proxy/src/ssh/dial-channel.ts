@@ -1,12 +1,12 @@
 import { addAbortListener } from 'node:events';
 import { PassThrough } from 'node:stream';
 import type { Duplex } from 'node:stream';
-import type { Connection, ServerChannel } from 'ssh2';
+import type { Connection } from 'ssh2';
 import { InProcessEndpoint } from '../routing/in-process.ts';
 import type { OpenConnection } from '../routing/open-connection.ts';
+import { allowHalfOpen, withBackpressure } from './ssh2-internals/server-channel.ts';
 import type { SshTransport } from './transport.ts';
 
-const MAX_UNSENT_BYTES = 1_048_576;
 /** The originator port that OpenSSH reports for `-W` and `-J`, which have no socket. */
 const STDIO_PORT = 65_535;
 
@@ -45,27 +45,4 @@ export function forwardToDial(
   );
   const listener = addAbortListener(gone, () => carried.abort('peer-reset', 'the SSH client disconnected'));
   return carried.closed.then(() => listener[Symbol.dispose]());
-}
-
-/**
- * Pauses writes to a channel while the client's socket is full. ssh2 itself applies only the client's window, which may
- * be gigabytes.
- */
-function withBackpressure(channel: ServerChannel, socket: Duplex): ServerChannel {
-  // Each channel may add a listener.
-  socket.setMaxListeners(0);
-  const write = channel._write.bind(channel);
-  channel._write = (chunk: Buffer, encoding, done) => {
-    if (socket.writableLength > MAX_UNSENT_BYTES) socket.once('drain', () => write(chunk, encoding, done));
-    else write(chunk, encoding, done);
-  };
-  return channel;
-}
-
-/**
- * Makes `end` send only EOF. By default ssh2 also closes the channel, which discards data that the client still sends.
- */
-function allowHalfOpen(channel: ServerChannel): ServerChannel {
-  channel.removeAllListeners('prefinish').removeAllListeners('finish');
-  return channel.once('finish', () => channel.eof());
 }

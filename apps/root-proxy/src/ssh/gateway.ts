@@ -9,7 +9,7 @@ import type { IncomingConnection } from '../net/tcp-listener.ts';
 import { SshClientConnection } from './client-connection.ts';
 import type { SshClientConnectionDeps } from './client-connection.ts';
 import { skipRepeatedGreeting, SSH_IDENTIFICATION } from './greeting.ts';
-import { limitSshPeer, NO_COMPRESSION } from './limits.ts';
+import { limitSshPeer, NO_COMPRESSION } from './ssh2-internals/limits.ts';
 import { SSH_SOFTWARE_VERSION, SshTransport } from './transport.ts';
 
 export interface SshGatewayDeps extends Pick<

@@ -2,6 +2,7 @@
 import type { NodeChallenge } from '@xylem/web';
 import type { AnyAuthMethod, Client, NextAuthHandler, ParsedKey } from 'ssh2';
 import { SshMessage, SshMessageReader } from './messages.ts';
+import { sendNewPassword } from './ssh2-internals/requests.ts';
 import type { SshTransport } from './transport.ts';
 
 /**
@@ -32,12 +33,6 @@ export interface NodeAuthenticatorDeps {
   readonly dialogue: LoginDialogue;
   /** Called when the node rejects something that the user entered. */
   readonly onRejected: () => void;
-}
-
-/** Private ssh2 internals, as of version 2.0. */
-interface Protocol {
-  authPassword(username: string, password: string, newPassword: string): void;
-  readonly _authsQueue: string[];
 }
 
 const KEYBOARD = 'keyboard-interactive';
@@ -222,12 +217,7 @@ export class NodeAuthenticator {
     for (let tries = 0; tries < MAX_TRIES; tries += 1) {
       const [password, repeated] = (await this.#ask(prompt, ['New password: ', 'Retype new password: '])) ?? [];
       if (password === undefined || password === '') break;
-      if (password === repeated) {
-        // ssh2's own callback would send the old password from its configuration, and count the request twice.
-        const protocol = Reflect.get(client, '_protocol') as Protocol;
-        protocol._authsQueue.shift();
-        return protocol.authPassword(this.#deps.login, this.#password ?? '', password);
-      }
+      if (password === repeated) return sendNewPassword(client, this.#deps.login, this.#password ?? '', password);
       this.#problem = 'The passwords do not match.';
     }
     this.#cancel();

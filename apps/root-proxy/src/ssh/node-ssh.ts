@@ -15,10 +15,11 @@ import type { RecordingStore, TerminalDimensions } from '../recordings/recording
 import type { DialAuthorizer } from '../auth/authorizer.ts';
 import { checkSecondFactor } from '../auth/mfa-check.ts';
 import type { SshUserCredential, SshCredentialProvider } from '../auth/ssh-credentials.ts';
-import { certifiedKey } from './certificate.ts';
 import { ForwardAuthorizer } from './forwarding.ts';
 import type { ForwardAuthorizerDeps } from './forwarding.ts';
-import { ignoreRefusedEnvironment, limitSshPeer, NO_COMPRESSION } from './limits.ts';
+import { certifiedKey } from './ssh2-internals/certificate.ts';
+import { limitSshPeer, NO_COMPRESSION } from './ssh2-internals/limits.ts';
+import { ignoreRefusedEnvironment } from './ssh2-internals/requests.ts';
 import { NodeAuthenticator } from './node-authentication.ts';
 import type { LoginDialogue } from './node-authentication.ts';
 import { SSH_SOFTWARE_VERSION, SshTransport } from './transport.ts';

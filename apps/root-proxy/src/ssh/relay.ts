@@ -7,6 +7,7 @@ import { OpenFailure, readChannelOpen, SshMessage, SshMessageReader } from './me
 import type { ChannelOpen } from './messages.ts';
 import type { NodeLogin } from './node-ssh.ts';
 import { failingSessionHooks, sessionHooks } from './session.ts';
+import { expectGlobalReply } from './ssh2-internals/requests.ts';
 import { closeWhenStalled } from './stalled.ts';
 import type { SshTransport } from './transport.ts';
 
@@ -30,9 +31,6 @@ interface Entry {
   /** Undefined for a session. */
   readonly forward: SshForward | undefined;
 }
-
-/** Private ssh2 state: the callbacks of unanswered global requests, including its own keepalives. */
-type ReplyCallbacks = ((failed: unknown, data?: Buffer | null) => void)[];
 
 /**
  * The first number for relayed channels. ssh2 numbers its own channels (the dials) from 0, so the two never collide.
@@ -231,8 +229,8 @@ export class SshRelay {
     const reply: { data: Buffer | false | undefined } = { data: node === undefined ? false : undefined };
     if (this.#replies.push(reply) > MAX_PENDING_REQUESTS) throw new Error('too many requests');
     if (node === undefined) return this.#sendReplies();
-    (Reflect.get(node.client, '_callbacks') as ReplyCallbacks).push((failed, data) => {
-      reply.data = failed === false && (data ?? Buffer.alloc(0));
+    expectGlobalReply(node.client, (data) => {
+      reply.data = data;
       this.#sendReplies();
     });
   }

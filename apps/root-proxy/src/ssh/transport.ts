@@ -2,24 +2,7 @@ import type { Duplex } from 'node:stream';
 import type { Client, Connection } from 'ssh2';
 import { encodeSshMessage, SshMessage } from './messages.ts';
 import type { SshField } from './messages.ts';
-
-/** Private ssh2 internals, as of version 2.0. */
-interface Protocol {
-  /** Handles a decrypted message. Each key exchange copies this field. */
-  _onPayload: (payload: Buffer) => unknown;
-  _onHandshakeComplete: (negotiated: unknown) => void;
-  /** Resets the keepalive timer. */
-  readonly _onPacket: () => void;
-  /** Set during a key exchange, when messages must wait in `_queue`. */
-  readonly _kexinit: unknown;
-  _queue: Buffer[] | undefined;
-  /** Undefined once the connection has ended. */
-  readonly _destruct: unknown;
-  readonly _kex: { remoteExtInfoEnabled: boolean };
-  readonly _remoteIdentRaw: Buffer | undefined;
-  readonly _cipher: { encrypt(packet: Buffer): void };
-  readonly _packetRW: { readonly write: { readonly allocStart: number; alloc(bytes: number): Buffer } };
-}
+import { Ssh2Payloads } from './ssh2-internals/payloads.ts';
 
 /**
  * The software version that the root proxy announces. OpenSSH reports a closed pipe, as in `ssh node yes | head -1`,
@@ -39,8 +22,7 @@ export class SshTransport {
    * connection.
    */
   onMessage: (payload: Buffer) => boolean = () => false;
-  readonly #protocol: Protocol;
-  readonly #deliver: (payload: Buffer) => unknown;
+  readonly #payloads: Ssh2Payloads;
   /** Messages that are queued until the promise passed to `holdUntil` settles. */
   #held: Buffer[] | undefined;
   #pauses = 0;
@@ -50,17 +32,11 @@ export class SshTransport {
   /** @param peer A connection whose first key exchange has not finished. */
   constructor(peer: Client | Connection, stream: Duplex) {
     this.stream = stream;
-    const protocol = Reflect.get(peer, '_protocol') as Protocol;
-    this.#protocol = protocol;
-    this.#deliver = protocol._onPayload;
-    protocol._onPayload = (payload) => {
-      protocol._onPacket();
-      return this.#receive(payload);
-    };
+    this.#payloads = new Ssh2Payloads(peer, (payload) => this.#receive(payload));
   }
 
   get isOpenSsh(): boolean {
-    return this.#protocol._remoteIdentRaw?.includes('-OpenSSH') === true;
+    return this.#payloads.remoteIdentification?.includes('-OpenSSH') === true;
   }
 
   send(type: number, ...fields: readonly SshField[]): void {
@@ -69,17 +45,7 @@ export class SshTransport {
 
   /** Sends an encoded message. It does nothing if the connection has ended. */
   sendPayload(payload: Buffer): void {
-    const protocol = this.#protocol;
-    if (protocol._destruct === undefined) return;
-    const { write } = protocol._packetRW;
-    if (protocol._kexinit === undefined) {
-      const packet = write.alloc(payload.length);
-      packet.set(payload, write.allocStart);
-      protocol._cipher.encrypt(packet);
-    } else {
-      (protocol._queue ??= []).push(payload);
-    }
-    this.#applyBackpressure();
+    if (this.#payloads.send(payload)) this.#applyBackpressure();
   }
 
   /** Ends the connection with a description that clients print. ssh2's own `end` sends none. */
@@ -91,7 +57,7 @@ export class SshTransport {
 
   /** Passes a message to ssh2 that `onMessage` consumed earlier. */
   deliver(payload: Buffer): void {
-    this.#deliver(payload);
+    this.#payloads.deliver(payload);
   }
 
   /** Stops reading from `source` while more than `maxBytes` wait to be sent on this transport. */
@@ -117,14 +83,7 @@ export class SshTransport {
 
   /** Replaces the signature algorithms that ssh2's server announces after the first key exchange (RFC 8308, 3.1). */
   announceSignatureAlgorithms(algorithms: readonly string[]): void {
-    const protocol = this.#protocol;
-    const complete = protocol._onHandshakeComplete;
-    protocol._onHandshakeComplete = (negotiated) => {
-      protocol._onHandshakeComplete = complete;
-      if (protocol._kex.remoteExtInfoEnabled) this.send(SshMessage.EXT_INFO, 1, 'server-sig-algs', algorithms.join());
-      protocol._kex.remoteExtInfoEnabled = false;
-      complete(negotiated);
-    };
+    this.#payloads.replaceExtensionInfo(() => this.send(SshMessage.EXT_INFO, 1, 'server-sig-algs', algorithms.join()));
   }
 
   /** Handles one message. Returns the result of ssh2's handler, which tells ssh2's parser whether to stop. */
@@ -139,7 +98,7 @@ export class SshTransport {
       this.stream.destroy();
       return undefined;
     }
-    return this.#deliver(payload);
+    return this.#payloads.deliver(payload);
   }
 
   #applyBackpressure(): void {

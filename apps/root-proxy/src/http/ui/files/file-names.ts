@@ -7,13 +7,7 @@ import { isUtf8 } from 'node:buffer';
 import { sshString } from '@xylem/pki';
 import type { SFTPWrapper } from 'ssh2';
 import { SshMessageReader } from '../../../ssh/messages.ts';
-
-/** Private ssh2 internals, as of version 2.0. */
-interface SftpInternals {
-  push: (data: Buffer | null) => void;
-  _protocol: { channelData: (channel: number, data: Buffer) => void };
-  readonly outgoing: { readonly id: number; readonly packetSize: number; window: number };
-}
+import { filterSftpData } from '../../../ssh/ssh2-internals/sftp.ts';
 
 const ESCAPE_BASE = 0xef00;
 const ESCAPES = /([\uef80-\uefff])/;
@@ -71,26 +65,15 @@ export function encodeFileName(name: string): Buffer {
 
 /** Converts the names in all further requests and responses. No packet may be in transit when it is called. */
 export function escapeFileNames(sftp: SFTPWrapper): void {
-  const internals = sftp as SFTPWrapper & SftpInternals;
-  const { _protocol: protocol, outgoing } = internals;
-  const push = internals.push.bind(sftp);
-  const receive = rewritePackets(new Set([PACKET.name]), decodeNames, push);
-  internals.push = (data) => (data === null ? push(null) : receive(data));
-  const encode = (packet: Buffer): Buffer => {
-    const encoded = encodePaths(packet);
-    // ssh2 subtracted the original packet's length from the channel window, so add back the bytes that are not sent.
-    outgoing.window += packet.length - encoded.length;
-    return encoded;
-  };
-  const send = rewritePackets(PATH_REQUESTS, encode, (data) => {
-    for (let at = 0; at < data.length; at += outgoing.packetSize)
-      protocol.channelData(outgoing.id, data.subarray(at, at + outgoing.packetSize));
-  });
-  internals._protocol = new Proxy(protocol, {
-    get(target, key): unknown {
-      if (key === 'channelData') return (_channel: number, data: Buffer) => send(data);
-      const member: unknown = Reflect.get(target, key);
-      return typeof member === 'function' ? member.bind(target) : member;
+  filterSftpData(sftp, {
+    incoming: (emit) => rewritePackets(new Set([PACKET.name]), decodeNames, emit),
+    outgoing: (emit, creditWindow) => {
+      const encode = (packet: Buffer): Buffer => {
+        const encoded = encodePaths(packet);
+        creditWindow(packet.length - encoded.length);
+        return encoded;
+      };
+      return rewritePackets(PATH_REQUESTS, encode, emit);
     },
   });
 }

@@ -1,7 +1,9 @@
-/** Resource limits and bug workarounds for ssh2. They rely on private fields of ssh2 2.0. */
-import type { Duplex, Readable } from 'node:stream';
+/** Resource limits that ssh2 lacks. */
+import type { Duplex } from 'node:stream';
 import type { Client, CompressionAlgorithm, Connection } from 'ssh2';
-import { MIN_SSH_PACKET_BYTES } from './messages.ts';
+import { MIN_SSH_PACKET_BYTES } from '../messages.ts';
+import { getChannelManager, getProtocol } from './fields.ts';
+import type { Channel } from './fields.ts';
 
 /**
  * Disables compression, with which ssh2 throws on every packet sent to a disconnected peer. SshTransport also requires
@@ -16,25 +18,6 @@ const MAX_UNSENT_BYTES = 32 * MIB;
 const MAX_UNREAD_BYTES = 8 * MIB;
 const POLL_MS = 250;
 
-type Handler = (protocol: unknown, channel: { readonly packetSize: number }) => void;
-type DataHandler = (protocol: unknown, id: number, data: Buffer, type?: number) => void;
-
-interface Protocol {
-  readonly _handlers: Record<'CHANNEL_OPEN' | 'CHANNEL_OPEN_CONFIRMATION', Handler> &
-    Record<'CHANNEL_DATA' | 'CHANNEL_EXTENDED_DATA', DataHandler>;
-  /** Packets that are queued during a key exchange. */
-  readonly _queue?: readonly Buffer[];
-}
-
-interface Channel {
-  readonly readableLength?: number;
-  readonly incoming?: { readonly window: number };
-  readonly outgoing?: { readonly id: number };
-  /** Callbacks of the requests that wait for a reply. */
-  readonly _callbacks?: ((failed: boolean) => void)[];
-  readonly stderr?: Partial<Readable>;
-}
-
 /**
  * Disconnects a peer that requests tiny packets, exceeds a window or lets data accumulate. ssh2 loops forever on a
  * packet size of 0, and silently discards data beyond its window.
@@ -42,7 +25,7 @@ interface Channel {
  * @param peer A server connection, or a client that has started connecting.
  */
 export function limitSshPeer(peer: Client | Connection, stream: Duplex): void {
-  const protocol = Reflect.get(peer, '_protocol') as Protocol;
+  const protocol = getProtocol(peer);
   for (const message of ['CHANNEL_OPEN', 'CHANNEL_OPEN_CONFIRMATION'] as const) {
     const handle = protocol._handlers[message];
     protocol._handlers[message] = (own, channel) => {
@@ -50,7 +33,7 @@ export function limitSshPeer(peer: Client | Connection, stream: Duplex): void {
       else handle(own, channel);
     };
   }
-  const manager = Reflect.get(peer, '_chanMgr') as { readonly _channels: Record<number, Channel | undefined> };
+  const manager = getChannelManager(peer);
   for (const message of ['CHANNEL_DATA', 'CHANNEL_EXTENDED_DATA'] as const) {
     const handle = protocol._handlers[message];
     protocol._handlers[message] = (own, id, data, type) => {
@@ -69,20 +52,4 @@ export function limitSshPeer(peer: Client | Connection, stream: Duplex): void {
 function isOverrun(channel: Channel | undefined): boolean {
   const { readableLength = 0, stderr } = channel ?? {};
   return Math.max(readableLength, stderr?.readableLength ?? 0) > MAX_UNREAD_BYTES;
-}
-
-/**
- * Makes the `env` option of `shell` and `exec` send its variables without asking for replies, as OpenSSH does. ssh2 2.0
- * fails the whole session if the server refuses a variable. The option must not be empty, or ssh2 waits forever.
- */
-export function ignoreRefusedEnvironment(client: Client): void {
-  const protocol = Reflect.get(client, '_protocol') as { env(id: number, ...fields: unknown[]): void };
-  const manager = Reflect.get(client, '_chanMgr') as { readonly _channels: Record<number, Channel | undefined> };
-  const send = protocol.env.bind(protocol);
-  protocol.env = (id, name, value) => {
-    send(id, name, value, false);
-    const channel = Object.values(manager._channels).find((one) => one?.outgoing?.id === id);
-    const done = channel?._callbacks?.shift();
-    queueMicrotask(() => done?.(false));
-  };
 }

@@ -2,17 +2,7 @@ import { sign } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { sshString } from '@xylem/pki';
 import type { Client, ParsedKey } from 'ssh2';
-
-/** Private ssh2 internals, as of version 2.0. */
-interface Protocol {
-  authPK(username: string, key: ParsedKey, algorithm?: string, signs?: unknown): void;
-  readonly _kex: { readonly sessionID: Buffer };
-  readonly _authsQueue: string[];
-  readonly _cipher: { encrypt(packet: Buffer): void };
-  readonly _packetRW: {
-    readonly write: { readonly allocStart: number; alloc(bytes: number): Buffer; finalize(packet: Buffer): Buffer };
-  };
-}
+import { getProtocol } from './fields.ts';
 
 const PLAIN = 'ecdsa-sha2-nistp256';
 const CERTIFIED = 'ecdsa-sha2-nistp256-cert-v01@openssh.com';
@@ -31,7 +21,7 @@ export async function certifiedKey(client: Client, key: KeyObject, certificate: 
   const certified = ssh2.default.utils.parseKey(key.export({ type: 'sec1', format: 'pem' }));
   if (certified instanceof Error) throw certified;
   Object.assign(certified, { type: CERTIFIED, getPublicSSH: () => certificate });
-  const protocol = Reflect.get(client, '_protocol') as Protocol;
+  const protocol = getProtocol(client);
   const original = protocol.authPK.bind(protocol);
   protocol.authPK = (username, used, algorithm, signs) => {
     if (used !== certified || signs === undefined) return original(username, used, algorithm, signs);
