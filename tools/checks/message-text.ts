@@ -2,7 +2,7 @@
 import ts from 'typescript';
 
 import type { Problem } from './check.ts';
-import { isCode, isTestCode } from './workspace.ts';
+import { isProductCode } from './workspace.ts';
 
 /** The files that may match text, each with the author of that text: another program or an earlier release. */
 const TEXT_MATCHERS: ReadonlyMap<string, string> = new Map([
@@ -22,7 +22,6 @@ const TEXT_MATCHERS: ReadonlyMap<string, string> = new Map([
   ['libs/store/src/etcd/requests.ts', 'grpc-js'],
 ]);
 
-const PRODUCT = /^(?:apps|libs)\/(?!(?:bench|demo|e2e|harness|sim|simulator|testkit|wire)\/)/;
 /** Names of the variables, properties and functions that hold or return a message. */
 const MESSAGE_NAME = /^(?:message|details?|problem|why|warning|remedy|hint|reason)$|[a-z](?:Message|Detail)$/;
 const SEARCHES = new Set(['includes', 'startsWith', 'endsWith', 'indexOf', 'match', 'search']);
@@ -34,7 +33,7 @@ const CONSTANT = /^[A-Z][A-Z0-9_]+$/;
 
 /** Checks one file. The check goes by names and literals, not by types, so it cannot find every case. */
 export function findMessageTextProblems(file: string, text: string): readonly Problem[] {
-  if (!PRODUCT.test(file) || !isCode(file) || isTestCode(file)) return [];
+  if (!isProductCode(file)) return [];
   const source = ts.createSourceFile(file, text, ts.ScriptTarget.Latest);
   const lines = new Set<number>();
   const visit = (node: ts.Node): void => {

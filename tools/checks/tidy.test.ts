@@ -37,6 +37,20 @@ const VIOLATIONS: readonly ViolationCase[] = [
     reported: /:1: a cast through unknown/,
   },
   ...Object.entries({
+    'a private field': 'socket._handle.readStop()',
+    'a private field that is named in a string': "Reflect.get(client, '_protocol')",
+    'a private field in brackets': "client['_protocol']",
+    'a destructured private field': '({ _parent: parent }) => parent',
+    "Node's native bindings": "Reflect.get(process, 'binding')",
+    'a search for private symbols': 'Object.getOwnPropertySymbols(socket)',
+    "an import of a dependency's own modules": "import('ssh2/lib/utils.js')",
+  }).map(([what, code]) => ({
+    what,
+    file: 'libs/link/src/dial.ts',
+    content: `export const used = ${code};\n`,
+    reported: /:1: uses a private interface/,
+  })),
+  ...Object.entries({
     'a search in a message': "error.message.includes('link')",
     'a search in a converted message': "errorMessage(error).toLowerCase().endsWith('?')",
     'a pattern for a message': '/certificate/.test(detail)',
@@ -77,6 +91,16 @@ test('accepts reason codes, and matching of message text in tests and listed fil
     'libs/link/src/dial.ts': "export const matches = error.reason === 'server-closed' && error.detail !== '';\n",
     'libs/link/src/dial.test.ts': matching,
     'apps/cli/src/client/legacy-reasons.ts': matching,
+  });
+  assert.deepEqual(await tidy.run(root), { kind: 'passed' });
+});
+
+test("accepts private interfaces in their directories and in tests, and a stream's own methods", async (t) => {
+  const use = 'export const handle = socket._handle;\n';
+  const root = makeFixture(t, {
+    'libs/net/src/node-internals/handles.ts': use,
+    'libs/link/src/dial.test.ts': use,
+    'libs/link/src/dial.ts': "class A extends Duplex { _read() { super._read(); this._write(a['_claim_names']); } }\n",
   });
   assert.deepEqual(await tidy.run(root), { kind: 'passed' });
 });

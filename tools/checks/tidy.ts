@@ -3,6 +3,7 @@ import { join } from 'node:path';
 
 import { toCheckOutcome, type Check, type Problem } from './check.ts';
 import { findMessageTextProblems } from './message-text.ts';
+import { findPrivateInterfaceProblems } from './private-interfaces.ts';
 import { isCode, isTestCode, listFiles, readWorkspace } from './workspace.ts';
 
 const VAGUE_NAME = /(?:^|[-./])(utils?|helpers?|managers?|misc)(?=[-./])/;
@@ -24,7 +25,7 @@ const EXEMPT_FILES = new Set([
 export const tidy: Check = {
   name: 'tidy',
   purpose:
-    'no unfinished-work markers, vague file names, local paths or branching on message text, and one index.ts per library',
+    'no unfinished-work markers, vague file names, local paths, stray private interfaces or branching on message text, and one index.ts per library',
   run: async (root) => toCheckOutcome(tidyProblems(root)),
 };
 
@@ -59,5 +60,10 @@ function fileProblems(root: string, file: string): readonly Problem[] {
       ...(isCast ? ['a cast through unknown bypasses type checking'] : []),
     ].map((message) => ({ file, line: index + 1, message }));
   });
-  return [...named, ...inText, ...findMessageTextProblems(file, content)];
+  return [
+    ...named,
+    ...inText,
+    ...findMessageTextProblems(file, content),
+    ...findPrivateInterfaceProblems(file, content),
+  ];
 }

@@ -33,6 +33,7 @@ interface PackageJson {
 
 const IGNORED_PATHS = ['**/node_modules/**', '.git/**', '.nx/**', '.xylem/**', '**/dist/**', 'coverage/**'];
 const GENERATED = 'libs/wire/src/gen/';
+const PRODUCT = /^(?:apps|libs)\/(?!(?:bench|demo|e2e|harness|sim|simulator|testkit|wire)\/)/;
 const TEST_DIRECTORY = /\/(?:src\/testing|e2e|bench)\//;
 
 export function readWorkspace(root: string): Workspace {
@@ -84,6 +85,11 @@ export function isCode(file: string): boolean {
 /** Reports whether a file is a test, a test helper or a benchmark, none of which are shipped. */
 export function isTestCode(file: string): boolean {
   return file.endsWith('.test.ts') || TEST_DIRECTORY.test(file);
+}
+
+/** Reports whether a file is source code that is shipped. */
+export function isProductCode(file: string): boolean {
+  return PRODUCT.test(file) && isCode(file) && !isTestCode(file);
 }
 
 function withSlashes(path: string): string {
