@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import { EVENT } from '@xylem/service';
 import type { RecordedLine } from '@xylem/harness';
 import {
@@ -20,6 +21,8 @@ import { EchoLoad } from './support/load.ts';
 import type { JoinedDeployment, JoinedProxy } from './support/joined-deployment.ts';
 
 const STOP_DEADLINE_MS = 4_000;
+/** Pause between two runs of a command, so that polling does not occupy a core. */
+const POLL_MS = 1_000;
 /** An address with no listener. */
 const CLOSED_ADDRESS = '127.0.0.1:1';
 
@@ -110,7 +113,7 @@ describe('CA rotation', { timeout: 240_000 }, () => {
     const since = performance.now();
     const { out, err } = await deployment.administer('ca', command, ...(command === 'rotate' ? ['--force'] : []));
     assert.match(out, new RegExp(`^now ${phase} `), err);
-    for (const deadline = since + DEADLINE_MS; ;) {
+    for (const deadline = since + DEADLINE_MS; ; await delay(POLL_MS)) {
       const behind = (await readCaStatus(deployment)).behind.filter((identity) => !identity.startsWith('user/'));
       if (behind.length === 0) return performance.now() - since;
       assert.ok(performance.now() < deadline, `${phase}: still waiting for ${behind.join(', ')}`);
