@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import type { TestPhase } from './test-files.ts';
 
 const MAX_REASON_LENGTH = 400;
+const NODE_OPTIONS = [`--import=${import.meta.resolve('./fast-resolve.ts')}`];
 
 /** Number of tests with each outcome, across all files. */
 export interface TestCounts {
@@ -136,7 +137,8 @@ async function collectEvents(
   const { root: cwd, testTimeoutMs: timeout } = options;
   const only = options.only?.(file);
   const names = only === undefined ? {} : { testNamePatterns: only };
-  const stream = run({ files: [join(cwd, file)], cwd, concurrency: false, timeout, signal, ...names });
+  const files = [join(cwd, file)];
+  const stream = run({ files, cwd, execArgv: NODE_OPTIONS, concurrency: false, timeout, signal, ...names });
   let pending = 0;
   for await (const event of stream as AsyncIterable<TestEvent>) {
     // The runner also reports the file itself as a test, with its path as the name.

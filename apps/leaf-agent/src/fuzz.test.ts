@@ -4,7 +4,7 @@ import type { Duplex } from 'node:stream';
 import { after, afterEach, before, beforeEach, describe, test } from 'node:test';
 import { handleDuplex } from '@xylem/grpc';
 import { memoryTlsSource } from '@xylem/pki';
-import { HOSTILE_MESSAGES, mutateMessage, retainedHeapBytes, LaneServer } from '@xylem/testkit';
+import { hostileMessages, mutateMessage, retainedHeapBytes, LaneServer } from '@xylem/testkit';
 import { carry, TunnelService, tunnel } from '@xylem/wire';
 import { startTestAgent } from './testing/agent.ts';
 import type { TestAgent } from './testing/agent.ts';
@@ -99,7 +99,7 @@ describe('malformed input from a root proxy', { timeout: 90_000 }, () => {
 
   test('A7: survives every malformed message as the first and as the second of a tunnel', async (t) => {
     const heapBytes = retainedHeapBytes();
-    for (const { bytes } of HOSTILE_MESSAGES) for (const welcome of [false, true]) await attachWith(bytes, welcome);
+    for (const { bytes } of hostileMessages()) for (const welcome of [false, true]) await attachWith(bytes, welcome);
     const again = await attached.take('another attach: the agent is alive');
     again.end();
     assert.deepEqual(
@@ -130,7 +130,7 @@ describe('malformed input from a root proxy', { timeout: 90_000 }, () => {
     // Grant a claim, because the agent otherwise closes the tunnel after a few seconds.
     call.write(Buffer.from(honest.claimGranted));
     const names = ['', 'a\nb', 'a\0b', '\u{1f600}', 'a b', 'a'.repeat(129)].map(dialFor);
-    const messages = [...HOSTILE_MESSAGES.map(({ bytes }) => bytes), ...names].map((bytes) =>
+    const messages = [...hostileMessages().map(({ bytes }) => bytes), ...names].map((bytes) =>
       Buffer.concat([messageHeader(bytes.length), bytes]),
     );
     const noise = Array.from({ length: 60 }, (_none, round) => randomBytes(round + 1));

@@ -5,7 +5,7 @@ import type { MethodDefinition } from '@grpc/grpc-js';
 import { GrpcChannel } from '@xylem/grpc';
 import { generatePrivateKey, createCsr } from '@xylem/pki';
 import type { TlsSource } from '@xylem/pki';
-import { HOSTILE_MESSAGES, mutateMessage } from '@xylem/testkit';
+import { hostileMessages, mutateMessage } from '@xylem/testkit';
 import { RegistryService, registry as wire } from '@xylem/wire/registry';
 import { makeToken } from './testing/enrolment.ts';
 import { post, sendRaw } from './testing/raw-enrolment.ts';
@@ -62,7 +62,7 @@ test('A7: a malformed hello or later session message affects only its own sessio
   const tls = await fixture.tls({ kind: 'proxy', proxy: 'p9' });
   const address = `127.0.0.1:${registry.port}`;
   const first = Buffer.from(wire.SessionRequest.encode({ kind: { $case: 'hello', value: hello } }).finish());
-  for (const { bytes } of HOSTILE_MESSAGES) {
+  for (const { bytes } of hostileMessages()) {
     await Promise.all([
       session(address, tls, bytes),
       session(address, tls, first, bytes),

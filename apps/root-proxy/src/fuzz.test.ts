@@ -4,7 +4,7 @@ import { after, before, test } from 'node:test';
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { GrpcChannel } from '@xylem/grpc';
 import type { Identity } from '@xylem/pki';
-import { HOSTILE_MESSAGES, mutateMessage, retainedHeapBytes } from '@xylem/testkit';
+import { hostileMessages, mutateMessage, retainedHeapBytes } from '@xylem/testkit';
 import type { HostileMessage } from '@xylem/testkit';
 import { TunnelService, tunnel } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
@@ -151,7 +151,7 @@ async function call(
 }
 
 async function send(channel: () => GrpcChannel, method: MethodDefinition<Buffer, Buffer>): Promise<void> {
-  await Promise.all(HOSTILE_MESSAGES.map(({ bytes }) => call(channel(), method, bytes)));
+  await Promise.all(hostileMessages().map(({ bytes }) => call(channel(), method, bytes)));
   const rounds = Array.from({ length: ROUNDS }, (_none, round) => round);
   await Promise.all(
     rounds.map((round) => call(channel(), method, rubbish(round), rubbish(round + 1), rubbish(round + 2))),
@@ -210,7 +210,7 @@ test('A7: malformed hellos, and malformed data after a valid hello, close only t
     await call(channel.now(), attach, mutateMessage(hello('t')));
     channel.close();
   };
-  await Promise.all(HOSTILE_MESSAGES.map(attack));
+  await Promise.all(hostileMessages().map(attack));
   unharmed();
 });
 

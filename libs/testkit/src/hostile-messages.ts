@@ -41,8 +41,8 @@ function nested(depth: number): Buffer {
   return inner;
 }
 
-/** A deterministic set of malformed messages, and of well-formed messages with invalid values. */
-export const HOSTILE_MESSAGES: readonly HostileMessage[] = [
+/** Builds a deterministic set of malformed messages, and of well-formed messages with invalid values. */
+export const hostileMessages = (): readonly HostileMessage[] => [
   { description: 'an empty message', bytes: Buffer.alloc(0) },
   { description: 'half a tag', bytes: Buffer.from([0x80]) },
   { description: 'field 0', bytes: Buffer.from([0x00, 0x00]) },

@@ -11,7 +11,7 @@ export { fakeExecutable } from './fake-executables.ts';
 export { startHaproxy } from './haproxy.ts';
 export type { HaproxyMode, HaproxyOptions, HaproxyProcess, HaproxyServer } from './haproxy.ts';
 export { retainedHeapBytes } from './heap.ts';
-export { HOSTILE_MESSAGES, mutateMessage } from './hostile-messages.ts';
+export { hostileMessages, mutateMessage } from './hostile-messages.ts';
 export type { HostileMessage } from './hostile-messages.ts';
 export { LaneServer } from './lane-server.ts';
 export { simulateBrowserLogin, LocalOidcProvider } from './openid.ts';
