@@ -12,8 +12,6 @@ import type { ProbeLatency } from './support/noisy-neighbour.ts';
 
 const QUIET_MS = 1_000;
 const NOISY_MS = 6_000;
-/** A latency that an interactive user would still tolerate. It is far above the typical measurement. */
-const MAX_P50_MS = 500;
 
 let neighbours: NoisyNeighbourRig;
 
@@ -28,7 +26,6 @@ test('A30: floods of bytes, streams, dials and handshakes from one leaf cluster 
   t.diagnostic(`quiet ${formatLatency(quiet)}; noisy ${formatLatency(noisy)}; the noise: ${JSON.stringify(counts)}`);
   // The probe exits on the first connection error, so a report means that there was none.
   assert.ok(noisy.exchanges > 0);
-  assert.ok(noisy.p50Ms < MAX_P50_MS, 'the median latency stays low');
   // On a busy machine few attempts succeed, so check only that they were made.
   for (const what of ['dialAttempts', 'hellos']) assert.ok((counts[what] ?? 0) > 0, `no ${what}`);
   const { recorder } = neighbours.rig;

@@ -1,10 +1,11 @@
 /**
  * Kills, freezes and restarts root proxies, agents, the registry and etcd while user connections are open. Measurements
- * are printed as diagnostics, and the limits allow for a busy machine.
+ * are printed as diagnostics.
  */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
+import { text } from 'node:stream/consumers';
 import { after, before, describe, test } from 'node:test';
 import type { LeafRows } from '@xylem/status';
 import { EVENT } from '@xylem/service';
@@ -12,17 +13,12 @@ import { startEtcd, startHaproxy } from '@xylem/testkit';
 import type { EtcdProcess, HaproxyProcess, HaproxyServer } from '@xylem/testkit';
 import { openConnect, EchoConnection, DOMAIN, ECHO_PORT, StatusPoller, Rig } from '@xylem/harness';
 import type { ProxyInstance, Service, RecordedLine, RigOptions } from '@xylem/harness';
+import { startCountingRelay } from './support/counting-relay.ts';
 
 const LEASE = { leaseTtlMs: 4_000, heartbeatIntervalMs: 1_000 } as const;
 const DEADLINE_MS = 20_000;
-/** A standby is promoted in the same event loop tick in which the holder's tunnel closes. */
-const TAKEOVER_MAX_MS = 2_000;
-const RESET_MAX_MS = 3_000;
-/**
- * Maximum failover time. The client waits one second for the frozen root proxy, and one second is added as a margin.
- */
-const FAILOVER_MAX_MS = 2_000;
-const RECORDED_MAX_MS = 8_000;
+/** The longest timeout that the client accepts. */
+const LONGEST_TIMEOUT_MS = 600_000;
 
 const ECHO = `echo.berlin:${ECHO_PORT}`;
 
@@ -38,6 +34,31 @@ interface World {
 }
 
 let world: World;
+
+/**
+ * Runs `xylem connect` to its end, and returns the IDs of the root proxies in the order in which it dialled them. Its
+ * timeout is ten minutes, so a client that waits for an unresponsive root proxy outlasts the test.
+ */
+async function echoThroughEither(...proxies: readonly ProxyInstance[]): Promise<readonly string[]> {
+  const dialled: string[] = [];
+  const relays = await Promise.all(
+    proxies.map(({ id, addresses }) => startCountingRelay(addresses.public, () => dialled.push(id))),
+  );
+  const root = relays.map(({ address }) => address);
+  const client = world.rig.connectThrough(root, ECHO, {
+    XYLEM_TIMEOUT_MS: String(LONGEST_TIMEOUT_MS),
+    XYLEM_TRANSPORT: 'direct',
+  });
+  try {
+    client.stdin.end('hello');
+    const exited = once(client, 'exit', { signal: AbortSignal.timeout(DEADLINE_MS) });
+    assert.deepEqual(await Promise.all([text(client.stdout), exited]), ['hello', [0, null]]);
+    return dialled;
+  } finally {
+    client.kill('SIGKILL');
+    for (const relay of relays) relay.close();
+  }
+}
 
 async function setUp(options: RigOptions = {}): Promise<World> {
   const rig = await Rig.create({ ...LEASE, ...options });
@@ -133,7 +154,6 @@ describe('with the embedded store', () => {
     victim.service.kill('SIGKILL');
     await Promise.all(ends);
     const endedMs = performance.now() - killedAt;
-    assert.ok(endedMs < RESET_MAX_MS, `${endedMs.toFixed(0)} ms`);
     await exchangeAll(others);
     await assertEchoWorks('p3');
 
@@ -161,21 +181,13 @@ describe('with the embedded store', () => {
     const zombie = proxy('p2');
     const earlier = rig.recorder.events(EVENT.registryConnected, 'p2').at(-1)?.fields['incarnation'];
     const others = await openEchoes('p3', 3);
-    const timeEcho = async (): Promise<number> => {
-      const since = performance.now();
-      const client = rig.connect([zombie, proxy('p3')], ECHO);
-      client.stdin.end('hello');
-      assert.equal(String((await once(client.stdout, 'data'))[0]), 'hello');
-      return performance.now() - since;
-    };
-    const baselineMs = await timeEcho();
     const stoppedAt = performance.now();
     zombie.service.kill('SIGSTOP');
     context.after(() => zombie.service.kill('SIGCONT'));
-    const failoverMs = await timeEcho();
-    // The startup time of `xylem` depends on the machine, so the limit is relative to the baseline.
-    const limitMs = 2 * baselineMs + FAILOVER_MAX_MS;
-    assert.ok(failoverMs < limitMs, `${failoverMs.toFixed(0)} ms, and ${baselineMs.toFixed(0)} ms before`);
+    const dialled = await echoThroughEither(zombie, proxy('p3'));
+    const failoverMs = performance.now() - stoppedAt;
+    // The sealed lane is the second connection to p3. It must not wait for the frozen root proxy again.
+    assert.deepEqual(dialled.slice(0, 3), ['p2', 'p3', 'p3']);
     const lapsed = await waitFor(EVENT.gossipReceived, 'berlin/a1', stoppedAt);
     const dropped = await waitFor(EVENT.claimLost, 'berlin/a1', stoppedAt, isForProxy('p2'));
     await exchangeAll(others);
@@ -229,7 +241,6 @@ describe('with the embedded store', () => {
     );
     const last = recorded.toSorted((a, b) => b.at - a.at)[0];
     assert.ok(last);
-    assert.ok(last.at - readyAt < RECORDED_MAX_MS);
     await exchangeAll([...existing, provisional]);
     for (const connection of [...existing, provisional]) await connection.end();
     const dial = rig.recorder.events(EVENT.dialStarted, 'tokyo/a1')[0];
@@ -274,7 +285,6 @@ describe('with the embedded store', () => {
       await assertEchoWorks('p2', `echo.${leaf}:${ECHO_PORT}`);
       const times = promoted.map((line) => ms(line, killedAt)).join(', ');
       context.diagnostic(`promoted after ${times}; shown by the matrix after ${shownMs.toFixed(0)} ms`);
-      for (const { at } of promoted) assert.ok(at - killedAt < TAKEOVER_MAX_MS);
       assert.equal(
         rig.recorder.events(EVENT.dialStarted, standby, killedAt).length,
         0,

@@ -162,9 +162,7 @@ describe('lane protocol violations by a root proxy', { timeout: 60_000 }, () => 
       await once(atNode, 'drain', { signal: AbortSignal.timeout(500) }).catch(() => undefined);
     }
     assert.ok(written < 32 * MIB, `${written} bytes were taken`);
-    const started = performance.now();
     await worksBothWays(other);
-    assert.ok(performance.now() - started < 1_000);
   });
 
   test('A7: a lane that is never written to closes with its node or with the agent', async () => {

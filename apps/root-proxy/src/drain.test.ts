@@ -43,21 +43,22 @@ test('connections that are open at the drain deadline are reset', async () => {
   assert.equal(proxy.log.find(({ event }) => event === 'drain.finished')?.['cutConnections'], 1);
 });
 
-test('a root proxy without tunnels or connections shuts down immediately', async () => {
-  const proxy = await world.proxy('p1');
+/** A drain that waits for this deadline outlasts its test. */
+const PATIENT = { drain: { spreadMs: 50, deadlineMs: 3_600_000 } };
+
+test('a root proxy without tunnels or connections does not wait for the drain deadline', async () => {
+  const proxy = await world.proxy('p1', PATIENT);
   await eventually('registered', () => proxy.status().registry.state === 'connected');
-  const startedAt = performance.now();
   await proxy.stop();
-  assert.ok(performance.now() - startedAt < 5_000);
+  assert.ok(proxy.log.some(({ event }) => event === 'drain.finished'));
 });
 
 test('a drain does not wait for agents when all root proxies are stopping', async () => {
-  const proxies = [await world.proxy('p1'), await world.proxy('p2')];
+  const proxies = [await world.proxy('p1', PATIENT), await world.proxy('p2', PATIENT)];
   await world.agent('berlin', 'a1');
   await eventually('both are claimed', () => proxies.every((proxy) => claimedBy(proxy, 'a1')));
-  const startedAt = performance.now();
   await Promise.all(proxies.map((proxy) => proxy.stop()));
-  assert.ok(performance.now() - startedAt < 10_000, 'a drain takes up to 30 s');
+  for (const { log } of proxies) assert.ok(log.some(({ event }) => event === 'drain.finished'));
 });
 
 test('tunnels relayed by a draining root proxy are rerouted, and their connections finish first', async () => {

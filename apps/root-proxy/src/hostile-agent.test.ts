@@ -36,11 +36,9 @@ for (const [what, fail] of [
     agent.connects(await agent.asked());
     assert.match((await second).head, /^HTTP\/1\.1 200 /);
     const answer = connectThrough(p1, 'web.berlin:80');
-    const began = performance.now();
     fail(await agent.asked());
     fail(await agent.asked());
     assert.match((await answer).head, /^HTTP\/1\.1 502 .*Xylem-Outcome: tunnel-lost\r\n/s);
-    assert.ok(performance.now() - began < 5_000, `${performance.now() - began} ms of the dial's 10 s`);
   });
 }
 

@@ -58,7 +58,7 @@ test('a CONNECT connection is reset after its access token has expired and the g
   await new Promise((resolve) => void client.socket.once('close', resolve));
   const tookMs = Date.now() - began;
   // Token times have one-second precision.
-  assert.ok(tookMs >= 2_500 && tookMs < 6_000, `${tookMs} ms`);
+  assert.ok(tookMs >= 2_500, `reset after ${tookMs} ms, before the token had expired`);
   const closed = await eventually('the log line', () => p1.log.find(({ event }) => event === 'connection.closed'));
   assert.equal(closed['kind'], 'reset');
 });

@@ -67,7 +67,8 @@ test('an agent disconnects from a revoked root proxy when other root proxies rep
   const before = await connectThrough(p1, 'web.berlin:80');
   assert.match(before.head, /^HTTP\/1.1 200/);
   way.separate();
-  const revokedAt = await admin.revoke('proxy/p1');
+  const revokedAt = performance.now();
+  await admin.revoke('proxy/p1');
   await eventually('the tunnel is gone', () => !holds(agent, 'p1'), DROPPED_WITHIN_MS);
   t.diagnostic(`dropped ${Math.round(performance.now() - revokedAt)} ms after it was revoked`);
   await eventually('for p1 as well, which never heard why', () => !claimedBy(p1, 'a1'), DROPPED_WITHIN_MS);

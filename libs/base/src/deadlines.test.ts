@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { Deadlines } from './deadlines.ts';
+import { Heap } from './heap.ts';
 import { Queue } from './queue.ts';
 
 test('matches a sorted list of deadlines for any sequence of operations', () => {
@@ -33,12 +34,13 @@ test('matches a sorted list of deadlines for any sequence of operations', () => 
   );
 });
 
-test('stays small while a deadline is moved a million times', () => {
+test('stays small while deadlines are moved thousands of times', (t) => {
+  const push = t.mock.method(Heap.prototype, 'push');
   const deadlines = new Deadlines<string>();
-  const started = performance.now();
-  for (let at = 0; at < 1_000_000; at += 1) deadlines.set(`k${at % 10}`, at);
+  for (let at = 0; at < 5_000; at += 1) deadlines.set(`k${at % 10}`, at);
   assert.equal(deadlines.size, 10);
-  assert.ok(performance.now() - started < 5_000);
+  assert.ok(push.mock.calls.every((call) => call.this.size < 100));
+  assert.ok(push.mock.callCount() < 10_000, 'the heap is rebuilt too often');
 });
 
 test('a queue returns items in insertion order', () => {

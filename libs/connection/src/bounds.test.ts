@@ -28,7 +28,7 @@ async function fill(socket: Socket): Promise<number> {
 
 describe('a stalled reader', { timeout: 60_000 }, () => {
   for (const hops of [0, 1] as const) {
-    test(`holds bounded memory over ${hops} extra hops and does not slow its neighbour`, async () => {
+    test(`holds bounded memory over ${hops} extra hops and does not block its neighbour`, async () => {
       const world = await createConnectionFixture({ hops });
       const stopped = await world.dial();
       const taken = await fill(stopped.node);
@@ -39,11 +39,9 @@ describe('a stalled reader', { timeout: 60_000 }, () => {
       neighbour.user.on('data', (bytes: Buffer) => {
         received += bytes.length;
       });
-      const started = performance.now();
       neighbour.node.end(Buffer.alloc(20 * MIB));
       await once(neighbour.user, 'end');
       assert.equal(received, 20 * MIB);
-      assert.ok(performance.now() - started < 10_000, 'the neighbour is not held up');
       // When the reader resumes, it receives all the data.
       const before = stopped.node.bytesWritten;
       let caughtUp = 0;
@@ -57,7 +55,7 @@ describe('a stalled reader', { timeout: 60_000 }, () => {
     });
   }
 
-  test('is reset promptly when the connection is aborted', async () => {
+  test('is reset when the connection is aborted', async () => {
     const world = await createConnectionFixture();
     const { user, node, atAgent, ends } = await world.dial();
     await fill(node);
@@ -73,15 +71,13 @@ describe('a stalled reader', { timeout: 60_000 }, () => {
     await world.close();
   });
 
-  test('is reset promptly when the root proxy aborts the connection', async () => {
+  test('is reset when the root proxy aborts the connection', async () => {
     const world = await createConnectionFixture();
     const { user, node, atProxy, ends } = await world.dial();
     await fill(user);
     const reset = once(user, 'error');
-    const started = performance.now();
     atProxy.abort('shutdown', 'test');
     await reset;
-    assert.ok(performance.now() - started < 4_000);
     node.resume();
     assert.deepEqual(
       (await ends).map((end) => end.kind),

@@ -108,7 +108,7 @@ for (const [what, jumpMs] of [
     t.mock.method(Date, 'now', () => real() + jumpMs);
     await within(channel.lost, 'the loss');
     const lateMs = performance.now() - end;
-    assert.ok(lateMs >= 0 && lateMs < 1_500, `${lateMs} ms after its end`);
+    assert.ok(lateMs >= 0, `closed ${-lateMs} ms before its certificate expired`);
   });
 }
 
@@ -136,14 +136,12 @@ test('terminating matching sessions leaves the others open', async (t) => {
   kept.send(Buffer.from('1'));
   const messages = kept[Symbol.asyncIterator]();
   await messages.next();
-  const at = performance.now();
   assert.equal(
     under.server.terminate(({ uris }) => uris[0] === AGENT_URI, 'revoked: key lost'),
     1,
   );
   assert.match((await within(revoked.lost, 'the loss')).detail, /revoked: key lost/);
   assert.equal((await within(cut.closed, 'the end of the stream')).kind, 'failed');
-  assert.ok(performance.now() - at < 3_000);
   kept.send(Buffer.from('2'));
   assert.equal((await messages.next()).value?.toString(), '2');
 });

@@ -86,9 +86,11 @@ test('an unresponsive address does not block the next one', async (t) => {
   const tls = new TlsServer(world.serverTls, [LANE_PROTOCOL], 10_000);
   const good = await listen(t, (socket) => tls.accept(socket, 'good').catch(() => undefined));
   const address = [`127.0.0.1:${(silent.address() as AddressInfo).port}`, good];
-  const startedAt = performance.now();
-  const { lane } = await openLane({ address, tls: world.clientTls, serverName: SERVER_NAME, timeoutMs: 60_000 });
-  assert.ok(performance.now() - startedAt < 10_000);
+  const answered: string[] = [];
+  // Waiting for this timeout would outlast the test.
+  const options = { address, timeoutMs: 3_600_000, onConnected: (at: string) => void answered.push(at) };
+  const { lane } = await openLane({ ...options, tls: world.clientTls, serverName: SERVER_NAME });
+  assert.deepEqual(answered, [good]);
   lane.close();
   await left;
 });

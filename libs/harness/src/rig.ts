@@ -214,10 +214,17 @@ export class Rig {
 
   /** Runs `xylem connect` to an address through the first of these root proxies that responds. */
   connect(proxies: readonly ProxyInstance[], address: string): ChildProcessByStdio<Writable, Readable, null> {
-    const env = {
-      ...childEnvironment(),
-      XYLEM_CONFIG: this.clientConfig(proxies.map(({ addresses }) => addresses.public)),
-    };
+    const root = proxies.map(({ addresses }) => addresses.public);
+    return this.connectThrough(root, address, {});
+  }
+
+  /** Starts `xylem connect` with these root proxy addresses and additional environment variables. */
+  connectThrough(
+    root: readonly string[],
+    address: string,
+    variables: NodeJS.ProcessEnv,
+  ): ChildProcessByStdio<Writable, Readable, null> {
+    const env = { ...childEnvironment(), XYLEM_CONFIG: this.clientConfig(root), ...variables };
     const [program, ...args] = xylemCommand();
     return spawn(program, [...args, 'connect', address], {
       stdio: ['pipe', 'pipe', 'ignore'],

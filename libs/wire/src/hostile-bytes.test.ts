@@ -73,10 +73,10 @@ test('A7: 10,000 nested groups and a million repeated fields are decoded in boun
   const deep = Buffer.alloc(10_000, tag(15, 3));
   const wide = Buffer.alloc(2_000_000, Buffer.concat([tag(2, 2), Buffer.from([0])]));
   const before = process.memoryUsage().heapUsed;
-  const startedAt = performance.now();
+  const used = process.cpuUsage();
   for (const { codec } of CODECS.filter(({ name }) => name.startsWith('tunnel.')))
     decodes((bytes) => codec.decode(bytes), deep);
   decodes((bytes) => tunnel.DiscoveryRequest.decode(bytes), wide.subarray(0, 128 * 1024));
-  assert.ok(performance.now() - startedAt < 10_000);
+  assert.ok(process.cpuUsage(used).user < 10_000_000, 'the work grows faster than the message');
   assert.ok(process.memoryUsage().heapUsed - before < 64 * 2 ** 20);
 });

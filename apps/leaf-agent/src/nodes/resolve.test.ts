@@ -68,10 +68,11 @@ test('unanswered queries neither delay other lookups nor block the thread pool',
       resolve,
     }),
   );
-  const began = performance.now();
+  let settled = 0;
+  for (const attempt of silent) void attempt.then(() => (settled += 1));
   assert.deepEqual(await resolve('db.example', never), ['10.0.0.7']);
   assert.ok((await readFile(hosts)).length > 0);
-  assert.ok(performance.now() - began < 5_000, `${performance.now() - began} ms`);
+  assert.equal(settled, 0, 'the lookup waited for an unanswered query');
   giveUp.abort();
   for (const result of await Promise.all(silent)) assert.equal(result.kind, 'failed');
 });

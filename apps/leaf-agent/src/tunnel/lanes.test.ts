@@ -138,15 +138,13 @@ test('A26: limits a root proxy to 256 idle lanes, and opens 64 at a time', async
   assert.equal(checkCertificate.mock.callCount(), 256);
 });
 
-test('an unresponsive root proxy delays a lane by one second', async (t) => {
+test('a lane is dialled again while an unresponsive root proxy still holds the first attempt', async (t) => {
   const balancer = await startBalancer(t);
   const lanes = await lanesTo(balancer);
   lanes.tunnelOpened('p1', 't1', NO_NODES);
   balancer.next.push('silent', 'p1');
-  const startedAt = performance.now();
   lanes.wanted('p1');
   await arrives(balancer, 'p1');
-  assert.ok(performance.now() - startedAt < 3_000);
   assert.equal(balancer.connections, 2);
 });
 

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { PassThrough } from 'node:stream';
 import { after, before, test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { connect as tlsConnect } from 'node:tls';
 import type { TLSSocket } from 'node:tls';
 import { LANE_PROTOCOL } from '@xylem/connection';
@@ -55,30 +56,37 @@ test('A33: a ClientHello flood from one address does not delay other addresses',
   const limiter = new HandshakeLimiter(10);
   const streams = Array.from({ length: 200 }, () => new PassThrough());
   const flood = streams.map((stream) => limiter.turn(stream, '192.0.2.1:1'));
-  const startedAt = performance.now();
+  let admitted = 0;
+  for (const turn of flood) void turn.then((result) => (admitted += result === 'go' ? 1 : 0));
   assert.equal(await limiter.turn(new PassThrough(), '198.51.100.7:1'), 'go');
-  assert.ok(performance.now() - startedAt < 2_500, 'it waited behind the flood');
+  // Only the burst of two, and the one at the front of the flood's queue, go first.
+  assert.ok(admitted <= 3, `it waited behind ${admitted} handshakes of the flood`);
   for (const stream of streams) stream.destroy();
   const turns = await Promise.all(flood);
   assert.ok(turns.filter((turn) => turn === 'busy').length > 100);
 });
 
-test('admits a burst faster while the event loop has spare capacity', async () => {
-  const tookMs = async (load: number): Promise<number> => {
+test('admits a burst faster while the event loop has spare capacity', async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout', 'setInterval'] });
+  let nowMs = 0;
+  t.mock.method(performance, 'now', () => nowMs);
+  const admitted = { idle: 0, busy: 0 };
+  for (const [name, load] of [
+    ['idle', 0.8],
+    ['busy', 0.95],
+  ] as const) {
     const limiter = new HandshakeLimiter(10, () => load);
-    const streams = Array.from({ length: 20 }, () => new PassThrough());
-    const startedAt = performance.now();
-    const turns = await Promise.all(streams.map((stream) => limiter.turn(stream, '192.0.2.1:1')));
-    assert.deepEqual(new Set(turns), new Set(['go']));
-    for (const stream of streams) stream.destroy();
-    return performance.now() - startedAt;
-  };
+    for (let count = 0; count < 20; count += 1)
+      void limiter.turn(new PassThrough(), '192.0.2.1:1').then((turn) => (admitted[name] += turn === 'go' ? 1 : 0));
+  }
+  while (nowMs < 560) {
+    nowMs += 1;
+    t.mock.timers.tick(1);
+    await nextTurn();
+  }
   // The limiter allows a burst of two handshakes, then eight per second.
-  const [idle, busy] = await Promise.all([tookMs(0.8), tookMs(0.95)]);
-  assert.ok(
-    busy > 2_000 && idle < busy / 2,
-    `${idle.toFixed(0)} ms with spare capacity, ${busy.toFixed(0)} ms without`,
-  );
+  assert.ok(admitted.busy > 2 && admitted.busy <= 6, `${admitted.busy} handshakes without spare capacity`);
+  assert.equal(admitted.idle, 20);
 });
 
 test('queues a burst that exceeds the guaranteed rate while the event loop has spare capacity', async () => {

@@ -170,9 +170,8 @@ test('fails fast while a peer is unreachable, and reconnects when it returns', a
   await eventually('connected', () => told.includes('connected p2'));
   await server.close();
   await eventually('lost', () => told.includes('lost p2'));
-  const startedAt = performance.now();
-  assert.equal(await peers.get('p2')?.takeLane(10_000), undefined);
-  assert.ok(performance.now() - startedAt < 5_000);
+  // Waiting for this timeout would outlast the test.
+  assert.equal(await peers.get('p2')?.takeLane(3_600_000), undefined);
   await startServer(port);
   await eventually('connected again', () => told.filter((line) => line === 'connected p2').length === 2);
 });

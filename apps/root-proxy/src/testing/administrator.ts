@@ -19,11 +19,8 @@ export class Administrator {
     return new Administrator(new GrpcChannel({ address, tls, serverName: `registry.${DOMAIN}` }));
   }
 
-  /** Returns the time at which the request was sent, on the performance.now() clock. */
-  async revoke(identity: string): Promise<number> {
-    const at = performance.now();
+  async revoke(identity: string): Promise<void> {
     await this.#channel.unary(AdminService.revoke, { identity, reason: 'key lost' }, WAIT_MS);
-    return at;
   }
 
   close(): void {

@@ -269,7 +269,7 @@ test('no two grants ever share a nonce, in one process or two', () => {
 test('sends a membership change to 10,000 tunnels once each, without slowing down', () => {
   const core = new RootDiscovery(defaultRootConfig('p' as ProxyId), seededRandom(1), 0);
   const record = { id: 'p' as ProxyId, incarnation: 7n as Incarnation, state: 'ready' as const };
-  const started = performance.now();
+  const before = process.cpuUsage();
   for (let index = 0; index < 10_000; index += 1) {
     const names = { leaf: `l${index}` as LeafId, agent: 'a' as AgentId, nonce: 'n' as InstanceNonce };
     core.handle({ type: 'attachRequested', tunnel: `t${index}` as TunnelId, ...names, replaces: undefined }, index);
@@ -287,7 +287,7 @@ test('sends a membership change to 10,000 tunnels once each, without slowing dow
   for (let effect = core.pollEffect(); effect !== undefined; effect = core.pollEffect())
     if (effect.type === 'sendGossip') gossip += 1;
   assert.equal(gossip, 10_000);
-  assert.ok(performance.now() - started < 5_000);
+  assert.ok(process.cpuUsage(before).user < 5_000_000, 'the work grows faster than the number of tunnels');
 });
 
 test('gossip includes the newest statement for the same member list', () => {

@@ -282,10 +282,10 @@ rules:
     assert.ok(problemsOf(laughs.join('\n')).length > 9);
     assert.match(problemsOf(`rules: ${'['.repeat(200_000)}`).join('; '), /nests/);
     assert.match(problemsOf('x'.repeat(POLICY_LIMITS.bytes + 1))[0] ?? '', /more than 1048576 bytes/);
-    const started = performance.now();
+    const used = process.cpuUsage();
     const keys = Array.from({ length: 10_000 }, (_, index) => `k${index}: []`).join('\n');
     assert.equal(problemsOf(keys).length <= 51, true);
-    assert.ok(performance.now() - started < 10_000, `took ${performance.now() - started} ms`);
+    assert.ok(process.cpuUsage(used).user < 10_000_000, 'the work grows faster than the number of keys');
   });
 
   it('include lists that exceed their limits', () => {

@@ -262,10 +262,8 @@ describe('patterns', () => {
   });
 
   it('match in time proportional to pattern length times name length', () => {
-    const started = performance.now();
-    for (let round = 0; round < 100; round += 1)
-      assert.equal(matchesPattern(`${'*a'.repeat(31)}b`, 'a'.repeat(63)), false);
-    assert.ok(performance.now() - started < 10_000);
+    // A matcher that backtracks would never finish.
+    assert.equal(matchesPattern(`${'*a'.repeat(31)}b`, 'a'.repeat(63)), false);
   });
 });
 
