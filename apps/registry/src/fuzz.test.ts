@@ -59,6 +59,7 @@ test('A7: a malformed hello or later session message affects only its own sessio
   await registry.ready();
   const honest = await fixture.proxy(t, registry, 'p1', 'one');
   await honest.welcome();
+  honest.beat(500);
   const tls = await fixture.tls({ kind: 'proxy', proxy: 'p9' });
   const address = `127.0.0.1:${registry.port}`;
   const first = Buffer.from(wire.SessionRequest.encode({ kind: { $case: 'hello', value: hello } }).finish());
