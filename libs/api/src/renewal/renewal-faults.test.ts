@@ -9,7 +9,7 @@ import { test } from 'node:test';
 import { joinByToken, renewIdentity } from '../joining/enrolment.ts';
 import { readIdentityDirectory } from '@xylem/pki';
 import { countCopies } from '../testing/copy-counter.ts';
-import { withCrashingDisk } from '../testing/crashing-disk.ts';
+import { withCrashingDisk } from '@xylem/pki/testing/crashing-disk';
 import { DOMAIN, FakeEnrolmentServer } from '../testing/fake-enrolment-server.ts';
 
 const TOGETHER = 2;
