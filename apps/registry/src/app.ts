@@ -14,6 +14,7 @@ import type { RunningService, Telemetry } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import type { RecordStore } from '@xylem/store';
 import type { RegistryServices } from './api/services.ts';
+import type { AccessServices } from './access/open-access.ts';
 import type { CaService } from './ca/ca-service.ts';
 import type { RegistrySettings } from './config.ts';
 import { AuditHealth } from './health/audit-health.ts';
@@ -38,6 +39,7 @@ export interface RunningRegistry extends RunningService {
   readonly opsPort: number;
   readonly enrolPort: number;
   readonly authority: CaService;
+  readonly access: AccessServices;
   status(): RegistryStatus;
   /** Resolves once the replica is serving views. */
   ready(): Promise<void>;
@@ -69,6 +71,7 @@ export async function start(settings: RegistrySettings, overrides: RegistryOverr
     return {
       ...ports,
       authority: caService,
+      access,
       status: () => replica.status(),
       ready: () => observer.whenReady(),
       async stop() {

@@ -83,6 +83,7 @@ import { FilesApi } from './http/ui/files/files-api.ts';
 import { BinaryDownload, openDownloadCatalog } from './http/ui/binary-download.ts';
 import { RecordingsApi } from './http/ui/recordings-api.ts';
 import { WebSignIn } from './auth/sign-in.ts';
+import { ScimEndpoint } from './http/scim.ts';
 import { WebUiServer } from './http/ui/web-ui.ts';
 import { Terminals } from './http/ui/terminals/terminals.ts';
 import { TunnelServer } from './tunnels/tunnel-server.ts';
@@ -696,6 +697,7 @@ function makeUserGateways(
       administer: (request) => link.unary(RegistryService.administer, request),
     }),
     elsewhere: new PeerHttpForwarder(peers),
+    scim: new ScimEndpoint((...call) => link.unary(RegistryService.scim, ...call)),
     terminals: new Terminals(proxy, nodes, authorizer),
     files: new FilesApi({
       logins: new SftpSessionPool(nodes, authorizer),

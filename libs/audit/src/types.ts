@@ -54,6 +54,14 @@ export type AuditKind =
   | 'user.mfa'
   /** An administrator removed a user's second factors. */
   | 'user.mfa-reset'
+  | 'user.deactivated'
+  | 'user.reactivated'
+  | 'user.groups-withdrawn'
+  | 'scim.user'
+  | 'scim.group'
+  | 'scim.refused'
+  | 'scim-token.added'
+  | 'scim-token.removed'
   /** A user's login was ended. */
   | 'user.logout'
   /** The registry rejected a login attempt. */

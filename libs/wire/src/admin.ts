@@ -5,3 +5,5 @@ export * as workload from './gen/xylem/admin/v1/workload.ts';
 export { WorkloadServiceService as WorkloadService } from './gen/xylem/admin/v1/workload.ts';
 export * as user from './gen/xylem/admin/v1/user.ts';
 export { UserServiceService as UserService } from './gen/xylem/admin/v1/user.ts';
+export * as scim from './gen/xylem/admin/v1/scim.ts';
+export { ScimServiceService as ScimService } from './gen/xylem/admin/v1/scim.ts';

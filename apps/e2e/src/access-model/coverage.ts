@@ -4,7 +4,7 @@
  */
 import type { AuditEntry } from '@xylem/audit';
 import type { AccessPath, PolicyKey, RuleKey } from '@xylem/policy';
-import type { AdminService, WorkloadService } from '@xylem/wire/admin';
+import type { AdminService, ScimService, WorkloadService } from '@xylem/wire/admin';
 import type { Policy, Rule } from './oracle/state.ts';
 import type { Actions, Checks } from './oracle/steps.ts';
 import type { Path } from './oracle/world.ts';
@@ -61,7 +61,9 @@ export const RULE_KEYS: Readonly<Record<RuleKey, keyof Rule | Rule['effect']>> =
   mfa: 'mfa',
 };
 
-export const ADMIN_METHODS: Readonly<Record<keyof typeof AdminService | keyof typeof WorkloadService, Coverage>> = {
+export const ADMIN_METHODS: Readonly<
+  Record<keyof typeof AdminService | keyof typeof ScimService | keyof typeof WorkloadService, Coverage>
+> = {
   addToken: ENROLS,
   listTokens: READS,
   removeToken: ENROLS,
@@ -101,6 +103,10 @@ export const ADMIN_METHODS: Readonly<Record<keyof typeof AdminService | keyof ty
   putWorkloadRule: ['readmitTokyo'],
   listWorkloadRules: READS,
   removeWorkloadRule: ['readmitTokyo'],
+  addScimToken: ['scimSetActive'],
+  listScimTokens: READS,
+  removeScimToken: ['scimSetActive'],
+  getScimStatus: READS,
 };
 
 /** Every change of access is audited, so this table also covers what users do themselves and what time does. */
@@ -130,6 +136,14 @@ export const AUDIT_EVENTS: Readonly<Record<AuditEntry['kind'], Coverage>> = {
   'user.passkeys': ['changePasskeys'],
   'user.published': ['publish', 'unpublish'],
   'user.removed': ['removeUser'],
+  'user.deactivated': ['scimSetActive'],
+  'user.reactivated': ['scimSetActive'],
+  'user.groups-withdrawn': ['scimSetGroup'],
+  'scim.user': ['scimSetActive'],
+  'scim.group': ['scimSetGroup'],
+  'scim.refused': OUTCOME,
+  'scim-token.added': ['scimSetActive'],
+  'scim-token.removed': ['scimSetActive'],
   'user.login': ['logIn', 'downloadLink', 'restartRegistry', 'lapse'],
   'user.device-login': { unmodelled: 'issues the same credentials as any other login' },
   'user.mfa-challenged': OUTCOME,

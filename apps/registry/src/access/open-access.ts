@@ -20,6 +20,8 @@ import { PolicyStore } from '../policy/policies.ts';
 import { PublicationService } from '../publish/publications.ts';
 import { AccessWebhook } from '../access-requests/request-webhook.ts';
 import { AccessRequestService } from '../access-requests/requests.ts';
+import { ScimService } from '../scim/service.ts';
+import { checkNotDeactivated } from '../scim/users.ts';
 import { ServiceAccountStore } from '../workloads/service-accounts.ts';
 import { UserDirectory } from '../users/user-directory.ts';
 import { UserStore } from '../users/users.ts';
@@ -35,6 +37,7 @@ export interface AccessServices {
   readonly factors: FactorStore;
   readonly serviceAccounts: ServiceAccountStore;
   readonly workloadRules: WorkloadRuleStore;
+  readonly scim: ScimService;
   readonly hasSingleSignOn: boolean;
   readonly policies: PolicyStore;
   readonly activePolicy: ActivePolicy;
@@ -72,18 +75,16 @@ export function openAccess(options: AccessServicesOptions): AccessServices {
     onUnreadable: (detail) => telemetry.log.error(EVENT.policyUnreadable, { detail }),
   });
   const closed = new AbortController();
-  const onExternalUser = (name: string): void => warnOfNameReuse(activePolicy, records, name, warn);
   const { userTtlMs } = settings.authority;
-  const releaseServiceAccount = (name: string, actor: string): Promise<void> =>
-    workloadRules.removeForAccount(name, actor);
   const users = new UserStore({
     store: records,
     passwords,
     audit,
     now,
     userTtlMs,
-    onExternalUser,
-    releaseServiceAccount,
+    checkExternalUser: (login) => checkNotDeactivated(records, login),
+    onExternalUser: (name) => warnOfNameReuse(activePolicy, records, name, warn),
+    releaseServiceAccount: (name, actor): Promise<void> => workloadRules.removeForAccount(name, actor),
   });
   const workloadRules = new WorkloadRuleStore({ store: records, users, audit, root: settings.root ?? '', userTtlMs });
   const directory = new UserDirectory(records, (detail) => telemetry.log.warn(EVENT.authorityFailed, { detail }));
@@ -105,6 +106,7 @@ export function openAccess(options: AccessServicesOptions): AccessServices {
     invitations: new InvitationService({ users, passwords, audit, now }),
     serviceAccounts: new ServiceAccountStore({ store: records, users, passwords, audit }),
     workloadRules,
+    scim: new ScimService({ store: records, users, factors, activePolicy, audit }),
     ownCredentials: new OwnCredentials(users, passwords),
     hasSingleSignOn: settings.oidc !== undefined,
     passwords,

@@ -17,6 +17,7 @@ import { PRESENT_FACTOR } from '../mfa/operations.ts';
 import { PASSKEY_OPERATIONS } from '../mfa/passkey-operations.ts';
 import { POLICY_OPERATIONS } from '../policy/operations.ts';
 import { PUBLISH_OPERATIONS } from '../publish/operations.ts';
+import { SCIM_OPERATIONS } from '../scim/operations.ts';
 import { ACCOUNT_OPERATIONS } from '../users/account-operations.ts';
 import { USER_OPERATIONS } from '../users/operations.ts';
 import { WORKLOAD_LOGIN_OPERATIONS } from '../workloads/login-operations.ts';
@@ -44,6 +45,7 @@ export const OPERATIONS: readonly Operation[] = [
   ...PASSKEY_OPERATIONS,
   ...POLICY_OPERATIONS,
   ...PUBLISH_OPERATIONS,
+  ...SCIM_OPERATIONS,
   ...ACCOUNT_OPERATIONS,
   ...USER_OPERATIONS,
   ...WORKLOAD_LOGIN_OPERATIONS,

@@ -132,6 +132,10 @@ export class ActivePolicy {
     return this.#rules;
   }
 
+  get users(): readonly UserRecord[] {
+    return [...this.#users.values()];
+  }
+
   /** All stored access requests. */
   get requests(): readonly AccessRequestRecord[] {
     return this.#requests;

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { isBasicGroupName } from '@xylem/base';
 import { POLICY_LIMITS, requiresMfaToLogIn } from '@xylem/policy';
 import type { Policy, Rule, Subject } from '@xylem/policy';
-import { getUserGroups } from '../users/user-record.ts';
+import { getUserGroups, listLapsedGroups } from '../users/user-record.ts';
 import type { UserRecord } from '../users/user-record.ts';
 
 /**
@@ -77,8 +77,7 @@ export class UnconfirmedGroups {
   of(record: UserRecord, nowMs: number): readonly string[] {
     const { external } = record;
     if (external === undefined) return [];
-    const expired = external.untilMs <= nowMs ? external.groups : [];
-    const found = expired.flatMap((group) => this.#byGroup.get(group) ?? []);
+    const found = listLapsedGroups(record, nowMs).flatMap((group) => this.#byGroup.get(group) ?? []);
     const all = new Set(external.complete === true ? found : [...found, ...this.#ifIncomplete]);
     return [...all].filter((own) => !this.#stillMatches(this.#allowRules.get(own), record, nowMs)).sort();
   }

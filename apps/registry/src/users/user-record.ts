@@ -46,6 +46,8 @@ const external = z.object({
   /** Groups from the last SSO login. They are valid until `untilMs`, when that login's credentials expire. */
   groups: z.array(text).max(256),
   untilMs: instant,
+  /** Those of `groups` that SCIM has withdrawn since that login. They restrict like expired groups, but grant nothing. */
+  withdrawnGroups: z.array(text).optional(),
   /**
    * Whether `groups` is complete. Absent if an older registry recorded the login, because older registries omit group
    * names that they do not support.
@@ -147,10 +149,17 @@ function decodeGroup(stored: string): string {
 /** Decodes a user, ignoring unknown fields. Returns undefined if the value is not a valid user record. */
 export const decodeUser = jsonDecoder<UserRecord>(userRecord);
 
+/** Returns the SSO groups that have expired or were withdrawn. */
+export function listLapsedGroups({ external: signOn }: UserRecord, nowMs: number): readonly string[] {
+  if (signOn === undefined) return [];
+  return signOn.untilMs <= nowMs ? signOn.groups : (signOn.withdrawnGroups ?? []);
+}
+
 /** Returns the user's assigned groups and unexpired SSO groups, sorted. A disabled user has none. */
 export function getUserGroups(record: UserRecord, nowMs: number): readonly string[] {
   if (record.disabled) return [];
-  const from = record.external === undefined || record.external.untilMs <= nowMs ? [] : record.external.groups;
+  const lapsed = listLapsedGroups(record, nowMs);
+  const from = record.external?.groups.filter((group) => !lapsed.includes(group)) ?? [];
   return [...new Set([...record.groups, ...from])].sort();
 }
 

@@ -32,6 +32,8 @@ export interface UserStoreDeps {
   readonly now: () => number;
   /** Removes what refers to a service account by name. It is called before the account is removed. */
   readonly releaseServiceAccount?: (name: string, actor: string) => Promise<void>;
+  /** Rejects if a single sign-on must not create this user. */
+  readonly checkExternalUser?: (login: ExternalLogin) => Promise<void>;
   /** Called when a single sign-on has created a user. */
   readonly onExternalUser?: (name: string) => void;
 }
@@ -202,6 +204,7 @@ export class UserStore {
     const { now, userTtlMs, onExternalUser } = this.#deps;
     checkUserName(login.user);
     checkGroups(login.groups);
+    if ((await this.find(login.user)).record === undefined) await this.#deps.checkExternalUser?.(login);
     let isNew = false;
     const stored = await this.change(login.user, ({ record }) => {
       isNew = record === undefined;

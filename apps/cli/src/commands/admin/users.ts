@@ -11,6 +11,7 @@ import { fetchUser, fetchUsers } from '../../client/admin-lists.ts';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
 import { USER_LOGIN_HELP, addInvitationCommands } from './invitations.ts';
 import { LAST_ADMIN_YES_HELP, confirmUserChange } from './last-admin.ts';
+import { addScimCommand } from './scim.ts';
 import { addCommandGroup, adminFlags, append, printFromRegistry, withAdminOptions } from '../options.ts';
 import { promptSecret, canPromptSecret, readSecretInput } from '../../terminal/prompt.ts';
 import { readPublicKeys } from '../../terminal/public-keys.ts';
@@ -213,6 +214,7 @@ interface AddUserFlags {
 export function addUsersCommand(program: Command, terminal: Terminal): void {
   const users = addCommandGroup(program, 'users', 'manage users');
   addInvitationCommands(users, terminal);
+  addScimCommand(users, terminal);
   addUsersAddCommand(users, terminal);
   addUsersSetCommand(users, terminal);
   addUserLifecycleCommands(users, terminal);

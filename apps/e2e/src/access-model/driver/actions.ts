@@ -15,6 +15,7 @@ import type { Observation } from './channel.ts';
 import { BRIEF_MS, WORKLOAD_RULE } from './deployment.ts';
 import type { ModelDeployment } from './deployment.ts';
 import { KEEPER } from './policy-text.ts';
+import { deleteScimResources, setScimActive, setScimGroup } from './scim.ts';
 
 /** `state` is the oracle's state before the action. A returned string is the detail that the oracle predicts. */
 type Performer<Kind extends keyof Actions> = (
@@ -77,6 +78,7 @@ async function reset(deployment: ModelDeployment, _: object, state: State): Prom
   if (state.isTokyoRevoked) await readmitTokyo(deployment, {}, state);
   for (const login of state.logins.keys()) deployment.people.forget(login);
   for (const user of state.users.keys()) await removeUser(deployment, { user }, state);
+  if (state.provisioned.size > 0) await deleteScimResources(deployment);
   const initial = createState().labels;
   for (const on of keysOf<Labelled>(initial)) {
     for (const key of Object.keys({ ...state.labels[on], ...initial[on] })) {
@@ -132,6 +134,8 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
   resetMfa: ({ registry }, { user: name }) => registry.call(AdminService.resetUserMfa, { name }),
   revokeUser: (deployment, { user }) => revoke(deployment, `user/${user}`),
   removeUser,
+  scimSetActive: setScimActive,
+  scimSetGroup: setScimGroup,
   async addApiKey({ registry, people }, { user: account }) {
     const request = workload.AddApiKeyRequest.fromPartial({ account, ttlSeconds: 86_400 });
     const { key, secret } = await registry.call(WorkloadService.addApiKey, request);

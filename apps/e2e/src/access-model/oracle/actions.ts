@@ -79,7 +79,7 @@ function revoke(user: User, state: State): void {
 /** Returns the user as they would be after the first factor of a login, or undefined if that fails. */
 function findAuthenticated(state: State, { login, signOnGroups }: Actions['logIn']): User | undefined {
   const user = state.users.get(userNameOf(login));
-  if (user?.isDisabled === true) return undefined;
+  if (user?.isDisabled ?? state.provisioned.get(userNameOf(login)) === false) return undefined;
   if (signOnGroups === undefined) return user?.hasSecret === true ? user : undefined;
   const signOn = { groups: signOnGroups, age: state.isBrief ? 'brief' : 'current' } as const;
   return { ...(user ?? createUser(state, userNameOf(login), 'sso', [])), signOn };
@@ -91,11 +91,13 @@ function isAskedForFactor(state: State, user: User): boolean {
 
 /** "Keep withdrawn access withdrawn" in docs/operate/backup-and-restore.md. */
 function restore(state: State, { noReplay }: Actions['restore']): void {
-  const { addedUsers = [], newPasswords = [] } = state.backup ?? {};
+  const { addedUsers = [], newPasswords = [], deactivated = [], lostGroups = [] } = state.backup ?? {};
   for (const name of addedUsers) state.users.delete(name);
   for (const login of state.logins.values()) if (noReplay && addedUsers.includes(login.user)) login.isOrphaned = true;
   for (const user of state.users.values()) {
     if (newPasswords.includes(user.name)) user.hasSecret = false;
+    if (deactivated.includes(user.name)) user.hasScimBlock = false;
+    if (lostGroups.includes(user.name) && user.signOn !== undefined) user.signOn.age = 'lapsed';
     user.hasInvitation = false;
     if (noReplay) user.epoch += 1;
   }
@@ -134,6 +136,7 @@ const USER_EFFECTS = {
     (user, { group, isMember }) => user.groups.includes(group) !== isMember,
     (user, _, { group, isMember }) => {
       user.groups = isMember ? [...user.groups, group] : user.groups.filter((each) => each !== group);
+      user.hasScimBlock = false;
     },
   ),
   setPassword: onUser(
@@ -145,9 +148,10 @@ const USER_EFFECTS = {
   ),
   disableUser: withdrawal(
     onUser(
-      (user) => !user.isDisabled,
+      (user) => !user.isDisabled || user.hasScimBlock === true,
       (user, state) => {
         cutOff(user, state);
+        user.hasScimBlock = false;
         user.isDisabled = true;
         user.hasInvitation = false;
       },
@@ -155,7 +159,7 @@ const USER_EFFECTS = {
   ),
   enableUser: onUser(
     (user) => user.isDisabled,
-    (user) => void (user.isDisabled = false),
+    (user) => void Object.assign(user, { isDisabled: false, hasScimBlock: false }),
   ),
   resetUser: onUser(
     (user) => user.kind === 'password' && !user.isDisabled,
@@ -211,6 +215,37 @@ const USER_EFFECTS = {
       },
     ),
   ),
+} satisfies Partial<Effects>;
+
+/** "Remove access with SCIM" in docs/operate/single-sign-on.md. */
+const SCIM_EFFECTS = {
+  scimSetActive: {
+    succeeds: (state, { user, isActive }) => when(!isActive || state.provisioned.get(user) === false),
+    apply(state, { user: name, isActive }) {
+      state.provisioned.set(name, isActive);
+      const user = state.users.get(name);
+      if (user === undefined || user.kind === 'service') return;
+      if (isActive) return void (user.hasScimBlock && Object.assign(user, { isDisabled: false, hasScimBlock: false }));
+      if (user.isDisabled && user.sshKey === undefined) return;
+      cutOff(user, state);
+      if (user.signOn !== undefined) user.signOn.age = 'lapsed';
+      const hasScimBlock = !user.isDisabled && user.kind === 'sso';
+      Object.assign(user, { isDisabled: true, hasScimBlock, sshKey: undefined, hasInvitation: false });
+      state.backup?.deactivated.push(name);
+    },
+    afterBackup: ({ isActive }) => (isActive ? undefined : 'withdrawal'),
+  },
+  scimSetGroup: {
+    succeeds: always,
+    apply(state, { user, group, isMember }) {
+      state.provisioned.set(user, state.provisioned.get(user) ?? true);
+      const signOn = state.users.get(user)?.signOn;
+      if (isMember || signOn?.groups.includes(group) !== true || signOn.withdrawn?.includes(group)) return;
+      signOn.withdrawn = [...(signOn.withdrawn ?? []), group];
+      state.backup?.lostGroups.push(user);
+    },
+    afterBackup: ({ isMember }) => (isMember ? undefined : 'withdrawal'),
+  },
 } satisfies Partial<Effects>;
 
 const LOGIN_EFFECTS = {
@@ -375,7 +410,14 @@ const DEPLOYMENT_EFFECTS = {
   },
   backUp: {
     succeeds: (state) => when(!state.wasBrief),
-    apply: (state) => void (state.backup = { addedUsers: [], newPasswords: [], hasWithdrawals: false }),
+    apply: (state) =>
+      void (state.backup = {
+        addedUsers: [],
+        newPasswords: [],
+        deactivated: [],
+        lostGroups: [],
+        hasWithdrawals: false,
+      }),
   },
   restore: {
     succeeds: ({ backup }, { noReplay }) => when(backup !== undefined && !(noReplay && backup.hasWithdrawals)),
@@ -386,7 +428,7 @@ const DEPLOYMENT_EFFECTS = {
 } satisfies Partial<Effects>;
 
 type Effects = { readonly [Kind in keyof Actions]: Effect<Actions[Kind]> };
-const EFFECTS: Effects = { ...USER_EFFECTS, ...LOGIN_EFFECTS, ...DEPLOYMENT_EFFECTS };
+const EFFECTS: Effects = { ...USER_EFFECTS, ...SCIM_EFFECTS, ...LOGIN_EFFECTS, ...DEPLOYMENT_EFFECTS };
 
 function succeeds<Kind extends keyof Actions>(state: State, action: Action<Kind>): Verdict {
   const effect = EFFECTS[action.do];

@@ -14,7 +14,8 @@ export interface Dial {
 
 function groupsOf({ policy }: State, user: User): readonly string[] {
   const listed = Object.entries(policy.groups ?? {}).filter(([, members]) => members.includes(user.name));
-  const signedOn = user.signOn?.age === 'lapsed' ? [] : (user.signOn?.groups ?? []);
+  const { groups = [], withdrawn = [], age } = user.signOn ?? {};
+  const signedOn = age === 'lapsed' ? [] : groups.filter((group) => !withdrawn.includes(group));
   return [...user.groups, ...listed.map(([group]) => group), ...signedOn];
 }
 

@@ -50,8 +50,11 @@ export interface User {
   groups: readonly string[];
   /** The accounts that `{user}` stands for, besides the user's name. */
   logins: readonly Account[];
-  signOn?: { readonly groups: readonly string[]; age: Age };
+  /** `withdrawn` lists the groups that SCIM has removed since. */
+  signOn?: { readonly groups: readonly string[]; age: Age; withdrawn?: readonly string[] };
   isDisabled: boolean;
+  /** Whether the user is disabled by a block that SCIM may lift. */
+  hasScimBlock?: boolean;
   /** Whether the password or API key that the user was last given is valid. */
   hasSecret: boolean;
   hasFactor: boolean;
@@ -113,6 +116,9 @@ export interface SinceBackup {
   readonly addedUsers: string[];
   /** The users who have chosen a password. */
   readonly newPasswords: string[];
+  /** The users that SCIM has deactivated, and those from whom it has withdrawn a group. */
+  readonly deactivated: string[];
+  readonly lostGroups: string[];
   hasWithdrawals: boolean;
 }
 
@@ -129,6 +135,8 @@ export interface State {
   readonly recorded: Map<string, number>;
   /** The names for which a secret or an invitation was ever issued, so that there is one to present. */
   readonly issued: { readonly secrets: Set<string>; readonly invitations: Set<string> };
+  /** Whether each person whom the identity provider has provisioned is active. */
+  readonly provisioned: Map<string, boolean>;
   isTokyoRevoked: boolean;
   /** Whether the registry runs with the shortest `authority.userTtlMs` and `authority.absenceMs`. */
   isBrief: boolean;
@@ -150,6 +158,7 @@ export function createState(): State {
     labels: { berlin: {}, tokyo: { env: 'prod' }, web: {}, db: {} },
     recorded: new Map(),
     issued: { secrets: new Set(), invitations: new Set() },
+    provisioned: new Map(),
     isTokyoRevoked: false,
     isBrief: false,
     wasBrief: false,

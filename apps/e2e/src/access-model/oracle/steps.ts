@@ -34,6 +34,10 @@ export interface Actions {
   resetMfa: OfUser;
   revokeUser: OfUser;
   removeUser: OfUser;
+  /** The identity provider deactivates or reactivates a person, who need not have signed on yet. */
+  scimSetActive: OfUser & { readonly isActive: boolean };
+  /** The identity provider adds a member to a group, or removes one. */
+  scimSetGroup: OfUser & { readonly group: string; readonly isMember: boolean };
   addApiKey: OfUser;
   removeApiKey: OfUser;
   /** Registers the user's SSH key, as the user if a login is given and otherwise as an administrator. */

@@ -306,6 +306,61 @@ const IDENTITY_OPENINGS = {
   ],
 } satisfies Record<string, readonly Step[]>;
 
+const signOn = (...signOnGroups: readonly string[]): Step => ({ do: 'logIn', login: SAM, signOnGroups });
+const setActive = (user: string, isActive: boolean): Step => ({ do: 'scimSetActive', user, isActive });
+const setMember = (group: string, isMember: boolean): Step => ({ do: 'scimSetGroup', user: 'sam', group, isMember });
+
+const SCIM_OPENINGS = {
+  'scim-deactivation': [
+    policy([EVERYTHING, DEPLOY]),
+    setActive('sam', false),
+    signOn('dev'),
+    setActive('sam', true),
+    signOn('dev'),
+    ...join(ALICE, 'dev'),
+    { do: 'addSshKey', user: 'sam' },
+    publish(SAM),
+    echo(SAM, 'echo'),
+    shell('gateway-key', 'sam', 'deploy', 'shell'),
+    echo(ALICE, 'alice'),
+    setActive('sam', false),
+    setActive('alice', false),
+    PUBLISHED,
+    signOn('dev'),
+    setActive('sam', true),
+    setActive('alice', true),
+    echo(SAM),
+    shell('gateway-key', 'sam', 'deploy'),
+    { do: 'logIn', login: ALICE },
+    signOn('dev'),
+    setActive('sam', false),
+    { do: 'disableUser', user: 'sam' },
+    setActive('sam', true),
+    signOn('dev'),
+  ],
+  'scim-groups': [
+    policy([EVERYTHING, DEPLOY, rule('no-echo', 'deny', 'group:ops', { nodes: ['web:echo'] })]),
+    signOn('dev', 'ops'),
+    open('http-connect', SAM, 'db:echo', { keep: 'db' }),
+    shell('terminal', SAM, 'deploy', 'terminal'),
+    setMember('ops', false),
+    echo(SAM),
+    setMember('dev', false),
+    setMember('dev', true),
+    open('http-connect', SAM, 'db:echo'),
+    signOn('dev'),
+    echo(SAM, 'echo'),
+    ...join(ALICE, 'dev'),
+    { do: 'backUp' },
+    setMember('dev', false),
+    setActive('alice', false),
+    { do: 'restore' },
+    open('http-connect', SAM, 'db:echo'),
+    echo(ALICE),
+    { do: 'logIn', login: ALICE },
+  ],
+} satisfies Record<string, readonly Step[]>;
+
 /** These spend most of their time waiting for something to expire. */
 const WAITING_OPENINGS = {
   'shortened-lifetimes': [
@@ -349,6 +404,6 @@ function toSequences(openings: Readonly<Record<string, readonly Step[]>>): reado
 }
 
 export const OPENINGS = {
-  busy: toSequences({ ...PATH_OPENINGS, ...IDENTITY_OPENINGS }),
+  busy: toSequences({ ...PATH_OPENINGS, ...IDENTITY_OPENINGS, ...SCIM_OPENINGS }),
   waiting: toSequences(WAITING_OPENINGS),
 } as const;

@@ -70,6 +70,14 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
   resetMfa: [2, ofUser],
   revokeUser: [1, ofUser],
   removeUser: [1, ofUser],
+  scimSetActive: [
+    ({ state }) => (state.provisioned.get(CAST.sso) === false ? 15 : 1),
+    (source) => {
+      const { user } = source.state.provisioned.get(CAST.sso) === false ? { user: CAST.sso } : ofUser(source);
+      return { user, isActive: source.state.provisioned.get(user) === false };
+    },
+  ],
+  scimSetGroup: [2, ({ random }) => ({ user: CAST.sso, group: random.pick(GROUPS), isMember: random.chance(0.3) })],
   addApiKey: [20, () => ({ user: CAST.service })],
   removeApiKey: [0.7, () => ({ user: CAST.service })],
   addSshKey: [

@@ -31,6 +31,13 @@ const TOPICS = {
   'user.logout': ['users'],
   'user.mfa': ['users'],
   'user.mfa-reset': ['users'],
+  'user.deactivated': ['users'],
+  'user.reactivated': ['users'],
+  'user.groups-withdrawn': ['users'],
+  'scim.user': ['scim'],
+  'scim.group': ['scim'],
+  'scim-token.added': ['scim'],
+  'scim-token.removed': ['scim'],
   'user.published': ['grants'],
   'access.denied': ['grants'],
   'access.revoked': ['grants'],
@@ -61,6 +68,7 @@ const TOPICS = {
   'identity.locked': [],
   'user.mfa-challenged': [],
   'user.login-refused': [],
+  'scim.refused': [],
   'user.ssh': [],
   'user.ssh-refused': [],
   'access.refused': [],
@@ -89,7 +97,7 @@ const TOPICS = {
   'gossip.refused': [],
 } as const satisfies Record<AuditKind, readonly Topic[]>;
 
-type Topic = 'users' | 'machines' | 'fleet' | 'labels' | 'workloads' | 'grants' | 'deployment' | 'log';
+type Topic = 'users' | 'machines' | 'fleet' | 'labels' | 'workloads' | 'scim' | 'grants' | 'deployment' | 'log';
 
 /** An event of one of the kinds that belong to a topic. */
 export interface ReplayEvent<Of extends Topic = Topic> extends LocatedAuditLine {

@@ -19,6 +19,7 @@ import { replayLabels } from './labels.ts';
 import { replayMachines } from './machines.ts';
 import { RestoredStore, xylem } from './restored-store.ts';
 import type { RestoreItem, UndecidedItem } from './restored-store.ts';
+import { replayScim } from './scim.ts';
 import { distrustRecoveryCodes, invalidateSingleUseSecrets } from './single-use.ts';
 import { endUnverifiedLogins } from './unverified-logins.ts';
 import { replayUsers } from './users.ts';
@@ -59,6 +60,7 @@ export async function prepareBackup(
   replayGrants(store, selectEvents(history, 'grants'));
   replayWorkloads(store, selectEvents(history, 'workloads'));
   replayUsers(store, selectEvents(history, 'users'), policy);
+  replayScim(store, selectEvents(history, 'scim'));
   replayFleet(store, selectEvents(history, 'fleet'));
   replayMachines(store, selectEvents(history, 'machines'), trust);
   replayLabels(store, selectEvents(history, 'labels'), policy);

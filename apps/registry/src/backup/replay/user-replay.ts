@@ -6,6 +6,7 @@ import type { Policy } from '@xylem/policy';
 import { Secret } from 'otpauth';
 import { decodeFactors, factorKey } from '../../mfa/factor-record.ts';
 import type { FactorRecord } from '../../mfa/factor-record.ts';
+import { SCIM_BLOCK } from '../../scim/records.ts';
 import { UNUSABLE_HASH, encodeUser, extractSshKey, hasUsablePassword } from '../../users/user-record.ts';
 import type { UserRecord } from '../../users/user-record.ts';
 import { DISABLING_REASON } from '../../users/user-state-record.ts';
@@ -75,6 +76,10 @@ export class UserReplay {
         return this.#changePasskeys(event);
       case 'user.mfa':
         return this.#spendCode(event);
+      case 'user.deactivated':
+      case 'user.reactivated':
+      case 'user.groups-withdrawn':
+        return this.#applyScim(event);
       case 'user.login':
         // The provider may have sent fewer groups. Lapsed groups still restrict, but grant nothing.
         if (user.external !== undefined && readText(event, 'by') !== 'ssh-key' && !this.#store.includes(event))
@@ -123,8 +128,24 @@ export class UserReplay {
     if (!user.disabled) this.#reportCredentials();
   }
 
+  #applyScim(event: UserChange): void {
+    const user = this.#user;
+    if (event.kind === 'user.reactivated') return void (user.disabled = false);
+    // The event may not list every withdrawn group, so all of them lapse until the next sign-on.
+    user.external &&= { ...user.external, untilMs: Math.min(user.external.untilMs, event.atMs) };
+    if (event.kind === 'user.groups-withdrawn') return;
+    [user.disabled, user.sshKeys, user.passkeys, user.published, this.#passkeyCount] = [true, [], [], [], 0];
+    if (event.details['isLasting'] === true) this.#takeOverBlock();
+  }
+
+  /** Keeps SCIM from lifting a block that has since become an administrator's. */
+  #takeOverBlock(): void {
+    if (this.#user.changedBy === SCIM_BLOCK) this.#user.changedBy = 'restore';
+  }
+
   #put(event: UserChange): void {
     const user = this.#user;
+    this.#takeOverBlock();
     const candidates = [...new Set([...this.#saved.groups, ...listRestrictingGroups(this.#policy)])];
     user.groups = updateList(event, ['groups', 'removedGroups'], candidates, user.groups);
     user.logins = updateList(event, ['logins', 'removedLogins'], this.#saved.logins ?? [], user.logins ?? []);

@@ -6,7 +6,7 @@ import { StatusError } from '@xylem/grpc';
 import type { GrpcChannel } from '@xylem/grpc';
 import { ConnectError } from '@xylem/net';
 import { health, RenewalService } from '@xylem/wire';
-import { AdminService, UserService, WorkloadService, admin } from '@xylem/wire/admin';
+import { AdminService, ScimService, UserService, WorkloadService, admin } from '@xylem/wire/admin';
 import { reflection } from '@xylem/wire/reflection';
 import { RegistryService, registry } from '@xylem/wire/registry';
 import { UpgradeSigningService } from '@xylem/wire/upgrade';
@@ -39,6 +39,7 @@ const SERVICES: readonly Readonly<Record<string, unknown>>[] = [
   AdminService,
   WorkloadService,
   UserService,
+  ScimService,
   UpgradeSigningService,
   health.HealthService,
   { v1: INFO, v1alpha: { ...INFO, path: INFO.path.replace('.v1.', '.v1alpha.') } },
@@ -113,6 +114,8 @@ const REQUESTS: Readonly<Record<string, GrpcRequest | readonly GrpcRequest[]>> =
   RevokeApiKey: { fields: () => ({ id: '0'.repeat(16) }) },
   PutWorkloadRule: { fields: workloadRule },
   RemoveWorkloadRule: { fields: nobody },
+  AddScimToken: { allowedAs: ABSENT },
+  RemoveScimToken: { fields: nobody },
   ChangePassword: { fields: () => ({ password: 'short', currentPassword: PASSWORD }), allowedAs: ABSENT },
   AddSshKey: { fields: () => ({ key: 'none' }), allowedAs: ABSENT },
   RemoveSshKey: { fields: () => ({ fingerprint: 'none' }), allowedAs: ABSENT },

@@ -28,6 +28,8 @@ import {
   sendJsonResponse,
   sendResponse,
 } from '../respond.ts';
+import { isScimPath } from '../scim.ts';
+import type { ScimEndpoint } from '../scim.ts';
 import type { BrowserSessions } from '../../auth/browser-sessions.ts';
 import type { BrowserRpcBridge } from './rpc-bridge.ts';
 import type { ForwardingTarget, PeerHttpForwarder } from './peer-forwarder.ts';
@@ -55,6 +57,7 @@ export interface WebUiServerDeps {
   readonly recordings: RecordingsApi;
   readonly files: FilesApi;
   readonly program: BinaryDownload;
+  readonly scim: Pick<ScimEndpoint, 'serve'>;
   /** Reports an internal error. Its details are not sent to the browser. */
   readonly onFault: (where: string, cause: unknown) => void;
 }
@@ -142,8 +145,9 @@ export class WebUiServer {
   async serve(request: IncomingMessage, response: ServerResponse, source: string): Promise<void> {
     const { path, elsewhere } = this.#aimOf(request);
     try {
-      if (elsewhere === undefined) await this.#route(path, request, response, source);
-      else await this.#deps.elsewhere.serve(elsewhere, request, response, source);
+      if (elsewhere !== undefined) await this.#deps.elsewhere.serve(elsewhere, request, response, source);
+      else if (isScimPath(path)) await this.#deps.scim.serve(path, request, response, source);
+      else await this.#route(path, request, response, source);
     } catch (error) {
       if (response.headersSent || response.destroyed) response.destroy();
       else if (!sendErrorResponse(response, error)) this.#deps.onFault(path, error);

@@ -522,6 +522,35 @@ export interface LogInResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+export interface ScimRequest {
+  /** The bearer token that the identity provider presented. */
+  token: string;
+  /** The HTTP method. */
+  method: string;
+  /** The path below `/scim/v2`, and the query string without its `?`. Both are still percent-encoded. */
+  path: string;
+  query: string;
+  /** The JSON body, if any. */
+  body: string;
+  /** The URL of `/scim/v2` as the identity provider knows it, for links in the response. */
+  baseUrl: string;
+  /** The identity provider's IP address. */
+  address: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface ScimResponse {
+  /** HTTP status code. */
+  status: number;
+  /** The JSON body, if any. */
+  body: string;
+  /** The Location header, if any. */
+  location: string;
+  /** The Retry-After header in seconds, or 0 for none. */
+  retryAfterS: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 export interface GetSshCertificateRequest {
   /** The access token that the user presented. */
   accessToken: string;
@@ -5054,6 +5083,256 @@ export const LogInResponse: MessageFns<LogInResponse> = {
   },
 };
 
+function createBaseScimRequest(): ScimRequest {
+  return { token: "", method: "", path: "", query: "", body: "", baseUrl: "", address: "", _unknownFields: {} };
+}
+
+export const ScimRequest: MessageFns<ScimRequest> = {
+  encode(message: ScimRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.token !== "") {
+      writer.uint32(10).string(message.token);
+    }
+    if (message.method !== "") {
+      writer.uint32(18).string(message.method);
+    }
+    if (message.path !== "") {
+      writer.uint32(26).string(message.path);
+    }
+    if (message.query !== "") {
+      writer.uint32(34).string(message.query);
+    }
+    if (message.body !== "") {
+      writer.uint32(42).string(message.body);
+    }
+    if (message.baseUrl !== "") {
+      writer.uint32(50).string(message.baseUrl);
+    }
+    if (message.address !== "") {
+      writer.uint32(58).string(message.address);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ScimRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseScimRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.token = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.method = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.path = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.query = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.body = reader.string();
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.baseUrl = reader.string();
+            continue;
+          }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.address = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<ScimRequest>, I>>(base?: I): ScimRequest {
+    return ScimRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<ScimRequest>, I>>(object: I): ScimRequest {
+    const message = createBaseScimRequest();
+    message.token = object.token ?? "";
+    message.method = object.method ?? "";
+    message.path = object.path ?? "";
+    message.query = object.query ?? "";
+    message.body = object.body ?? "";
+    message.baseUrl = object.baseUrl ?? "";
+    message.address = object.address ?? "";
+    return message;
+  },
+};
+
+function createBaseScimResponse(): ScimResponse {
+  return { status: 0, body: "", location: "", retryAfterS: 0, _unknownFields: {} };
+}
+
+export const ScimResponse: MessageFns<ScimResponse> = {
+  encode(message: ScimResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.status !== 0) {
+      writer.uint32(8).uint32(message.status);
+    }
+    if (message.body !== "") {
+      writer.uint32(18).string(message.body);
+    }
+    if (message.location !== "") {
+      writer.uint32(26).string(message.location);
+    }
+    if (message.retryAfterS !== 0) {
+      writer.uint32(32).uint32(message.retryAfterS);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ScimResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseScimResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.status = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.body = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.location = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.retryAfterS = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<ScimResponse>, I>>(base?: I): ScimResponse {
+    return ScimResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<ScimResponse>, I>>(object: I): ScimResponse {
+    const message = createBaseScimResponse();
+    message.status = object.status ?? 0;
+    message.body = object.body ?? "";
+    message.location = object.location ?? "";
+    message.retryAfterS = object.retryAfterS ?? 0;
+    return message;
+  },
+};
+
 function createBaseGetSshCertificateRequest(): GetSshCertificateRequest {
   return { accessToken: "", target: undefined, key: Buffer.alloc(0), _unknownFields: {} };
 }
@@ -5892,6 +6171,16 @@ export const RegistryServiceService = {
       Buffer.from(PinAppCertificateResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): PinAppCertificateResponse => PinAppCertificateResponse.decode(value),
   },
+  /** Answers an identity provider's request to `/scim/v2`. It can only take access away. */
+  scim: {
+    path: "/xylem.registry.v1.RegistryService/Scim" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: ScimRequest): Buffer => Buffer.from(ScimRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): ScimRequest => ScimRequest.decode(value),
+    responseSerialize: (value: ScimResponse): Buffer => Buffer.from(ScimResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): ScimResponse => ScimResponse.decode(value),
+  },
 } as const;
 
 export interface RegistryServiceServer extends UntypedServiceImplementation {
@@ -5925,6 +6214,8 @@ export interface RegistryServiceServer extends UntypedServiceImplementation {
   administer: handleUnaryCall<AdministerRequest, AdministerResponse>;
   /** Stores the certificate that an HTTPS app presented on first use, unless one is stored already. */
   pinAppCertificate: handleUnaryCall<PinAppCertificateRequest, PinAppCertificateResponse>;
+  /** Answers an identity provider's request to `/scim/v2`. It can only take access away. */
+  scim: handleUnaryCall<ScimRequest, ScimResponse>;
 }
 
 export interface RegistryServiceClient extends Client {
@@ -6113,6 +6404,19 @@ export interface RegistryServiceClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: PinAppCertificateResponse) => void,
+  ): ClientUnaryCall;
+  /** Answers an identity provider's request to `/scim/v2`. It can only take access away. */
+  scim(request: ScimRequest, callback: (error: ServiceError | null, response: ScimResponse) => void): ClientUnaryCall;
+  scim(
+    request: ScimRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: ScimResponse) => void,
+  ): ClientUnaryCall;
+  scim(
+    request: ScimRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: ScimResponse) => void,
   ): ClientUnaryCall;
 }
 

@@ -1,0 +1,111 @@
+/**
+ * Replays what happened to SCIM tokens, users and groups. An identity provider addresses a user or group by the ID that
+ * it was given, so one that the backup lacks is rebuilt. Otherwise its later deactivation would find nothing.
+ */
+import {
+  SCIM_GROUPS_PREFIX,
+  SCIM_ID,
+  SCIM_TOKENS_PREFIX,
+  SCIM_USERS_PREFIX,
+  decodeScimGroup,
+  decodeScimToken,
+  decodeScimUser,
+  listCandidateNames,
+  listFormerNames,
+  scimNameKey,
+} from '../../scim/records.ts';
+import type { ScimGroupRecord, ScimUserRecord } from '../../scim/records.ts';
+import { decodeUserState, userStateKey } from '../../users/user-state-record.ts';
+import { readText } from './events.ts';
+import type { ReplayEvent } from './events.ts';
+import { xylem } from './restored-store.ts';
+import type { RestoredStore } from './restored-store.ts';
+
+type ScimEvent = ReplayEvent<'scim'>;
+
+export function replayScim(store: RestoredStore, events: readonly ScimEvent[]): void {
+  const addedTokens = new Set<string>();
+  const changedGroups = new Set<string>();
+  for (const event of events) {
+    const id = readText(event, 'id') ?? '';
+    if (event.kind === 'scim-token.added') addedTokens.add(event.subject);
+    else if (event.kind === 'scim-token.removed') {
+      addedTokens.delete(event.subject);
+      removeToken(store, event);
+    } else if (!SCIM_ID.test(id)) store.cannotReplay(event, 'has no ID');
+    else if (event.kind === 'scim.user') replayUser(store, id, event);
+    else if (replayGroup(store, id, event)) changedGroups.add(id);
+    if (readText(event, 'action') === 'deleted') changedGroups.delete(id);
+  }
+  for (const name of addedTokens)
+    if (store.get(`${SCIM_TOKENS_PREFIX}${name}`, String) === undefined)
+      store.lost.push({ text: `SCIM token ${name} was added`, command: xylem('users', 'scim', 'add', name) });
+  if (changedGroups.size === 0) return;
+  store.undecided.push({
+    text: `SCIM groups changed since the backup (${changedGroups.size} in all) and may lack members, so a later removal may be missed; push the groups again at the identity provider`,
+    command: xylem('audit', '--search', 'scim.group'),
+  });
+}
+
+function removeToken(store: RestoredStore, event: ScimEvent): void {
+  const key = `${SCIM_TOKENS_PREFIX}${event.subject}`;
+  // A newer token may have the same name.
+  if (event.atMs < (store.get(key, decodeScimToken)?.createdAtMs ?? 0)) return;
+  if (store.delete(key)) store.withdrawn.add(`SCIM token ${event.subject}: removed`);
+}
+
+function replayUser(store: RestoredStore, id: string, event: ScimEvent): void {
+  const key = `${SCIM_USERS_PREFIX}${id}`;
+  const saved = store.get(key, decodeScimUser);
+  if (store.includes(event, saved?.changedAtMs ?? 0)) return;
+  const email = readText(event, 'email');
+  const attributes = {
+    ...saved?.attributes,
+    userName: event.subject,
+    externalId: readText(event, 'externalId') || undefined,
+    active: event.details['active'] === true,
+    emails: email ? [{ value: email, type: 'work', primary: true }] : undefined,
+  };
+  const current = listCandidateNames({ attributes });
+  const renamed = (saved === undefined ? [] : listCandidateNames(saved)).flatMap((name) => {
+    const state = current.includes(name) ? undefined : store.get(userStateKey(name), decodeUserState);
+    return state === undefined ? [] : [{ name, id: state.id }];
+  });
+  const formerUsers = [...renamed, ...(saved?.formerUsers ?? [])];
+  const record = {
+    id,
+    createdAtMs: saved?.createdAtMs ?? event.atMs,
+    changedAtMs: event.atMs,
+    attributes,
+    formerUsers,
+  };
+  write(store, 'User', key, saved?.attributes.userName, event, record);
+}
+
+/** Returns whether the group's members may differ from the backup's. */
+function replayGroup(store: RestoredStore, id: string, event: ScimEvent): boolean {
+  const key = `${SCIM_GROUPS_PREFIX}${id}`;
+  const saved = store.get(key, decodeScimGroup);
+  if (store.includes(event, saved?.changedAtMs ?? 0)) return false;
+  const externalId = readText(event, 'externalId') || undefined;
+  const attributes = { ...saved?.attributes, displayName: event.subject, externalId };
+  const times = { createdAtMs: saved?.createdAtMs ?? event.atMs, changedAtMs: event.atMs };
+  const record = { id, ...times, attributes, formerNames: listFormerNames(saved, attributes) };
+  write(store, 'Group', key, saved?.attributes.displayName, event, record);
+  return event.details['members'] !== 0;
+}
+
+/** Stores or deletes a resource together with the record of its name. */
+function write(
+  store: RestoredStore,
+  type: 'User' | 'Group',
+  key: string,
+  savedName: string | undefined,
+  event: ScimEvent,
+  record: ScimUserRecord | ScimGroupRecord,
+): void {
+  if (savedName !== undefined) store.delete(scimNameKey(type, savedName));
+  if (readText(event, 'action') === 'deleted') return void store.delete(key);
+  store.put(key, JSON.stringify(record));
+  store.put(scimNameKey(type, event.subject), record.id);
+}

@@ -1,0 +1,200 @@
+/**
+ * Applies the body of a POST, PUT or PATCH (RFC 7644, section 3.5) to a resource's attributes.
+ *
+ * A provider never repeats a request that succeeded, so a misread deactivation would leave a user active for good.
+ * Everything that could concern `active` or `members` is therefore either understood or refused.
+ */
+import { isDeepStrictEqual } from 'node:util';
+import { ScimError, quote } from './error.ts';
+import { compileFilter, isAttributes, parseFilter } from './filter.ts';
+import type { Attributes } from './filter.ts';
+import { MAX_MEMBERS } from './records.ts';
+import { EXTERNAL_ID, findAttribute, stripSchema } from './schemas.ts';
+import type { Attribute, ResourceType } from './schemas.ts';
+
+export interface Edit {
+  /** The new attributes, with their declared names and types. Their lengths are not checked yet. */
+  readonly attributes: Attributes;
+  /** The `value` of each entry that the request removes by name, whether or not the resource had it. */
+  readonly removed: unknown[];
+}
+
+type Verb = 'add' | 'replace' | 'remove';
+
+interface Operation {
+  readonly verb: Verb;
+  readonly path: string;
+  readonly value: unknown;
+}
+
+const MAX_OPERATIONS = 1_000;
+/** `attribute`, `attribute.sub`, `attribute[filter]` or `attribute[filter].sub`. */
+const PATH = /^([\w-]+)(?:\[(.+)\])?(?:\.([\w$-]+))?$/s;
+const ACCESS_ATTRIBUTE = /(?:^|[^a-z])(?:active|members)(?:[^a-z]|$)/i;
+const READ_ONLY: ReadonlySet<string> = new Set(['id', 'meta', 'schemas']);
+
+/** Reads a whole resource. Attributes that are not stored are ignored. Throws a ScimError. */
+export function readResource(type: ResourceType, body: unknown): Edit {
+  if (!isAttributes(body)) throw new ScimError('invalidSyntax', 'the request body must be a JSON object');
+  const edit: Edit = { attributes: {}, removed: [] };
+  for (const operation of splitValue(type, 'replace', body)) {
+    const isKnown = findTarget(type, PATH.exec(operation.path)?.[1] ?? '') !== undefined;
+    if (isKnown || ACCESS_ATTRIBUTE.test(operation.path)) applyOperation(type, edit, operation);
+  }
+  return edit;
+}
+
+/** Applies all operations to a copy of `current`, or none. Throws a ScimError. */
+export function applyPatch(type: ResourceType, current: Attributes, body: unknown): Edit {
+  const operations = readField(body, 'operations');
+  if (!Array.isArray(operations) || operations.length === 0 || operations.length > MAX_OPERATIONS)
+    throw new ScimError('invalidSyntax', `the request needs a list of 1 to ${MAX_OPERATIONS} Operations`);
+  const edit: Edit = { attributes: structuredClone(current), removed: [] };
+  for (const operation of operations.flatMap((each) => readOperation(type, each)))
+    applyOperation(type, edit, operation);
+  return edit;
+}
+
+function readOperation(type: ResourceType, operation: unknown): Operation[] {
+  const [op, path, value] = ['op', 'path', 'value'].map((name) => readField(operation, name));
+  // Entra ID capitalizes the verb.
+  const verb = (['add', 'replace', 'remove'] as const).find(
+    (each) => typeof op === 'string' && each === op.toLowerCase(),
+  );
+  if (verb === undefined) throw new ScimError('invalidSyntax', `invalid op ${quote(op)}; use add, replace or remove`);
+  if (verb !== 'remove' && value === undefined)
+    throw new ScimError('invalidValue', `the ${verb} operation has no value`);
+  if (typeof path === 'string' && path !== '') return [{ verb, path: stripSchema(type, path), value }];
+  if ((path ?? '') !== '') throw new ScimError('invalidPath', `invalid path ${quote(path)}`);
+  if (verb === 'remove') throw new ScimError('noTarget', 'a remove operation needs a path');
+  // Okta omits the path, and sends the attributes as the value.
+  if (isAttributes(value) && Object.keys(value).length > 0) return splitValue(type, verb, value);
+  throw new ScimError('invalidValue', 'an operation without a path needs an object of attributes as its value');
+}
+
+/** Returns one operation for each attribute of an object, including those that are nested under a schema's URN. */
+function splitValue(type: ResourceType, verb: Verb, attributes: Attributes): Operation[] {
+  const operations = Object.entries(attributes)
+    .flatMap(([key, value]): [string, unknown][] =>
+      /^urn:/i.test(key) && isAttributes(value)
+        ? Object.entries(value).map(([inner, each]) => [`${key}:${inner}`, each])
+        : [[key, value]],
+    )
+    .map(([key, value]) => ({ verb, path: stripSchema(type, key), value }));
+  if (new Set(operations.map(({ path }) => path.toLowerCase())).size === operations.length) return operations;
+  throw new ScimError('invalidSyntax', 'an attribute appears twice; attribute names ignore case');
+}
+
+function readField(object: unknown, name: string): unknown {
+  return isAttributes(object) ? Object.entries(object).find(([key]) => key.toLowerCase() === name)?.[1] : undefined;
+}
+
+function findTarget(type: ResourceType, name: string): Attribute | undefined {
+  return findAttribute([...type.attributes, EXTERNAL_ID], name);
+}
+
+function applyOperation(type: ResourceType, edit: Edit, operation: Operation): void {
+  const { verb, path, value } = operation;
+  const [, name = '', filter, sub] = PATH.exec(path) ?? [];
+  const attribute = findTarget(type, name);
+  if (attribute === undefined) {
+    const names = [path, ...(isAttributes(value) ? Object.keys(value) : [])];
+    const isExtension = /^urn:(?!.*:core:)/i.test(path) && !names.some((each) => ACCESS_ATTRIBUTE.test(each));
+    if (isExtension || READ_ONLY.has(name.toLowerCase()) || type.ignored.has(name.toLowerCase())) return;
+    throw new ScimError('invalidPath', `a ${type.name} has no attribute ${quote(path)}; see /Schemas`);
+  }
+  if ((filter !== undefined && !attribute.multiValued) || (sub !== undefined && attribute.type !== 'complex'))
+    throw new ScimError('invalidPath', `invalid path ${quote(path)}`);
+  const given = sub === undefined ? value : { [sub]: verb === 'remove' ? null : value };
+  const { attributes } = edit;
+  const before = attributes[attribute.name];
+  if (attribute.multiValued) {
+    const entries = Array.isArray(before) ? before.filter(isAttributes) : [];
+    const isWhole = filter === undefined && sub === undefined;
+    if (!isWhole && attribute.name === 'members' && (verb !== 'remove' || sub !== undefined))
+      throw new ScimError('mutability', `cannot ${verb} ${quote(path)}; add or remove whole members`);
+    const after = isWhole
+      ? editList(attribute, entries, operation, edit)
+      : editEntries(attribute, entries, { filter, isRemoval: verb === 'remove' && sub === undefined, given }, edit);
+    attributes[attribute.name] = after.length === 0 ? undefined : after;
+  } else if ((verb === 'remove' && sub === undefined) || given === null) {
+    if (attribute.required) throw new ScimError('mutability', `${attribute.name} is required, so it cannot be removed`);
+    attributes[attribute.name] = undefined;
+  } else {
+    attributes[attribute.name] =
+      attribute.type === 'complex'
+        ? { ...(isAttributes(before) && before), ...readComplex(attribute, given) }
+        : readSimple(attribute, given);
+  }
+}
+
+/** Applies an operation whose path is a whole list. */
+function editList(attribute: Attribute, entries: Attributes[], { verb, value }: Operation, edit: Edit): Attributes[] {
+  const listed = [value ?? []].flat().map((each) => readComplex(attribute, each));
+  if (listed.length > MAX_MEMBERS) throw new ScimError('invalidValue', `a list has at most ${MAX_MEMBERS} entries`);
+  if (attribute.name === 'members' && listed.some((entry) => entry['value'] === undefined))
+    throw new ScimError('invalidValue', 'each member needs a value, which is the id of a user');
+  // SCIM 1.1 marks a removal within the entry, which must not pass for an addition.
+  if ([value].flat().some((entry) => readField(entry, 'operation') !== undefined))
+    throw new ScimError('invalidValue', 'an entry has an operation, as in SCIM 1.1; use the op remove of SCIM 2.0');
+  if (verb === 'remove') {
+    // Entra ID lists what to remove as the value. Without a value, everything is removed.
+    const values = new Set(listed.map((entry) => entry['value']));
+    edit.removed.push(...values);
+    return value === undefined || value === null ? [] : entries.filter((entry) => !values.has(entry['value']));
+  }
+  const all = verb === 'add' ? [...entries, ...listed] : listed;
+  const keyOf = (entry: Attributes): unknown =>
+    attribute.name === 'members' ? entry['value'] : JSON.stringify([entry['value'], entry['type']]);
+  return [...new Map(all.map((entry) => [keyOf(entry), entry])).values()];
+}
+
+/** Applies an operation to the entries that a filter selects. */
+function editEntries(
+  attribute: Attribute,
+  entries: Attributes[],
+  { filter, isRemoval, given }: { readonly filter: string | undefined; readonly isRemoval: boolean; given: unknown },
+  edit: Edit,
+): Attributes[] {
+  const parsed = filter === undefined ? undefined : parseFilter(filter);
+  const matches = parsed === undefined ? (): boolean => true : compileFilter(parsed, attribute.subAttributes ?? []);
+  const terms = parsed?.op === 'or' ? parsed.filters : [parsed];
+  const named = terms.map((term) =>
+    term?.op === 'eq' ? readComplex(attribute, { [term.attrPath]: term.compValue }) : {},
+  );
+  if (isRemoval) {
+    if (attribute.name === 'members' && named.some((entry) => entry['value'] === undefined))
+      throw new ScimError('invalidFilter', 'select the members to remove with: value eq "<id>"');
+    edit.removed.push(...named.map((entry) => entry['value']));
+    return entries.filter((entry) => !matches(entry));
+  }
+  const change = readComplex(attribute, given);
+  if (entries.some(matches)) return entries.map((entry) => (matches(entry) ? { ...entry, ...change } : entry));
+  if (Object.values(change).every((each) => each === undefined)) return entries;
+  // Entra ID sets `emails[type eq "work"].value` whether or not there is such an entry.
+  if (parsed === undefined || (named.length === 1 && !isDeepStrictEqual(named[0], {})))
+    return [...entries, { ...named[0], ...change }];
+  throw new ScimError('noTarget', `no entry of ${attribute.name} matches ${quote(filter)}`);
+}
+
+/** Keeps the declared sub-attributes. One that is null becomes undefined. */
+function readComplex({ name, subAttributes }: Attribute, value: unknown): Attributes {
+  if (!isAttributes(value)) throw new ScimError('invalidValue', `${name} needs an object, not ${quote(value)}`);
+  const result: Attributes = {};
+  for (const [key, each] of Object.entries(value)) {
+    const sub = findAttribute(subAttributes, key);
+    if (sub !== undefined) result[sub.name] = each === null ? undefined : readSimple(sub, each);
+  }
+  return result;
+}
+
+function readSimple({ name, type }: Attribute, value: unknown): string | boolean {
+  if (type !== 'boolean' && typeof value === 'string') return value;
+  // Entra ID sends the strings "True" and "False".
+  const text = typeof value === 'string' || typeof value === 'boolean' ? String(value).toLowerCase() : '';
+  if (type === 'boolean' && (text === 'true' || text === 'false')) return text === 'true';
+  throw new ScimError(
+    'invalidValue',
+    `${name} must be ${type === 'boolean' ? 'true or false' : 'a string'}, not ${quote(value)}`,
+  );
+}

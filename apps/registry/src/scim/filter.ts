@@ -1,0 +1,67 @@
+/** Evaluates filters (RFC 7644, section 3.4.2.2). The parser's own evaluator knows neither attributes nor their case. */
+import { parse } from 'scim2-parse-filter';
+import type { Compare, Filter } from 'scim2-parse-filter';
+import { ScimError, quote } from './error.ts';
+import { findAttribute } from './schemas.ts';
+import type { Attribute } from './schemas.ts';
+
+export type Attributes = Record<string, unknown>;
+export type Predicate = (value: Attributes) => boolean;
+
+const MAX_FILTER_CHARACTERS = 1_024;
+
+export function isAttributes(value: unknown): value is Attributes {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
+/** Throws a ScimError. */
+export function parseFilter(text: string): Filter {
+  try {
+    if (text.length <= MAX_FILTER_CHARACTERS) return parse(text);
+  } catch {
+    // The parser's messages describe its tokens.
+  }
+  throw new ScimError('invalidFilter', `invalid filter ${quote(text)}; write one such as: userName eq "alice"`);
+}
+
+/** Throws a ScimError if the filter names an unknown attribute, so that a mistake never looks like an empty result. */
+export function compileFilter(filter: Filter, attributes: readonly Attribute[]): Predicate {
+  if (filter.op === 'not') {
+    const inner = compileFilter(filter.filter, attributes);
+    return (value) => !inner(value);
+  }
+  if ('filters' in filter) {
+    const parts = filter.filters.map((part) => compileFilter(part, attributes));
+    return (value) => (filter.op === 'and' ? parts.every((part) => part(value)) : parts.some((part) => part(value)));
+  }
+  const [name = '', ...rest] = filter.attrPath.slice(filter.attrPath.lastIndexOf(':') + 1).split('.');
+  const attribute = findAttribute(attributes, name);
+  if (attribute === undefined || (attribute.subAttributes === undefined && (rest.length > 0 || filter.op === '[]')))
+    throw new ScimError('invalidFilter', `cannot filter by the attribute ${quote(filter.attrPath)}; see /Schemas`);
+  const read = (value: Attributes): unknown[] => [value[attribute.name] ?? []].flat();
+  if (filter.op === 'pr' && rest.length === 0) return (value) => read(value).some((each) => each !== '');
+  if (attribute.subAttributes !== undefined) {
+    // Entra ID asks for `members eq "<id>"`, which compares the sub-attribute `value`.
+    const inner = filter.op === '[]' ? filter.valFilter : { ...filter, attrPath: rest.join('.') || 'value' };
+    const matches = compileFilter(inner, attribute.subAttributes);
+    return (value) => read(value).filter(isAttributes).some(matches);
+  }
+  return (value) => 'compValue' in filter && compare(filter, attribute, read(value)[0]);
+}
+
+function compare({ op, compValue }: Compare, { caseExact }: Attribute, actual: unknown): boolean {
+  if (typeof actual !== 'string' && typeof actual !== 'boolean') return op === (compValue === null ? 'eq' : 'ne');
+  const fold = (value: Compare['compValue']): string => (caseExact ? String(value) : String(value).toLowerCase());
+  const [left, right] = [fold(actual), fold(compValue)];
+  return {
+    eq: left === right,
+    ne: left !== right,
+    co: left.includes(right),
+    sw: left.startsWith(right),
+    ew: left.endsWith(right),
+    gt: left > right,
+    ge: left >= right,
+    lt: left < right,
+    le: left <= right,
+  }[op];
+}

@@ -1,0 +1,16 @@
+import type { UserRecord } from '../users/user-record.ts';
+import { getServiceAccountId } from '../workloads/workload-records.ts';
+import type { ScimUserRecord } from './records.ts';
+
+type ScimPerson = Pick<ScimUserRecord, 'attributes'>;
+
+/** Service accounts are not people, so SCIM never touches them. */
+export function isPerson(user: UserRecord | undefined): user is UserRecord {
+  return user !== undefined && getServiceAccountId(user) === undefined;
+}
+
+/** Returns the names of the users who signed on with each subject. Okta's `externalId` is that subject. */
+export function indexBySubject(users: readonly UserRecord[]): (person: ScimPerson) => string[] {
+  const index = Map.groupBy(users, ({ external }) => external?.subject);
+  return ({ attributes: { externalId = '' } }) => index.get(externalId)?.map(({ name }) => name) ?? [];
+}

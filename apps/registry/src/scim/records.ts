@@ -1,0 +1,110 @@
+/**
+ * What an identity provider has told the registry through SCIM. No record here grants anything: they only say whose
+ * access to withdraw. Older registries do not read them.
+ */
+import { normalizeUserName } from '@xylem/base';
+import { AUTHORITY_PREFIX } from '@xylem/pki';
+import * as z from 'zod';
+import { jsonDecoder } from '../store/collection.ts';
+import { hashSecret } from '../store/secrets.ts';
+
+export const SCIM_TOKENS_PREFIX = `${AUTHORITY_PREFIX}scim/tokens/`;
+export const SCIM_USERS_PREFIX = `${AUTHORITY_PREFIX}scim/users/`;
+export const SCIM_GROUPS_PREFIX = `${AUTHORITY_PREFIX}scim/groups/`;
+
+/** The `changedBy` of a user whom SCIM disabled and may enable again. Any change by an administrator replaces it. */
+export const SCIM_BLOCK = 'SCIM';
+/** The `changedBy` of a user whom SCIM disabled, and whom only an administrator may enable. */
+export const SCIM_LASTING_BLOCK = 'SCIM (lasting)';
+
+export const SCIM_ID = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
+export const MAX_MEMBERS = 20_000;
+const MAX_FORMER_NAMES = 16;
+
+const text = z.string().max(256);
+const optionalText = text.optional();
+
+/** The attributes that a client sets. Parsing drops all others. */
+export const userAttributes = z.object({
+  userName: text.min(1),
+  externalId: optionalText,
+  active: z.boolean(),
+  displayName: optionalText,
+  name: z.object({ formatted: optionalText, givenName: optionalText, familyName: optionalText }).optional(),
+  emails: z
+    .array(z.object({ value: optionalText, type: optionalText, primary: z.boolean().optional() }))
+    .max(8)
+    .optional(),
+});
+
+export const groupAttributes = z.object({
+  displayName: text.min(1),
+  externalId: optionalText,
+  members: z
+    .array(z.object({ value: z.string().regex(SCIM_ID, 'must be the id of a user') }))
+    .max(MAX_MEMBERS)
+    .optional(),
+});
+
+const common = { id: z.string(), createdAtMs: z.int(), changedAtMs: z.int() };
+
+const scimUser = z.object({
+  ...common,
+  attributes: userAttributes,
+  /** Xylem users that this person had under an earlier user name or address. They keep their keys after a rename. */
+  formerUsers: z.array(z.object({ name: z.string(), id: z.string() })),
+});
+
+const scimGroup = z.object({
+  ...common,
+  attributes: groupAttributes,
+  /** Members keep a renamed group under its old name until they sign on again. */
+  formerNames: z.array(z.string()),
+});
+
+const scimToken = z.strictObject({
+  name: z.string(),
+  hash: z.string().length(64),
+  createdAtMs: z.int(),
+  createdBy: z.string(),
+  lastUsedAtMs: z.int(),
+});
+
+export type ScimUserRecord = z.output<typeof scimUser>;
+export type ScimGroupRecord = z.output<typeof scimGroup>;
+export type ScimTokenRecord = z.output<typeof scimToken>;
+
+export const decodeScimUser = jsonDecoder(scimUser);
+export const decodeScimGroup = jsonDecoder(scimGroup);
+export const decodeScimToken = jsonDecoder(scimToken);
+
+/** Returns the key whose value is the ID of the user or group with this name. Names are unique, ignoring case. */
+export function scimNameKey(type: 'User' | 'Group', name: string): string {
+  return `${AUTHORITY_PREFIX}scim/names/${type}/${hashSecret(name.toLowerCase())}`;
+}
+
+/** Returns the names under which single sign-on may know a person: their user name, then their main address. */
+export function listCandidateNames({
+  attributes: { userName, emails = [] },
+}: Pick<ScimUserRecord, 'attributes'>): string[] {
+  const email = emails.find(({ primary }) => primary) ?? emails.find(({ type }) => type === 'work') ?? emails[0];
+  return [...new Set([userName, email?.value ?? ''].flatMap((name) => normalizeUserName(name) ?? []))];
+}
+
+/** Returns the names under which an ID token may list a group. Entra ID lists object IDs by default. */
+export function listGroupNames(group: Pick<ScimGroupRecord, 'attributes' | 'formerNames'> | undefined): string[] {
+  if (group === undefined) return [];
+  const { displayName, externalId = displayName } = group.attributes;
+  return [...new Set([displayName, externalId, ...group.formerNames])];
+}
+
+/** Returns the `formerNames` of a group that gets new attributes. */
+export function listFormerNames(
+  before: ScimGroupRecord | undefined,
+  attributes: ScimGroupRecord['attributes'],
+): string[] {
+  const current = listGroupNames({ attributes, formerNames: [] });
+  return listGroupNames(before)
+    .filter((name) => !current.includes(name))
+    .slice(0, MAX_FORMER_NAMES);
+}

@@ -1,0 +1,99 @@
+/** Forwards the SCIM requests of identity providers to a registry, which authenticates and answers them. */
+import { createHash } from 'node:crypto';
+import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
+import { status as Status } from '@grpc/grpc-js';
+import { BoundedMap, RateQuota } from '@xylem/base';
+import { StatusError } from '@xylem/grpc';
+import type { registry as wire } from '@xylem/wire/registry';
+import { HttpStatusError } from '../net/http-error.ts';
+import { extractHost } from '../net/listen.ts';
+import { enforceRateLimit, readRequestBody, sendResponse } from './respond.ts';
+
+/** Calls the current registry. Rejects with a StatusError if there is none. */
+type Forward = (request: wire.ScimRequest, deadlineMs: number) => Promise<wire.ScimResponse>;
+
+const BASE_PATH = '/scim/v2';
+/** Fits the largest group. */
+const MAX_BODY_BYTES = 4 * 1_024 * 1_024;
+/** Removing thousands of members takes a transaction for each. */
+const DEADLINE_MS = 60_000;
+/** For each client network, while its token has not been accepted. */
+const UNKNOWN_TOKEN_RATE = { perSecond: 1, burst: 30 } as const;
+const MAX_NETWORKS = 10_000;
+const MAX_TOKENS = 100;
+
+export function isScimPath(path: string): boolean {
+  return path === '/scim' || path.startsWith('/scim/');
+}
+
+export class ScimEndpoint {
+  readonly #forward: Forward;
+  readonly #unknownTokens = new RateQuota(UNKNOWN_TOKEN_RATE, MAX_NETWORKS);
+  /** The hashes of the tokens that a registry accepted last time. It still checks every request. */
+  readonly #accepted = new BoundedMap<string, boolean>(MAX_TOKENS);
+
+  constructor(forward: Forward) {
+    this.#forward = forward;
+  }
+
+  /** Rejects only on an internal error, or if the client disconnects. `source` is the client address as host:port. */
+  async serve(path: string, request: IncomingMessage, response: ServerResponse, source: string): Promise<void> {
+    try {
+      const { status, body, location, retryAfterS } = await this.#answer(path, request, source);
+      const headers = { ...(location && { Location: location }), ...(retryAfterS && { 'Retry-After': retryAfterS }) };
+      send(response, status, body, headers);
+    } catch (error) {
+      const { status, message: detail, headers } = toRefusal(error);
+      const schemas = ['urn:ietf:params:scim:api:messages:2.0:Error'];
+      send(response, status, JSON.stringify({ schemas, status: String(status), detail }), headers);
+    }
+  }
+
+  async #answer(path: string, request: IncomingMessage, source: string): Promise<wire.ScimResponse> {
+    const { method = '', url = '', headers } = request;
+    if (!`${path}/`.startsWith(`${BASE_PATH}/`))
+      throw new HttpStatusError(404, `The base URL must end in ${BASE_PATH}.`);
+    const [, token] = /^Bearer +(\S{1,256})$/i.exec(headers.authorization ?? '') ?? [];
+    if (token === undefined) throw new HttpStatusError(401, 'Send the SCIM token as a bearer token.');
+    const hash = createHash('sha256').update(token).digest('hex');
+    const call = async (
+      own: Pick<wire.ScimRequest, 'method' | 'path' | 'query' | 'body'>,
+    ): Promise<wire.ScimResponse> => {
+      const common = { token, baseUrl: `https://${headers.host}${BASE_PATH}`, address: extractHost(source) };
+      const answer = await this.#forward({ ...own, ...common }, DEADLINE_MS);
+      if (answer.status < 300) this.#accepted.set(hash, true);
+      else if (answer.status === 401 && this.#accepted.get(hash) === true) this.#accepted.set(hash, false);
+      return answer;
+    };
+    if (this.#accepted.get(hash) !== true) {
+      // The token is checked before the body is read, so that anonymous clients cannot fill the memory.
+      enforceRateLimit(this.#unknownTokens, source);
+      const check = await call({ method: 'GET', path: '/ServiceProviderConfig', query: '', body: '' });
+      if (check.status !== 200) return check;
+    }
+    const query = url.includes('?') ? url.slice(url.indexOf('?') + 1) : '';
+    const body = String(await readRequestBody(request, MAX_BODY_BYTES));
+    return call({ method, path: path.slice(BASE_PATH.length), query, body });
+  }
+}
+
+/** Every failure to reach a registry is a 503, which identity providers retry. */
+function toRefusal(error: unknown): HttpStatusError {
+  if (error instanceof HttpStatusError) return error;
+  if (!(error instanceof StatusError)) throw error;
+  const detail =
+    error.code === Status.UNIMPLEMENTED
+      ? 'The registry does not support SCIM. Upgrade all registries.'
+      : `The request was not completed: ${error.detail}. Try again.`;
+  return new HttpStatusError(503, detail, { 'Retry-After': 5 });
+}
+
+function send(response: ServerResponse, status: number, body: string, headers: OutgoingHttpHeaders): void {
+  sendResponse(response, status, body, {
+    'Content-Type': 'application/scim+json',
+    ...(status === 401 && { 'WWW-Authenticate': 'Bearer' }),
+    // Close the connection if the body is unread, or the rest would be parsed as the next request.
+    ...(!response.req.complete && { Connection: 'close' }),
+    ...headers,
+  });
+}
