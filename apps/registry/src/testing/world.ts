@@ -90,6 +90,9 @@ export class RegistryFixture {
   }
 }
 
+/** A hash at the real cost takes 250 ms of CPU time. */
+const CHEAP_PASSWORDS = { N: 1_024, r: 8, p: 1 };
+
 /** Starts a registry that creates or loads its own CA, on free ports. It is killed after the test. */
 export async function startRegistryWithCa(
   t: TestContext,
@@ -104,7 +107,7 @@ export async function startRegistryWithCa(
   const telemetry = await collect(id, lines);
   const running = await start(
     { ...createTestSettings(id, config), dataDir, ...change },
-    { telemetry, ...port, ...ports },
+    { telemetry, passwordCost: CHEAP_PASSWORDS, ...port, ...ports },
   );
   t.after(async () => {
     await running.kill();
