@@ -30,7 +30,10 @@ async function until(what: string, condition: () => Promise<boolean>): Promise<v
     assert.ok(performance.now() < deadline, `timed out waiting until ${what}`);
 }
 
-describe('a bucket in SeaweedFS', { timeout: 540_000 }, () => {
+/** A hook does not inherit the timeout of its suite, and the first run downloads SeaweedFS. */
+const LONG = { timeout: 540_000 };
+
+describe('a bucket in SeaweedFS', LONG, () => {
   let seaweed: SeaweedFs;
   let deployment: JoinedDeployment;
   let sshd: SshdProcess;
@@ -55,7 +58,7 @@ describe('a bucket in SeaweedFS', { timeout: 540_000 }, () => {
     writeFileSync(join(sshd.directory, 'authorities'), authority.out);
     browser = await openBrowser();
     page = await openPage(browser, []);
-  });
+  }, LONG);
   after(async () => {
     await browser?.close();
     await deployment.close();
@@ -120,7 +123,10 @@ describe('a bucket in SeaweedFS', { timeout: 540_000 }, () => {
     proxy = await deployment.startProxy('p2');
     assert.deepEqual(await dials(), ['p1 vault.berlin:22', 'p1 vault.berlin:22']);
     assert.match((await xylem('audit', '--csv')).out, /^time,.*"p1","dial\.allowed","user\/tester"/s);
-    assert.equal((await xylem('audit', '--until', '1d')).err, 'no matching audit events\n');
+    // Until the lease of p1 ends, searches warn that it does not respond.
+    const searchOld = async (): Promise<string> => (await xylem('audit', '--until', '1d')).err;
+    await until('p1 is no longer a member', async () => !(await searchOld()).includes('p1 did not respond'));
+    assert.equal(await searchOld(), 'no matching audit events\n');
   });
 
   test('its recordings are found and play in the web UI', async () => {
