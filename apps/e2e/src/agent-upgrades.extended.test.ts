@@ -25,7 +25,10 @@ const SITES = {
   tokyo: { ring: 'canary', keys: { upgrade: { enabled: true } } },
 };
 
-describe('agents in the foreground', { timeout: 900_000 }, () => {
+/** A hook does not inherit the timeout of its suite, and this one builds or downloads programs. */
+const LONG = { timeout: 900_000 };
+
+describe('agents in the foreground', LONG, () => {
   const directory = mkdtempSync(join(tmpdir(), 'xylem-releases-'));
   const downloads = join(directory, 'downloads');
   let deployment: JoinedDeployment;
@@ -66,7 +69,7 @@ describe('agents in the foreground', { timeout: 900_000 }, () => {
         await startAgent(leaf);
       }),
     );
-  });
+  }, LONG);
   after(async () => {
     await deployment.close();
     rmSync(directory, { recursive: true });

@@ -67,7 +67,10 @@ async function enterCredentials(page: Page, user: keyof typeof MEMBERS): Promise
   await page.locator('#kc-login').click();
 }
 
-describe('single sign-on with Keycloak', { timeout: 1_500_000 }, () => {
+/** A hook does not inherit the timeout of its suite, and the first run downloads Keycloak. */
+const LONG = { timeout: 1_500_000 };
+
+describe('single sign-on with Keycloak', LONG, () => {
   const balancer = new Balancer();
   let keycloak: Keycloak | undefined;
   let browser: Browser | undefined;
@@ -92,7 +95,7 @@ describe('single sign-on with Keycloak', { timeout: 1_500_000 }, () => {
     const claimed = (): true | undefined => recorder.events(EVENT.claimRecorded, 'berlin/a1').length >= 2 || undefined;
     await recorder.until('both root proxies claimed', claimed, DEADLINE_MS);
     browser = await openBrowser();
-  });
+  }, LONG);
   after(async () => {
     balancer.close();
     await browser?.close();

@@ -16,7 +16,10 @@ import type { DocumentedWorkloads } from './support/documented-workloads.ts';
 const REPOSITORY = join(import.meta.dirname, '../../..');
 const DEADLINE_MS = 90_000;
 
-describe('an agent with a Kubernetes service account token', { timeout: 580_000 }, () => {
+/** A hook does not inherit the timeout of its suite, and this one builds or downloads programs. */
+const LONG = { timeout: 580_000 };
+
+describe('an agent with a Kubernetes service account token', LONG, () => {
   let docs: DocumentedWorkloads;
   let kubernetes: KubernetesServer;
   let agent: Service | undefined;
@@ -53,7 +56,7 @@ describe('an agent with a Kubernetes service account token', { timeout: 580_000 
       .replace('deploy/', `${REPOSITORY}/deploy/`)
       .replace('berlin.yaml', path('berlin.yaml'));
     assert.doesNotMatch(await kubernetes.helm(...install.trim().split(' ').slice(1)), /xylem tokens add/);
-  });
+  }, LONG);
   after(async () => {
     await agent?.stop(4_000);
     await kubernetes.close();

@@ -53,7 +53,7 @@ function startKubectl(...args: readonly string[]) {
     for (;;) {
       const match = pattern.exec(output.out);
       if (match !== null) return match;
-      assert.equal(child.exitCode ?? child.signalCode, null, output.err);
+      assert.equal(child.exitCode ?? child.signalCode, null, `${output.out}${output.err}`);
       await Promise.race([once(child.stdout, 'data'), closed]);
     }
   };
