@@ -43,7 +43,7 @@ test('an attack is withstood if it has tests and all of them passed', () => {
 
 test('every row has a test that npm run attacks finds', () => {
   const tested = new Set([...indexAttackTests(ROOT).values()].flat().map(({ id }) => id));
-  const remedy = 'add a test whose literal name starts with the ID and a colon, in a file that npm test runs';
+  const remedy = 'add a test whose literal name starts with the ID and a colon, in a file that CI runs';
   assert.deepEqual(
     rows.map(({ id }) => id).filter((id) => !tested.has(id)),
     [],

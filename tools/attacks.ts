@@ -41,9 +41,11 @@ export function parseAttackTable(text: string): readonly AttackRow[] {
   return [...text.matchAll(ROW)].map(([, id = '', attack = '', expected = '']) => ({ id, attack, expected }));
 }
 
-/** Returns the attack tests of each file that `npm test` runs. The fixtures of the tools' own tests do not count. */
+/** Returns the attack tests of each file that CI runs. The fixtures of the tools' own tests do not count. */
 export function indexAttackTests(root: string): ReadonlyMap<string, readonly AttackTest[]> {
-  const files = planTests(root, [], 1).flatMap((phase) => phase.files.filter((file) => !file.startsWith('tools/')));
+  const files = planTests(root, [], 1, 'all').flatMap((phase) =>
+    phase.files.filter((file) => !file.startsWith('tools/')),
+  );
   return new Map(files.map((file) => [file, findAttackTests(readFileSync(join(root, file), 'utf8'))]));
 }
 
@@ -62,7 +64,7 @@ export async function runAttackTests(
   process.on('SIGINT', () => interrupted.abort(new Error('Interrupted by SIGINT.')));
   const index = indexAttackTests(root);
   const testsIn = (file: string): readonly AttackTest[] => index.get(file)?.filter(({ id }) => ids.has(id)) ?? [];
-  const phases = planTests(root, [], availableParallelism()).map((phase) => ({
+  const phases = planTests(root, [], availableParallelism(), 'all').map((phase) => ({
     ...phase,
     files: phase.files.filter((file) => testsIn(file).length > 0),
   }));

@@ -12,6 +12,6 @@ const { failed, skipped } = await runChecks(root, CHECKS);
 // None of these checks may be skipped.
 const failedChecks = [...failed, ...skipped];
 process.env['SHIPPED_XYLEM'] = await temporaryExecutable(root);
-const outcome = failOnUnlistedSkips(await runTests(root, []));
+const outcome = failOnUnlistedSkips(await runTests(root, [], 'all'));
 console.log(`\n${summaryLines(outcome, failedChecks).join('\n')}`);
 process.exit(failedChecks.length === 0 && isSuccess(outcome) ? 0 : 1);

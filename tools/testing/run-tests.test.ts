@@ -5,7 +5,8 @@ import { dirname, join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 
 import { makeFixture } from './fixture.ts';
-import { planTests } from './test-files.ts';
+import { LONG_TESTS } from './long-tests.ts';
+import { planTests, type Suite } from './test-files.ts';
 
 const RUNNER = join(import.meta.dirname, 'run-tests.ts');
 
@@ -23,7 +24,7 @@ function runIn(root: string, patterns: readonly string[] = []) {
     root,
     `import { runTests } from ${JSON.stringify(RUNNER)};
     import { isSuccess, summaryLines } from ${JSON.stringify(join(import.meta.dirname, 'summary.ts'))};
-    const outcome = await runTests(${JSON.stringify(root)}, ${JSON.stringify(patterns)});
+    const outcome = await runTests(${JSON.stringify(root)}, ${JSON.stringify(patterns)}, 'standard');
     console.log(summaryLines(outcome).join('\\n'));
     process.exit(isSuccess(outcome) ? 0 : 1);`,
   );
@@ -112,7 +113,25 @@ test('reports that no file matches', (t) => {
 
 test('accepts any part of a path as a pattern', (t) => {
   const root = makeTests(t, { 'apps/e2e/src/whole.test.ts': '', 'libs/link/src/link.test.ts': '' });
-  const filesFor = (...patterns: readonly string[]) => planTests(root, patterns, 2).map((phase) => phase.files);
+  const filesFor = (...patterns: readonly string[]) =>
+    planTests(root, patterns, 2, 'standard').map((phase) => phase.files);
   assert.deepEqual(filesFor('libs/link', 'whole'), [['libs/link/src/link.test.ts'], ['apps/e2e/src/whole.test.ts']]);
   assert.deepEqual(filesFor('libs/'), [['libs/link/src/link.test.ts', 'libs/pool/src/size.test.ts'], []]);
+});
+
+test('long tests run in CI, and otherwise only if a pattern names them', (t) => {
+  const [short, long] = ['apps/e2e/src/a.test.ts', 'apps/e2e/src/compatibility/old.test.ts'];
+  const root = makeTests(t, { [short]: '', [long]: '', 'apps/e2e/src/compatibility/old.extended.test.ts': '' });
+  const filesFor = (suite: Suite, ...patterns: readonly string[]) => planTests(root, patterns, 2, suite).at(-1)?.files;
+  assert.deepEqual(filesFor('standard'), [short]);
+  assert.deepEqual(filesFor('all'), [short, long]);
+  assert.deepEqual(filesFor('standard', 'compatibility'), [long]);
+});
+
+test('every entry of the list of long tests names a file that CI runs', () => {
+  const files = planTests(join(import.meta.dirname, '..', '..'), [], 2, 'all').flatMap((phase) => phase.files);
+  assert.deepEqual(
+    LONG_TESTS.filter((start) => !files.some((file) => file.startsWith(start))),
+    [],
+  );
 });

@@ -10,14 +10,10 @@ import { planTests, type Suite, type TestPhase } from './test-files.ts';
 const TEST_TIMEOUT_MS = 60_000;
 
 /**
- * Runs the test files whose path contains one of `patterns`, or all files if there are none, and reports on stdout.
+ * Runs the test files whose path contains one of `patterns`, or the whole suite if there are none, and reports on stdout.
  * SIGINT and SIGTERM abort the running files.
  */
-export async function runTests(
-  root: string,
-  patterns: readonly string[],
-  suite: Suite = 'standard',
-): Promise<TestOutcome> {
+export async function runTests(root: string, patterns: readonly string[], suite: Suite): Promise<TestOutcome> {
   const phases = planTests(root, patterns, availableParallelism(), suite);
   if (phases.every((phase) => phase.files.length === 0)) {
     const named = patterns.map((pattern) => `"${pattern}"`).join(' or ');

@@ -78,7 +78,7 @@ async function visibleState(site: CompatibilityDeployment): Promise<object> {
   };
 }
 
-/** Whether the release introduced its format. `npm test` opens the etcd store of only these, to save time. */
+/** Whether the release introduced its format. CI opens the etcd store of only these, to save time. */
 export function isFirstOfFormat({ name, format }: Release): boolean {
   return readReleases().find((release) => release.format === format)?.name === name;
 }
