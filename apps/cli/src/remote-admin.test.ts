@@ -134,7 +134,7 @@ describe('administration with a login', { timeout: 170_000 }, () => {
     await succeed(runAs('alice', 'policy', 'set', writeFile('policy.yaml', POLICY.replace(', bob', ''))));
     const removed = await runAs('bob', 'users', 'ls');
     assert.equal(removed.status, 77);
-    assert.match(removed.err, /restricted to administrators; they are listed under admins in the policy/);
+    assert.match(removed.err, /restricted to administrators.*; they are listed under admins/);
 
     await succeed(runAs('alice', 'policy', 'set', writeFile('policy.yaml', POLICY)));
     cpSync(join(tempDir, 'bob'), join(tempDir, 'copy'), { recursive: true, verbatimSymlinks: true });

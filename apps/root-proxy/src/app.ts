@@ -689,7 +689,7 @@ function makeUserGateways(
     browsers,
     proxy,
     sessions,
-    isAdmin: (user) => authorizer.isAdmin(user),
+    roles: authorizer,
     signIn,
     calls: new BrowserRpcBridge({
       domain: config.domain,

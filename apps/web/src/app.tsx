@@ -105,7 +105,7 @@ function CurrentScreen() {
   }
 }
 
-function Navigation({ session: { user, proxy, isAdmin } }: { readonly session: WebSession }) {
+function Navigation({ session: { user, proxy, isAdmin, mayAudit = isAdmin } }: { readonly session: WebSession }) {
   const { pending } = accessSummary.value;
   // Narrow screens show the entries only while the menu is open. Following a link or pressing Escape closes it.
   const isMenuOpen = useSignal(false);
@@ -135,7 +135,7 @@ function Navigation({ session: { user, proxy, isAdmin } }: { readonly session: W
       <Entry to="connections" icon="connections" name="Connections" count={0} />
       <Entry to="recordings" icon="recordings" name="Recordings" count={0} />
       <Entry to="access" icon="clock" name="Access" count={pending} />
-      {isAdmin && (
+      {mayAudit && (
         <>
           <Entry to="audit" icon="audit" name="Audit" count={0} />
           <Entry to="administration" icon="settings" name="Administration" count={0} />

@@ -10,6 +10,8 @@ export interface WebSession {
   /** Name of the root proxy that holds the session. */
   readonly proxy: string;
   readonly isAdmin: boolean;
+  /** Whether the user is an administrator or an auditor. An older root proxy omits it. */
+  readonly mayAudit?: boolean;
   /** The web apps that the user may open, each with its host name and target, such as `grafana.berlin:3000`. */
   readonly apps: readonly { readonly host: string; readonly address: string }[];
 }

@@ -36,6 +36,7 @@ export const ACCESS_PATHS: Readonly<Record<AccessPath, readonly [Path, ...Path[]
 export const POLICY_KEYS: Readonly<Record<PolicyKey, keyof Policy>> = {
   groups: 'groups',
   admins: 'admins',
+  auditors: 'auditors',
   requireMfa: 'requireMfa',
   rules: 'rules',
   apps: 'apps',
@@ -72,8 +73,8 @@ export const ADMIN_METHODS: Readonly<
   decideDevice: ENROLS,
   putUser: ['addUser', 'replaceUser', 'setPassword', 'disableUser', 'enableUser', 'addSshKey', 'removeSshKey'],
   updateUser: ['setGroup'],
-  listUsers: ['administer'],
-  getUser: ['administer'],
+  listUsers: ['audit'],
+  getUser: READS,
   removeUser: ['removeUser'],
   inviteUser: ['invite'],
   resetUser: ['resetUser'],

@@ -67,7 +67,7 @@ function canSignIn(record: UserRecord, { hasSingleSignOn, nowMs }: UserWarningCo
 function namedGroups(policy: Policy): ReadonlySet<string> {
   const cached = namedGroupsCache.get(policy);
   if (cached !== undefined) return cached;
-  const subjects = [...policy.admins, ...policy.rules.flatMap((rule) => rule.subjects)];
+  const subjects = [...policy.admins, ...(policy.auditors ?? []), ...policy.rules.flatMap((rule) => rule.subjects)];
   const groups = new Set(subjects.flatMap((subject) => (subject.kind === 'group' ? [subject.group] : [])));
   namedGroupsCache.set(policy, groups);
   return groups;

@@ -10,6 +10,7 @@ import {
   findRestrictingRule,
   inferHostKind,
   isAdmin,
+  mayAudit,
   KUBERNETES_NODE,
   listAllowedNetworks,
   listRestrictingRules,
@@ -254,6 +255,11 @@ export class DialAuthorizer {
 
   isAdmin(user: string): boolean {
     return user.startsWith(OWN_ADMIN) || isAdmin(this.#policy, user, this.#groups.get(user) ?? []);
+  }
+
+  /** Whether the user may read what administrators read. */
+  mayAudit(user: string): boolean {
+    return user.startsWith(OWN_ADMIN) || mayAudit(this.#policy, user, this.#groups.get(user) ?? []);
   }
 
   /** Web apps by host name. */

@@ -86,7 +86,7 @@ test("A105: a new user with a removed user's name cannot list, search or play th
       ['p2', '/archive'],
     ]) {
       const sources = { recordings: openStore(proxy), archive: new RecordingArchive(bucket) };
-      const api = new RecordingsApi({ ...sources, authorizer: { isAdmin: () => false }, onOpened: () => undefined });
+      const api = new RecordingsApi({ ...sources, authorizer: { mayAudit: () => false }, onOpened: () => undefined });
       server.removeAllListeners('request').on('request', (request, response) => {
         const [path = ''] = (request.url ?? '').slice('/api'.length).split('?');
         const principal = { ...user, token: '', source: '', traceparent: '' };

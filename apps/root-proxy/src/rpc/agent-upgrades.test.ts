@@ -39,7 +39,7 @@ function startProxies() {
   const tunnel = { hello: { agent: 'a1', software: '1.0.0' }, send: (message: unknown) => sent.push(message) };
   const common = {
     guard: { domain: DOMAIN, denied() {} },
-    authorizer: { isAdmin: (user: string) => user === 'root' },
+    authorizer: { isAdmin: (user: string) => user === 'root', mayAudit: (user: string) => user === 'root' },
     catalog: new ExecutableCatalog({ directory: import.meta.dirname, onInvalid() {} }),
     peers: { names: () => [], get: () => undefined },
   };

@@ -23,7 +23,7 @@ const MAX_ORDER_CHARACTERS = 4_096;
 
 export interface AgentUpgradeDeps {
   readonly guard: RoleGuard;
-  readonly authorizer: Pick<DialAuthorizer, 'isAdmin'>;
+  readonly authorizer: Pick<DialAuthorizer, 'isAdmin' | 'mayAudit'>;
   /** Open tunnels by leaf cluster. */
   readonly leaves: ReadonlyMap<string, ReadonlySet<Tunnel>>;
   readonly peers: Pick<PeerPool, 'names' | 'get'>;
@@ -35,7 +35,7 @@ export function publicUpgradeServices(deps: AgentUpgradeDeps): readonly MethodBi
   const { guard, authorizer } = deps;
   const requireAdmin = (method: 'DescribeAgents' | 'DeliverOrder', peer: StreamPeer): void => {
     const { user } = authorise(`/xylem.upgrade.v1.UpgradeService/${method}`, peer, guard);
-    if (!authorizer.isAdmin(user))
+    if (!(method === 'DescribeAgents' ? authorizer.mayAudit(user) : authorizer.isAdmin(user)))
       throw new StatusError(status.PERMISSION_DENIED, 'only administrators can manage agent upgrades');
   };
   return [

@@ -36,7 +36,7 @@ export interface MachineDirectoryDeps {
   readonly history: MachineHistory;
   readonly dials: Pick<DialRouter, 'reportTraffic'>;
   readonly peers: Pick<PeerPool, 'names' | 'get'>;
-  readonly authorizer: Pick<DialAuthorizer, 'isAdmin' | 'mayDial' | 'allowedNetworks' | 'labels'>;
+  readonly authorizer: Pick<DialAuthorizer, 'mayAudit' | 'mayDial' | 'allowedNetworks' | 'labels'>;
 }
 
 /** Describes the machines that run agents, across all root proxies, to the users who may reach them. */
@@ -69,8 +69,8 @@ export class MachineDirectory {
     const machine = await this.#find(user, request);
     const others = await Promise.all(peers.names().map((proxy) => this.#fetchReport(proxy, request)));
     const all = [this.own(request), ...others].toSorted((a, b) => (a.proxy < b.proxy ? -1 : 1));
-    // Only administrators see the host name and private addresses, because they reveal details of the site's network.
-    const reports = authorizer.isAdmin(user)
+    // Only administrators and auditors see the host name and private addresses, because they reveal details of the site's network.
+    const reports = authorizer.mayAudit(user)
       ? all
       : all.map((report) => ({ ...report, host: report.host && { ...report.host, name: '', addresses: [] } }));
     return { machine, reports, clockMs: BigInt(Date.now()) };
@@ -93,8 +93,11 @@ export class MachineDirectory {
     caller: string,
     { users, ...request }: access.CheckMachineAccessRequest,
   ): Promise<access.CheckMachineAccessResponse> {
-    if (!this.#deps.authorizer.isAdmin(caller))
-      throw new StatusError(Status.PERMISSION_DENIED, 'only administrators can see who can reach a machine');
+    if (!this.#deps.authorizer.mayAudit(caller))
+      throw new StatusError(
+        Status.PERMISSION_DENIED,
+        'only administrators and auditors can see who can reach a machine',
+      );
     if (users.length > MAX_CHECKED_USERS) {
       const detail = `cannot check ${users.length} users in one call; send at most ${MAX_CHECKED_USERS}`;
       throw new StatusError(Status.INVALID_ARGUMENT, detail);
@@ -124,7 +127,7 @@ export class MachineDirectory {
   }
 
   #allowedPart(user: string, machine: access.Machine): access.Machine | undefined {
-    if (this.#deps.authorizer.isAdmin(user)) return machine;
+    if (this.#deps.authorizer.mayAudit(user)) return machine;
     const nodes = this.#allowedNodes(user, machine);
     const visible = withVisibleNetworks(this.#deps.authorizer, user, { ...machine, nodes });
     return nodes.length === 0 && visible.networks === undefined ? undefined : visible;

@@ -142,7 +142,7 @@ function accessServices(ports: RpcServiceDeps): readonly MethodBinding[] {
     }),
     handleUnary(AccessService.listConnections, async (_request, { peer }) => {
       const { user } = authorise('/xylem.access.v1.AccessService/ListConnections', peer, guard);
-      return live.list(authorizer.isAdmin(user) ? '' : user);
+      return live.list(authorizer.mayAudit(user) ? '' : user);
     }),
     handleUnary(AccessService.endConnection, async ({ id }, { peer }) => {
       const { user } = authorise('/xylem.access.v1.AccessService/EndConnection', peer, guard);
@@ -151,8 +151,8 @@ function accessServices(ports: RpcServiceDeps): readonly MethodBinding[] {
     }),
     handleUnary(AccessService.searchAudit, async (request, { peer }) => {
       const { user } = authorise('/xylem.access.v1.AccessService/SearchAudit', peer, guard);
-      if (authorizer.isAdmin(user)) return trail.search(request);
-      throw new StatusError(status.PERMISSION_DENIED, 'only administrators can read the audit log');
+      if (authorizer.mayAudit(user)) return trail.search(request);
+      throw new StatusError(status.PERMISSION_DENIED, 'only administrators and auditors can read the audit log');
     }),
   ];
 }
@@ -201,7 +201,7 @@ class Visible {
   constructor(authorizer: DialAuthorizer, user: string) {
     this.#authorizer = authorizer;
     this.#user = user;
-    this.#all = authorizer.isAdmin(user);
+    this.#all = authorizer.mayAudit(user);
   }
 
   list(list: access.ListNodesResponse): access.ListNodesResponse {

@@ -76,6 +76,7 @@ function Unlisted({ identity, all }: { readonly identity: string; readonly all: 
 }
 
 function RevokeButton({ identity }: { readonly identity: string }) {
+  if (session.value?.isAdmin !== true) return null;
   const revoke = (): Promise<void> => identities.change(() => call(AdminService.revoke, { identity, reason: '' }));
   const confirmation = revocationConfirmation(
     identity,
@@ -121,17 +122,19 @@ function Tokens({ open }: { readonly open: readonly admin.Token[] }) {
               {fleet && `${fleet.uses} of ${fleet.maxUses} used, `}
               {`expires in ${formatApproximateDuration(Math.max(0, Number(expiresAtMs) - Date.now()))}`}
             </span>
-            <ConfirmButton
-              confirmation={{
-                title: `Delete join token ${fingerprint}?`,
-                verb: 'Delete',
-                consequences: [
-                  'No machine can join with this token any more. Machines that have already joined are not affected.',
-                ],
-              }}
-              name={fingerprint}
-              act={() => tokens.change(() => call(AdminService.removeToken, { fingerprint }))}
-            />
+            {session.value?.isAdmin && (
+              <ConfirmButton
+                confirmation={{
+                  title: `Delete join token ${fingerprint}?`,
+                  verb: 'Delete',
+                  consequences: [
+                    'No machine can join with this token any more. Machines that have already joined are not affected.',
+                  ],
+                }}
+                name={fingerprint}
+                act={() => tokens.change(() => call(AdminService.removeToken, { fingerprint }))}
+              />
+            )}
           </li>
         ))}
       </ul>

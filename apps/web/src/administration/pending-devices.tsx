@@ -6,6 +6,7 @@ import { ConfirmButton } from '../ui/confirm.tsx';
 import type { Confirmation } from '../ui/confirm.tsx';
 import { Query } from '../ui/query.tsx';
 import './pending-devices.css';
+import { session } from '../session.ts';
 
 const REFRESH_MS = 10_000;
 /** Limits the rendered rows to keep the list responsive. */
@@ -74,19 +75,21 @@ function PendingDevice({ device }: { readonly device: admin.Device }) {
         {name}
         <span class="dim">{`${conflict}, from ${address}, ${age} ago`}</span>
       </span>
-      <span class="decision">
-        {nameTaken && (
-          <ConfirmButton confirmation={replacement} name={id} act={() => decide(DEVICE_DECISION_REPLACE)} />
-        )}
-        <button
-          type="button"
-          aria-label={`${nameTaken ? 'Approve as new' : 'Approve'}: ${id}`}
-          onClick={() => void decide(DEVICE_DECISION_APPROVE).catch(() => undefined)}
-        >
-          {nameTaken ? 'Approve as new' : 'Approve'}
-        </button>
-        <ConfirmButton confirmation={denial} name={id} act={() => decide(DEVICE_DECISION_DENY)} />
-      </span>
+      {session.value?.isAdmin && (
+        <span class="decision">
+          {nameTaken && (
+            <ConfirmButton confirmation={replacement} name={id} act={() => decide(DEVICE_DECISION_REPLACE)} />
+          )}
+          <button
+            type="button"
+            aria-label={`${nameTaken ? 'Approve as new' : 'Approve'}: ${id}`}
+            onClick={() => void decide(DEVICE_DECISION_APPROVE).catch(() => undefined)}
+          >
+            {nameTaken ? 'Approve as new' : 'Approve'}
+          </button>
+          <ConfirmButton confirmation={denial} name={id} act={() => decide(DEVICE_DECISION_DENY)} />
+        </span>
+      )}
     </li>
   );
 }

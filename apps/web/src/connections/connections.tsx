@@ -55,8 +55,8 @@ function NoConnections() {
   return (
     <Empty title="No open connections">
       <p>
-        {session.value?.isAdmin ? 'All users’' : 'Your'} terminals, port forwards and other connections appear here
-        while they are open.
+        {(session.value?.mayAudit ?? session.value?.isAdmin) ? 'All users’' : 'Your'} terminals, port forwards and other
+        connections appear here while they are open.
       </p>
     </Empty>
   );
@@ -123,7 +123,9 @@ function Row({ connection, rate }: { readonly connection: LiveConnection; readon
       <td class="extra">{sealed === true ? 'end to end (sealed)' : <span class="dim">per hop</span>}</td>
       <td>{rate < 1 ? <span class="dim">idle</span> : `${formatSize(rate)}/s`}</td>
       <td>
-        <ConfirmButton confirmation={confirmation} name={targetOf(target)} act={end} />
+        {(session.value?.isAdmin === true || session.value?.user === user) && (
+          <ConfirmButton confirmation={confirmation} name={targetOf(target)} act={end} />
+        )}
       </td>
     </tr>
   );

@@ -110,10 +110,14 @@ function MachinePage({ leaf, agent }: access.GetMachineRequest) {
         <MachineNodes machine={machine} />
         <h2>Tunnels</h2>
         <MachineTunnels response={response} />
-        {session.value?.isAdmin && (
+        {(session.value?.mayAudit ?? session.value?.isAdmin) && (
           <>
             <h2>Who can reach it</h2>
             <MachineAccess machine={machine} />
+          </>
+        )}
+        {session.value?.isAdmin && (
+          <>
             <h2>Remove</h2>
             <RemoveMachine machine={machine} />
           </>

@@ -64,7 +64,7 @@ function None() {
   return (
     <Empty title="No recordings yet">
       <p>
-        {session.value?.isAdmin
+        {(session.value?.mayAudit ?? session.value?.isAdmin)
           ? 'To record shells, add a rule such as “record: [everyone]” to the policy.'
           : 'Your sessions appear here when the policy requires them to be recorded.'}
       </p>

@@ -42,6 +42,11 @@ const SUBJECT_SETTINGS = [
     removed: { kind: 'loses', access: 'administrator rights', conditions: '' },
   },
   {
+    key: 'auditors',
+    added: { kind: 'gains', access: 'auditor rights', conditions: '' },
+    removed: { kind: 'loses', access: 'auditor rights', conditions: '' },
+  },
+  {
     key: 'requireMfa',
     added: { kind: 'changes', access: 'logging in', conditions: 'a second factor is now required' },
     removed: { kind: 'changes', access: 'logging in', conditions: 'a second factor is no longer required' },
@@ -69,8 +74,9 @@ export function diffPolicyAccess(
 ): PolicyAccessDiff {
   const list = new ChangeList();
   const comparer = new SubjectComparer(policies, nowMs);
-  const subjects = policies.flatMap(({ admins, requireMfa = [], rules }) => [
+  const subjects = policies.flatMap(({ admins, auditors = [], requireMfa = [], rules }) => [
     ...admins,
+    ...auditors,
     ...requireMfa,
     ...rules.flatMap((rule) => rule.subjects),
   ]);

@@ -12,7 +12,7 @@ import { formatTemporaryKeys } from './temporary.ts';
  * Serializes a policy as canonical JSON for comparing, signing and hashing. The result is independent of the source's
  * formatting and order, and is itself a valid policy document. Apps with options are left out; see
  * `encodeAppsWithOptions`. Seal rules are encoded as deny rules and networks and Kubernetes groups as node
- * patterns, which only `readCanonicalPolicy` restores.
+ * patterns, which only `readCanonicalPolicy` restores. Auditors are left out, because older readers reject the key.
  */
 export function canonicalPolicy(policy: Policy): string {
   const rules = policy.rules

@@ -25,6 +25,7 @@ const distributedRule = z.looseObject({
 });
 const distributedPolicy = z.object({
   admins: texts,
+  auditors: texts.optional(),
   apps: z.array(z.tuple([z.string(), z.string()])).optional(),
   cutOpenConnections: z.boolean(),
   groups: z.array(z.tuple([z.string(), texts])),
@@ -35,6 +36,7 @@ const distributedPolicy = z.object({
 /** Serializes a policy. It omits `requireMfa`, which only registries enforce, and the apps with options. */
 export function encodeDistributedPolicy({
   admins,
+  auditors,
   apps,
   cutOpenConnections,
   groups,
@@ -43,6 +45,7 @@ export function encodeDistributedPolicy({
 }: Policy): string {
   return JSON.stringify({
     admins: admins.map(formatSubject),
+    auditors: auditors?.map(formatSubject),
     apps: apps && [...apps].flatMap(([host, app]) => (app.options === undefined ? [[host, formatAppTarget(app)]] : [])),
     cutOpenConnections,
     groups: [...groups].map(([group, members]) => [group, members.map(escapeUserName)]),
@@ -82,9 +85,9 @@ export function decodeDistributedPolicy(text: string, capabilities = CAPABILITIE
   if (plain === undefined) return undefined;
   const { data } = distributedPolicy.safeParse(plain);
   if (data === undefined) return undefined;
-  const { admins, apps, cutOpenConnections, groups, userLogins } = data;
+  const { admins, auditors, apps, cutOpenConnections, groups, userLogins } = data;
   const document = { admins, cutOpenConnections, groups: {}, ...(apps && { apps: Object.fromEntries(apps) }) };
-  const frame = policySchema.safeParse({ ...canonicalSchema.parse(document), groups }).data;
+  const frame = policySchema.safeParse({ ...canonicalSchema.parse(document), groups, auditors }).data;
   // The rules are parsed separately, because with approved requests they can exceed the limit of a document.
   const rules = z.array(ruleSchema).safeParse(data.rules.flatMap((rule) => toDocumentRule(rule, capabilities))).data;
   return frame && rules && { ...frame, rules, ...(userLogins && { userLogins: new Map(userLogins) }) };

@@ -1,5 +1,5 @@
 import { escapeUnprintable } from '@xylem/base';
-import { isAlias, isMap, isScalar, isSeq, LineCounter, parseAllDocuments } from 'yaml';
+import { isAlias, isMap, isNode, isScalar, isSeq, LineCounter, parseAllDocuments } from 'yaml';
 import type { Pair } from 'yaml';
 import { quoteUntrusted } from './grammar.ts';
 
@@ -69,6 +69,13 @@ export class PolicyDocument {
     for (const step of path) node = getChild(node, step);
     const pair = isMap(node) ? node.items.find((item) => keyText(item) === key) : undefined;
     return { key: toScalarSource(pair?.key), value: toScalarSource(pair?.value) };
+  }
+
+  /** Returns the source range of a top-level entry, from its key to the end of its value. */
+  findTopLevelRange(key: string): readonly [start: number, end: number] | undefined {
+    const pair = isMap(this.#root) ? this.#root.items.find((item) => keyText(item) === key) : undefined;
+    const [start, end] = [toScalarSource(pair?.key)?.start, isNode(pair?.value) ? pair.value.range?.[1] : undefined];
+    return start === undefined || end === undefined ? undefined : [start, end];
   }
 
   /** Returns the position of a mapping key. */

@@ -77,10 +77,17 @@ export function parseRuleSubject(text: string): PolicyParseResult<Subject | unde
 
 /** Like `parseSubject`, but rejects `everyone`. */
 export function parseAdmin(text: string): PolicyParseResult<Subject> {
-  if (text === 'anonymous') return failure(`${text} cannot be an administrator; list users and groups`);
-  const subject = parseSubject(text);
-  if (!subject.ok || subject.value.kind === 'user' || subject.value.kind === 'group') return subject;
-  return failure(`${text} cannot be an administrator; list users and groups`);
+  return parseRoleHolder(text, 'an administrator');
+}
+
+export function parseAuditor(text: string): PolicyParseResult<Subject> {
+  return parseRoleHolder(text, 'an auditor');
+}
+
+function parseRoleHolder(text: string, role: string): PolicyParseResult<Subject> {
+  const subject = text === 'anonymous' ? undefined : parseSubject(text);
+  if (subject !== undefined && (!subject.ok || subject.value.kind !== 'everyone')) return subject;
+  return failure(`${text} cannot be ${role}; list users and groups`);
 }
 
 /** Parses a leaf cluster or node name that may contain `*` wildcards. */

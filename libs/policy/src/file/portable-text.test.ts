@@ -71,6 +71,23 @@ describe('the portable text', () => {
     });
   }
 
+  for (const text of [
+    `auditors: [eve]\n${rule}  leaves: [a]\n`,
+    `admins: [a]\nauditors: # who\n  - eve\n  - group:audit # last\n${rule}  leaves: [a]\n`,
+    `admins: [a]\r\nauditors:\r\n- eve\r\ncutOpenConnections: false`,
+    `admins: [a]\nauditors:\n- eve`,
+    '{"auditors": ["eve"] , "admins": ["a"]}',
+    '{"admins": ["a"], "auditors": ["eve"]}',
+    'auditors: [eve]\n',
+  ]) {
+    it(`omits the auditors, which older registries reject: ${JSON.stringify(text.slice(0, 40))}`, () => {
+      const { yaml, undo } = toPortablePolicy(text);
+      assert.doesNotMatch(yaml, /auditors|eve/);
+      assert.equal(canonicalOf(yaml), canonicalOf(text));
+      assert.equal(applyTextEdits(yaml, undo), text);
+    });
+  }
+
   it('leaves comments, groups and labels named sites unchanged', () => {
     const text = `# sites: x\ngroups: {sites: [a]}\n${policyWith('labels: {sites: a, until: 2030-01-31}')}`;
     assert.deepEqual(toPortablePolicy(text), { yaml: text, undo: [] });

@@ -15,10 +15,10 @@ export interface PortablePolicy {
   readonly undo: readonly TextEdit[];
 }
 
-/** Rewrites `sites` as `leaves`, and a plain date in `until` as a time. Everything else is unchanged. */
+/** Rewrites `sites` as `leaves` and a plain date in `until` as a time, and removes `auditors`. The rest is unchanged. */
 export function toPortablePolicy(text: string, parsed?: PolicyDocument): PortablePolicy {
   // A quoted key can also be spelled with backslash escapes.
-  if (!/sites|until|\\/.test(text)) return { yaml: text, undo: [] };
+  if (!/sites|until|auditors|\\/.test(text)) return { yaml: text, undo: [] };
   const edits = listEdits(text, parsed ?? new PolicyDocument(text));
   let shift = 0;
   const undo = edits.map(([offset, length, replacement]): TextEdit => {
@@ -48,6 +48,12 @@ function listEdits(text: string, document: PolicyDocument): readonly TextEdit[] 
     const until = document.findEntry(['rules', index], 'until').value;
     if (until !== undefined && expandPlainDate(until.text) !== until.text)
       edits.push(replaceScalar(text, until, expandPlainDate(until.text)));
+  }
+  const [start, end] = document.findTopLevelRange('auditors') ?? [];
+  if (start !== undefined && end !== undefined) {
+    // In a flow mapping a comma may follow. A block sequence ends with its line break, which the next key needs.
+    const comma = /^(?:\s|#.*\n)*,/.exec(text.slice(end))?.[0] ?? '';
+    edits.push([start, end - start + comma.length, text[end - 1] === '\n' ? '\n' : '']);
   }
   return edits.sort(([a], [b]) => a - b);
 }

@@ -4,6 +4,7 @@ import * as z from 'zod';
 import { APP_KEYS, appSchema } from './apps.ts';
 import {
   parseAdmin,
+  parseAuditor,
   parseGroupName,
   parseHostName,
   parseLogin,
@@ -180,6 +181,7 @@ export const policySchema = z
       .max(POLICY_LIMITS.members)
       .optional(),
     admins: z.array(parsed(parseAdmin)).max(POLICY_LIMITS.members).optional(),
+    auditors: z.array(parsed(parseAuditor)).max(POLICY_LIMITS.members).optional(),
     requireMfa: z.array(parsed(parseRuleSubject)).max(POLICY_LIMITS.members).optional(),
     rules: z.array(ruleSchema).max(POLICY_LIMITS.rules).optional(),
     apps: z
@@ -188,9 +190,10 @@ export const policySchema = z
       .optional(),
     cutOpenConnections: flag.optional(),
   })
-  .transform(({ groups, admins, requireMfa, rules, apps, cutOpenConnections }): Policy => ({
+  .transform(({ groups, admins, auditors, requireMfa, rules, apps, cutOpenConnections }): Policy => ({
     groups: mergeGroups(groups ?? []),
     admins: admins ?? [],
+    ...(auditors && { auditors }),
     ...(requireMfa && { requireMfa: requireMfa.filter((subject) => subject !== undefined) }),
     // A rule that named only `anonymous` matches no users. Leaving it out keeps the canonical form readable by 0.2.
     rules: (rules ?? []).filter(({ subjects }) => subjects.length > 0),
@@ -216,7 +219,7 @@ export const canonicalSchema = z
     cutOpenConnections: String(plain.cutOpenConnections),
   }));
 
-const KEYS = ['groups', 'admins', 'rules', 'apps', 'cutOpenConnections', 'requireMfa'];
+const KEYS = ['groups', 'admins', 'auditors', 'rules', 'apps', 'cutOpenConnections', 'requireMfa'];
 const RULE_KEYS = [
   'name',
   'allow',

@@ -31,6 +31,7 @@ interface Place {
 }
 
 const ADMINS = listPlace('admins', ['admins']);
+const AUDITORS = listPlace('auditors', ['auditors']);
 
 /** Maximum number of warnings listed. The rest are only counted. */
 const MAX_WARNINGS = 50;
@@ -77,6 +78,7 @@ function findUserPlaces(policy: Policy): ReadonlyMap<string, readonly Place[]> {
   const usersIn = (subjects: readonly Subject[]): readonly string[] =>
     subjects.flatMap((subject) => (subject.kind === 'user' ? [subject.user] : []));
   note(usersIn(policy.admins), ADMINS);
+  note(usersIn(policy.auditors ?? []), AUDITORS);
   for (const [group, members] of policy.groups) note(members, listPlace(`group ${group}`, ['groups', group]));
   for (const rule of policy.rules) note(usersIn(namedSubjects(rule)), rulePlace(rule));
   return mentions;
@@ -138,6 +140,7 @@ function subjectWarnings(policy: Policy, known: KnownNames | undefined): readonl
     }
   };
   note(policy.admins, ADMINS);
+  note(policy.auditors ?? [], AUDITORS);
   for (const rule of policy.rules) note(namedSubjects(rule), rulePlace(rule));
   const users = new Set([...policy.groups.values()].flat());
   for (const user of [...(known?.users ?? []), ...(known?.removedUsers ?? [])]) users.add(user);

@@ -4,6 +4,7 @@ import type { IncomingMessage } from 'node:http';
 import { request } from 'node:https';
 import { text as readText } from 'node:stream/consumers';
 import { StatusError } from '@xylem/grpc';
+import type { GrpcChannel } from '@xylem/grpc';
 import { DOMAIN } from '@xylem/harness';
 import { PASSKEYS_PATH } from '@xylem/api';
 import { AdminService, admin } from '@xylem/wire/admin';
@@ -34,15 +35,28 @@ function byStatus({ status, text }: { status: number; text: string }): Observati
   return status === 200 ? ALLOWED : refused(`${status} ${text}`);
 }
 
+function callRegistry(
+  { people, root }: ModelDeployment,
+  login: string,
+  call: (channel: GrpcChannel) => Promise<unknown>,
+): Promise<Observation> {
+  const route = { directory: people.session(login).directory, address: root, serverName: `enrol.${DOMAIN}` };
+  return withChannel(route, call).then(
+    () => ALLOWED,
+    (error: unknown) => (error instanceof StatusError ? refused(error.message) : Promise.reject(error as Error)),
+  );
+}
+
 const CHECKERS: Checkers = {
-  administer({ people, root }, { login }) {
-    const route = { directory: people.session(login).directory, address: root, serverName: `enrol.${DOMAIN}` };
-    const listing = admin.ListUsersRequest.fromPartial({});
-    return withChannel(route, (channel) => channel.unary(AdminService.listUsers, listing, DEADLINE_MS)).then(
-      () => ALLOWED,
-      (error: unknown) => (error instanceof StatusError ? refused(error.message) : Promise.reject(error as Error)),
-    );
-  },
+  /** Removing a user who does not exist needs the right to make changes, and changes nothing. */
+  administer: (deployment, { login }) =>
+    callRegistry(deployment, login, (channel) =>
+      channel.unary(AdminService.removeUser, { name: 'nobody' }, DEADLINE_MS),
+    ),
+  audit: (deployment, { login }) =>
+    callRegistry(deployment, login, (channel) =>
+      channel.unary(AdminService.listUsers, admin.ListUsersRequest.fromPartial({}), DEADLINE_MS),
+    ),
   /** Goes straight to the registry, so that the root proxy's own check of the token does not hide a missing one. */
   async changePasskeys({ people, root, registry }, { login }) {
     const { token, startedAtMs } = people.session(login);

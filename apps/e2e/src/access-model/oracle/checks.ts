@@ -1,5 +1,5 @@
 /** What credentials may do apart from reaching nodes. */
-import { isAdministrator } from './rules.ts';
+import { isAdministrator, mayAudit } from './rules.ts';
 import { all, findLoggedIn, isLoginValid } from './state.ts';
 import type { State, Verdict } from './state.ts';
 import type { Check, Checks } from './steps.ts';
@@ -8,6 +8,10 @@ const CHECKS: { readonly [Kind in keyof Checks]: (state: State, check: Checks[Ki
   administer(state, { login }) {
     const user = findLoggedIn(state, login);
     return all(isLoginValid(state, login), user && isAdministrator(state, user));
+  },
+  audit(state, { login }) {
+    const user = findLoggedIn(state, login);
+    return all(isLoginValid(state, login), user && mayAudit(state, user));
   },
   changePasskeys(state, { login }) {
     const user = findLoggedIn(state, login);
@@ -23,7 +27,7 @@ const CHECKS: { readonly [Kind in keyof Checks]: (state: State, check: Checks[Ki
   recording(state, { login, of }) {
     const [user, owner] = [findLoggedIn(state, login), state.recorded.get(of)];
     if (owner === undefined) return undefined;
-    return all(isLoginValid(state, login), user && (user.id === owner || isAdministrator(state, user)));
+    return all(isLoginValid(state, login), user && (user.id === owner || mayAudit(state, user)));
   },
   lateRenewal: (_, { isRevoked }) => !isRevoked,
 };

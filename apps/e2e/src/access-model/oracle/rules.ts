@@ -190,3 +190,9 @@ export function mustPresentFactor(state: State, user: User): boolean {
 export function isAdministrator(state: State, user: User): Verdict {
   return user.signOn?.age === 'brief' ? undefined : grantsTo(state, state.policy.admins ?? [], user);
 }
+
+/** Auditors read what administrators read. */
+export function mayAudit(state: State, user: User): Verdict {
+  const { admins = [], auditors = [] } = state.policy;
+  return user.signOn?.age === 'brief' ? undefined : grantsTo(state, [...admins, ...auditors], user);
+}

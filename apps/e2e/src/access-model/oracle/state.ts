@@ -30,6 +30,7 @@ export interface Policy {
   readonly rules: readonly Rule[];
   readonly groups?: Readonly<Record<string, readonly string[]>>;
   readonly admins?: readonly string[];
+  readonly auditors?: readonly string[];
   readonly requireMfa?: readonly string[];
   /** Serves `web:http` as a web app. */
   readonly apps?: true;

@@ -73,6 +73,7 @@ export interface Actions {
 /** The arguments of each check of a credential that leads to no node. */
 export interface Checks {
   administer: OfLogin;
+  audit: OfLogin;
   changePasskeys: OfLogin;
   downloadLink: OfLogin;
   invitation: OfUser;

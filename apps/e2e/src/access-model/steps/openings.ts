@@ -211,6 +211,13 @@ const IDENTITY_OPENINGS = {
     { check: 'recording', login: ALICE, of: 'bob' },
     { check: 'administer', login: ALICE },
     { check: 'administer', login: 'bob/phone' },
+    { check: 'audit', login: 'bob/phone' },
+    policy([DEPLOY], { auditors: ['bob'] }),
+    { check: 'audit', login: 'bob/phone' },
+    { check: 'recording', login: 'bob/phone', of: 'bob' },
+    { check: 'administer', login: 'bob/phone' },
+    { check: 'audit', login: BOB },
+    { check: 'audit', login: ALICE },
   ],
   credentials: [
     policy([EVERYTHING]),

@@ -112,6 +112,7 @@ const EDITS: Readonly<
   rules: [16, (random, policy) => ({ ...policy, rules: editRules(random, policy) })],
   groups: [1, (random, policy) => toggle(policy, 'groups', { [random.pick(GROUPS)]: random.some(NAMES) })],
   admins: [1, (random, policy) => toggle(policy, 'admins', random.some(SUBJECTS, 0.2))],
+  auditors: [1, (random, policy) => toggle(policy, 'auditors', random.some(SUBJECTS, 0.2))],
   requireMfa: [1, (random, policy) => toggle(policy, 'requireMfa', random.some(SUBJECTS, 0.1))],
   apps: [0.3, (_, policy) => toggle(policy, 'apps', true)],
   cutOpenConnections: [1, (_, policy) => toggle(policy, 'cutOpenConnections', false)],

@@ -141,6 +141,7 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
 
 const CHECKS: { readonly [Kind in keyof Checks]: Proposer<Checks[Kind]> } = {
   administer: [1, ofLogin],
+  audit: [1, ofLogin],
   changePasskeys: [1, ofLogin],
   downloadLink: [1, ofLogin],
   invitation: [1, ofUser],

@@ -9,7 +9,10 @@ export function getGroupEffect(policy: Policy, group: string): PolicyEffect {
   const names = (subjects: readonly Subject[] = []): boolean =>
     subjects.some((subject) => subject.kind === 'group' && subject.group === group);
   const rules = policy.rules.filter(({ subjects }) => names(subjects));
-  const isPrivileged = names(policy.admins) || policy.rules.some(({ requestable }) => names(requestable?.approvers));
+  const isPrivileged =
+    names(policy.admins) ||
+    names(policy.auditors) ||
+    policy.rules.some(({ requestable }) => names(requestable?.approvers));
   return combine(rules, isPrivileged, names(policy.requireMfa));
 }
 

@@ -14,6 +14,7 @@ export const PASSWORD = 'correct horse battery';
 /** Older than the 15 minutes for which a login counts as recent. */
 const OLD_MS = 20 * 60_000;
 const POLICY = `admins: [admin, admin-old, robot-adm, disabled, removed]
+auditors: [auditor]
 rules: [{ name: all, allow: [everyone], leaves: ['*'], nodes: ['*'] }]`;
 
 /** A kind of caller. It presents an invalid value in place of a credential that it does not have. */
@@ -102,6 +103,7 @@ export async function openPermissionBench(t: TestContext): Promise<PermissionBen
     await addUser(wire, local, 'disabled'),
     removed,
     { name: 'local', tls: own, ...none },
+    await addUser(wire, local, 'auditor'),
   ];
   const disable = admin.PutUserRequest.fromPartial({ name: 'disabled', disabled: true, replace: true });
   await callOnce(local, AdminService.putUser, disable);

@@ -32,7 +32,7 @@ test("another root proxy's recording is served from the bucket to its owner and 
   const api = new RecordingsApi({
     recordings: second,
     archive: new RecordingArchive(bucket),
-    authorizer: { isAdmin: (user) => user === 'admin' },
+    authorizer: { mayAudit: (user) => user === 'admin' },
     onOpened: ({ user }) => opened.push(user),
   });
   const server = createServer((request, response) => {

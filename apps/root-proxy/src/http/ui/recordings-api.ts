@@ -19,7 +19,7 @@ export interface RecordingsApiDeps {
   readonly recordings: RecordingStore;
   /** The recordings of all root proxies in the bucket, if one is configured. */
   readonly archive: RecordingArchive | undefined;
-  readonly authorizer: Pick<DialAuthorizer, 'isAdmin'>;
+  readonly authorizer: Pick<DialAuthorizer, 'mayAudit'>;
   /** Called when a user opens a recording. */
   readonly onOpened: (principal: UserPrincipal, recording: RecordingMetadata) => void;
 }
@@ -34,13 +34,13 @@ interface RecordingsRequest {
   readonly request: IncomingMessage;
   readonly response: ServerResponse;
   readonly principal: UserPrincipal;
-  /** The user whose recordings are visible, or undefined for an administrator. */
+  /** The user whose recordings are visible, or undefined for an administrator or auditor. */
   readonly owner: RecordingOwner | undefined;
   /** Aborts when the client disconnects. */
   readonly signal: AbortSignal;
 }
 
-/** Serves the recordings on this root proxy and in the bucket. Administrators see all, and other users see their own. */
+/** Serves the recordings on this root proxy and in the bucket. Administrators and auditors see all, others their own. */
 export class RecordingsApi {
   readonly #deps: RecordingsApiDeps;
   /**
@@ -63,7 +63,7 @@ export class RecordingsApi {
     const { recordings, authorizer } = this.#deps;
     const disconnected = new AbortController();
     response.once('close', () => disconnected.abort());
-    const owner = authorizer.isAdmin(principal.user) ? undefined : principal;
+    const owner = authorizer.mayAudit(principal.user) ? undefined : principal;
     const call = { request, response, principal, owner, signal: disconnected.signal };
     if (path === '/archive') return sendJsonResponse(response, await this.#listArchive(owner));
     if (path === '/archive/search') return sendJsonResponse(response, await this.#searchArchive(call));

@@ -43,13 +43,14 @@ import type { Terminals } from './terminals/terminals.ts';
 import { formatSessionCookie, isSameOriginRequest, formatExpiredCookie, signOnCookie } from '../../auth/cookies.ts';
 import type { UserPrincipal } from '../../auth/principal.ts';
 import { HttpStatusError } from '../../net/http-error.ts';
+import type { DialAuthorizer } from '../../auth/authorizer.ts';
 
 export interface WebUiServerDeps {
   readonly apps: WebAppProxy;
   readonly browsers: BrowserSessions;
   readonly proxy: string;
   readonly sessions: Pick<TokenSessions, 'enter'>;
-  readonly isAdmin: (user: string) => boolean;
+  readonly roles: Pick<DialAuthorizer, 'isAdmin' | 'mayAudit'>;
   readonly signIn: WebSignIn;
   readonly calls: BrowserRpcBridge;
   readonly elsewhere: PeerHttpForwarder;
@@ -284,8 +285,9 @@ export class WebUiServer {
 
   async #session(request: IncomingMessage, response: ServerResponse, source: string): Promise<void> {
     const { user, notAfterMs } = await this.#enter(request, source);
-    const { proxy, isAdmin, apps } = this.#deps;
-    sendJsonResponse(response, { user, notAfterMs, proxy, isAdmin: isAdmin(user), apps: apps.of(user) });
+    const { proxy, roles, apps } = this.#deps;
+    const rights = { isAdmin: roles.isAdmin(user), mayAudit: roles.mayAudit(user) };
+    sendJsonResponse(response, { user, notAfterMs, proxy, ...rights, apps: apps.of(user) });
   }
 
   async #appPass(request: IncomingMessage, response: ServerResponse, source: string): Promise<void> {
