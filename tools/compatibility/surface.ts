@@ -20,6 +20,8 @@ type Command = ReturnType<typeof createProgram>;
 
 const PRODUCT = /^(libs\/(?!testkit|harness|simulator|wire)|apps\/(cli|registry|root-proxy|leaf-agent)\/)/;
 const VARIABLE = /['"`](XYLEM_[A-Z_]+)['"`]/g;
+/** A route of the JSON API, with its verb. */
+const JSON_ROUTE = /route: '([A-Z]+ \/v1\/[^']+)'/g;
 const ROUTE = /['"`](\/(?:v1|api|rpc|\.well-known)\/[\w./-]+|\/(?:metrics|healthz|readyz))['"`]/g;
 
 export function currentSurface(root: string): readonly string[] {
@@ -82,6 +84,7 @@ function sourceEntries(source: string): readonly string[] {
   return [
     ...[...source.matchAll(VARIABLE)].map(([, name = '']) => `variable ${name}`),
     ...[...source.matchAll(ROUTE)].map(([, path = '']) => `route ${path}`),
+    ...[...source.matchAll(JSON_ROUTE)].map(([, route = '']) => `json-route ${route}`),
     ...[...auditKinds.matchAll(/^ +\| '([\w.-]+)'/gm)].map(([, kind = '']) => `audit-event ${kind}`),
   ];
 }

@@ -22,6 +22,7 @@ export const HOST_TOOLS: readonly HostTool[] = [
   { command: 'ansible', debian: 'ansible-core', brew: 'ansible' },
   { command: 'openssl', debian: 'openssl', brew: 'openssl' },
   { command: 'curl', debian: 'curl', brew: 'curl' },
+  { command: 'python3', debian: 'python3', brew: 'python' },
   { command: 'chromium', debian: 'chromium', brew: 'chromium' },
   { command: 'psql', debian: 'postgresql', brew: 'postgresql' },
   { command: 'tinyproxy', debian: 'tinyproxy-bin', brew: 'tinyproxy' },

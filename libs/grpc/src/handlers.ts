@@ -107,6 +107,21 @@ function registerBidi<In, Out>(
   return server.register(path, start, serialize, deserialize, 'bidi');
 }
 
+/** Defines a unary method whose messages stay encoded. */
+export function encodedMethod(path: string): MethodDefinition<Buffer, Buffer> {
+  const requests = { requestStream: false, requestSerialize: unchanged, requestDeserialize: unchanged };
+  return { path, ...requests, responseStream: false, responseSerialize: unchanged, responseDeserialize: unchanged };
+}
+
+/** Throws INVALID_ARGUMENT if the bytes are not a request of the method. */
+export function decodeRequest<In, Out>(method: MethodDefinition<In, Out>, bytes: Buffer): In {
+  try {
+    return method.requestDeserialize(bytes);
+  } catch {
+    throw new StatusError(Status.INVALID_ARGUMENT, 'the request is not a valid protobuf message');
+  }
+}
+
 /** Binds a handler for a unary method. */
 export function handleUnary<In, Out>(
   method: MethodDefinition<In, Out>,
@@ -115,8 +130,7 @@ export function handleUnary<In, Out>(
   const { path } = method;
   return {
     path,
-    call: async (request, context) =>
-      method.responseSerialize(await handler(method.requestDeserialize(request), context)),
+    call: async (request, context) => method.responseSerialize(await handler(decodeRequest(method, request), context)),
     bind(server, context) {
       const run = async (call: ServerUnaryCall<In, Out>, answer: sendUnaryData<Out>): Promise<void> => {
         try {

@@ -5,7 +5,7 @@
 export type { SessionLifetimeOptions, MethodBinding, ServerFault, GrpcServerOptions, StreamEnd } from './api.ts';
 export { GrpcChannel } from './channel.ts';
 export { StatusError } from './errors.ts';
-export { handleDuplex, handleStream, handleUnary } from './handlers.ts';
+export { decodeRequest, encodedMethod, handleDuplex, handleStream, handleUnary } from './handlers.ts';
 export { MessageStream } from './message-stream.ts';
 export { GrpcServer } from './server.ts';
 export { SessionLifetime } from './session-lifetime.ts';

@@ -4,3 +4,4 @@ export { JsonGateway, sendJsonAnswer, toJsonRequest } from './json/gateway.ts';
 export type { EncodedCall, JsonAnswer, JsonRequest } from './json/gateway.ts';
 export { JSON_PAGE_SIZE, parseRoute } from './json/routes.ts';
 export type { JsonRoute, RoutePattern } from './json/routes.ts';
+export { ROOT_PROXY_ROUTES } from './json/root-proxy-routes.ts';

@@ -1,6 +1,6 @@
 export * as admin from './gen/xylem/admin/v1/admin.ts';
 export { AdminServiceService as AdminService } from './gen/xylem/admin/v1/admin.ts';
-export { fetchAllPages } from './paging.ts';
+export { descendingKey, fetchAllPages, selectPage } from './paging.ts';
 export * as workload from './gen/xylem/admin/v1/workload.ts';
 export { WorkloadServiceService as WorkloadService } from './gen/xylem/admin/v1/workload.ts';
 export * as user from './gen/xylem/admin/v1/user.ts';

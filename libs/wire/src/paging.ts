@@ -23,3 +23,26 @@ export async function fetchAllPages<Page extends { readonly nextPageToken: strin
   }
   throw new Error('cannot read the list: the registry keeps returning more pages');
 }
+
+/**
+ * Selects one page of a list that is in memory. The token is the last key of the previous page, so entries that are added
+ * or removed meanwhile never cause others to be skipped or repeated. A page size of 0 selects the whole list.
+ *
+ * @param keyOf Gives each entry a unique key, by which the list is sorted.
+ */
+export function selectPage<Record>(
+  all: readonly Record[],
+  keyOf: (record: Record) => string,
+  { pageSize = 0, pageToken = '' }: { readonly pageSize?: number | undefined; readonly pageToken?: string | undefined },
+): { readonly records: Record[]; readonly nextPageToken: string } {
+  const rest = all.filter((record) => keyOf(record) > pageToken).sort((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1));
+  const last = pageSize > 0 && rest.length > pageSize ? rest[pageSize - 1] : undefined;
+  return last === undefined
+    ? { records: rest, nextPageToken: '' }
+    : { records: rest.slice(0, pageSize), nextPageToken: keyOf(last) };
+}
+
+/** Returns a key that sorts whole numbers in descending order. */
+export function descendingKey(value: number): string {
+  return String(Number.MAX_SAFE_INTEGER - value);
+}

@@ -60,7 +60,7 @@ export async function hasExternalCa({ channel, deadlineMs }: Registry): Promise<
   }
 }
 
-function parseTimeout({ timeoutMs }: AdminFlags): number {
+export function parseTimeout({ timeoutMs }: AdminFlags): number {
   if (timeoutMs === undefined) return DEFAULT_TIMEOUT_MS;
   const parsed = Number(timeoutMs);
   if (Number.isInteger(parsed) && parsed > 0 && parsed <= 600_000) return parsed;
@@ -68,7 +68,7 @@ function parseTimeout({ timeoutMs }: AdminFlags): number {
   throw new CommandError(STATUS.usage, `invalid --timeout-ms ${quoted}; use a whole number from 1 to 600000`);
 }
 
-function toAdminError(error: unknown, route: AdminRoute): unknown {
+export function toAdminError(error: unknown, route: AdminRoute): unknown {
   if (error instanceof ConnectError)
     return new CommandError(STATUS.unavailable, `${error.message}; ${connectRemedy(error, route)}`, { cause: error });
   if (!(error instanceof StatusError)) return error;

@@ -3,6 +3,7 @@ import { Command, CommanderError } from 'commander';
 import { addAccessCommand } from './account/access.ts';
 import { addAccountCommands } from './account/account.ts';
 import { addAgentsCommand } from './admin/agents.ts';
+import { addApiCommand } from './admin/api.ts';
 import { addApiKeysCommand } from './admin/api-keys.ts';
 import { addMfaCommands } from './account/mfa.ts';
 import { addAuditCommands } from './admin/audit.ts';
@@ -106,6 +107,7 @@ const GROUPS = new Map([
       'backup',
       'restore',
       'audit',
+      'api',
     ],
   ],
   ['Parts of xylem machines, by topic:', ['sites', 'devices', 'agents', 'labels']],
@@ -117,6 +119,7 @@ const COMMANDS: readonly ((program: Command, terminal: Terminal) => void)[] = [
   addAccessCommand,
   addAccountCommands,
   addAgentsCommand,
+  addApiCommand,
   addApiKeysCommand,
   addMfaCommands,
   addAuditCommands,

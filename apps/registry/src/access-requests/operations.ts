@@ -1,12 +1,11 @@
 import { ACCESS_REQUESTS_PATH, accessCommandSchema } from '@xylem/api';
 import type { AccessCommand, AccessRequestList, AccessRequestView, AccessSummary } from '@xylem/api';
 import { parseJson } from '@xylem/base';
-import { UserService } from '@xylem/wire/admin';
+import { UserService, descendingKey, selectPage } from '@xylem/wire/admin';
 import type { user as wire } from '@xylem/wire/admin';
 import * as z from 'zod';
 import { enrolmentOperation, operation } from '../api/operation.ts';
 import type { CallContext, EnrolmentContext, Operation } from '../api/operation.ts';
-import { descendingKey, selectPage } from '../api/paging.ts';
 import { bySignature, byToken } from '../api/proofs.ts';
 import type { SignedLogin, TokenLogin } from '../api/proofs.ts';
 import { accessTokenField, parseBody, signedBody } from '../api/request-body.ts';

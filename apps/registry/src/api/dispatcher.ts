@@ -1,6 +1,6 @@
 import { parseJson } from '@xylem/base';
 import type { StreamPeer } from '@xylem/connection';
-import { handleUnary } from '@xylem/grpc';
+import { encodedMethod, handleUnary } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
 import type { EncodedCall, JsonRoute } from '@xylem/grpc/json';
 import { parseHostPort, withDeadline } from '@xylem/net';
@@ -40,17 +40,6 @@ export interface EnrolmentRequest extends Pick<EnrolmentContext, 'path' | 'addre
   readonly body: (maxBytes: number) => Promise<unknown>;
 }
 
-const unchanged = (bytes: Buffer): Buffer => bytes;
-/** Leaves decoding to the operation, so that nothing is decoded for a caller who is refused. */
-const ENCODED = {
-  requestStream: false,
-  responseStream: false,
-  requestSerialize: unchanged,
-  requestDeserialize: unchanged,
-  responseSerialize: unchanged,
-  responseDeserialize: unchanged,
-} as const;
-
 /** Runs operations for every transport: it authenticates the caller, applies the declared permission, and maps errors. */
 export class Dispatcher implements Relay {
   readonly #operations: readonly Operation[];
@@ -70,7 +59,8 @@ export class Dispatcher implements Relay {
     return this.#operations.flatMap((each) => {
       if (each.kind === 'enrolment' || (port === 'public' && each.caller === 'root-proxy')) return [];
       if (each.kind === 'stream') return this.#bindStream(each);
-      return handleUnary({ ...ENCODED, path: each.path }, async (bytes, { peer }) => this.open(each.path, peer)(bytes));
+      // Decoding is left to the operation, so that nothing is decoded for a caller who is refused.
+      return handleUnary(encodedMethod(each.path), async (bytes, { peer }) => this.open(each.path, peer)(bytes));
     });
   }
 

@@ -5,12 +5,11 @@
 import type { MethodDefinition } from '@grpc/grpc-js';
 import type { RateLimits } from '@xylem/base';
 import type { StreamPeer } from '@xylem/connection';
-import { handleStream } from '@xylem/grpc';
+import { decodeRequest, handleStream } from '@xylem/grpc';
 import type { MessageStream, MethodBinding } from '@xylem/grpc';
 import type { JsonRoute } from '@xylem/grpc/json';
 import type * as z from 'zod';
 import type { JoinOrigin } from '../ca/token-sources.ts';
-import { RegistryRequestError } from '../errors.ts';
 import { parseBody } from './request-body.ts';
 import type { RegistryServices } from './services.ts';
 
@@ -95,21 +94,13 @@ export function operation<Request, Response>(
   { handle, ...declared }: NoInfer<UnaryDeclaration<Request, Response>>,
 ): UnaryOperation {
   const prepare: UnaryOperation['prepare'] = (bytes) => {
-    const request = decode(method, bytes);
+    const request = decodeRequest(method, bytes);
     return {
       viaRootProxy: findRootProxyAccess(declared, request),
       run: async (context) => method.responseSerialize(await handle(request, context)),
     };
   };
   return { ...declared, kind: 'unary', path: method.path, prepare };
-}
-
-function decode<Request>(method: Pick<MethodDefinition<Request, never>, 'requestDeserialize'>, bytes: Buffer): Request {
-  try {
-    return method.requestDeserialize(bytes);
-  } catch {
-    throw new RegistryRequestError('invalid', 'the request is not a valid protobuf message');
-  }
 }
 
 function findRootProxyAccess<Request>(

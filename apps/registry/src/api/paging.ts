@@ -42,21 +42,3 @@ export async function readPage<Record>(
   }
   return { records, nextPageToken: '' };
 }
-
-/** Like `readPage`, for a short list that is in memory. `keyOf` gives each entry a unique key, by which it is sorted. */
-export function selectPage<Record>(
-  all: readonly Record[],
-  keyOf: (record: Record) => string,
-  { pageSize = 0, pageToken = '' }: { readonly pageSize?: number | undefined; readonly pageToken?: string | undefined },
-): { readonly records: Record[]; readonly nextPageToken: string } {
-  const rest = all.filter((record) => keyOf(record) > pageToken).sort((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1));
-  const last = pageSize > 0 && rest.length > pageSize ? rest[pageSize - 1] : undefined;
-  return last === undefined
-    ? { records: rest, nextPageToken: '' }
-    : { records: rest.slice(0, pageSize), nextPageToken: keyOf(last) };
-}
-
-/** Returns a key that sorts whole numbers in descending order. */
-export function descendingKey(value: number): string {
-  return String(Number.MAX_SAFE_INTEGER - value);
-}

@@ -12,13 +12,12 @@ import {
 } from '@xylem/api';
 import { normalizeUserName } from '@xylem/base';
 import { isUserName } from '@xylem/pki';
-import { UserService } from '@xylem/wire/admin';
+import { UserService, selectPage } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
 import * as z from 'zod';
 import { enrolmentOperation, operation } from '../api/operation.ts';
 import type { CallContext, EnrolmentContext, Operation } from '../api/operation.ts';
-import { selectPage } from '../api/paging.ts';
 import { byToken, checkSignature, verifySignature } from '../api/proofs.ts';
 import {
   ID_TOKEN_LIMITS,

@@ -1,7 +1,7 @@
 import { isName, isNetworkHost, isPort, isTargetHost, normalizeGroupName, normalizeUserName } from '@xylem/base';
 import { formatLabels, getNodeLabels } from '@xylem/policy/labels';
 import { requiresMfaToLogIn } from '@xylem/policy';
-import { AdminService } from '@xylem/wire/admin';
+import { AdminService, descendingKey, selectPage } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { RegistryRequestError } from '../errors.ts';
 import type { ActivePolicy } from './active-policy.ts';
@@ -11,7 +11,6 @@ import { StoreDownError } from '../store/registry-store.ts';
 import { isMfaRequiredFor } from './unconfirmed-groups.ts';
 import { operation } from '../api/operation.ts';
 import type { Operation } from '../api/operation.ts';
-import { descendingKey, selectPage } from '../api/paging.ts';
 
 /** The access policy. */
 export const POLICY_OPERATIONS: readonly Operation[] = [

@@ -1,11 +1,10 @@
 import { PUBLISH_PATH, publishRequestSchema } from '@xylem/api';
 import { parseJson } from '@xylem/base';
-import { UserService } from '@xylem/wire/admin';
+import { UserService, selectPage } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import * as z from 'zod';
 import { enrolmentOperation, operation } from '../api/operation.ts';
 import type { Operation } from '../api/operation.ts';
-import { selectPage } from '../api/paging.ts';
 import { bySignature } from '../api/proofs.ts';
 import { parseBody, signedBody } from '../api/request-body.ts';
 

@@ -1,9 +1,8 @@
-import { ScimService } from '@xylem/wire/admin';
+import { ScimService, selectPage } from '@xylem/wire/admin';
 import type { scim } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import { operation } from '../api/operation.ts';
 import type { Operation } from '../api/operation.ts';
-import { selectPage } from '../api/paging.ts';
 import type { ScimTokenRecord } from './records.ts';
 
 /** The holders of an external CA's certificates need no sign-on, so there a reactivation would grant access. */

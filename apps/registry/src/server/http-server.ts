@@ -34,7 +34,7 @@ export class RegistryHttpServer {
   /** @param onError Called with internal errors, which are never sent to clients. */
   constructor(dispatcher: Dispatcher, onError: (where: string, cause: unknown) => void) {
     this.#dispatcher = dispatcher;
-    this.#gateway = new JsonGateway({ routes: dispatcher.routes, onError });
+    this.#gateway = new JsonGateway({ routes: dispatcher.routes, onError, notFound: 'path not found' });
     // An error, even in a callback, affects only this request.
     const serve = (request: IncomingMessage, response: ServerResponse): void =>
       void this.#answer(request, response).then(
@@ -68,15 +68,28 @@ export class RegistryHttpServer {
     const { method = '', url = '', socket } = request;
     const { peer = 'the connection has closed', origin } = this.#clients.get(socket) ?? {};
     if (origin === undefined || this.#gateway.serves(url))
-      return this.#gateway.answer(toJsonRequest(request, response, MAX_MESSAGE_BYTES), (path) => {
-        if (typeof peer !== 'string') return this.#dispatcher.open(path, peer);
-        throw new JsonApiError('unauthenticated', `${peer}; present the client certificate that xylem login saves`);
-      });
+      return this.#gateway.answer(
+        toJsonRequest(request, () => readApiBody(request, response)),
+        (path) => {
+          if (typeof peer !== 'string') return this.#dispatcher.open(path, peer);
+          throw new JsonApiError('unauthenticated', `${peer}; present the client certificate that xylem login saves`);
+        },
+      );
     const body = (maxBytes: number): Promise<unknown> => readJson(request, maxBytes);
     const from = { address: origin.client ?? origin.peer, origin, isRelayed: false };
     const { status, retryAfter, text } = await this.#dispatcher.answer({ method, path: url, ...from, body });
     return { status, text, headers: retryAfter === undefined ? {} : { 'retry-after': String(retryAfter) } };
   }
+}
+
+/** Reads the body for an authorized caller. The connection's deadline applies. */
+async function readApiBody(request: IncomingMessage, response: ServerResponse): Promise<Buffer> {
+  const tooLarge = new JsonApiError('too-large', `the body must be at most ${MAX_MESSAGE_BYTES} bytes`);
+  if (Number(request.headers['content-length']) > MAX_MESSAGE_BYTES) throw tooLarge;
+  if (request.headers.expect?.toLowerCase() === '100-continue') response.writeContinue();
+  return readBody(request, MAX_MESSAGE_BYTES, () => tooLarge).catch((error: unknown) => {
+    throw error === tooLarge ? tooLarge : new JsonApiError('invalid', 'the body ended early');
+  });
 }
 
 /** Reads the body of an enrolment request. Anyone can send one, so only the plainest form is accepted. */

@@ -1,5 +1,5 @@
 import { normalizeGroupName, normalizeUserName } from '@xylem/base';
-import { WorkloadService } from '@xylem/wire/admin';
+import { WorkloadService, selectPage } from '@xylem/wire/admin';
 import type { workload } from '@xylem/wire/admin';
 import { creationWarnings, removalWarnings } from '../policy/name-reuse.ts';
 import type { CreatedApiKey } from './service-accounts.ts';
@@ -9,7 +9,6 @@ import type { UserRecord } from '../users/user-record.ts';
 import type { ApiKeyRecord } from './workload-records.ts';
 import { operation } from '../api/operation.ts';
 import type { Operation } from '../api/operation.ts';
-import { selectPage } from '../api/paging.ts';
 import type { RegistryServices } from '../api/services.ts';
 
 /** Service accounts, their API keys, and workload rules. They give lasting access, so the web UI has none of them. */

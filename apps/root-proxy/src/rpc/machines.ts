@@ -5,6 +5,7 @@ import { summarizeMachines } from '@xylem/status';
 import type { tunnel as wire } from '@xylem/wire';
 import { access } from '@xylem/wire/access';
 import { PeerService } from '@xylem/wire/peer';
+import { selectPage } from '@xylem/wire/access';
 import type { DialAuthorizer } from '../auth/authorizer.ts';
 import { now } from '../clock.ts';
 import type { PeerPool } from '../peers/peers.ts';
@@ -55,10 +56,17 @@ export class MachineDirectory {
     clearInterval(this.#pingTimer);
   }
 
-  /** Lists the machines on which the user may dial a node. Administrators see all. */
-  async list(user: string): Promise<access.ListMachinesResponse> {
+  /** Lists the machines on which the user may dial a node. Administrators and auditors see all. */
+  async list(user: string, page: access.ListMachinesRequest = {}): Promise<access.ListMachinesResponse> {
     const all = await this.#all();
     const visible = all.machines.flatMap((machine) => this.#visibleTo(user, machine) ?? []);
+    if (page.pageSize) {
+      const keyOf = ({ leaf, agent }: access.Machine): string => `${leaf} ${agent}`;
+      const { records, nextPageToken } = selectPage(visible, keyOf, page);
+      const fitting = truncateMachines(records);
+      const last = fitting.length < records.length ? fitting.at(-1) : undefined;
+      return { ...all, machines: fitting, leftOut: 0, nextPageToken: last === undefined ? nextPageToken : keyOf(last) };
+    }
     const machines = truncateMachines(visible);
     return { ...all, machines, leftOut: visible.length - machines.length };
   }

@@ -6,7 +6,7 @@ import type { MethodBinding } from '@xylem/grpc';
 import { RateQuota, upgradeRequiredMessage } from '@xylem/base';
 import { RenewalService, TunnelService, isFormat1Open } from '@xylem/wire';
 import type { enrolment, tunnel } from '@xylem/wire';
-import { AccessService } from '@xylem/wire/access';
+import { AccessService, selectPage } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
 import { PeerService } from '@xylem/wire/peer';
 import { peerUpgradeServices, publicUpgradeServices } from './agent-upgrades.ts';
@@ -108,6 +108,9 @@ export function peerServices(ports: RpcServiceDeps): readonly MethodBinding[] {
   ];
 }
 
+/** The number of audit lines to look for when a request names none. */
+const USUAL_AUDIT_LINES = 100;
+
 function accessServices(ports: RpcServiceDeps): readonly MethodBinding[] {
   const { guard, dials, overview, authorizer, sessions, live, trail } = ports;
   return [
@@ -140,9 +143,12 @@ function accessServices(ports: RpcServiceDeps): readonly MethodBinding[] {
       const { user } = authorise('/xylem.access.v1.AccessService/GetStatus', peer, guard);
       return new Visible(authorizer, user).status(await overview.status());
     }),
-    handleUnary(AccessService.listConnections, async (_request, { peer }) => {
+    handleUnary(AccessService.listConnections, async (request, { peer }) => {
       const { user } = authorise('/xylem.access.v1.AccessService/ListConnections', peer, guard);
-      return live.list(authorizer.mayAudit(user) ? '' : user);
+      const all = await live.list(authorizer.mayAudit(user) ? '' : user);
+      if (!request.pageSize) return all;
+      const { records, nextPageToken } = selectPage(all.connections, ({ id }) => id, request);
+      return { ...all, connections: records, nextPageToken };
     }),
     handleUnary(AccessService.endConnection, async ({ id }, { peer }) => {
       const { user } = authorise('/xylem.access.v1.AccessService/EndConnection', peer, guard);
@@ -151,7 +157,7 @@ function accessServices(ports: RpcServiceDeps): readonly MethodBinding[] {
     }),
     handleUnary(AccessService.searchAudit, async (request, { peer }) => {
       const { user } = authorise('/xylem.access.v1.AccessService/SearchAudit', peer, guard);
-      if (authorizer.mayAudit(user)) return trail.search(request);
+      if (authorizer.mayAudit(user)) return trail.search({ ...request, enough: request.enough || USUAL_AUDIT_LINES });
       throw new StatusError(status.PERMISSION_DENIED, 'only administrators and auditors can read the audit log');
     }),
   ];
@@ -159,9 +165,9 @@ function accessServices(ports: RpcServiceDeps): readonly MethodBinding[] {
 
 function machineServices({ guard, machines }: RpcServiceDeps): readonly MethodBinding[] {
   return [
-    handleUnary(AccessService.listMachines, async (_request, { peer }) => {
+    handleUnary(AccessService.listMachines, async (request, { peer }) => {
       const { user } = authorise('/xylem.access.v1.AccessService/ListMachines', peer, guard);
-      return machines.list(user);
+      return machines.list(user, request);
     }),
     handleUnary(AccessService.getMachine, async (request, { peer }) => {
       const { user } = authorise('/xylem.access.v1.AccessService/GetMachine', peer, guard);

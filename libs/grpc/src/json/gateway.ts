@@ -23,6 +23,8 @@ export type EncodedCall = (request: Buffer) => Promise<Buffer>;
 
 export interface JsonGatewayOptions {
   readonly routes: readonly JsonRoute[];
+  /** The message for a path that no route has. */
+  readonly notFound: string;
   /** Called with unexpected errors, whose details are never sent to the caller. */
   readonly onError: (where: string, cause: unknown) => void;
 }
@@ -79,35 +81,21 @@ export class JsonGateway {
     });
     const found = matches.find(({ verb }) => verb === method);
     if (found !== undefined) return found;
-    if (matches.length === 0) throw new JsonApiError('not-found', 'path not found; see docs/reference/api.md');
+    if (matches.length === 0) throw new JsonApiError('not-found', this.#options.notFound);
     const allow = matches.map(({ verb }) => verb).join(', ');
     throw new JsonApiError('method-not-allowed', `method not allowed; use ${allow}`, { allow });
   }
 }
 
-/** Adapts a request of Node's HTTP server. The caller sets the connection's deadline. */
-export function toJsonRequest(request: IncomingMessage, response: ServerResponse, maxBytes: number): JsonRequest {
-  const { method = '', url = '', headers } = request;
-  const tooLarge = (): JsonApiError => new JsonApiError('too-large', `the body must be at most ${maxBytes} bytes`);
+/** Adapts a request of Node's HTTP server. `read` reads the body, within the server's limits. */
+export function toJsonRequest(
+  { method = '', url = '', headers }: IncomingMessage,
+  read: () => Promise<Buffer>,
+): JsonRequest {
   const body = async (): Promise<Buffer> => {
-    if (Number(headers['content-length']) > maxBytes) throw tooLarge();
-    if (headers.expect?.toLowerCase() === '100-continue') response.writeContinue();
-    const chunks: Buffer[] = [];
-    let length = 0;
-    try {
-      for await (const chunk of request.iterator({ destroyOnReturn: false })) {
-        if (!Buffer.isBuffer(chunk)) continue;
-        chunks.push(chunk);
-        length += chunk.length;
-        if (length > maxBytes) break;
-      }
-    } catch {
-      throw new JsonApiError('invalid', 'the body ended early');
-    }
-    if (length > maxBytes) throw tooLarge();
-    if (length > 0 && !/^application\/json\s*(;|$)/i.test(headers['content-type'] ?? ''))
-      throw new JsonApiError('unsupported-media-type', 'the body is not JSON; send Content-Type: application/json');
-    return Buffer.concat(chunks);
+    const bytes = await read();
+    if (bytes.length === 0 || /^application\/json\s*(;|$)/i.test(headers['content-type'] ?? '')) return bytes;
+    throw new JsonApiError('unsupported-media-type', 'the body is not JSON; send Content-Type: application/json');
   };
   return { method, url, body };
 }

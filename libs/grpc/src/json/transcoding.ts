@@ -1,19 +1,12 @@
 /** Converts between HTTP requests and protobuf messages, by the ProtoJSON mapping. */
-import {
-  ScalarType,
-  createFileRegistry,
-  createRegistry,
-  fromBinary,
-  fromJson,
-  toBinary,
-  toJson,
-} from '@bufbuild/protobuf';
+import { create, createFileRegistry, fromBinary, fromJson, toBinary, toJson } from '@bufbuild/protobuf';
 import type { DescField, DescMessage, DescMethod, JsonObject, JsonValue, Registry } from '@bufbuild/protobuf';
-import { FileDescriptorProtoSchema } from '@bufbuild/protobuf/wkt';
+import { FileDescriptorProtoSchema, FileDescriptorSetSchema } from '@bufbuild/protobuf/wkt';
 import type { FileDescriptorProto } from '@bufbuild/protobuf/wkt';
 import { errorMessage, toPrintableAscii } from '@xylem/base';
 import { descriptors } from '@xylem/wire/reflection';
 import { JsonApiError } from './errors.ts';
+import { getJsonType } from './field-types.ts';
 import { JSON_PAGE_SIZE } from './routes.ts';
 
 /** The parts of an HTTP request that hold the fields of a message. */
@@ -31,15 +24,24 @@ let registry: Registry | undefined;
 
 /** @param path `/package.Service/Method` */
 export function findMethod(path: string): DescMethod {
-  registry ??= createRegistry(...[...descriptors.keys()].map((name) => createFileRegistry(loadFile(name), loadFile)));
+  registry ??= loadRegistry();
   const [, service = '', name] = path.split('/');
   const method = registry.getService(service)?.methods.find((each) => each.name === name);
   if (method === undefined) throw new Error(`no descriptor for ${path}; run npm run generate`);
   return method;
 }
 
-function loadFile(name: string): FileDescriptorProto {
-  return fromBinary(FileDescriptorProtoSchema, Buffer.from(descriptors.get(name) ?? '', 'base64'));
+function loadRegistry(): Registry {
+  const files = new Map<string, FileDescriptorProto>();
+  // A file must follow those that it imports.
+  const add = (name: string): void => {
+    if (files.has(name)) return;
+    const file = fromBinary(FileDescriptorProtoSchema, Buffer.from(descriptors.get(name) ?? '', 'base64'));
+    for (const dependency of file.dependency) add(dependency);
+    files.set(name, file);
+  };
+  for (const name of descriptors.keys()) add(name);
+  return createFileRegistry(create(FileDescriptorSetSchema, { file: [...files.values()] }));
 }
 
 /** Throws a JsonApiError for input that is malformed, or that has a field which the message lacks. */
@@ -54,8 +56,10 @@ export function encodeRequest(message: DescMessage, { path, query, body }: Reque
     fields.set(name, readParameter(message, name, [decodeSegment(value)]));
   }
   if (findField(message, 'pageSize') !== undefined) fields.set('pageSize', readPageSize(fields));
+  const json = Object.fromEntries(fields);
+  checkMessage(message, json, '');
   try {
-    return Buffer.from(toBinary(message, fromJson(message, Object.fromEntries(fields))));
+    return Buffer.from(toBinary(message, fromJson(message, json)));
   } catch (error) {
     throw invalid(errorMessage(error).replaceAll(/\bxylem\.\w+\.v1\./g, ''));
   }
@@ -74,8 +78,7 @@ function parseBody(body: Buffer): JsonObject {
     // The parser's message quotes the input, which may contain a password.
     throw invalid('the body is not valid JSON in UTF-8');
   }
-  if (typeof parsed !== 'object' || parsed === null || Array.isArray(parsed))
-    throw invalid('the body must be a JSON object');
+  if (!isObject(parsed)) throw invalid('the body must be a JSON object');
   return parsed;
 }
 
@@ -83,19 +86,52 @@ function findField({ fields }: DescMessage, name: string): DescField | undefined
   return fields.find(({ jsonName }) => jsonName === name);
 }
 
-/** ProtoJSON accepts numbers and enumerations as strings, so only booleans need converting. */
-function readParameter(message: DescMessage, name: string, values: readonly string[]): JsonValue {
-  const field = findField(message, name);
-  if (field === undefined) {
-    const known = message.fields.map(({ jsonName }) => jsonName).join(', ') || 'none';
-    throw invalid(`unknown parameter ${JSON.stringify(name)}; valid parameters: ${known}`);
+/**
+ * ProtoJSON also accepts null, other spellings of a name, and numbers as strings. The API accepts only what its OpenAPI
+ * document describes, so that a mistake is reported instead of being read as a default.
+ */
+function checkMessage(message: DescMessage, json: JsonValue, where: string): void {
+  if (!isObject(json)) throw invalid(`${where.slice(0, -1)} must be an object`);
+  for (const [name, value] of Object.entries(json)) {
+    const field = requireField(message, name, where);
+    if (field.fieldKind !== 'list') checkValue(field, value, where + name);
+    else if (Array.isArray(value)) for (const item of value) checkValue(field, item, `an entry of ${where}${name}`);
+    else throw invalid(`${where}${name} must be an array`);
   }
+}
+
+function checkValue(field: DescField, value: JsonValue, name: string): void {
+  if (field.message !== undefined) return checkMessage(field.message, value, `${name}.`);
+  const names = field.enum?.values.map((each) => each.name);
+  if (names !== undefined && !names.some((each) => each === value))
+    throw invalid(`${name} must be one of ${names.join(', ')}`);
+  const type = getJsonType(field);
+  const isWhole =
+    Number.isSafeInteger(value) || (type === 'int64' && typeof value === 'string' && /^-?\d{1,19}$/.test(value));
+  if (type === 'integer' || type === 'int64' ? !isWhole : typeof value !== type)
+    throw invalid(`${name} must be a ${type.startsWith('int') ? 'whole number' : type}`);
+}
+
+function requireField(message: DescMessage, name: string, where = ''): DescField {
+  const field = findField(message, name);
+  if (field !== undefined) return field;
+  const known = message.fields.map(({ jsonName }) => jsonName).join(', ') || 'none';
+  throw invalid(`unknown field ${JSON.stringify(where + name)}; valid fields: ${known}`);
+}
+
+function isObject(value: JsonValue): value is JsonObject {
+  return typeof value === 'object' && value !== null && !Array.isArray(value);
+}
+
+/** Converts the text of a path or query parameter to the type of its field. */
+function readParameter(message: DescMessage, name: string, values: readonly string[]): JsonValue {
+  const field = requireField(message, name);
   if (field.fieldKind === 'list') return [...values];
   const [value = '', ...others] = values;
-  if (others.length > 0) throw invalid(`parameter ${name} is given more than once`);
-  if (field.scalar !== ScalarType.BOOL) return value;
-  if (value !== 'true' && value !== 'false') throw invalid(`parameter ${name} must be true or false`);
-  return value === 'true';
+  if (others.length > 0) throw invalid(`${name} is given more than once`);
+  const type = getJsonType(field);
+  if (type === 'boolean' && (value === 'true' || value === 'false')) return value === 'true';
+  return type === 'integer' && /^-?\d{1,10}$/.test(value) ? Number(value) : value;
 }
 
 function decodeSegment(segment: string): string {
@@ -109,8 +145,8 @@ function decodeSegment(segment: string): string {
 /** Over gRPC a page size of 0 returns the whole list, for clients that predate paging. JSON lists are always paged. */
 function readPageSize(fields: ReadonlyMap<string, JsonValue>): number {
   const { usual, max } = JSON_PAGE_SIZE;
-  const value = fields.get('pageSize') ?? usual;
-  const size = typeof value === 'number' || (typeof value === 'string' && /^\d+$/.test(value)) ? Number(value) : 0;
+  const value = fields.has('pageSize') ? fields.get('pageSize') : usual;
+  const size = typeof value === 'number' ? value : 0;
   if (size < 1 || size > max) throw invalid(`pageSize must be a number from 1 to ${max}`);
   return size;
 }

@@ -44,6 +44,7 @@ import { formatSessionCookie, isSameOriginRequest, formatExpiredCookie, signOnCo
 import type { UserPrincipal } from '../../auth/principal.ts';
 import { HttpStatusError } from '../../net/http-error.ts';
 import type { DialAuthorizer } from '../../auth/authorizer.ts';
+import { RootProxyJsonApi } from './json-api.ts';
 
 export interface WebUiServerDeps {
   readonly apps: WebAppProxy;
@@ -129,6 +130,7 @@ const INVITED_DOWNLOAD_MS = 24 * 3_600_000;
 /** Serves the web UI: its static files, API and WebSockets. */
 export class WebUiServer {
   readonly #deps: WebUiServerDeps;
+  readonly #jsonApi: RootProxyJsonApi;
   readonly #unauthenticatedQuota = new RateQuota(UNAUTHENTICATED_RATE, MAX_NETWORKS);
   readonly #sockets = new WebSocketServer({
     noServer: true,
@@ -140,6 +142,7 @@ export class WebUiServer {
 
   constructor(deps: WebUiServerDeps) {
     this.#deps = deps;
+    this.#jsonApi = new RootProxyJsonApi(deps.calls, deps.onFault);
   }
 
   /** Serves one request. Never rejects. `source` is the client address as host:port. */
@@ -148,6 +151,8 @@ export class WebUiServer {
     try {
       if (elsewhere !== undefined) await this.#deps.elsewhere.serve(elsewhere, request, response, source);
       else if (isScimPath(path)) await this.#deps.scim.serve(path, request, response, source);
+      else if (request.url?.startsWith('/v1/'))
+        await this.#jsonApi.serve(request, response, () => this.#enterByToken(request, source));
       else await this.#route(path, request, response, source);
     } catch (error) {
       if (response.headersSent || response.destroyed) response.destroy();
@@ -252,6 +257,11 @@ export class WebUiServer {
     }
     if (request.method === 'POST' && path.startsWith(`${RPC}/`)) {
       const principal = await this.#enter(request, source);
+      if (request.headers['content-type']?.includes('json'))
+        throw new HttpStatusError(
+          415,
+          'This path takes protobuf. For JSON, use the API under /v1; see xylem api --help.',
+        );
       const body = await this.#deps.calls.call(path.slice(RPC.length), await readRequestBody(request), principal);
       return sendResponse(response, 200, body, { 'Content-Type': 'application/octet-stream' });
     }
@@ -259,7 +269,15 @@ export class WebUiServer {
     throw new HttpStatusError(404, 'Not found.');
   }
 
-  async #enter({ headers }: IncomingMessage, source: string): Promise<UserPrincipal> {
+  /** Ignores the session cookie, so that no other site can make a browser call the API. */
+  async #enterByToken(
+    { headers: { cookie: _cookie, ...headers } }: IncomingMessage,
+    source: string,
+  ): Promise<UserPrincipal> {
+    return this.#enter({ headers }, source);
+  }
+
+  async #enter({ headers }: Pick<IncomingMessage, 'headers'>, source: string): Promise<UserPrincipal> {
     const token = this.#deps.browsers.readToken(headers);
     if (token === undefined) throw new HttpStatusError(401, 'Sign in first.');
     const entered = await this.#deps.sessions.enter(token);

@@ -223,6 +223,12 @@ export interface TunnelStatus {
 }
 
 export interface ListMachinesRequest {
+  /** Maximum number of entries; a page may be shorter. Over gRPC, 0 returns as many as fit in one response. */
+  pageSize?:
+    | number
+    | undefined;
+  /** The previous page's token for the next page; empty for the first page. */
+  pageToken?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -231,6 +237,8 @@ export interface ListMachinesResponse {
   proxies: ProxySummary[];
   /** Number of machines omitted because of the response size limit. */
   leftOut: number;
+  /** Empty on the last page. Absent if the request has no page size, and in the responses of older root proxies. */
+  nextPageToken?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -357,6 +365,12 @@ export interface MachineUser {
 }
 
 export interface ListConnectionsRequest {
+  /** Maximum number of entries; a page may be shorter. Over gRPC, 0 returns as many as fit in one response. */
+  pageSize?:
+    | number
+    | undefined;
+  /** The previous page's token for the next page; empty for the first page. */
+  pageToken?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -365,6 +379,8 @@ export interface ListConnectionsResponse {
   connections: LiveConnection[];
   /** Number of older connections omitted because of the response size limit. */
   leftOut: number;
+  /** Empty on the last page. Absent if the request has no page size, and in the responses of older root proxies. */
+  nextPageToken?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -401,7 +417,7 @@ export interface SearchAuditRequest {
   words: string[];
   /** Returns only lines older than this Unix time in milliseconds. 0 means no limit. */
   beforeMs: bigint;
-  /** The search may stop once it has found this many lines. */
+  /** The search may stop once it has found this many lines. 0 means 100. */
   enough: number;
   /** Returns only lines from this Unix time in milliseconds on. Release 0.2 ignores this field, so clients filter again. */
   afterMs: bigint;
@@ -2359,11 +2375,17 @@ export const TunnelStatus: MessageFns<TunnelStatus> = {
 };
 
 function createBaseListMachinesRequest(): ListMachinesRequest {
-  return { _unknownFields: {} };
+  return { pageSize: undefined, pageToken: undefined, _unknownFields: {} };
 }
 
 export const ListMachinesRequest: MessageFns<ListMachinesRequest> = {
   encode(message: ListMachinesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.pageSize !== undefined) {
+      writer.uint32(8).uint32(message.pageSize);
+    }
+    if (message.pageToken !== undefined) {
+      writer.uint32(18).string(message.pageToken);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -2388,6 +2410,22 @@ export const ListMachinesRequest: MessageFns<ListMachinesRequest> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.pageSize = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.pageToken = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2411,14 +2449,16 @@ export const ListMachinesRequest: MessageFns<ListMachinesRequest> = {
   create<I extends Exact<DeepPartial<ListMachinesRequest>, I>>(base?: I): ListMachinesRequest {
     return ListMachinesRequest.fromPartial(base ?? ({} as any));
   },
-  fromPartial<I extends Exact<DeepPartial<ListMachinesRequest>, I>>(_: I): ListMachinesRequest {
+  fromPartial<I extends Exact<DeepPartial<ListMachinesRequest>, I>>(object: I): ListMachinesRequest {
     const message = createBaseListMachinesRequest();
+    message.pageSize = object.pageSize ?? undefined;
+    message.pageToken = object.pageToken ?? undefined;
     return message;
   },
 };
 
 function createBaseListMachinesResponse(): ListMachinesResponse {
-  return { machines: [], proxies: [], leftOut: 0, _unknownFields: {} };
+  return { machines: [], proxies: [], leftOut: 0, nextPageToken: undefined, _unknownFields: {} };
 }
 
 export const ListMachinesResponse: MessageFns<ListMachinesResponse> = {
@@ -2431,6 +2471,9 @@ export const ListMachinesResponse: MessageFns<ListMachinesResponse> = {
     }
     if (message.leftOut !== 0) {
       writer.uint32(24).uint32(message.leftOut);
+    }
+    if (message.nextPageToken !== undefined) {
+      writer.uint32(82).string(message.nextPageToken);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2480,6 +2523,14 @@ export const ListMachinesResponse: MessageFns<ListMachinesResponse> = {
             message.leftOut = reader.uint32();
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.nextPageToken = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2508,6 +2559,7 @@ export const ListMachinesResponse: MessageFns<ListMachinesResponse> = {
     message.machines = object.machines?.map((e) => Machine.fromPartial(e)) || [];
     message.proxies = object.proxies?.map((e) => ProxySummary.fromPartial(e)) || [];
     message.leftOut = object.leftOut ?? 0;
+    message.nextPageToken = object.nextPageToken ?? undefined;
     return message;
   },
 };
@@ -3743,11 +3795,17 @@ export const MachineUser: MessageFns<MachineUser> = {
 };
 
 function createBaseListConnectionsRequest(): ListConnectionsRequest {
-  return { _unknownFields: {} };
+  return { pageSize: undefined, pageToken: undefined, _unknownFields: {} };
 }
 
 export const ListConnectionsRequest: MessageFns<ListConnectionsRequest> = {
   encode(message: ListConnectionsRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.pageSize !== undefined) {
+      writer.uint32(8).uint32(message.pageSize);
+    }
+    if (message.pageToken !== undefined) {
+      writer.uint32(18).string(message.pageToken);
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -3772,6 +3830,22 @@ export const ListConnectionsRequest: MessageFns<ListConnectionsRequest> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.pageSize = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.pageToken = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3795,14 +3869,16 @@ export const ListConnectionsRequest: MessageFns<ListConnectionsRequest> = {
   create<I extends Exact<DeepPartial<ListConnectionsRequest>, I>>(base?: I): ListConnectionsRequest {
     return ListConnectionsRequest.fromPartial(base ?? ({} as any));
   },
-  fromPartial<I extends Exact<DeepPartial<ListConnectionsRequest>, I>>(_: I): ListConnectionsRequest {
+  fromPartial<I extends Exact<DeepPartial<ListConnectionsRequest>, I>>(object: I): ListConnectionsRequest {
     const message = createBaseListConnectionsRequest();
+    message.pageSize = object.pageSize ?? undefined;
+    message.pageToken = object.pageToken ?? undefined;
     return message;
   },
 };
 
 function createBaseListConnectionsResponse(): ListConnectionsResponse {
-  return { connections: [], leftOut: 0, _unknownFields: {} };
+  return { connections: [], leftOut: 0, nextPageToken: undefined, _unknownFields: {} };
 }
 
 export const ListConnectionsResponse: MessageFns<ListConnectionsResponse> = {
@@ -3812,6 +3888,9 @@ export const ListConnectionsResponse: MessageFns<ListConnectionsResponse> = {
     }
     if (message.leftOut !== 0) {
       writer.uint32(16).uint32(message.leftOut);
+    }
+    if (message.nextPageToken !== undefined) {
+      writer.uint32(82).string(message.nextPageToken);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3853,6 +3932,14 @@ export const ListConnectionsResponse: MessageFns<ListConnectionsResponse> = {
             message.leftOut = reader.uint32();
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.nextPageToken = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3880,6 +3967,7 @@ export const ListConnectionsResponse: MessageFns<ListConnectionsResponse> = {
     const message = createBaseListConnectionsResponse();
     message.connections = object.connections?.map((e) => LiveConnection.fromPartial(e)) || [];
     message.leftOut = object.leftOut ?? 0;
+    message.nextPageToken = object.nextPageToken ?? undefined;
     return message;
   },
 };
@@ -4486,7 +4574,7 @@ export const AccessServiceService = {
     responseSerialize: (value: GetMachineResponse): Buffer => Buffer.from(GetMachineResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): GetMachineResponse => GetMachineResponse.decode(value),
   },
-  /** Evaluates the policy for the given users and a machine's nodes. Administrators only. */
+  /** Evaluates the policy for the given users and a machine's nodes. Administrators and auditors only. */
   checkMachineAccess: {
     path: "/xylem.access.v1.AccessService/CheckMachineAccess" as const,
     requestStream: false as const,
@@ -4498,7 +4586,7 @@ export const AccessServiceService = {
       Buffer.from(CheckMachineAccessResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): CheckMachineAccessResponse => CheckMachineAccessResponse.decode(value),
   },
-  /** Lists the caller's open connections on all root proxies. Administrators see the connections of all users. */
+  /** Lists the caller's open connections on all root proxies. Administrators and auditors see those of all users. */
   listConnections: {
     path: "/xylem.access.v1.AccessService/ListConnections" as const,
     requestStream: false as const,
@@ -4521,7 +4609,7 @@ export const AccessServiceService = {
       Buffer.from(EndConnectionResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): EndConnectionResponse => EndConnectionResponse.decode(value),
   },
-  /** Searches the audit logs of all root proxies and their registries. Administrators only. */
+  /** Searches the audit logs of all root proxies and their registries. Administrators and auditors only. */
   searchAudit: {
     path: "/xylem.access.v1.AccessService/SearchAudit" as const,
     requestStream: false as const,
@@ -4550,13 +4638,13 @@ export interface AccessServiceServer extends UntypedServiceImplementation {
   listMachines: handleUnaryCall<ListMachinesRequest, ListMachinesResponse>;
   /** Describes one machine. Fails with NOT_FOUND if it does not exist or the caller may dial none of its nodes. */
   getMachine: handleUnaryCall<GetMachineRequest, GetMachineResponse>;
-  /** Evaluates the policy for the given users and a machine's nodes. Administrators only. */
+  /** Evaluates the policy for the given users and a machine's nodes. Administrators and auditors only. */
   checkMachineAccess: handleUnaryCall<CheckMachineAccessRequest, CheckMachineAccessResponse>;
-  /** Lists the caller's open connections on all root proxies. Administrators see the connections of all users. */
+  /** Lists the caller's open connections on all root proxies. Administrators and auditors see those of all users. */
   listConnections: handleUnaryCall<ListConnectionsRequest, ListConnectionsResponse>;
   /** Resets a connection at both ends. Fails with NOT_FOUND if the caller has no connection with that ID. */
   endConnection: handleUnaryCall<EndConnectionRequest, EndConnectionResponse>;
-  /** Searches the audit logs of all root proxies and their registries. Administrators only. */
+  /** Searches the audit logs of all root proxies and their registries. Administrators and auditors only. */
   searchAudit: handleUnaryCall<SearchAuditRequest, SearchAuditResponse>;
 }
 
@@ -4635,7 +4723,7 @@ export interface AccessServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: GetMachineResponse) => void,
   ): ClientUnaryCall;
-  /** Evaluates the policy for the given users and a machine's nodes. Administrators only. */
+  /** Evaluates the policy for the given users and a machine's nodes. Administrators and auditors only. */
   checkMachineAccess(
     request: CheckMachineAccessRequest,
     callback: (error: ServiceError | null, response: CheckMachineAccessResponse) => void,
@@ -4651,7 +4739,7 @@ export interface AccessServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: CheckMachineAccessResponse) => void,
   ): ClientUnaryCall;
-  /** Lists the caller's open connections on all root proxies. Administrators see the connections of all users. */
+  /** Lists the caller's open connections on all root proxies. Administrators and auditors see those of all users. */
   listConnections(
     request: ListConnectionsRequest,
     callback: (error: ServiceError | null, response: ListConnectionsResponse) => void,
@@ -4683,7 +4771,7 @@ export interface AccessServiceClient extends Client {
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: EndConnectionResponse) => void,
   ): ClientUnaryCall;
-  /** Searches the audit logs of all root proxies and their registries. Administrators only. */
+  /** Searches the audit logs of all root proxies and their registries. Administrators and auditors only. */
   searchAudit(
     request: SearchAuditRequest,
     callback: (error: ServiceError | null, response: SearchAuditResponse) => void,

@@ -1,0 +1,67 @@
+/** Sends requests to the public JSON API: to a registry over HTTPS, or to a root proxy over gRPC. */
+import { request as httpRequest } from 'node:http';
+import type { IncomingMessage } from 'node:http';
+import { errorMessage } from '@xylem/base';
+import { HTTP1_PROTOCOL, openMutualTls } from '@xylem/connection';
+import { encodedMethod } from '@xylem/grpc';
+import { JsonGateway, ROOT_PROXY_ROUTES } from '@xylem/grpc/json';
+import { clientTransport, readBody } from '@xylem/net';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import { parseTimeout, toAdminError } from './admin-client.ts';
+import { openAdminRoute } from './admin-route.ts';
+import type { AdminFlags } from './admin-route.ts';
+import { loadClientConfig } from './config.ts';
+import { withRootProxy } from './root-proxy-client.ts';
+
+export interface ApiRequest {
+  readonly method: string;
+  /** The path and the query. */
+  readonly url: string;
+  readonly body: string;
+}
+
+export interface ApiResponse {
+  readonly status: number;
+  readonly text: string;
+}
+
+const MAX_RESPONSE_BYTES = 64 * 1024 * 1024;
+
+/** Resolves with any response, also an error. Rejects with a CommandError if there is none. */
+export function sendApiRequest(flags: AdminFlags, request: ApiRequest): Promise<ApiResponse> {
+  const onError = (_where: string, cause: unknown): never => {
+    throw cause;
+  };
+  const gateway = new JsonGateway({ routes: ROOT_PROXY_ROUTES, notFound: '', onError });
+  if (!gateway.serves(request.url)) return sendToRegistry(flags, request);
+  // The web port may have any certificate, and may be behind a CDN. gRPC works wherever the other commands do.
+  const config = loadClientConfig(flags);
+  const json = { ...request, body: async () => Buffer.from(request.body) };
+  return withRootProxy(config, (channel) =>
+    gateway.answer(json, (path) => (bytes) => channel.unary(encodedMethod(path), bytes, config.timeoutMs)),
+  );
+}
+
+async function sendToRegistry(flags: AdminFlags, { method, url, body }: ApiRequest): Promise<ApiResponse> {
+  const timeoutMs = parseTimeout(flags);
+  const route = openAdminRoute(flags);
+  const transport = route.isRelayed ? clientTransport() : undefined;
+  const { socket } = await openMutualTls({ ...route, transport, timeoutMs }, HTTP1_PROTOCOL)
+    .catch((error: unknown) => Promise.reject(toAdminError(error, route) as Error))
+    .finally(() => route.tls.close());
+  try {
+    const headers = { host: route.serverName, ...(body !== '' && { 'content-type': 'application/json' }) };
+    const options = { method, path: url, headers, signal: AbortSignal.timeout(timeoutMs) };
+    const response = await new Promise<IncomingMessage>((resolve, reject) =>
+      httpRequest({ ...options, createConnection: () => socket }, resolve)
+        .on('error', reject)
+        .end(body),
+    );
+    return { status: response.statusCode ?? 0, text: String(await readBody(response, MAX_RESPONSE_BYTES)) };
+  } catch (error) {
+    const message = `no response from the registry: ${errorMessage(error)}; a change may still have been made`;
+    throw new CommandError(STATUS.unavailable, message, { cause: error });
+  } finally {
+    socket.destroy();
+  }
+}

@@ -1,0 +1,75 @@
+/** Checks a server against the OpenAPI document with schemathesis. It needs Python's venv. */
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, before, test } from 'node:test';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+import { localRegistryAddress } from '../../client/admin-route.ts';
+import { SingleServer } from '../../testing/single-server.ts';
+
+const run = promisify(execFile);
+const DOCUMENT = fileURLToPath(new URL('../../../../../docs/reference/openapi.json', import.meta.url));
+const TIMEOUT_MS = 1_200_000;
+const server = new SingleServer();
+const venv = join(server.directory, 'venv');
+
+before(
+  async () => {
+    await run('python3', ['-m', 'venv', venv]);
+    await run(join(venv, 'bin/pip'), ['install', '--quiet', 'schemathesis==4.32.5']);
+    await server.start();
+    await server.joinAgent();
+  },
+  { timeout: TIMEOUT_MS },
+);
+after(() => server.stop());
+
+async function check(address: string | undefined, ...flags: readonly string[]): Promise<string> {
+  // A request can match its schema and still be invalid, such as a policy check for a node name with a space.
+  const checks = ['--checks', 'all', '--exclude-checks', 'positive_data_acceptance'];
+  const args = ['run', DOCUMENT, '--url', `https://${address}`, '--tls-verify', 'false', '--max-examples', '25'];
+  const options = { cwd: server.directory, env: {}, maxBuffer: 64 * 1024 * 1024 };
+  const { stdout } = await run(join(venv, 'bin/schemathesis'), [...args, ...checks, ...flags], options).catch((error) =>
+    assert.fail(`${error.stdout}${error.stderr}`),
+  );
+  return /\d+ generated.*/.exec(stdout)?.[0] ?? assert.fail(stdout);
+}
+
+const certificate = (id: string): string[] => [
+  '--request-cert',
+  `${id}/cert.pem`,
+  '--request-cert-key',
+  `${id}/key.pem`,
+];
+const registry = (): string | undefined => localRegistryAddress(join(server.directory, 'server', 'admin'));
+
+test("the root proxy's routes match the document", { timeout: TIMEOUT_MS }, async (t) => {
+  const token = readFileSync(join(server.identityOf('alice'), 'access-token'), 'utf8').trim();
+  server.writeFile('schemathesis.toml', `headers = { Authorization = "Bearer ${token}" }\n`);
+  t.after(() => server.writeFile('schemathesis.toml', ''));
+  t.diagnostic(await check(server.root, '--include-tag', 'root-proxy'));
+});
+
+test('the routes for users match the document', { timeout: TIMEOUT_MS }, async (t) => {
+  const paths = ['--include-path-regex', '^/v1/(me|requests|requestable-nodes|publications)'];
+  // These end the login with which the other routes are called.
+  const ending = ['--exclude-operation-id-regex', '^(endLogin|changePassword)$'];
+  t.diagnostic(await check(registry(), ...certificate(server.identityOf('alice')), ...paths, ...ending));
+  t.diagnostic(
+    await check(
+      registry(),
+      ...certificate(server.identityOf('alice')),
+      '--include-operation-id-regex',
+      '^(endLogin|changePassword)$',
+    ),
+  );
+});
+
+test('the routes for administrators match the document', { timeout: TIMEOUT_MS }, async (t) => {
+  const flags = [...certificate(join(server.directory, 'server', 'admin')), '--include-tag', 'registry'];
+  t.diagnostic(
+    await check(registry(), ...flags, '--exclude-path-regex', '^/v1/(me|requests|requestable-nodes|publications)'),
+  );
+});

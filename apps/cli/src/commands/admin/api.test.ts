@@ -1,0 +1,217 @@
+/** Tests the public JSON API through `xylem api`, and through the manual's examples for curl and Python. */
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, before, describe, it } from 'node:test';
+import { promisify } from 'node:util';
+import { runCommand } from '../../testing/run.ts';
+import { pollUntilTrue } from '../../testing/services.ts';
+import { PASSWORD, SingleServer } from '../../testing/single-server.ts';
+
+const run = promisify(execFile);
+const MANUAL = readFileSync(new URL('../../../../../docs/reference/api.md', import.meta.url), 'utf8');
+const OPENAPI = JSON.parse(
+  readFileSync(new URL('../../../../../docs/reference/openapi.json', import.meta.url), 'utf8'),
+);
+const POLICY = `admins: [alice]
+auditors: [reporter]
+rules:
+  - { name: all, allow: [alice], sites: ['*'], nodes: ['*'], publish: ['*.example.com'] }
+  - { name: ask, allow: [bob], sites: ['*'], nodes: ['*'], requestable: { approvers: [alice], maxDuration: 1h } }
+`;
+const server = new SingleServer();
+
+async function api(home: string, ...args: readonly string[]) {
+  const { status, out, err } = await server.runAs(home, 'api', ...args);
+  assert.equal(status, 0, err);
+  return JSON.parse(out);
+}
+
+/** Sends a request with curl, as the holder of a login or as nobody. */
+async function curl(home: string | undefined, path: string, ...args: readonly string[]) {
+  const id = server.identityOf(home ?? 'alice');
+  const login = home === undefined ? [] : ['--cert', `${id}/cert.pem`, '--key', `${id}/key.pem`];
+  const route = ['--noproxy', '*', '--cacert', `${id}/ca.pem`, '--connect-to', `::${server.root}`];
+  const url = path.startsWith('/') ? `https://enrol.xylem.internal${path}` : path;
+  const { stdout } = await run('curl', ['-sS', '-w', '\n%{http_code}', ...route, ...login, ...args, url]);
+  const [body = '', status] = stdout.split('\n');
+  return { status: Number(status), body: JSON.parse(body) };
+}
+
+function example(language: string, containing: string): string {
+  const blocks = [...MANUAL.matchAll(new RegExp(`\`\`\`${language}\\n(.*?)\`\`\``, 'gs'))].map(([, code = '']) => code);
+  return blocks.find((code) => code.includes(containing)) ?? assert.fail(containing);
+}
+
+before(async () => {
+  await server.start();
+  const password = `password=@${server.writeFile('typed', `${PASSWORD}\n`)}`;
+  await api('alice', '/v1/users', '-f', 'name=bob', '-F', password);
+  await api('alice', '/v1/service-accounts', '-f', 'name=reporter');
+  const { version } = await api('alice', '/v1/policy');
+  const yaml = `yaml=@${server.writeFile('policy.yaml', POLICY)}`;
+  assert.deepEqual(
+    (await api('alice', 'PUT', '/v1/policy', '-F', yaml, '-F', `expectedVersion=${version}`)).problems,
+    [],
+  );
+  const { secret } = await api('alice', 'POST', '/v1/api-keys', '-f', 'account=reporter');
+  await server.logIn('reporter', '--api-key-file', server.writeFile('key', secret));
+  await server.logIn('bob', '--user', 'bob', '--password-file', join(server.directory, 'password'));
+});
+after(() => server.stop());
+
+describe('the JSON API', { timeout: 170_000 }, () => {
+  it('creates, reads, changes and removes a user', async () => {
+    await api('alice', 'POST', '/v1/users', '-f', "name=o'neil+x@example.com", '-f', 'groups[]=a', '-f', 'groups[]=b');
+    const path = `/v1/users/${encodeURIComponent("o'neil+x@example.com")}`;
+    await api('alice', 'PATCH', path, '-f', 'removeGroups[]=a', '-F', 'disabled=true');
+    const { user } = await api('alice', 'GET', path);
+    assert.deepEqual([user.name, user.groups, user.disabled], ["o'neil+x@example.com", ['b'], true]);
+    assert.equal((await api('alice', 'DELETE', path)).removed, true);
+    for (const method of ['GET', 'PATCH', 'DELETE']) {
+      const { status, out, err } = await server.runAs('alice', 'api', method, path);
+      assert.deepEqual([status, JSON.parse(out).code], [68, 'not-found'], method);
+      assert.match(err, /HTTP 404/);
+    }
+  });
+
+  it('pages every list, and returns the same entries for any page size', async () => {
+    for (const leaf of ['a', 'b']) {
+      await api('alice', '/v1/tokens', '-f', 'role=ROLE_AGENT', '-f', `leaf=${leaf}`);
+      await api('alice', '/v1/fleet-tokens', '-f', `leaf=${leaf}-{id}`, '-F', 'maxUses=2', '-F', 'ttlSeconds=600');
+    }
+    const lists = Object.entries<{ get?: { operationId: string } }>(OPENAPI.paths).filter(([, { get }]) =>
+      get?.operationId.startsWith('list'),
+    );
+    assert.ok(lists.length >= 16);
+    for (const [path] of lists) {
+      const entriesOf = (page: object): unknown[] => Object.values(page).find(Array.isArray) ?? assert.fail(path);
+      const all = entriesOf(await api('alice', path));
+      assert.equal(entriesOf(await api('alice', `${path}?pageSize=1`)).length, Math.min(1, all.length), path);
+      for (const size of [1, 3])
+        assert.equal(entriesOf(await api('alice', `${path}?pageSize=${size}`, '--paginate')).length, all.length, path);
+    }
+    assert.equal((await api('alice', '/v1/tokens')).tokens.filter(({ leaf }) => leaf !== 'first').length, 4);
+  });
+
+  it('lets users request access, decide on requests, and publish', async () => {
+    const { request } = await api(
+      'bob',
+      '/v1/requests',
+      '-f',
+      'target=web.first',
+      '-f',
+      'duration=10m',
+      '-f',
+      'reason=x',
+    );
+    const decide = [`/v1/requests/${request.id}/decide`, '-f', 'action=approve'];
+    for (const home of ['bob', 'reporter']) assert.equal((await server.runAs(home, 'api', ...decide)).status, 77, home);
+    assert.equal((await api('alice', ...decide)).request.status, 'approved');
+    assert.deepEqual(
+      (await api('reporter', '/v1/requests')).requests.map(({ id, actions }) => [id, actions]),
+      [[request.id, []]],
+    );
+    await api('alice', '/v1/publications', '-f', 'at=demo.example.com', '-f', 'to=web.first:80');
+    assert.equal((await api('reporter', '/v1/publications')).publications.length, 1);
+    assert.equal((await server.runAs('reporter', 'api', 'DELETE', '/v1/publications/demo.example.com')).status, 68);
+    await api('alice', 'DELETE', '/v1/publications/demo.example.com');
+  });
+
+  it('answers each kind of bad request with its status', async () => {
+    const json = (text: string): string[] => ['-H', 'content-type: application/json', '--data-binary', text];
+    for (const [status, path, args, error] of [
+      [400, '/v1/users', json(`{"password": "${PASSWORD}`), /^the body is not valid JSON in UTF-8$/],
+      [400, '/v1/users', json('[]'), /must be a JSON object/],
+      [400, '/v1/users', json('{"nmae": "x"}'), /unknown field "nmae"; valid fields: name, /],
+      [400, '/v1/users', json('{"name": "x", "groups": "a"}'), /groups must be an array/],
+      [400, '/v1/users', json('{"name": "x", "disabled": null}'), /disabled must be a boolean/],
+      [400, '/v1/users', json('{"name": "x", "logins": {"names": [1]}}'), /logins.names must be a string/],
+      [400, '/v1/tokens', json('{"role": "agent"}'), /role must be one of .*ROLE_AGENT/],
+      [400, '/v1/users?pageSize=1001', [], /from 1 to 1000/],
+      [400, '/v1/users/%ff', [], /percent-encoded/],
+      [409, '/v1/users', json('{"name": "bob"}'), /already exists/],
+      [409, '/v1/policy', ['-X', 'PUT', ...json('{"yaml": "rules: []", "expectedVersion": 99}')], /version/],
+      [415, '/v1/users', ['-d', 'name=x'], /Content-Type/],
+      [405, '/v1/users', ['-X', 'PUT'], /use POST, GET/],
+      [404, '/v1/nothing', [], /not found/],
+    ] as const) {
+      const answer = await curl('alice', path, ...args);
+      assert.equal(answer.status, status, JSON.stringify([path, args, answer]));
+      assert.match(answer.body.error, error);
+    }
+  });
+
+  it('A124: refuses callers without a valid login, users without a role, and every change by an auditor', async () => {
+    assert.equal((await curl(undefined, '/v1/users')).status, 401);
+    assert.equal((await curl('bob', '/v1/users')).status, 403);
+    const admin = join(server.directory, 'server', 'admin');
+    const local = await curl(undefined, '/v1/users', '--cert', `${admin}/cert.pem`, '--key', `${admin}/key.pem`);
+    assert.equal(local.status, 401);
+    const writes = Object.entries<Record<string, { description: string }>>(OPENAPI.paths).flatMap(([path, verbs]) =>
+      Object.entries(verbs).flatMap(([verb, { description }]) =>
+        /Callers: (administrators|the local administrator)\.$/.test(description)
+          ? [[verb.toUpperCase(), path.replaceAll(/\{\w+\}/g, 'x')] as const]
+          : [],
+      ),
+    );
+    assert.ok(writes.length >= 20);
+    for (const [verb, path] of writes)
+      assert.equal((await curl('reporter', path, '-X', verb)).status, 403, `${verb} ${path}`);
+    assert.equal((await server.runAs('reporter', 'api', 'POST', '/v1/agent-upgrades')).status, 77);
+    await api('alice', 'PATCH', '/v1/users/bob', '-F', 'disabled=true');
+    await pollUntilTrue(
+      async () => (await curl('bob', '/v1/me')).status === 401,
+      () => 'a disabled user is refused',
+    );
+  });
+
+  it('serves the local administrator on the private port', async () => {
+    const { out, err } = await runCommand(['api', '/v1/ca', '--admin-dir', join(server.directory, 'server', 'admin')]);
+    assert.equal(JSON.parse(out).phase, 'steady', err);
+  });
+
+  it("serves the root proxy's routes to an access token, and shows an auditor everything", async () => {
+    const token = readFileSync(join(server.identityOf('reporter'), 'access-token'), 'utf8').trim();
+    const header = ['-H', `@${server.writeFile('header', `Authorization: Bearer ${token}`)}`];
+    const web = `https://${server.root}`;
+    await server.joinAgent();
+    const listed = async () => (await curl(undefined, `${web}/v1/machines`, '-k', ...header)).body.machines;
+    await pollUntilTrue(
+      async () => (await listed()).length > 0,
+      () => 'the machine is listed',
+    );
+    assert.equal((await api('reporter', '/v1/machines')).machines[0].leaf, 'first');
+    assert.match(
+      (await api('reporter', 'GET', '/v1/audit-events', '-f', 'words[]=reporter')).lines.join(),
+      /user\/reporter/,
+    );
+    assert.equal((await curl(undefined, `${web}/v1/machines`, '-k')).status, 401);
+    const rpc = `${web}/rpc/xylem.access.v1.AccessService/GetMachine`;
+    assert.equal((await curl(undefined, rpc, '-k', ...header, '--json', '{"leaf": "first"}')).status, 415);
+    assert.equal((await curl(undefined, rpc, '-k', ...header, '-d', '{"leaf": "first"}')).status, 400);
+  });
+
+  it("runs the manual's examples for curl and Python", async () => {
+    const [host, port] = server.root.split(':');
+    const env = { PATH: process.env['PATH'], HOME: join(server.directory, 'reporter') };
+    const shell = example('sh', '--connect-to').replace('xylem.example.com:443', server.root);
+    assert.equal(JSON.parse((await run('sh', ['-c', shell], { env })).stdout).users[0].name, 'alice');
+    const python = example('python', 'ssl').replace('"xylem.example.com", 443', `"${host}", ${port}`);
+    assert.equal((await run('python3', ['-c', python], { env })).stdout, 'alice\nbob\nreporter\n');
+  });
+
+  it('reports a mistake in the arguments without quoting a value', async () => {
+    for (const args of [
+      ['FETCH', '/v1/users'],
+      ['/users'],
+      ['/v1/users', '-f', 'secret'],
+      ['/v1/users', '-f', 'a=1', '-f', 'a=2'],
+    ]) {
+      const { status, err } = await server.runAs('alice', 'api', ...args);
+      assert.equal(status, 2, err);
+      assert.doesNotMatch(err, /secret/);
+    }
+  });
+});

@@ -1,0 +1,82 @@
+import { escapeUnprintable, parseJson } from '@xylem/base';
+import { fetchAllPages } from '@xylem/wire/admin';
+import type { Command } from 'commander';
+import * as z from 'zod';
+import { sendApiRequest } from '../../client/json-api.ts';
+import type { ApiRequest } from '../../client/json-api.ts';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { formatJsonOutput } from '../../terminal/json.ts';
+import type { Terminal } from '../../terminal/terminal.ts';
+import { adminFlags, append, withAdminOptions } from '../options.ts';
+import { buildApiRequest } from './api-fields.ts';
+import type { FieldFlags } from './api-fields.ts';
+
+const answerSchema = z.record(z.string(), z.unknown());
+type Answer = z.output<typeof answerSchema>;
+
+const EXIT_STATUS: Readonly<Record<number, number>> = {
+  400: STATUS.usage,
+  401: STATUS.denied,
+  403: STATUS.denied,
+  404: STATUS.noHost,
+  405: STATUS.usage,
+  429: STATUS.temporary,
+  503: STATUS.unavailable,
+};
+
+const EXAMPLES = `
+Examples:
+  xylem api GET /v1/users --paginate
+  xylem api PATCH /v1/users/alice -f 'addGroups[]=ops' -F disabled=false
+  xylem api PUT /v1/policy -F yaml=@policy.yaml -F expectedVersion=7
+
+The routes are described in docs/reference/api.md.`;
+
+/** Registers `xylem api`. */
+export function addApiCommand(program: Command, terminal: Terminal): void {
+  withAdminOptions(program.command('api <method> [path]'))
+    .description('call the JSON API; without a method, GET is used, or POST if there are fields')
+    .option('-f, --raw-field <name=value>', 'send a string; name[]=value adds to a list (repeatable)', append)
+    .option(
+      '-F, --field <name=value>',
+      'like -f, but reads true, false and whole numbers as such, and @FILE as its text',
+      append,
+    )
+    .option('--input <file>', 'send this file as the body; - reads standard input')
+    .option('--paginate', 'fetch every page of a list, and print them as one')
+    .addHelpText('after', EXAMPLES)
+    .action(async (first: string, path: string | undefined, flags: FieldFlags & { paginate?: true }, self: Command) => {
+      const request = buildApiRequest(path === undefined ? [first] : [first, path], flags);
+      if (flags.paginate && request.method !== 'GET')
+        throw new CommandError(STATUS.usage, '--paginate works only with GET');
+      const send = (each: ApiRequest): Promise<Answer> => fetchAnswer(each, self, terminal);
+      terminal.out(formatJsonOutput(flags.paginate ? await fetchEveryPage(request, send) : await send(request)));
+    });
+}
+
+/** Prints an error response too, so that a script can read its code. */
+async function fetchAnswer(request: ApiRequest, command: Command, terminal: Terminal): Promise<Answer> {
+  const { status, text } = await sendApiRequest(adminFlags(command), request);
+  const answer = answerSchema.safeParse(parseJson(text)).data;
+  if (answer === undefined)
+    throw new CommandError(STATUS.protocol, `the response is not a JSON object (HTTP ${status})`);
+  if (status < 300) return answer;
+  terminal.out(formatJsonOutput(answer));
+  const hint = answer['code'] === 'unknown' ? '; check the path, and that the registry runs release 0.4 or later' : '';
+  const message = `${escapeUnprintable(String(answer['error']))}${hint} (HTTP ${status})`;
+  throw new CommandError(EXIT_STATUS[status] ?? STATUS.failed, message);
+}
+
+/** Joins the pages of a list. The entries are the first array in a response. */
+async function fetchEveryPage(request: ApiRequest, send: (request: ApiRequest) => Promise<Answer>): Promise<Answer> {
+  const url = new URL(request.url, 'https://api.invalid');
+  const pages = await fetchAllPages(async ({ pageToken, pageSize }) => {
+    if (pageToken !== '') url.searchParams.set('pageToken', pageToken);
+    if (pageToken !== '' && !url.searchParams.has('pageSize')) url.searchParams.set('pageSize', String(pageSize));
+    const answer = await send({ ...request, url: url.pathname + url.search });
+    return { answer, nextPageToken: typeof answer['nextPageToken'] === 'string' ? answer['nextPageToken'] : '' };
+  });
+  const last = pages.at(-1)?.answer ?? {};
+  const list = Object.keys(last).find((key) => Array.isArray(last[key]));
+  return list === undefined ? last : { ...last, [list]: pages.flatMap(({ answer }) => answer[list]) };
+}

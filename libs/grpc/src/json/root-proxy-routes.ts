@@ -1,0 +1,17 @@
+import type { JsonRoute } from './routes.ts';
+
+const ACCESS = '/xylem.access.v1.AccessService';
+const UPGRADE = '/xylem.upgrade.v1.UpgradeService';
+
+/** The part of the JSON API that root proxies serve, because only they know the live state of the deployment. */
+export const ROOT_PROXY_ROUTES: readonly JsonRoute[] = [
+  { route: 'GET /v1/status', path: `${ACCESS}/GetStatus` },
+  { route: 'GET /v1/machines', path: `${ACCESS}/ListMachines` },
+  { route: 'GET /v1/machines/{leaf}/{agent}', path: `${ACCESS}/GetMachine` },
+  { route: 'GET /v1/machines/{leaf}/{agent}/access', path: `${ACCESS}/CheckMachineAccess` },
+  { route: 'GET /v1/connections', path: `${ACCESS}/ListConnections` },
+  { route: 'DELETE /v1/connections/{id}', path: `${ACCESS}/EndConnection` },
+  { route: 'GET /v1/audit-events', path: `${ACCESS}/SearchAudit` },
+  { route: 'GET /v1/agent-upgrades', path: `${UPGRADE}/DescribeAgents` },
+  { route: 'POST /v1/agent-upgrades', path: `${UPGRADE}/DeliverOrder` },
+];
