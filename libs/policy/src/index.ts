@@ -6,6 +6,8 @@
 export { decodeAppsWithOptions, encodeAppsWithOptions } from './file/apps.ts';
 export { canonicalPolicy } from './file/canonical.ts';
 export { decodeDistributedPolicy, encodeDistributedPolicy } from './file/distribution.ts';
+export { PolicyDocument } from './file/document.ts';
+export type { YamlValue } from './file/document.ts';
 export {
   parseHostName,
   parseLogin,

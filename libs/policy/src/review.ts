@@ -10,6 +10,8 @@ import { locatePolicyWarnings } from './file/locate-warnings.ts';
 import { readNewPolicy, readPolicy } from './file/read-policy.ts';
 import type { Policy } from './rules/types.ts';
 
+export { diffAccess } from './diff/diff-state.ts';
+export type { AccessState } from './diff/diff-state.ts';
 export type { PolicyAccessDiff };
 
 /** The users and identities that AdminService lists. */

@@ -66,11 +66,15 @@ interface SubjectProfile {
 
 type PolicyPair = readonly [before: Policy, after: Policy];
 
-/** @param groupsByUser Every user, with the groups from the registry's records. */
+/** Every user, with the groups from the registry's records, or undefined if the user is disabled. */
+export type GroupsByUser = ReadonlyMap<string, readonly string[] | undefined>;
+
+/** @param groupsAfter The users under the new policy, if they change too. */
 export function diffPolicyAccess(
   policies: PolicyPair,
-  groupsByUser: ReadonlyMap<string, readonly string[]>,
+  groupsByUser: GroupsByUser,
   nowMs: number,
+  groupsAfter = groupsByUser,
 ): PolicyAccessDiff {
   const list = new ChangeList();
   const comparer = new SubjectComparer(policies, nowMs);
@@ -83,12 +87,17 @@ export function diffPolicyAccess(
   const groups = [...new Set(subjects.filter(({ kind }) => kind === 'group').map(subjectKey))].sort();
   const names = new Set([
     ...groupsByUser.keys(),
+    ...groupsAfter.keys(),
     ...subjects.flatMap((subject) => (subject.kind === 'user' ? subject.user : [])),
     ...policies.flatMap((policy) => [...policy.groups.values()].flat()),
   ]);
   const users = [...names].sort().map((name) => {
-    const own = groupsByUser.get(name) ?? [];
-    const [before = [], after = []] = policies.map((policy) => listSubjectKeys(resolvePrincipals(policy, name, own)));
+    // A name that only the policy mentions stands for the user who may get it later.
+    const isKnown = groupsByUser.has(name) || groupsAfter.has(name);
+    const [before = [], after = []] = policies.map((policy, side) => {
+      const own = isKnown ? (side === 0 ? groupsByUser : groupsAfter).get(name) : [];
+      return own === undefined ? [] : listSubjectKeys(resolvePrincipals(policy, name, own));
+    });
     return { subject: `user:${name}`, keys: [before, after] as const, parents: [...before, ...after] };
   });
   const everyone = { subject: EVERYONE, keys: [[EVERYONE], [EVERYONE]] as const, parents: [] };

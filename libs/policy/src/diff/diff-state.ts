@@ -1,0 +1,50 @@
+/** Lists who gains and who loses access when the policy, users and labels change together. */
+import { LabelRuleResolver } from '../rules/label-rules.ts';
+import { matchesPattern } from '../rules/pattern.ts';
+import type { Policy, Rule } from '../rules/types.ts';
+import { diffPolicyAccess } from './diff-access.ts';
+import type { GroupsByUser, PolicyAccessDiff } from './diff-access.ts';
+
+export interface AccessState {
+  /** With the trusted labels. */
+  readonly policy: Policy;
+  readonly users: GroupsByUser;
+}
+
+/** Each site takes a comparison of all users. */
+const MAX_COMPARED_SITES = 50;
+
+/** The effect of changed labels is listed separately for each site, under the new policy and for the new users. */
+export function diffAccess(before: AccessState, after: AccessState, nowMs: number): PolicyAccessDiff {
+  const diffs = [diffPolicyAccess([before.policy, after.policy], before.users, nowMs, after.users)];
+  const { rules } = after.policy;
+  const resolver = new LabelRuleResolver(rules);
+  const unlabelled = rules.filter(({ labels }) => labels === undefined);
+  const leaves = new Set([before, after].flatMap(({ policy }) => [...(policy.siteLabels?.keys() ?? [])]));
+  const changed = [...leaves].sort().flatMap((leaf) => {
+    const [old = [], wanted = []] = [before, after].map(({ policy }) => narrow(resolver.resolve(policy, leaf), leaf));
+    return JSON.stringify(old) === JSON.stringify(wanted) ? [] : [{ leaf, old, wanted }];
+  });
+  for (const { leaf, old, wanted } of changed.slice(0, MAX_COMPARED_SITES)) {
+    const withRules = (resolved: readonly Rule[]): Policy => ({
+      ...after.policy,
+      rules: [...narrow(unlabelled, leaf), ...resolved],
+    });
+    diffs.push(diffPolicyAccess([withRules(old), withRules(wanted)], after.users, nowMs));
+  }
+  return {
+    changes: diffs.flatMap(({ changes }) => changes),
+    omitted: diffs.reduce((sum, { omitted }) => sum + omitted, 0),
+    incomplete: changed.length > MAX_COMPARED_SITES || diffs.some(({ incomplete }) => incomplete),
+  };
+}
+
+/** Returns the rules that apply to a site, as rules that name only this site. */
+function narrow(rules: readonly Rule[], leaf: string): readonly Rule[] {
+  return rules
+    .filter(({ leaves }) => leaves.some((pattern) => matchesPattern(pattern, leaf)))
+    .map((rule) => {
+      const { labels: _, ...others } = rule;
+      return { ...others, leaves: [leaf] };
+    });
+}
