@@ -61,6 +61,7 @@ export async function start(settings: RegistrySettings, overrides: RegistryOverr
     const servers = openServers(services, tls, async (name) => acme?.challengeFor(name));
     closers.push(() => servers.close());
     revoked.attach(servers.grpc);
+    await services.resources.finishInterruptedRun();
     store.mirror.start();
     access.start();
     closers.push(scanClaimsAfterRestore(store));

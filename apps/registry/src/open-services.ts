@@ -36,6 +36,7 @@ import { startReplica } from './membership/replica.ts';
 import { SecurityBroadcaster } from './membership/security-broadcaster.ts';
 import type { SecurityPolicyFields } from './membership/security-broadcaster.ts';
 import { AppPinStore } from './publish/app-pins.ts';
+import { ResourceManager } from './resources/resource-manager.ts';
 import { openRegistryStore } from './store/registry-store.ts';
 import { CallerChecker } from './users/callers.ts';
 import type { PasswordCost } from './users/passwords.ts';
@@ -105,10 +106,38 @@ export async function openServices(
   const core = { store, caService, signer, verifier, replica, access, callers };
   const features = await openFeatures(context, core);
   const acme = startAcme(context, core);
-  return { services: { ...features, webCertificate: () => acme && encodeAcmeStatus(acme) }, tls, revoked, acme };
+  const resources = openResources(context, core);
+  return {
+    services: { ...features, resources, webCertificate: () => acme && encodeAcmeStatus(acme) },
+    tls,
+    revoked,
+    acme,
+  };
 }
 
-async function openFeatures(context: Context, core: CoreServices): Promise<Omit<RegistryServices, 'webCertificate'>> {
+function openResources(
+  { settings, telemetry, audit, closers }: Context,
+  { store, access }: CoreServices,
+): ResourceManager {
+  const resources = new ResourceManager({
+    store,
+    audit,
+    passwords: access.passwords,
+    activePolicy: access.activePolicy,
+    root: settings.root ?? '',
+    hosts: getWebUiHostNames(settings),
+    userTtlMs: settings.authority.userTtlMs,
+    hasExternalCa: settings.tls !== undefined,
+    onProblem: (detail) => telemetry.log.warn(EVENT.applyProblem, { detail }),
+  });
+  closers.push(() => resources.close());
+  return resources;
+}
+
+async function openFeatures(
+  context: Context,
+  core: CoreServices,
+): Promise<Omit<RegistryServices, 'webCertificate' | 'resources'>> {
   const { settings, telemetry, audit, maintenance, closers } = context;
   const { store, caService, signer, verifier, access, callers } = core;
   const { domain, root = '', authority } = settings;

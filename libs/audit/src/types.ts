@@ -86,6 +86,8 @@ export type AuditKind =
   | 'access.refused'
   /** An administrator stored a new version of the policy. */
   | 'policy.set'
+  /** `xylem apply` was accepted. Each of its changes has an event of its own. */
+  | 'resources.applied'
   /** An administrator changed the labels of a leaf cluster or node. */
   | 'labels.changed'
   /** The registry signed an order for an agent to install a release file. */

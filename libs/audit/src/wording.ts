@@ -77,6 +77,7 @@ const WORDING: Readonly<Partial<Record<string, Wording>>> = {
   'access.expired': { done: 'reached the end of temporary access to' },
   'access.refused': { denied: 'was not allowed to request or decide on access to' },
   'app.pinned': { done: 'trusted the first certificate of', failed: 'failed to store the certificate of' },
+  'resources.applied': { done: 'applied the files of', failed: 'failed to apply the files of' },
   'policy.set': { done: 'set the', failed: 'failed to set the' },
   'labels.changed': { done: 'changed the labels of', failed: 'failed to change the labels of' },
   'upgrade.signed': { done: 'ordered an upgrade of' },

@@ -7,3 +7,5 @@ export * as user from './gen/xylem/admin/v1/user.ts';
 export { UserServiceService as UserService } from './gen/xylem/admin/v1/user.ts';
 export * as scim from './gen/xylem/admin/v1/scim.ts';
 export { ScimServiceService as ScimService } from './gen/xylem/admin/v1/scim.ts';
+export * as resources from './gen/xylem/admin/v1/resources.ts';
+export { ResourceServiceService as ResourceService } from './gen/xylem/admin/v1/resources.ts';

@@ -4,7 +4,7 @@
  */
 import type { AuditEntry } from '@xylem/audit';
 import type { AccessPath, PolicyKey, RuleKey } from '@xylem/policy';
-import type { AdminService, ScimService, WorkloadService } from '@xylem/wire/admin';
+import type { AdminService, ResourceService, ScimService, WorkloadService } from '@xylem/wire/admin';
 import type { Policy, Rule } from './oracle/state.ts';
 import type { Actions, Checks } from './oracle/steps.ts';
 import type { Path } from './oracle/world.ts';
@@ -63,7 +63,10 @@ export const RULE_KEYS: Readonly<Record<RuleKey, keyof Rule | Rule['effect']>> =
 };
 
 export const ADMIN_METHODS: Readonly<
-  Record<keyof typeof AdminService | keyof typeof ScimService | keyof typeof WorkloadService, Coverage>
+  Record<
+    keyof typeof AdminService | keyof typeof ResourceService | keyof typeof ScimService | keyof typeof WorkloadService,
+    Coverage
+  >
 > = {
   addToken: ENROLS,
   listTokens: READS,
@@ -108,6 +111,10 @@ export const ADMIN_METHODS: Readonly<
   listScimTokens: READS,
   removeScimToken: ['scimSetActive'],
   getScimStatus: READS,
+  exportResources: ['apply'],
+  diffResources: READS,
+  applyResources: ['apply'],
+  listResourceOwners: READS,
 };
 
 /** Every change of access is audited, so this table also covers what users do themselves and what time does. */
@@ -162,6 +169,7 @@ export const AUDIT_EVENTS: Readonly<Record<AuditEntry['kind'], Coverage>> = {
   'access.expired': { unmodelled: 'an approval reaches agents as a rule with `until`, whose end is `expireRule`' },
   'access.refused': OUTCOME,
   'policy.set': ['setPolicy'],
+  'resources.applied': ['apply'],
   'labels.changed': ['label'],
   'upgrade.signed': { unmodelled: 'changes the program of an agent, and no access' },
   'app.pinned': { unmodelled: 'concerns the certificate of an app, and no user' },

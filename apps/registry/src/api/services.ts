@@ -19,6 +19,7 @@ import type { WorkloadLoginService } from '../login/workload-logins.ts';
 import type { RegistryInventory } from '../membership/inventory.ts';
 import type { SecurityBroadcaster } from '../membership/security-broadcaster.ts';
 import type { AppPinStore } from '../publish/app-pins.ts';
+import type { ResourceManager } from '../resources/resource-manager.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import type { CallerChecker } from '../users/callers.ts';
 
@@ -47,6 +48,7 @@ export interface RegistryServices {
   readonly access: AccessServices;
   readonly callers: CallerChecker;
   readonly labels: LabelStore;
+  readonly resources: ResourceManager;
   readonly appPins: AppPinStore;
   readonly grants: GrantIssuer;
   readonly ssh: SshCertificateIssuer;

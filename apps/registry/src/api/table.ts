@@ -18,6 +18,7 @@ import { PASSKEY_OPERATIONS } from '../mfa/passkey-operations.ts';
 import { POLICY_OPERATIONS } from '../policy/operations.ts';
 import { PUBLISH_OPERATIONS } from '../publish/operations.ts';
 import { SCIM_OPERATIONS } from '../scim/operations.ts';
+import { RESOURCE_OPERATIONS } from '../resources/operations.ts';
 import { ACCOUNT_OPERATIONS } from '../users/account-operations.ts';
 import { USER_OPERATIONS } from '../users/operations.ts';
 import { WORKLOAD_LOGIN_OPERATIONS } from '../workloads/login-operations.ts';
@@ -46,6 +47,7 @@ export const OPERATIONS: readonly Operation[] = [
   ...POLICY_OPERATIONS,
   ...PUBLISH_OPERATIONS,
   ...SCIM_OPERATIONS,
+  ...RESOURCE_OPERATIONS,
   ...ACCOUNT_OPERATIONS,
   ...USER_OPERATIONS,
   ...WORKLOAD_LOGIN_OPERATIONS,

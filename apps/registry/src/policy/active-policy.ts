@@ -16,6 +16,7 @@ import {
 import type { PolicyDecision, PolicyQuery, Policy, Rule } from '@xylem/policy';
 import { ACCESS_REQUESTS_PREFIX, decodeAccessRequest } from '../access-requests/access-request-record.ts';
 import type { AccessRequestRecord } from '../access-requests/access-request-record.ts';
+import { APPLY_PROGRESS_KEY } from '../resources/resource-records.ts';
 import type { StoreMirror } from '../store/mirror.ts';
 import { decodePolicyRecord } from './policy-record.ts';
 import { findIsCluster, findReportedPorts, isAddressInGrantedSubnet, isAddressListedAsNode } from './listed-nodes.ts';
@@ -117,6 +118,8 @@ export class ActivePolicy {
   /** Timer that starts after each refresh. Changes that arrive while it is running are applied when it fires. */
   #throttle: NodeJS.Timeout | undefined;
   #refreshPending = false;
+  /** Whether the snapshot has ever been built from a loaded mirror. */
+  #hasLoaded = false;
   readonly #recheck: NodeJS.Timeout;
 
   constructor(mirror: StoreMirror, hooks: ActivePolicyHooks) {
@@ -124,8 +127,8 @@ export class ActivePolicy {
     this.#hooks = hooks;
     this.#labelReader = new SiteLabelReader(mirror, hooks.onUnreadable);
     this.#stop = mirror.onChange(() => this.#mirrorChanged());
-    this.#recheck = setInterval(() => this.#refresh(), RECHECK_MS);
-    this.#refresh();
+    this.#recheck = setInterval(() => this.refresh(), RECHECK_MS);
+    this.refresh();
   }
 
   get rules(): AccessSnapshot {
@@ -290,7 +293,7 @@ export class ActivePolicy {
       this.#refreshPending = true;
       return;
     }
-    this.#refresh();
+    this.refresh();
     this.#throttle = setTimeout(() => {
       this.#throttle = undefined;
       if (!this.#refreshPending) return;
@@ -299,10 +302,15 @@ export class ActivePolicy {
     }, REFRESH_INTERVAL_MS);
   }
 
-  #refresh(): void {
-    this.#stored = this.#loadPolicy() ?? this.#stored;
-    const [groups, published] = [this.#loadGroups(), indexPublications(this.#users.values())];
-    const siteLabels = this.#labelReader.read();
+  /** Brings the rules up to date with the mirror at once. */
+  refresh(): void {
+    // A mixture of old and new records could allow what neither allows, so a large apply takes effect when it is whole.
+    const isHeld = this.#hasLoaded && this.#mirror.get(APPLY_PROGRESS_KEY) !== undefined;
+    this.#hasLoaded = this.known;
+    if (!isHeld) this.#stored = this.#loadPolicy() ?? this.#stored;
+    const groups = this.#loadGroups(isHeld ? this.#users.keys() : this.#mirror.under(USERS_PREFIX));
+    const published = indexPublications(this.#users.values());
+    const siteLabels = isHeld ? this.#siteLabels : this.#labelReader.read();
     this.#siteLabels = siteLabels;
     const combined = this.#combinePolicy(groups);
     const before = this.#rules;
@@ -341,7 +349,7 @@ export class ActivePolicy {
     const rules = [...withoutExpiredRestrictions(stored.policy.rules, nowMs), ...approved];
     const untilNextMs = findNextExpiry({ rules }, nowMs) - nowMs;
     clearTimeout(this.#expiry);
-    if (untilNextMs <= RECHECK_MS) this.#expiry = setTimeout(() => this.#refresh(), untilNextMs);
+    if (untilNextMs <= RECHECK_MS) this.#expiry = setTimeout(() => this.refresh(), untilNextMs);
     const isSame = stored === this.#combined && rules.length === this.#rules.policy.rules.length;
     if (isSame && isDeepStrictEqual(approved, this.#approvedRules)) return undefined;
     this.#combined = stored;
@@ -371,9 +379,9 @@ export class ActivePolicy {
     return { ...UNSET_POLICY, version: record?.version ?? 0 };
   }
 
-  #loadGroups(): ReadonlyMap<string, readonly string[]> {
+  #loadGroups(texts: Iterable<string>): ReadonlyMap<string, readonly string[]> {
     const users = new Map<string, UserRecord>();
-    for (const text of this.#mirror.under(USERS_PREFIX)) {
+    for (const text of texts) {
       const record = this.#users.get(text) ?? decodeUser(text);
       if (record !== undefined) users.set(text, record);
     }

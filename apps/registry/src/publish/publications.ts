@@ -9,6 +9,7 @@ import {
 import type { PolicyQuery, PublishLocation } from '@xylem/policy';
 import type { PublishResponse, PublishRequest } from '@xylem/api';
 import { formatTarget, isUdp, parsePort, formatPort, parseTarget } from '@xylem/base';
+import type { Target } from '@xylem/base';
 import { RegistryRequestError, notFoundError } from '../errors.ts';
 import { MAX_PUBLISHED } from '../users/user-record.ts';
 import type { PublicationRecord } from '../users/user-record.ts';
@@ -76,14 +77,9 @@ export class PublicationService {
   }
 
   async #publish(user: string, issuedAtMs: number, wanted: string, to: string): Promise<string> {
-    const parsed = parseTarget(to);
-    if (!parsed.ok) throw new RegistryRequestError('invalid', parsed.problem);
-    const { leaf, node, port } = parsed.target;
-    if (port === 0) throw new RegistryRequestError('invalid', `a port is required, for example ${node}.${leaf}:80`);
-    // Registries of 0.2 cannot read a user record that has such a name.
-    if (node.includes('.'))
-      throw new RegistryRequestError('invalid', `cannot publish the DNS name ${node}; list it as a node of the agent`);
-    const places = this.#placesFor(this.#buildQuery(user, parsed.target));
+    const target = parsePublishedTarget(to);
+    const { leaf, node, port } = target;
+    const places = this.#placesFor(this.#buildQuery(user, target));
     const at = wanted === '' ? this.#findFreePort(places, port) : canonicalPlace(wanted);
     this.#check(user, at, places, port);
     // Even if this replica's clock is slow, no revocation from before the login may cover the publication.
@@ -150,18 +146,8 @@ export class PublicationService {
 
   #check(user: string, at: string, places: readonly PublishLocation[], port: number): void {
     const { policy, published } = this.#deps.activePolicy.rules;
-    const wanted = parsePort(at);
-    // Validate the host name, because it is added to the shared browser certificate.
-    const name = parseHostName(at);
-    if (wanted === undefined && !name.ok) throw new RegistryRequestError('invalid', name.why);
-    if (this.#deps.hosts.includes(at))
-      throw new RegistryRequestError('exists', `${at} is reserved for the Xylem web UI`);
-    if (isUdp(wanted ?? 0) !== isUdp(port))
-      throw new RegistryRequestError(
-        'invalid',
-        `protocol mismatch: ${at} and port ${formatPort(port)} must both be TCP or both be UDP`,
-      );
-    if (!places.some((place) => matchesPublishLocation(place, wanted ?? at)))
+    checkPublishLocation(at, port, this.#deps.hosts);
+    if (!places.some((place) => matchesPublishLocation(place, parsePort(at) ?? at)))
       throw new RegistryRequestError(
         'denied',
         `the policy does not allow publishing at ${at}; allowed: ${formatPlaces(places)}`,
@@ -172,12 +158,38 @@ export class PublicationService {
   }
 }
 
+/** Throws a RegistryRequestError unless the text names a port of a node. */
+export function parsePublishedTarget(to: string): Target {
+  const parsed = parseTarget(to);
+  if (!parsed.ok) throw new RegistryRequestError('invalid', parsed.problem);
+  const { leaf, node, port } = parsed.target;
+  if (port === 0) throw new RegistryRequestError('invalid', `a port is required, for example ${node}.${leaf}:80`);
+  // Registries of 0.2 cannot read a user record that has such a name.
+  if (node.includes('.'))
+    throw new RegistryRequestError('invalid', `cannot publish the DNS name ${node}; list it as a node of the agent`);
+  return parsed.target;
+}
+
+/** Throws a RegistryRequestError unless a service on `port` can be published at `at`, whatever the policy says. */
+export function checkPublishLocation(at: string, port: number, webUiHosts: readonly string[]): void {
+  const wanted = parsePort(at);
+  // Validate the host name, because it is added to the shared browser certificate.
+  const name = parseHostName(at);
+  if (wanted === undefined && !name.ok) throw new RegistryRequestError('invalid', name.why);
+  if (webUiHosts.includes(at)) throw new RegistryRequestError('exists', `${at} is reserved for the Xylem web UI`);
+  if (isUdp(wanted ?? 0) !== isUdp(port))
+    throw new RegistryRequestError(
+      'invalid',
+      `protocol mismatch: ${at} and port ${formatPort(port)} must both be TCP or both be UDP`,
+    );
+}
+
 function formatPlaces(places: readonly PublishLocation[]): string {
   return places.map(formatPublishLocation).join(', ');
 }
 
 /** Normalizes a port or host name. Publications are keyed by it, so `80` and `80/tcp` must give the same key. */
-function canonicalPlace(place: string): string {
+export function canonicalPlace(place: string): string {
   const port = parsePort(place);
   return port === undefined ? place.toLowerCase() : String(formatPort(port));
 }

@@ -9,6 +9,7 @@ export interface StoreMirrorDeps {
   readonly onLost: (detail: string) => void;
 }
 
+const THROTTLE_MS = 500;
 const RETRY = { minMs: 100, maxMs: 2_000 } as const;
 
 /**
@@ -28,6 +29,8 @@ export class StoreMirror {
   #watch = 0;
   #failures = 0;
   #retry: NodeJS.Timeout | undefined;
+  #throttleKey: string | undefined;
+  #throttle: NodeJS.Timeout | undefined;
   #closed = false;
   /** Monotonic time at which the watch was lost, or undefined while it is healthy. */
   #lostAt: number | undefined;
@@ -74,6 +77,14 @@ export class StoreMirror {
     return () => void this.#listeners.delete(entry);
   }
 
+  /**
+   * While `key` exists, listeners learn of changes only twice a second. They read whole lists, so their work would
+   * otherwise grow with the square of a bulk change. The values themselves are not delayed.
+   */
+  throttleWhile(key: string): void {
+    this.#throttleKey = key;
+  }
+
   /** Applies an event from the store watch. */
   handleWatchEvent(event: StoreNotification): void {
     if (this.#closed || !('watch' in event) || event.watch !== this.#watch) return;
@@ -87,7 +98,9 @@ export class StoreMirror {
         }
         this.#revision = event.revision;
         this.#failures = 0;
-        if (event.events.length > 0) this.#notify();
+        if (event.events.length === 0) return;
+        if (this.#throttleKey === undefined || !this.#values.has(this.#throttleKey)) this.#notify();
+        else this.#throttle ??= setTimeout(() => this.#notify(), THROTTLE_MS);
         return;
       case 'watchCompacted':
         return this.#scheduleReload('changes in the store were compacted before this registry had read them');
@@ -99,6 +112,7 @@ export class StoreMirror {
   close(): void {
     this.#closed = true;
     clearTimeout(this.#retry);
+    clearTimeout(this.#throttle);
     this.#listeners.clear();
   }
 
@@ -135,6 +149,8 @@ export class StoreMirror {
   }
 
   #notify(): void {
+    clearTimeout(this.#throttle);
+    this.#throttle = undefined;
     for (const listener of [...this.#listeners]) listener();
   }
 }

@@ -103,8 +103,7 @@ class Store implements RegistryStore {
   }
 
   async commit(plan: TransactionPlan): Promise<boolean> {
-    const success: TxnStep[] = [];
-    for (const step of plan.steps) success.push(await this.#step(step));
+    const success = await Promise.all(plan.steps.map((step) => this.#step(step)));
     const compares = plan.compares.map(({ key, modRevision }) => ({
       key,
       target: 'mod' as const,

@@ -53,6 +53,7 @@ export function adminChannel(t: TestContext, registry: TestRegistry, dataDir: st
     address: `127.0.0.1:${registry.port}`,
     tls: memoryTlsSource(material),
     serverName: `registry.${DOMAIN}`,
+    maxMessageBytes: 16 * 1024 * 1024,
   });
   t.after(() => channel.close());
   return channel;

@@ -26,8 +26,11 @@ export async function openUserBench(t: TestContext, store: RecordStore, settings
   const overrides = { passwordCost: { N: 1_024, r: 8, p: 1 } };
   const registry = await startRegistryWithCa(t, 'r1', store, { dataDir, ...settings }, overrides);
   const channel = adminChannel(t, registry, dataDir);
-  const call = <Request, Response>(method: MethodDefinition<Request, Response>, request: Request): Promise<Response> =>
-    channel.unary(method, request, DEADLINE_MS);
+  const call = <Request, Response>(
+    method: MethodDefinition<Request, Response>,
+    request: Request,
+    deadlineMs = DEADLINE_MS,
+  ): Promise<Response> => channel.unary(method, request, deadlineMs);
   const send = async (path: string, body: object) => {
     const response = await sendRaw(registry, post(path, JSON.stringify(body)));
     return { status: response.status, ...JSON.parse(response.body) };

@@ -78,7 +78,7 @@ interface Change {
 const MIN_PASSWORD_CHARACTERS = 8;
 const MAX_PASSWORD_BYTES = 1_024;
 const MAX_GROUPS = 256;
-const MAX_SSH_KEYS = 32;
+export const MAX_SSH_KEYS = 32;
 const MAX_LOGINS = 32;
 /** Current and former policy keywords, which cannot be used as user names. */
 export const RESERVED_NAMES: ReadonlySet<string> = new Set(['anonymous', 'everyone']);

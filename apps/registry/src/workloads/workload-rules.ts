@@ -38,6 +38,14 @@ const MIN_LOGIN_TTL_S = 60;
 const NAME_RULE = 'use 1 to 63 lowercase letters, digits or hyphens, with no hyphen at the start or end';
 const keySet = z.object({ keys: z.array(z.looseObject({ kty: z.string() })).min(1) });
 
+/** What a rule has if it does not say otherwise. The lifetime applies only to a service account. */
+export type RuleDefaults = Pick<RuleInput, 'audience' | 'ttlSeconds'>;
+
+export function getRuleDefaults({ root, userTtlMs }: Pick<WorkloadRuleStoreDeps, 'root' | 'userTtlMs'>): RuleDefaults {
+  const ttlSeconds = Math.min(DEFAULT_LOGIN_TTL_S, Math.floor(userTtlMs / 1_000));
+  return { audience: parseHostPort(root)?.host ?? '', ttlSeconds };
+}
+
 /** Manages workload rules. Methods reject with a RegistryRequestError, a StoreDownError or an AuditError. */
 export class WorkloadRuleStore {
   readonly #deps: WorkloadRuleStoreDeps;
@@ -63,8 +71,7 @@ export class WorkloadRuleStore {
 
   /** Stores a rule and returns it with its defaults filled in. */
   async put(input: RuleInput, replace: boolean, actor: string): Promise<WorkloadRuleRecord> {
-    const { root } = this.#deps;
-    const audience = input.audience || (parseHostPort(root)?.host ?? '');
+    const audience = input.audience || getRuleDefaults(this.#deps).audience;
     const rule = { ...input, audience, jwks: readKeySet(input.jwks), ...(await this.#checkGrant(input)) };
     checkRule(rule);
     const read = await this.read(rule.name);
@@ -128,7 +135,7 @@ export class WorkloadRuleStore {
         'create it: xylem service-accounts add',
       );
     const maxSeconds = Math.floor(userTtlMs / 1_000);
-    if (ttlSeconds === 0) return { ttlSeconds: Math.min(DEFAULT_LOGIN_TTL_S, maxSeconds), labels };
+    if (ttlSeconds === 0) return { ttlSeconds: getRuleDefaults(this.#deps).ttlSeconds, labels };
     if (ttlSeconds >= MIN_LOGIN_TTL_S && ttlSeconds <= maxSeconds) return { ttlSeconds, labels };
     throw invalid(
       `invalid login lifetime of ${ttlSeconds} s`,
@@ -155,7 +162,7 @@ function checkRule(rule: RuleInput): void {
 }
 
 /** Validates a pasted JSON Web Key Set and returns it without whitespace. */
-function readKeySet(text: string): string {
+export function readKeySet(text: string): string {
   if (text === '') return '';
   const remedy = 'use the public keys at the jwks_uri of the issuer, such as: kubectl get --raw /openid/v1/jwks';
   let keys: z.output<typeof keySet>['keys'];

@@ -590,6 +590,8 @@ export const EVENT = {
   pageCertificateFailed: 'page_certificate.failed',
   /** The registry stored the initial policy from `policy.file`. */
   policySet: 'policy.set',
+  /** A large `xylem apply` skipped a change, cannot be continued yet, or was abandoned; `detail` says which. */
+  applyProblem: 'apply.problem',
   /** The registry could not store the initial policy yet and will retry. */
   policyDelayed: 'policy.delayed',
   /** The stored policy could not be parsed. */

@@ -10,6 +10,7 @@ import type { Labelled, State } from '../oracle/state.ts';
 import { WITHOUT_FACTOR, WITH_FACTOR } from '../oracle/steps.ts';
 import type { Action, Actions } from '../oracle/steps.ts';
 import { keysOf } from '../oracle/world.ts';
+import { applyChange } from './apply.ts';
 import { pollUntil, refused } from './channel.ts';
 import type { Observation } from './channel.ts';
 import { BRIEF_MS, WORKLOAD_RULE } from './deployment.ts';
@@ -190,6 +191,7 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
     sendPublishRequest(people.session(login).directory, { at: places[place], to: nodes.locate(target).text }),
   unpublish: ({ people, places }, { login, place }) =>
     sendPublishRequest(people.session(login).directory, { remove: places[place] }),
+  apply: applyChange,
   async renewTokyo(deployment) {
     await deployment.stopAgent('tokyo');
     await deployment.joinTokyo();

@@ -428,7 +428,23 @@ const DEPLOYMENT_EFFECTS = {
 } satisfies Partial<Effects>;
 
 type Effects = { readonly [Kind in keyof Actions]: Effect<Actions[Kind]> };
-const EFFECTS: Effects = { ...USER_EFFECTS, ...SCIM_EFFECTS, ...LOGIN_EFFECTS, ...DEPLOYMENT_EFFECTS };
+const EFFECTS: Effects = {
+  ...USER_EFFECTS,
+  ...SCIM_EFFECTS,
+  ...LOGIN_EFFECTS,
+  ...DEPLOYMENT_EFFECTS,
+  apply: {
+    succeeds(state, { change }) {
+      // The files contain neither the keys that users add themselves, nor who disabled a user.
+      if (change.do === 'removeSshKey' && state.users.get(change.user)?.sshKey === 'own') return undefined;
+      if (change.do === 'disableUser' && state.users.get(change.user)?.isDisabled === true) return undefined;
+      return succeeds(state, change);
+    },
+    apply: (state, { change }) => applyAction(state, change),
+    // The change itself decides whether it may follow a backup.
+    afterBackup: () => 'other',
+  },
+};
 
 function succeeds<Kind extends keyof Actions>(state: State, action: Action<Kind>): Verdict {
   const effect = EFFECTS[action.do];

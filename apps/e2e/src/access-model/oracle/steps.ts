@@ -11,6 +11,18 @@ interface OfLogin {
   readonly login: string;
 }
 
+/** The actions that an edit of resource files can stand for. */
+export const FILE_ACTIONS = [
+  'setPolicy',
+  'label',
+  'replaceUser',
+  'disableUser',
+  'enableUser',
+  'removeUser',
+  'removeSshKey',
+  'unpublish',
+] as const;
+
 /** The arguments of each thing that an administrator, a user or time can do. */
 export interface Actions {
   /** Removes every user, rule and label, so that the next sequence does not depend on the previous one. */
@@ -53,6 +65,8 @@ export interface Actions {
   decide: { readonly id: string; readonly decision: 'approve' | 'deny' | 'revoke' };
   publish: OfLogin & { readonly place: Place; readonly target: Target };
   unpublish: OfLogin & { readonly place: Place };
+  /** Makes a change with `xylem apply --prune`, which must have the effect of the command for that change. */
+  apply: { readonly change: Action<(typeof FILE_ACTIONS)[number]> };
   /** Makes tokyo's agent present a new ID token, as it does whenever a renewal is due. */
   renewTokyo: object;
   revokeTokyo: { readonly command: 'identities revoke' | 'sites rm' };

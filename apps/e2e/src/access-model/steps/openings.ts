@@ -3,7 +3,7 @@
  * no outcomes: the oracle judges them like any other sequence.
  */
 import type { Policy, Rule } from '../oracle/state.ts';
-import type { Attempt, Step } from '../oracle/steps.ts';
+import type { Actions, Attempt, Step } from '../oracle/steps.ts';
 import { PATHS, PLACES, keysOf } from '../oracle/world.ts';
 import type { Account, Path, Target } from '../oracle/world.ts';
 import type { Sequence } from '../run.ts';
@@ -39,6 +39,7 @@ const reattach = (as: string, terminal: string, account: Account): Attempt =>
   open('terminal-reattach', as, 'web:ssh', { terminal, account });
 const watch = (as: string, terminal: string, keep?: string): Attempt =>
   open('terminal-watch', as, 'web:ssh', { terminal, ...(keep !== undefined && { keep }) });
+const apply = (change: Actions['apply']['change']): Step => ({ do: 'apply', change });
 const PUBLISHED: Attempt = { open: 'published-tcp', target: 'web:echo' };
 const publish = (login: string): Step => ({ do: 'publish', login, place: 'published-tcp', target: 'web:echo' });
 
@@ -257,6 +258,35 @@ const IDENTITY_OPENINGS = {
     shell('terminal', PHONE, 'deploy', 'terminal', 'web:ssh2'),
     echo(PHONE, 'echo'),
     { do: 'setGroup', user: 'alice', group: 'dev', isMember: false },
+  ],
+  'applied-files': [
+    apply({ do: 'setPolicy', policy: { rules: [EVERYTHING], apps: true } }),
+    ...join(ALICE, 'dev'),
+    ...join(BOB, 'dev'),
+    ...join(CI, 'dev'),
+    { do: 'addSshKey', user: 'bob' },
+    publish(ALICE),
+    { ...PUBLISHED, keep: 'unpublished' },
+    apply({ do: 'unpublish', login: ALICE, place: 'published-tcp' }),
+    echo(ALICE, 'regrouped'),
+    apply({ do: 'replaceUser', user: 'alice', groups: ['ops'] }),
+    apply({ do: 'replaceUser', user: 'alice', groups: ['dev'] }),
+    publish(ALICE),
+    ...[ALICE, BOB, CI].map((login) => echo(login, login)),
+    { do: 'backUp' },
+    apply({ do: 'disableUser', user: 'alice' }),
+    apply({ do: 'removeSshKey', user: 'bob' }),
+    apply({ do: 'removeUser', user: 'ci' }),
+    { do: 'restore' },
+    ...[ALICE, BOB, CI].map((login) => echo(login)),
+    shell('gateway-key', 'bob', 'deploy'),
+    apply({ do: 'enableUser', user: 'alice' }),
+    PUBLISHED,
+    { do: 'logIn', login: ALICE },
+    policy([{ ...EVERYTHING, labels: { role: 'web' } }]),
+    apply({ do: 'label', on: 'web', key: 'role', value: 'web' }),
+    echo(ALICE, 'relabelled'),
+    apply({ do: 'label', on: 'web', key: 'role' }),
   ],
   'removed-label': [
     policy([{ name: 'prod', effect: 'allow', subjects: ['alice'], labels: { env: 'prod' } }]),

@@ -2,6 +2,7 @@
 import { expectStep } from '../oracle/oracle.ts';
 import { isLoginValid } from '../oracle/state.ts';
 import type { State } from '../oracle/state.ts';
+import { FILE_ACTIONS } from '../oracle/steps.ts';
 import type { Action, Actions, Attempt, Check, Checks, Step } from '../oracle/steps.ts';
 import { ACCOUNTS, PATHS, PLACES, keysOf } from '../oracle/world.ts';
 import type { Sequence } from '../run.ts';
@@ -121,6 +122,13 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
     },
   ],
   unpublish: [3, (source) => ({ ...ofLogin(source), place: source.random.pick(PLACES) })],
+  apply: [
+    8,
+    (source) => {
+      const kind = source.random.pick(FILE_ACTIONS);
+      return { change: { do: kind, ...ACTIONS[kind][1](source) } as Actions['apply']['change'] };
+    },
+  ],
   renewTokyo: [0.7, none],
   revokeTokyo: [0.5, ({ random }) => ({ command: random.pick(['identities revoke', 'sites rm']) })],
   readmitTokyo: [6, none],

@@ -59,6 +59,8 @@ const TOPICS = {
   // A request expires by its stored time. A device login has its own `user.login`.
   'access.expired': [],
   'user.device-login': [],
+  // Each of its changes has an event of its own.
+  'resources.applied': [],
   // An earlier restore is repeated from the same events.
   'backup.restored': [],
 

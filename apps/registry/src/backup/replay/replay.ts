@@ -7,6 +7,7 @@
 import type { AuditLogFiles, AuditLogSummary } from '@xylem/audit';
 import { MAX_CREDENTIAL_LIFETIME_MS, TRUST_KEY, decodeTrust } from '@xylem/pki';
 import { RECENT_RESTORE_KEY } from '../../membership/unknown-agents.ts';
+import { APPLY_PROGRESS_KEY } from '../../resources/resource-records.ts';
 import { BackupError } from '../archive.ts';
 import type { Backup } from '../archive.ts';
 import { replayDeployment } from './deployment.ts';
@@ -65,6 +66,7 @@ export async function prepareBackup(
   replayMachines(store, selectEvents(history, 'machines'), trust);
   replayLabels(store, selectEvents(history, 'labels'), policy);
   invalidateSingleUseSecrets(store);
+  cancelUnfinishedApply(store);
   reportUncertainty(store, history);
   store.put(RECENT_RESTORE_KEY, String(nowMs), MAX_CREDENTIAL_LIFETIME_MS);
 
@@ -72,6 +74,13 @@ export async function prepareBackup(
   const { ignoredLogs, gaps } = history;
   const report = { logs: history.logs, ignoredLogs, gaps, withdrawn: [...store.withdrawn].sort(), undecided, lost };
   return { ...backup, records: store.records, report };
+}
+
+/** Finishing the run could grant again what has been withdrawn since. */
+function cancelUnfinishedApply(store: RestoredStore): void {
+  if (!store.delete(APPLY_PROGRESS_KEY)) return;
+  const text = 'the backup was taken during a large xylem apply, and holds only a part of its changes';
+  store.undecided.push({ text, command: xylem('apply', 'FILES') });
 }
 
 function reportUncertainty(store: RestoredStore, { logs, ignoredLogs, gaps, failed, unknown }: History): void {

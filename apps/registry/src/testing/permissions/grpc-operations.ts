@@ -6,7 +6,7 @@ import { StatusError } from '@xylem/grpc';
 import type { GrpcChannel } from '@xylem/grpc';
 import { ConnectError } from '@xylem/net';
 import { health, RenewalService } from '@xylem/wire';
-import { AdminService, ScimService, UserService, WorkloadService, admin } from '@xylem/wire/admin';
+import { AdminService, ResourceService, ScimService, UserService, WorkloadService, admin } from '@xylem/wire/admin';
 import { reflection } from '@xylem/wire/reflection';
 import { RegistryService, registry } from '@xylem/wire/registry';
 import { UpgradeSigningService } from '@xylem/wire/upgrade';
@@ -39,6 +39,7 @@ const SERVICES: readonly Readonly<Record<string, unknown>>[] = [
   AdminService,
   WorkloadService,
   UserService,
+  ResourceService,
   ScimService,
   UpgradeSigningService,
   health.HealthService,

@@ -1,0 +1,71 @@
+/** Makes a change as someone does who keeps everything in files: export, edit, and apply with pruning. */
+import { ResourceService, resources } from '@xylem/wire/admin';
+import { parseAllDocuments } from 'yaml';
+import * as z from 'zod';
+import type { Actions } from '../oracle/steps.ts';
+import type { ModelDeployment } from './deployment.ts';
+import { formatPolicy } from './policy-text.ts';
+
+const labels = z.record(z.string(), z.string());
+const exported = z.looseObject({
+  kind: z.string(),
+  name: z.string().optional(),
+  labels: labels.optional(),
+  nodes: z.record(z.string(), labels).optional(),
+});
+type Document = z.output<typeof exported>;
+
+export async function applyChange(deployment: ModelDeployment, { change }: Actions['apply']): Promise<void> {
+  const { files } = await deployment.registry.call(ResourceService.exportResources, { owner: '' });
+  const documents = files.flatMap(({ text }) => parseAllDocuments(text).map((each) => exported.parse(each.toJS())));
+  // Only what the owner has adopted can be pruned.
+  await apply(deployment, documents);
+  await apply(deployment, edit(deployment, documents, change));
+}
+
+async function apply({ registry }: ModelDeployment, documents: readonly Document[]): Promise<void> {
+  const desired = { files: [{ path: 'model.json', text: JSON.stringify(documents) }], prune: true };
+  const request = resources.ApplyResourcesRequest.fromPartial({ desired });
+  const { plan, finished } = await registry.call(ResourceService.applyResources, request);
+  if (!finished) throw new Error(`the files were not applied: ${JSON.stringify(plan?.problems)}`);
+}
+
+function edit(
+  deployment: ModelDeployment,
+  documents: readonly Document[],
+  change: Actions['apply']['change'],
+): readonly Document[] {
+  const isUser = ({ kind, name }: Document): boolean =>
+    'user' in change && name === change.user && (kind === 'User' || kind === 'ServiceAccount');
+  const set = (matches: (document: Document) => boolean, fields: object): readonly Document[] =>
+    documents.map((each) => (matches(each) ? { ...each, ...fields } : each));
+  switch (change.do) {
+    case 'setPolicy':
+      return set(({ kind }) => kind === 'Policy', { text: formatPolicy(change.policy, deployment) });
+    case 'replaceUser':
+      return set(isUser, 'groups' in change ? { groups: change.groups } : { logins: change.logins });
+    case 'disableUser':
+    case 'enableUser':
+      return set(isUser, { disabled: change.do === 'disableUser' });
+    case 'removeSshKey':
+      return set(isUser, { sshKeys: [] });
+    case 'removeUser':
+      return documents.filter((each) => !isUser(each) && each['user'] !== change.user);
+    case 'unpublish':
+      return documents.filter(({ kind, name }) => kind !== 'Publication' || name !== deployment.places[change.place]);
+    case 'label':
+      return editLabels(documents, change);
+  }
+}
+
+function editLabels(documents: readonly Document[], { on, key, value }: Actions['label']): readonly Document[] {
+  const name = on === 'tokyo' ? on : 'berlin';
+  const site = documents.find((each) => each.kind === 'Labels' && each.name === name) ?? { kind: 'Labels', name };
+  const change = (before: Record<string, string> = {}): Record<string, string> => {
+    const others = Object.fromEntries(Object.entries(before).filter(([each]) => each !== key));
+    return value === undefined ? others : { ...others, [key]: value };
+  };
+  const fields =
+    on === name ? { labels: change(site.labels) } : { nodes: { ...site.nodes, [on]: change(site.nodes?.[on]) } };
+  return [...documents.filter((each) => each !== site), { ...site, ...fields }];
+}

@@ -1,0 +1,140 @@
+/** Reads the registry's records as resources. */
+import { createHash } from 'node:crypto';
+import { formatTarget } from '@xylem/base';
+import { POLICY_KEY, USERS_PREFIX, decodeRevocation, revocationKey, userKey } from '@xylem/pki';
+import { encodeSiteLabels } from '@xylem/policy/labels';
+import { LABELS_PREFIX, decodeLabelRecord, labelsKey } from '../labels/label-record.ts';
+import { decodePolicyRecord } from '../policy/policy-record.ts';
+import { RecordError } from '../store/registry-store.ts';
+import type { RecordDecoder } from '../store/registry-store.ts';
+import { decodeUser, extractSshKey } from '../users/user-record.ts';
+import type { UserRecord } from '../users/user-record.ts';
+import { decodeUserState, userStateKey } from '../users/user-state-record.ts';
+import { viewUser } from '../users/user-transaction.ts';
+import type { UserView } from '../users/user-transaction.ts';
+import { WORKLOAD_RULES_PREFIX, decodeWorkloadRule, getServiceAccountId } from '../workloads/workload-records.ts';
+import type { WorkloadRuleRecord } from '../workloads/workload-records.ts';
+import { createPacer } from './pacer.ts';
+import { getResourceId, sortUnique } from './resource.ts';
+import type { Resource, UserResource, WorkloadRuleResource } from './resource.ts';
+import { OWNERS_PREFIX, decodeOwner } from './resource-records.ts';
+import type { OwnerRecord } from './resource-records.ts';
+import type { StoreSnapshot } from './snapshot.ts';
+
+export interface DeployedResource {
+  /** With its defaults filled in. */
+  readonly resource: Resource;
+  readonly instance: string;
+  readonly ownership: OwnerRecord | undefined;
+  /** True for a user whom single sign-on created and to whom no administrator has given anything. */
+  readonly isImplicit: boolean;
+}
+
+export interface Deployment {
+  /** By resource ID. */
+  readonly resources: ReadonlyMap<string, DeployedResource>;
+  readonly users: ReadonlyMap<string, UserRecord>;
+  /** The owner records of resources that another command has removed. */
+  readonly orphans: readonly OwnerRecord[];
+  /** A digest of the resources and their owners. Logins and passwords do not change it. */
+  readonly revision: string;
+}
+
+interface Records {
+  get(key: string): string | undefined;
+}
+
+/** Rejects with a RecordError if a record is invalid, because leaving it out would hide a resource. */
+export async function readDeployment(snapshot: StoreSnapshot): Promise<Deployment> {
+  const pace = createPacer();
+  const list = <Record>(prefix: string, decode: RecordDecoder<Record>): Record[] =>
+    [...snapshot.entries(prefix)].map(([key, text]) => decode(text) ?? failAt(key));
+  const owners = new Map(list(OWNERS_PREFIX, decodeOwner).map((record) => [getResourceId(record), record]));
+  const resources = new Map<string, DeployedResource>();
+  const add = (resource: Resource, instance = '', isImplicit = false): void => {
+    const id = getResourceId(resource);
+    const ownership = owners.get(id)?.instance === instance ? owners.get(id) : undefined;
+    resources.set(id, { resource, instance, ownership, isImplicit: isImplicit && ownership === undefined });
+  };
+  for (const { yaml } of list(POLICY_KEY, decodePolicyRecord)) add({ kind: 'Policy', name: 'policy', text: yaml });
+  const users = new Map<string, UserRecord>();
+  const publications = [];
+  for (const [key, text] of snapshot.entries(USERS_PREFIX)) {
+    const { record = failAt(key), state } = viewStoredUser(snapshot, decodeUser(text));
+    users.set(record.name, record);
+    add(describeUser(record), state?.id, isImplicitUser(record));
+    if (!record.disabled) publications.push(...record.published.map((one) => ({ ...one, record, id: state?.id })));
+    await pace();
+  }
+  for (const rule of list(WORKLOAD_RULES_PREFIX, decodeWorkloadRule)) add(describeRule(rule), String(rule.createdAtMs));
+  for (const { leaf, labels, nodes } of list(LABELS_PREFIX, decodeLabelRecord).map(encodeSiteLabels))
+    add({ kind: 'Labels', name: leaf, labels, nodes });
+  // Of two publications at one place, the older one is served.
+  for (const one of publications.sort((a, b) => b.sinceMs - a.sinceMs))
+    add({ kind: 'Publication', name: one.at, user: one.record.name, to: formatTarget(one) }, one.id);
+  const sorted = new Map([...resources].sort(([a], [b]) => (a < b ? -1 : 1)));
+  const orphans = [...owners].flatMap(([id, record]) => (resources.get(id)?.ownership === undefined ? record : []));
+  return { resources: sorted, users, orphans, revision: computeRevision(sorted) };
+}
+
+/**
+ * Returns what tells a resource from a later one of the same name, or undefined if the resource does not exist.
+ *
+ * @param user The user of a publication.
+ */
+export function findInstance(
+  records: Records,
+  { kind, name, user = name }: Pick<OwnerRecord, 'kind' | 'name'> & { readonly user?: string | undefined },
+): string | undefined {
+  switch (kind) {
+    case 'Policy':
+      return '';
+    case 'Labels':
+      return records.get(labelsKey(name)) && '';
+    case 'WorkloadRule':
+      return decodeWorkloadRule(records.get(`${WORKLOAD_RULES_PREFIX}${name}`) ?? '')?.createdAtMs.toString();
+    case 'User':
+    case 'ServiceAccount':
+    case 'Publication':
+      return viewStoredUser(records, decodeUser(records.get(userKey(user)) ?? '')).state?.id;
+  }
+}
+
+function viewStoredUser(records: Records, user: UserRecord | undefined): UserView {
+  if (user === undefined) return { record: undefined, state: undefined };
+  const [stateText, revocationText] = [userStateKey(user.name), revocationKey(`user/${user.name}`)].map((key) =>
+    records.get(key),
+  );
+  const state = stateText === undefined ? undefined : decodeUserState(stateText);
+  const revocation = revocationText === undefined ? undefined : decodeRevocation(revocationText);
+  return viewUser({ user, state, revocation }, Date.now());
+}
+
+function describeUser(record: UserRecord): UserResource {
+  const { name, groups, logins = [], selfAddedKeys = [], disabled } = record;
+  const sshKeys = record.sshKeys.filter((line) => !selfAddedKeys.includes(extractSshKey(line))).sort();
+  const kind = getServiceAccountId(record) === undefined ? 'User' : 'ServiceAccount';
+  return { kind, name, groups: sortUnique(groups), logins, sshKeys, disabled };
+}
+
+function describeRule(record: WorkloadRuleRecord): WorkloadRuleResource {
+  const { createdAtMs: _, ...rule } = record;
+  return { kind: 'WorkloadRule', ...rule };
+}
+
+function isImplicitUser(record: UserRecord): boolean {
+  const { groups, logins, sshKeys } = describeUser(record);
+  const isBare = [groups, logins, sshKeys, record.published].every(({ length }) => length === 0) && !record.disabled;
+  return isBare && record.external !== undefined && record.password === undefined;
+}
+
+function computeRevision(resources: ReadonlyMap<string, DeployedResource>): string {
+  const hash = createHash('sha256');
+  for (const { resource, instance, ownership, isImplicit } of resources.values())
+    if (!isImplicit) hash.update(JSON.stringify([resource, instance, ownership?.owner]));
+  return hash.digest('hex').slice(0, 16);
+}
+
+function failAt(key: string): never {
+  throw new RecordError(key);
+}

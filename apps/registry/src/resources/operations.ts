@@ -1,0 +1,46 @@
+import { ResourceService, resources as wire } from '@xylem/wire/admin';
+import { operation } from '../api/operation.ts';
+import type { Operation } from '../api/operation.ts';
+import { readPage } from '../api/paging.ts';
+import { getResourceId } from './resource.ts';
+import { OWNERS_PREFIX, decodeOwner } from './resource-records.ts';
+import type { OwnerRecord } from './resource-records.ts';
+
+const NOTHING = wire.DesiredResources.fromPartial({});
+
+/** Configuration as code. The web UI needs only the owners. */
+export const RESOURCE_OPERATIONS: readonly Operation[] = [
+  operation(ResourceService.exportResources, {
+    route: 'GET /v1/resources',
+    caller: 'auditor',
+    viaRootProxy: 'never',
+    handle: ({ owner }, { resources }) => resources.export(owner),
+  }),
+  operation(ResourceService.diffResources, {
+    route: 'POST /v1/resources/diff',
+    caller: 'auditor',
+    viaRootProxy: 'never',
+    handle: async ({ desired = NOTHING }, { resources, actor }) => ({ plan: await resources.diff(desired, actor) }),
+  }),
+  operation(ResourceService.applyResources, {
+    route: 'POST /v1/resources/apply',
+    caller: 'admin',
+    viaRootProxy: 'never',
+    handle: ({ desired = NOTHING, expectedRevision }, { resources, actor }) =>
+      resources.apply(desired, expectedRevision, actor),
+  }),
+  operation(ResourceService.listResourceOwners, {
+    route: 'GET /v1/resources/owners',
+    caller: 'auditor',
+    viaRootProxy: 'any-login',
+    handle: async ({ kind, name, ...request }, { store, resources }) => {
+      const filter = (record: OwnerRecord): boolean =>
+        (kind === '' || kind === record.kind || getResourceId(record).startsWith(`${kind}/`)) &&
+        (name === '' || name === record.name) &&
+        resources.isCurrent(record);
+      const page = await readPage({ store, prefix: OWNERS_PREFIX, decode: decodeOwner, filter }, request);
+      const owners = page.records.map((record) => ({ kind: record.kind, name: record.name, owner: record.owner }));
+      return { resources: owners, nextPageToken: page.nextPageToken };
+    },
+  }),
+];

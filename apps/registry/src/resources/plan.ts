@@ -1,0 +1,214 @@
+/** Compares the files with the deployment, and lists the changes in the order in which they are written. */
+import { isDeepStrictEqual } from 'node:util';
+import { extractSshKey } from '../users/user-record.ts';
+import type { RuleDefaults } from '../workloads/workload-rules.ts';
+import type { DeployedResource, Deployment } from './deployed.ts';
+import { normalizeText } from './read-files.ts';
+import type { Declaration } from './read-files.ts';
+import { NO_SOURCE, formatResource, getResourceId, isUserResource } from './resource.ts';
+import type { Problem, Resource, Source } from './resource.ts';
+import type { OwnerRecord } from './resource-records.ts';
+
+export interface PlanOptions {
+  readonly owner: string;
+  readonly prune: boolean;
+  readonly release: boolean;
+  readonly takeOver: boolean;
+}
+
+/** One step of a run. It is stored in the journal as JSON. */
+export interface Change extends Pick<OwnerRecord, 'kind' | 'name' | 'instance' | 'written'> {
+  /** The last three change only the owner record. `forget` deletes that of a resource which no longer exists. */
+  readonly action: 'create' | 'update' | 'remove' | 'adopt' | 'release' | 'forget';
+  readonly before?: Resource | undefined;
+  /** With its defaults filled in. */
+  readonly after?: Resource | undefined;
+  readonly source: Source;
+}
+
+export interface Plan {
+  readonly changes: readonly Change[];
+  /** The resources after the changes, by ID. */
+  readonly outcome: ReadonlyMap<string, Resource>;
+  readonly problems: readonly Problem[];
+  readonly warnings: readonly string[];
+}
+
+const MAX_NAMED = 5;
+
+export function planChanges(
+  declarations: ReadonlyMap<string, Declaration>,
+  deployment: Deployment,
+  options: PlanOptions,
+  defaults: RuleDefaults,
+): Plan {
+  const planner = new Planner(deployment, options, defaults);
+  const all = [...declarations.values()];
+  for (const each of all) if (each.resource.kind !== 'Publication') planner.declare(each);
+  planner.handleUndeclared(declarations);
+  for (const each of all) if (each.resource.kind === 'Publication') planner.declare(each);
+  planner.checkReferences(declarations);
+  const { changes, outcome, problems, warnings } = planner;
+  return { changes: changes.sort((a, b) => rank(a) - rank(b)), outcome, problems, warnings };
+}
+
+/** Returns a resource as its owner wrote it. Without an owner, a field that has its default value is left out. */
+export function withoutDefaults({ resource, ownership }: DeployedResource, defaults: RuleDefaults): Resource {
+  const { disabled, audience, ttlSeconds } = ownership?.written ?? {};
+  if (isUserResource(resource))
+    return { ...resource, disabled: resource.disabled || (disabled ? undefined : disabled) };
+  if (resource.kind !== 'WorkloadRule') return resource;
+  return {
+    ...resource,
+    audience: audience === undefined && resource.audience === defaults.audience ? '' : resource.audience,
+    ttlSeconds: ttlSeconds === undefined && resource.ttlSeconds === defaults.ttlSeconds ? 0 : resource.ttlSeconds,
+  };
+}
+
+class Planner {
+  readonly changes: Change[] = [];
+  readonly problems: Problem[] = [];
+  readonly warnings: string[] = [];
+  readonly outcome: Map<string, Resource>;
+  readonly #deployment: Deployment;
+  readonly #options: PlanOptions;
+  readonly #defaults: RuleDefaults;
+
+  constructor(deployment: Deployment, options: PlanOptions, defaults: RuleDefaults) {
+    this.#deployment = deployment;
+    this.#options = options;
+    this.#defaults = defaults;
+    this.outcome = new Map([...deployment.resources].map(([id, { resource }]) => [id, resource]));
+  }
+
+  declare({ resource, source }: Declaration): void {
+    const { kind, name } = resource;
+    const id = getResourceId(resource);
+    const deployed = this.#deployment.resources.get(id);
+    const { resource: before, ownership, instance = '' } = deployed ?? {};
+    const { owner, takeOver } = this.#options;
+    if (ownership !== undefined && ownership.owner !== owner && !takeOver) {
+      const remedy = `apply it with --owner ${ownership.owner}, or add --take-over`;
+      return this.#report(source, `${formatResource(resource)} belongs to the owner ${ownership.owner}; ${remedy}`);
+    }
+    if (before !== undefined && before.kind !== kind)
+      return this.#report(source, `${name} is a ${before.kind} and cannot become a ${kind}; remove it first`);
+    if (resource.kind === 'Publication' && !this.#mayPublish(resource.user, name, source)) return;
+    const after = this.#fillDefaults(resource, deployed);
+    const written = listWritten(resource);
+    const change = { kind, name, instance, written, before, after, source };
+    this.outcome.set(id, after);
+    if (before === undefined) {
+      if (!isEmptyLabels(after)) this.changes.push({ ...change, action: 'create' });
+    } else if (!isSame(before, after)) this.changes.push({ ...change, action: 'update' });
+    else if (ownership?.owner !== owner || !isDeepStrictEqual(ownership.written, written))
+      this.changes.push({ ...change, action: 'adopt', before: undefined });
+  }
+
+  /** Decides on the owner's resources that the files do not contain. */
+  handleUndeclared(declarations: ReadonlyMap<string, Declaration>): void {
+    const { owner, prune, release } = this.#options;
+    const kept: string[] = [];
+    for (const [id, { resource, ownership }] of this.#deployment.resources) {
+      if (ownership?.owner !== owner || declarations.has(id)) continue;
+      const change = { ...ownership, source: NO_SOURCE };
+      if (prune && resource.kind !== 'Policy') {
+        this.changes.push({ ...change, action: 'remove', before: resource });
+        this.outcome.delete(id);
+      } else if (prune || release) this.changes.push({ ...change, action: 'release' });
+      else kept.push(formatResource(resource));
+    }
+    for (const orphan of this.#deployment.orphans) {
+      if (orphan.owner === owner && !declarations.has(getResourceId(orphan)))
+        this.changes.push({ ...orphan, action: 'forget', source: NO_SOURCE });
+    }
+    if (kept.length === 0) return;
+    const named =
+      kept.slice(0, MAX_NAMED).join(', ') + (kept.length > MAX_NAMED ? ` and ${kept.length - MAX_NAMED} more` : '');
+    this.warnings.push(`no longer in the files, but kept: ${named}; add --prune to remove them, or --release`);
+  }
+
+  /** Checks the rules that span resources against the outcome, so that one run can move a key to another user. */
+  checkReferences(declarations: ReadonlyMap<string, Declaration>): void {
+    const holders = new Map<string, string>();
+    for (const { name, sshKeys, selfAddedKeys = [] } of this.#deployment.users.values()) {
+      const id = getResourceId({ kind: 'User', name });
+      const lasting = declarations.has(id) ? selfAddedKeys : sshKeys.map(extractSshKey);
+      if (this.outcome.has(id)) for (const key of lasting) holders.set(key, name);
+    }
+    for (const { resource, source } of declarations.values()) {
+      for (const key of isUserResource(resource) ? resource.sshKeys.map(extractSshKey) : []) {
+        const holder = holders.get(key) ?? resource.name;
+        holders.set(key, holder);
+        if (holder !== resource.name)
+          this.#report(
+            source,
+            `${formatResource(resource)}: an SSH key also belongs to ${holder}; use one key per user`,
+          );
+      }
+    }
+    for (const [id, rule] of this.outcome) {
+      if (rule.kind !== 'WorkloadRule') continue;
+      const account = getResourceId({ kind: 'User', name: rule.account });
+      if (!this.#deployment.resources.has(account) || this.outcome.has(account)) continue;
+      const problem = `cannot prune ${rule.account}, because ${formatResource(rule)} grants it; remove the rule too`;
+      this.#report(declarations.get(id)?.source ?? NO_SOURCE, problem);
+    }
+  }
+
+  /** A disabled user has no publications. That is no error, so that disabling a user never blocks the next run. */
+  #mayPublish(name: string, at: string, source: Source): boolean {
+    const user = this.outcome.get(getResourceId({ kind: 'User', name }));
+    if (!isUserResource(user)) this.#report(source, `Publication ${at}: user ${name} does not exist; declare the user`);
+    else if (user.disabled === true) this.warnings.push(`${at} is not published, because ${name} is disabled`);
+    return isUserResource(user) && user.disabled !== true;
+  }
+
+  #fillDefaults(resource: Resource, deployed: DeployedResource | undefined): Resource {
+    if (resource.kind === 'WorkloadRule') {
+      const ttlSeconds = resource.account === '' ? 0 : resource.ttlSeconds || this.#defaults.ttlSeconds;
+      return { ...resource, audience: resource.audience || this.#defaults.audience, ttlSeconds };
+    }
+    if (!isUserResource(resource) || resource.disabled !== undefined) return resource;
+    // A file that says nothing lifts only its own block, not one that an administrator set in an emergency.
+    const isDisabled = isUserResource(deployed?.resource) && deployed.resource.disabled === true;
+    return { ...resource, disabled: isDisabled && deployed?.ownership?.written.disabled !== true };
+  }
+
+  #report(source: Source, message: string): void {
+    this.problems.push({ ...source, message });
+  }
+}
+
+function listWritten(resource: Resource): OwnerRecord['written'] {
+  if (isUserResource(resource)) return resource.disabled === undefined ? {} : { disabled: resource.disabled };
+  if (resource.kind !== 'WorkloadRule') return {};
+  const { audience, ttlSeconds } = resource;
+  return { ...(audience !== '' && { audience }), ...(ttlSeconds !== 0 && { ttlSeconds }) };
+}
+
+function isEmptyLabels(resource: Resource): boolean {
+  return resource.kind === 'Labels' && resource.labels.length + resource.nodes.length === 0;
+}
+
+function isSame(before: Resource, after: Resource): boolean {
+  return isDeepStrictEqual(toComparable(before), toComparable(after));
+}
+
+/** Drops differences without meaning that the other commands store. */
+function toComparable(resource: Resource): Resource {
+  if (resource.kind === 'Policy') return { ...resource, text: normalizeText(resource.text).trimEnd() };
+  if (resource.kind !== 'WorkloadRule') return resource;
+  const claims = resource.claims.toSorted((a, b) => (a.claim < b.claim ? -1 : 1));
+  return { ...resource, claims, ca: normalizeText(resource.ca).trim() };
+}
+
+/** Withdrawals come first, and a resource exists for as long as another refers to it. */
+function rank({ action, kind, after }: Change): number {
+  if (action === 'remove')
+    return { Publication: 0, WorkloadRule: 0, User: 1, Policy: 2, Labels: 3, ServiceAccount: 7 }[kind];
+  if (isUserResource(after) && after.disabled === true) return 1;
+  // A rule's labels must agree with those that its site already has.
+  const labels = action === 'create' ? 6 : 3;
+  return { Policy: 2, Labels: labels, User: 4, ServiceAccount: 4, WorkloadRule: 5, Publication: 8 }[kind];
+}

@@ -1,0 +1,208 @@
+/** Parses resource files, and reports every problem with its file and line. */
+import { PolicyDocument, readNewPolicy } from '@xylem/policy';
+import type { YamlValue } from '@xylem/policy';
+import type * as z from 'zod';
+import { createPacer } from './pacer.ts';
+import { NO_SOURCE, formatResource, getResourceId, isUserResource, sortUnique } from './resource.ts';
+import type { Problem, Resource, Source } from './resource.ts';
+import { SCHEMAS, quote } from './schema.ts';
+import type { GroupDeclaration } from './schema.ts';
+
+export interface ResourceFile {
+  readonly path: string;
+  readonly text: string;
+}
+
+export interface Declaration {
+  readonly resource: Resource;
+  readonly source: Source;
+}
+
+export interface ParsedFiles {
+  /** By resource ID, in the order of the files. */
+  readonly declarations: ReadonlyMap<string, Declaration>;
+  readonly problems: readonly Problem[];
+}
+
+type Mapping = Readonly<Record<string, YamlValue>>;
+
+/** A document is parsed without a pause, so its size bounds how long the registry does nothing else. */
+const MAX_DOCUMENT_CHARACTERS = 1_500_000;
+const MAX_RESOURCES = 50_000;
+/** Parsing stops after this many. */
+export const MAX_PROBLEMS = 50;
+/** YAML allows these three hyphens at the start of a line only as the start of a document. */
+const DOCUMENT_START = /^(?=---(?:\s|$))/m;
+/** The first line that `xylem policy get` writes. */
+const POLICY_HEADER = /^# xylem policy version [0-9]+\b.*\n/;
+const POLICY_KEYS = ['rules', 'admins'];
+const SECRET_KEY = /pass(?:word|key)|secret|token|api-?keys?|private|totp/i;
+const KINDS = Object.keys(SCHEMAS);
+
+export async function readResourceFiles(files: readonly ResourceFile[]): Promise<ParsedFiles> {
+  const reader = new FileReader();
+  for (const file of files) await reader.read(file);
+  return reader.finish();
+}
+
+/** Removes the differences that editors and version control introduce. */
+export function normalizeText(text: string): string {
+  return text.replace(/^\ufeff/, '').replaceAll(/\r\n?/g, '\n');
+}
+
+class FileReader {
+  readonly #declarations = new Map<string, Declaration>();
+  readonly #groups: (GroupDeclaration & { readonly source: Source })[] = [];
+  readonly #problems: Problem[] = [];
+  readonly #pace = createPacer();
+
+  async read({ path, text }: ResourceFile): Promise<void> {
+    let line = 1;
+    let preamble = '';
+    for (const piece of normalizeText(text).split(DOCUMENT_START)) {
+      if (this.#problems.length >= MAX_PROBLEMS) return;
+      const document = preamble + piece;
+      // Comments and directives before the first `---` belong to the document that follows.
+      preamble = line === 1 && !/^[ \t]*[^#%\s]/m.test(document) ? document : '';
+      if (preamble !== '') continue;
+      await this.#readDocument(document, { path, line });
+      line += document.split('\n').length - 1;
+      await this.#pace();
+    }
+  }
+
+  finish(): ParsedFiles {
+    for (const { name, members, source } of this.#groups) {
+      for (const member of members) {
+        const id = getResourceId({ kind: 'User', name: member });
+        const declared = this.#declarations.get(id);
+        if (declared !== undefined && isUserResource(declared.resource)) {
+          const groups = sortUnique([...declared.resource.groups, name]);
+          this.#declarations.set(id, { ...declared, resource: { ...declared.resource, groups } });
+        } else if (this.#problems.length === 0) {
+          const remedy = 'declare the user, or list the member under groups in the policy';
+          this.#report(source, `Group ${name}: ${member} is not a User or ServiceAccount in these files; ${remedy}`);
+        }
+      }
+    }
+    if (this.#declarations.size > MAX_RESOURCES)
+      this.#report(NO_SOURCE, `the files have more than ${MAX_RESOURCES} resources; divide them among several owners`);
+    return { declarations: this.#declarations, problems: this.#problems };
+  }
+
+  async #readDocument(text: string, start: Source): Promise<void> {
+    if (text.length > MAX_DOCUMENT_CHARACTERS)
+      return this.#report(
+        start,
+        `the document is longer than ${MAX_DOCUMENT_CHARACTERS} characters; divide it with ---`,
+      );
+    const document = new PolicyDocument(text);
+    const value = document.plain();
+    for (const { line, message } of document.problems) this.#report(shift(start, line), message);
+    if (document.problems.length > 0 || value === '') return;
+    if (isMapping(value) && Object.keys(value).length === 0) return;
+    if (isMapping(value) && !('kind' in value) && POLICY_KEYS.some((key) => key in value))
+      return this.#addPolicy(text, start);
+    if (!isList(value)) return this.#readResource(value, new Locator(document, start, []));
+    for (const [index, item] of value.entries()) {
+      await this.#readResource(item, new Locator(document, start, [index]));
+      await this.#pace();
+    }
+  }
+
+  async #readResource(value: YamlValue, locator: Locator): Promise<void> {
+    const source = locator.find([]);
+    const expected = `use one of ${KINDS.join(', ')}`;
+    if (!isMapping(value)) return this.#report(source, 'expected a resource with the keys kind and name');
+    const { kind: written, ...fields } = value;
+    if (typeof written !== 'string') return this.#report(source, `the key "kind" is missing; ${expected}`);
+    const kind = KINDS.find((each) => each.toLowerCase() === written.toLowerCase().replaceAll(/[-_ ]/g, ''));
+    const parsed = await SCHEMAS[kind ?? '']?.safeParseAsync(fields);
+    if (parsed === undefined)
+      return this.#report(locator.find(['kind']), `unknown kind ${quote(written)}; ${expected}`);
+    for (const issue of parsed.error?.issues ?? []) this.#reportIssue(issue, `${kind}`, locator);
+    const { data } = parsed;
+    if (data?.kind === 'Group') this.#groups.push({ ...data, source });
+    // The text of a block scalar starts on the line after its indicator.
+    else if (data?.kind === 'Policy') this.#addPolicy(data.text, shift(locator.find(['text']), 2));
+    else if (data !== undefined) this.#add({ resource: data, source });
+  }
+
+  /** Values are not quoted here, because one may be a secret. */
+  #reportIssue(issue: z.core.$ZodIssue, kind: string, locator: Locator): void {
+    const { path } = issue;
+    if (issue.code === 'unrecognized_keys') {
+      for (const key of issue.keys) {
+        const remedy = SECRET_KEY.test(key)
+          ? 'secrets do not belong in these files; remove it, and use xylem users reset or xylem api-keys add'
+          : 'check its spelling in docs/operate/configuration-as-code.md';
+        this.#report(locator.findKey(key), `${kind}: unknown key ${quote(key)}; ${remedy}`);
+      }
+      return;
+    }
+    const keys = path.filter((step) => typeof step === 'string').join('.');
+    const message = locator.has(path)
+      ? `${keys === '' ? '' : `${keys}: `}${issue.message}`
+      : `the key ${quote(keys)} is missing; add it`;
+    this.#report(locator.find(path), `${kind}: ${message}`);
+  }
+
+  #addPolicy(written: string, start: Source): void {
+    const outcome = readNewPolicy(written);
+    for (const { line, message } of outcome.ok ? [] : outcome.problems) this.#report(shift(start, line), message);
+    this.#add({
+      resource: { kind: 'Policy', name: 'policy', text: written.replace(POLICY_HEADER, '') },
+      source: start,
+    });
+  }
+
+  #add(declaration: Declaration): void {
+    const { resource, source } = declaration;
+    const earlier = this.#declarations.get(getResourceId(resource))?.source;
+    if (earlier === undefined) this.#declarations.set(getResourceId(resource), declaration);
+    else
+      this.#report(source, `${formatResource(resource)} is also declared at ${earlier.path}:${earlier.line}; keep one`);
+  }
+
+  #report(source: Source, message: string): void {
+    this.#problems.push({ ...source, message });
+  }
+}
+
+/** Finds the lines of one resource's values. */
+class Locator {
+  readonly #document: PolicyDocument;
+  readonly #start: Source;
+  readonly #base: readonly PropertyKey[];
+
+  constructor(document: PolicyDocument, start: Source, base: readonly PropertyKey[]) {
+    this.#document = document;
+    this.#start = start;
+    this.#base = base;
+  }
+
+  has(path: readonly PropertyKey[]): boolean {
+    return this.#document.has([...this.#base, ...path]);
+  }
+
+  find(path: readonly PropertyKey[]): Source {
+    return shift(this.#start, this.#document.locate([...this.#base, ...path]).line);
+  }
+
+  findKey(key: string): Source {
+    return shift(this.#start, this.#document.locateKey(this.#base, key).line);
+  }
+}
+
+/** Returns the position of a line of the text that starts at `start`. */
+function shift(start: Source, line: number): Source {
+  return { path: start.path, line: start.line + line - 1 };
+}
+
+function isList(value: YamlValue): value is readonly YamlValue[] {
+  return Array.isArray(value);
+}
+
+function isMapping(value: YamlValue): value is Mapping {
+  return typeof value === 'object' && !isList(value);
+}

@@ -1,0 +1,244 @@
+/** `xylem export`, `diff` and `apply`. docs/operate/configuration-as-code.md states the guarantees. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { compareUnchanged } from '@xylem/pki';
+import type { TransactionPlan } from '@xylem/pki';
+import { resources as wire } from '@xylem/wire/admin';
+import { RegistryRequestError } from '../errors.ts';
+import type { ActivePolicy } from '../policy/active-policy.ts';
+import { PolicyStore } from '../policy/policies.ts';
+import { mergeTransactions, planWrite, retryOnConflict } from '../store/transaction.ts';
+import { getRuleDefaults } from '../workloads/workload-rules.ts';
+import { findInstance, readDeployment } from './deployed.ts';
+import { deleteJournals, writeJournal } from './journal.ts';
+import { createPacer } from './pacer.ts';
+import { planChanges, withoutDefaults } from './plan.ts';
+import type { Change, PlanOptions } from './plan.ts';
+import { MAX_PROBLEMS, readResourceFiles } from './read-files.ts';
+import type { ParsedFiles } from './read-files.ts';
+import { NO_SOURCE, formatResource } from './resource.ts';
+import type { Problem } from './resource.ts';
+import { APPLY_COUNT_KEY, APPLY_PROGRESS_KEY } from './resource-records.ts';
+import type { OwnerRecord } from './resource-records.ts';
+import { reviewPlan } from './review.ts';
+import { Rollout } from './rollout.ts';
+import type { RolloutDeps } from './rollout.ts';
+import { explainError, quote } from './schema.ts';
+import { StoreSnapshot } from './snapshot.ts';
+import { stageChange } from './stage-change.ts';
+import type { Run } from './stage-change.ts';
+import { StagedStore } from './staged-store.ts';
+import { writeResourceFiles } from './write-files.ts';
+
+export interface ResourceManagerDeps extends RolloutDeps {
+  readonly activePolicy: ActivePolicy;
+}
+
+/** A validated plan, with its writes staged. */
+interface Prepared {
+  readonly plan: wire.ResourcePlan;
+  readonly changes: readonly Change[];
+  readonly snapshot: StoreSnapshot;
+  readonly stage: StagedStore;
+}
+
+type Written = Pick<wire.ApplyResourcesResponse, 'finished' | 'skipped'>;
+
+const DEFAULT_OWNER = 'default';
+const OWNER_NAME = /^[A-Za-z0-9][\w./@-]{0,99}$/;
+const MAX_WARNINGS = 50;
+/** Each call holds a copy of all records, so a registry serves one at a time. */
+const MAX_WAITING_CALLS = 8;
+const OTHER_RUN_TIMEOUT_MS = 60_000;
+const PROPAGATION_TIMEOUT_MS = 2_000;
+const POLL_MS = 20;
+
+/** Methods reject with a RegistryRequestError, a RecordError, a StoreDownError or an AuditError. */
+export class ResourceManager {
+  readonly #deps: ResourceManagerDeps;
+  readonly #rollout: Rollout;
+  #queue: Promise<unknown> = Promise.resolve();
+  #waiting = 0;
+
+  constructor(deps: ResourceManagerDeps) {
+    this.#deps = deps;
+    this.#rollout = new Rollout(deps);
+  }
+
+  /** Call before the mirror is loaded, so that the registry's first policy is not a half-written one. Never rejects. */
+  finishInterruptedRun(): Promise<void> {
+    return this.#rollout.resume();
+  }
+
+  close(): void {
+    this.#rollout.close();
+  }
+
+  /** Whether the resource that an owner record describes still exists. */
+  isCurrent(record: OwnerRecord): boolean {
+    const user =
+      record.kind === 'Publication' ? this.#deps.activePolicy.rules.published.get(record.name)?.user : record.name;
+    return user !== undefined && findInstance(this.#deps.store.mirror, { ...record, user }) === record.instance;
+  }
+
+  export(owner: string): Promise<wire.ExportResourcesResponse> {
+    return this.#enqueue(async () => {
+      const { resources, revision } = await readDeployment(await this.#loadSnapshot());
+      const selected = [...resources.values()].filter(({ ownership, isImplicit }) =>
+        owner === '' ? !isImplicit : ownership?.owner === owner,
+      );
+      const defaults = getRuleDefaults(this.#deps);
+      return { files: await writeResourceFiles(selected.map((each) => withoutDefaults(each, defaults))), revision };
+    });
+  }
+
+  diff(desired: wire.DesiredResources, actor: string): Promise<wire.ResourcePlan> {
+    return this.#enqueue(async () => {
+      const options = readOptions(desired);
+      return (await this.#prepare(await readResourceFiles(desired.files), options, actor)).plan;
+    });
+  }
+
+  apply(desired: wire.DesiredResources, expectedRevision: string, actor: string): Promise<wire.ApplyResourcesResponse> {
+    return this.#enqueue(async () => {
+      const options = readOptions(desired);
+      const files = await readResourceFiles(desired.files);
+      return retryOnConflict(async () => {
+        const prepared = await this.#prepare(files, options, actor);
+        const { plan } = prepared;
+        if (plan.problems.length > 0) return { plan, accepted: false, finished: false, skipped: [] };
+        if (expectedRevision !== '' && expectedRevision !== plan.revision) {
+          const problem = `the resources have changed since revision ${quote(expectedRevision)}, so nothing was applied`;
+          throw new RegistryRequestError('conflict', problem, 'review the files again: xylem diff');
+        }
+        const written = await this.#write(prepared, { owner: options.owner, actor });
+        return written && { plan, accepted: true, ...written };
+      });
+    });
+  }
+
+  async #enqueue<Result>(call: () => Promise<Result>): Promise<Result> {
+    if (this.#waiting >= MAX_WAITING_CALLS)
+      throw new RegistryRequestError('unavailable', 'too many runs of apply, diff and export are waiting', 'try again');
+    this.#waiting += 1;
+    const result = this.#queue.then(call).finally(() => (this.#waiting -= 1));
+    this.#queue = result.catch(() => undefined);
+    return result;
+  }
+
+  /** Returns the records at a revision at which no run is partly written. */
+  async #loadSnapshot(): Promise<StoreSnapshot> {
+    const { store } = this.#deps;
+    for (const deadline = performance.now() + OTHER_RUN_TIMEOUT_MS; performance.now() < deadline;) {
+      const isBusy = (await store.read(APPLY_PROGRESS_KEY, String)).record !== undefined;
+      const snapshot = isBusy ? await sleep(10 * POLL_MS, undefined) : await StoreSnapshot.load(store);
+      if (snapshot !== undefined && snapshot.get(APPLY_PROGRESS_KEY) === undefined) return snapshot;
+    }
+    throw new RegistryRequestError('unavailable', 'another xylem apply is still being written', 'try again');
+  }
+
+  /** Validates the files by staging every change. */
+  async #prepare(files: ParsedFiles, options: PlanOptions, actor: string): Promise<Prepared> {
+    const snapshot = await this.#loadSnapshot();
+    const deployment = await readDeployment(snapshot);
+    const stage = new StagedStore(this.#deps.store, snapshot);
+    const { revision } = deployment;
+    const refuse = (problems: readonly Problem[]): Prepared => {
+      const plan = wire.ResourcePlan.fromPartial({ revision, problems: problems.slice(0, MAX_PROBLEMS) });
+      return { plan, changes: [], snapshot, stage };
+    };
+    if (files.problems.length > 0) return refuse(files.problems);
+    if (files.declarations.size === 0 && !options.release) {
+      const effect = options.prune ? `, so pruning would remove everything that ${options.owner} owns` : '';
+      return refuse([{ ...NO_SOURCE, message: `the files contain no resources${effect}; check the path` }]);
+    }
+    const planned = planChanges(files.declarations, deployment, options, getRuleDefaults(this.#deps));
+    const { changes } = planned;
+    const problems = [...planned.problems, ...(await this.#stageAll(stage, changes, { ...options, actor }))];
+    if (problems.length > 0) return refuse(problems);
+    const review = reviewPlan(planned, deployment);
+    const all = [...review.warnings, ...planned.warnings, ...(await findPolicyWarnings(stage, changes, actor))];
+    const more = all.length > MAX_WARNINGS ? [`and ${all.length - MAX_WARNINGS} more warnings`] : [];
+    const warnings = [...all.slice(0, MAX_WARNINGS), ...more];
+    return { plan: { ...review, revision, problems: [], warnings }, changes, snapshot, stage };
+  }
+
+  async #stageAll(stage: StagedStore, changes: readonly Change[], run: Run): Promise<readonly Problem[]> {
+    const pace = createPacer();
+    const problems: Problem[] = [];
+    for (const change of changes) {
+      const branch = stage.branch();
+      try {
+        await stageChange(branch, change, run, this.#deps);
+        stage.merge(branch);
+      } catch (error) {
+        if (!(error instanceof RegistryRequestError)) throw error;
+        problems.push({ ...change.source, message: `${formatResource(change)}: ${explainError(error)}` });
+      }
+      await pace();
+    }
+    return problems;
+  }
+
+  /** Accepts a run in one transaction, which holds either its writes or the name of its journal. Undefined if it lost a race. */
+  async #write({ changes, snapshot, stage }: Prepared, run: Run): Promise<Written | undefined> {
+    if (changes.length === 0) return { finished: true, skipped: [] };
+    const { store, audit } = this.#deps;
+    const [count, progress] = [snapshot.peek(APPLY_COUNT_KEY), snapshot.peek(APPLY_PROGRESS_KEY)];
+    const runNumber = Number(count.record ?? 0) + 1;
+    const journal = stage.fits() ? undefined : await writeJournal(store, runNumber, changes);
+    const first = journal === undefined ? stage : new StagedStore(store, snapshot);
+    const start: TransactionPlan =
+      journal === undefined
+        ? { compares: [compareUnchanged(progress)], steps: [] }
+        : planWrite(progress, { ...journal, ...run, next: 0 });
+    const tally = (action: Change['action']): number => changes.filter((change) => change.action === action).length;
+    const details = { created: tally('create'), updated: tally('update'), removed: tally('remove'), run: runNumber };
+    first.audit.record({ kind: 'resources.applied', actor: run.actor, subject: run.owner, outcome: 'done', details });
+    if (!(await first.flush(audit, mergeTransactions(planWrite(count, String(runNumber)), start)))) return undefined;
+    // The run has been accepted, so no later failure may be reported as its refusal.
+    const skipped = await (journal === undefined
+      ? deleteJournals(store, runNumber).then(
+          () => [],
+          () => [],
+        )
+      : this.#rollout.write(journal.journal, { changes, snapshot }).catch(() => undefined));
+    if (skipped !== undefined) await this.#waitForEffect(runNumber);
+    return { finished: skipped !== undefined, skipped: [...(skipped ?? [])] };
+  }
+
+  /** Waits up to 2 s for a run to take effect in this registry, so that callers can read their own writes. */
+  async #waitForEffect(runNumber: number): Promise<void> {
+    const { mirror } = this.#deps.store;
+    const isVisible = (): boolean =>
+      Number(mirror.get(APPLY_COUNT_KEY)) >= runNumber && mirror.get(APPLY_PROGRESS_KEY) === undefined;
+    const deadline = performance.now() + PROPAGATION_TIMEOUT_MS;
+    while (!isVisible() && performance.now() < deadline) await sleep(POLL_MS);
+    this.#deps.activePolicy.refresh();
+  }
+}
+
+function readOptions({ owner, prune, release, takeOver }: wire.DesiredResources): PlanOptions {
+  if (owner !== '' && !OWNER_NAME.test(owner)) {
+    const remedy = 'use 1 to 100 letters, digits or . _ - / @, such as acme/infra';
+    throw new RegistryRequestError('invalid', `invalid owner ${quote(owner)}`, remedy);
+  }
+  if (prune && release) throw new RegistryRequestError('invalid', 'cannot both prune and release', 'choose one');
+  return { owner: owner || DEFAULT_OWNER, prune, release, takeOver };
+}
+
+/** Checks a new policy against the users and labels that the run leaves. */
+async function findPolicyWarnings(
+  stage: StagedStore,
+  changes: readonly Change[],
+  actor: string,
+): Promise<readonly string[]> {
+  const { after } = changes.find(({ kind, action }) => kind === 'Policy' && action !== 'adopt') ?? {};
+  if (after?.kind !== 'Policy') return [];
+  const outcome = await new PolicyStore({ store: stage, audit: stage.audit, now: Date.now }).set(
+    after.text,
+    0,
+    actor,
+    true,
+  );
+  return outcome.kind === 'invalid' ? [] : outcome.warnings;
+}

@@ -1,0 +1,72 @@
+/** The resources that can be kept in files, in a normalized form in which equal resources are deeply equal. */
+import type { EncodedSiteLabels } from '@xylem/policy/labels';
+import type { WorkloadRuleRecord } from '../workloads/workload-records.ts';
+import type { ResourceKind } from './resource-records.ts';
+
+export interface PolicyResource {
+  readonly kind: 'Policy';
+  readonly name: 'policy';
+  readonly text: string;
+}
+
+export interface UserResource {
+  readonly kind: 'User' | 'ServiceAccount';
+  readonly name: string;
+  readonly groups: readonly string[];
+  readonly logins: readonly string[];
+  /** Excludes the keys that the user added. */
+  readonly sshKeys: readonly string[];
+  /** Undefined in a file that does not say. */
+  readonly disabled: boolean | undefined;
+}
+
+/** In a file that omits them, `audience` is empty and `ttlSeconds` is 0. */
+export interface WorkloadRuleResource extends Omit<WorkloadRuleRecord, 'createdAtMs'> {
+  readonly kind: 'WorkloadRule';
+}
+
+/** The labels of the site `name` and of its nodes. */
+export interface LabelsResource extends Omit<EncodedSiteLabels, 'leaf'> {
+  readonly kind: 'Labels';
+  readonly name: string;
+}
+
+/** The service at the public port or host name `name`. */
+export interface PublicationResource {
+  readonly kind: 'Publication';
+  readonly name: string;
+  readonly user: string;
+  readonly to: string;
+}
+
+export type Resource = PolicyResource | UserResource | WorkloadRuleResource | LabelsResource | PublicationResource;
+
+/** A position in a file. Lines start at 1. */
+export interface Source {
+  readonly path: string;
+  readonly line: number;
+}
+
+export interface Problem extends Source {
+  readonly message: string;
+}
+
+/** The position of a problem that concerns no file. */
+export const NO_SOURCE: Source = { path: '', line: 0 };
+
+/** Identifies a resource. Users and service accounts share their names. */
+export function getResourceId({ kind, name }: { readonly kind: ResourceKind; readonly name: string }): string {
+  return `${kind === 'ServiceAccount' ? 'User' : kind}/${name}`;
+}
+
+export function formatResource({ kind, name }: Pick<Resource, 'kind' | 'name'>): string {
+  return kind === 'Policy' ? 'the policy' : `${kind} ${name}`;
+}
+
+export function isUserResource(resource: Resource | undefined): resource is UserResource {
+  return resource?.kind === 'User' || resource?.kind === 'ServiceAccount';
+}
+
+export function sortUnique(values: readonly string[]): string[] {
+  return [...new Set(values)].sort();
+}

@@ -1,0 +1,129 @@
+/** Describes a plan to the person who reviews it: the changed fields, who gains and loses access, and likely mistakes. */
+import { lineDiff, parsePort } from '@xylem/base';
+import { isAdmin, mayPublish, readPolicy } from '@xylem/policy';
+import type { Policy } from '@xylem/policy';
+import { decodeSiteLabels } from '@xylem/policy/labels';
+import type { SiteLabelMap } from '@xylem/policy/labels';
+import { diffAccess } from '@xylem/policy/review';
+import type { AccessState } from '@xylem/policy/review';
+import type { resources as wire } from '@xylem/wire/admin';
+import { removalWarnings } from '../policy/name-reuse.ts';
+import { parsePublishedTarget } from '../publish/publications.ts';
+import { fingerprintSshKey } from '../users/ssh-key.ts';
+import { getUserGroups } from '../users/user-record.ts';
+import type { Deployment } from './deployed.ts';
+import type { Change, Plan } from './plan.ts';
+import { isUserResource } from './resource.ts';
+import type { Resource } from './resource.ts';
+import { listFields } from './write-files.ts';
+
+type Review = Pick<wire.ResourcePlan, 'changes' | 'access' | 'accessOmitted' | 'accessIncomplete' | 'warnings'>;
+
+const NO_POLICY: Policy = { groups: new Map(), admins: [], rules: [], cutOpenConnections: true };
+
+export function reviewPlan({ changes, outcome }: Plan, deployment: Deployment): Review {
+  const deployed = [...deployment.resources.values()].map(({ resource }) => resource);
+  const listed = changes.filter(({ action }) => action !== 'forget');
+  const [before, after] = [toAccessState(deployed, deployment), toAccessState([...outcome.values()], deployment)];
+  const diff = diffAccess(before, after, Date.now());
+  return {
+    changes: listed.map((change) => ({ ...pick(change), lines: describeChange(change) })),
+    access: [...diff.changes, ...changes.flatMap(listDirectAccess)],
+    accessOmitted: diff.omitted,
+    accessIncomplete: diff.incomplete,
+    warnings: [...findLockout(before, after), ...changes.flatMap((change) => findWarnings(change, after))],
+  };
+}
+
+function pick({ action, kind, name }: Change): Omit<wire.ResourceChange, 'lines'> {
+  return { action, kind, name };
+}
+
+function toAccessState(resources: readonly Resource[], { users: records }: Deployment): AccessState {
+  const text = resources.find((each) => each.kind === 'Policy')?.text;
+  const read = text === undefined ? undefined : readPolicy(text);
+  const siteLabels: SiteLabelMap = new Map(
+    resources.flatMap((each) =>
+      each.kind === 'Labels' ? [[each.name, decodeSiteLabels({ ...each, leaf: each.name })]] : [],
+    ),
+  );
+  const users = resources.filter(isUserResource).map(({ name, groups, disabled = false }) => {
+    const record = records.get(name);
+    const all = record && getUserGroups({ ...record, groups: [...groups], disabled }, Date.now());
+    return [name, disabled ? undefined : (all ?? groups)] as const;
+  });
+  return { policy: { ...(read?.ok === true ? read.policy : NO_POLICY), siteLabels }, users: new Map(users) };
+}
+
+function describeChange({ action, before, after }: Change): string[] {
+  if (action !== 'create' && action !== 'update') return [];
+  if (after?.kind === 'Policy') return [...lineDiff(before?.kind === 'Policy' ? before.text : '', after.text)];
+  const [old, wanted] = [listValues(before), listValues(after)];
+  return [...subtract(old, wanted).map((line) => `-${line}`), ...subtract(wanted, old).map((line) => `+${line}`)];
+}
+
+function subtract(all: ReadonlySet<string>, some: ReadonlySet<string>): string[] {
+  return [...all].filter((each) => !some.has(each));
+}
+
+/** Returns one line for each value of a resource, such as `groups: ops`. */
+function listValues(resource: Resource | undefined): Set<string> {
+  if (resource === undefined) return new Set();
+  const flatten = (path: string, value: unknown): string[] => {
+    if (Array.isArray(value)) return value.flatMap((item) => flatten(path, item));
+    if (typeof value !== 'object' || value === null)
+      return String(value)
+        .trim()
+        .split('\n')
+        .map((line) => `${path}: ${line}`);
+    return Object.entries(value).flatMap(([key, item]) => flatten(path === '' ? key : `${path}.${key}`, item));
+  };
+  if (!isUserResource(resource)) return new Set(flatten('', listFields(resource)));
+  const sshKeys = resource.sshKeys.map((line) => [fingerprintSshKey(line), ...line.split(' ').slice(2)].join(' '));
+  return new Set(flatten('', listFields({ ...resource, sshKeys, disabled: resource.disabled || undefined })));
+}
+
+/** Returns the access that a workload rule, a publication or a user's own logins give outside the policy's rules. */
+function listDirectAccess({ action, before, after }: Change): wire.ResourceAccessChange[] {
+  if (action === 'adopt' || (isUserResource(before ?? after) && action !== 'update')) return [];
+  const [old, wanted] = [listGrants(before), listGrants(after)];
+  const subject = describeGrantee(after ?? before);
+  const toWire =
+    (kind: string, conditions = '') =>
+    (access: string) => ({ subject, kind, access, conditions, users: [], userCount: 0 });
+  const kept = after?.kind === 'WorkloadRule' ? [...old].filter((each) => wanted.has(each)) : [];
+  return [
+    ...subtract(old, wanted).map(toWire('loses')),
+    ...subtract(wanted, old).map(toWire('gains')),
+    ...kept.map(toWire('changes', 'the rule has changed')),
+  ];
+}
+
+function describeGrantee(resource: Resource | undefined): string {
+  if (resource?.kind === 'WorkloadRule') return `workload-rule:${resource.name}`;
+  return isUserResource(resource) ? `user:${resource.name}` : 'the public';
+}
+
+function listGrants(resource: Resource | undefined): Set<string> {
+  if (resource?.kind === 'Publication') return new Set([`${resource.to} at ${resource.name}`]);
+  if (resource?.kind === 'WorkloadRule')
+    return new Set([resource.leaf === '' ? `logins as ${resource.account}` : `joining site ${resource.leaf}`]);
+  return new Set(isUserResource(resource) ? resource.logins.map((login) => `the SSH login ${login} as {user}`) : []);
+}
+
+function findLockout(before: AccessState, after: AccessState): string[] {
+  const hasAdmin = ({ policy, users }: AccessState): boolean =>
+    [...users].some(([name, groups]) => groups !== undefined && isAdmin(policy, name, groups));
+  if (!hasAdmin(before) || hasAdmin(after)) return [];
+  return ['no administrator remains; users and the policy can then be changed only on the server or a registry host'];
+}
+
+function findWarnings({ action, before, after }: Change, { policy, users }: AccessState): string[] {
+  if (action === 'remove' && isUserResource(before)) return removalWarnings(policy, before.name);
+  if (after?.kind !== 'Publication') return [];
+  const { name: at, user, to } = after;
+  const query = { ...parsePublishedTarget(to), user, groups: users.get(user) ?? [], nowMs: Date.now() };
+  if (policy.apps?.has(at) === true) return [`${at} is also an app in the policy; remove one of the two`];
+  if (mayPublish(policy, query, parsePort(at) ?? at)) return [];
+  return [`${at} is not served until the policy lets ${user} publish ${to} there`];
+}

@@ -1,0 +1,156 @@
+/** The keys of each kind of resource in a file. Every scalar arrives as a string. */
+import {
+  GROUP_NAME_RULE,
+  USER_NAME_RULE,
+  foldCase,
+  formatTarget,
+  isName,
+  normalizeGroupName,
+  normalizeUserName,
+  parseDuration,
+} from '@xylem/base';
+import { LabelError, formatLabels, parseLabelKey, parseLabels } from '@xylem/policy/labels';
+import * as z from 'zod';
+import { RegistryRequestError } from '../errors.ts';
+import { canonicalPlace, parsePublishedTarget } from '../publish/publications.ts';
+import { readSshKeys } from '../users/ssh-key.ts';
+import { MAX_SSH_KEYS } from '../users/users.ts';
+import { readKeySet } from '../workloads/workload-rules.ts';
+import { sortUnique } from './resource.ts';
+import type { Resource, UserResource } from './resource.ts';
+
+/** Adds a group to users that the files declare. It is not stored by itself. */
+export interface GroupDeclaration {
+  readonly kind: 'Group';
+  readonly name: string;
+  readonly members: readonly string[];
+}
+
+export function quote(value: string): string {
+  return JSON.stringify(value.length > 80 ? `${value.slice(0, 80)}...` : value);
+}
+
+export function explainError({ message, remedy }: RegistryRequestError): string {
+  return remedy === '' ? message : `${message}; ${remedy}`;
+}
+
+function reject(message: string): never {
+  throw new RegistryRequestError('invalid', message);
+}
+
+/** Adapts a function that throws for invalid input. */
+function checked<Input, Output>(read: (input: Input) => Output | Promise<Output>) {
+  return async (input: Input, context: z.RefinementCtx): Promise<Output> => {
+    try {
+      return await read(input);
+    } catch (error) {
+      if (!(error instanceof RegistryRequestError || error instanceof LabelError)) throw error;
+      context.addIssue(error instanceof LabelError ? error.message : explainError(error));
+      return z.NEVER;
+    }
+  };
+}
+
+const text = z.string('expected a single value');
+/** A key without a value is an empty list or mapping. */
+const list = <Item>(item: z.ZodType<Item>): z.ZodType<Item[]> =>
+  z.preprocess((value) => value || [], z.array(item, 'expected a list, such as [a, b]')).default([]);
+/** Yields entries, because `z.record` drops the key `__proto__` without a word. */
+const mapping = <Item>(item: z.ZodType<Item>): z.ZodType<[string, Item][]> =>
+  z.preprocess(toEntries, z.array(z.tuple([z.string(), item]), 'expected lines of key: value')).default([]);
+
+function toEntries(value: unknown): unknown {
+  if (value === '') return [];
+  return typeof value === 'object' && !Array.isArray(value) ? Object.entries(value ?? {}) : null;
+}
+
+function readLabel([key, value]: readonly [string, string]): string {
+  if (value.includes(',')) reject(`invalid label value ${quote(value)}; a label has one value, without commas`);
+  return `${parseLabelKey(key)}=${value}`;
+}
+
+const userName = text.transform(
+  checked((name) => normalizeUserName(name) ?? reject(`invalid name ${quote(name)}; ${USER_NAME_RULE}`)),
+);
+const groupName = text.transform(
+  checked((name) => normalizeGroupName(name) ?? reject(`invalid group ${quote(name)}; ${GROUP_NAME_RULE}`)),
+);
+const boolean = z.stringbool({ truthy: ['true', 'yes'], falsy: ['false', 'no'], error: 'expected true or false' });
+const labels = mapping(text).transform(checked((pairs) => formatLabels(parseLabels(pairs.map(readLabel)))));
+
+function readName(name: string): string {
+  if (isName(foldCase(name))) return foldCase(name);
+  return reject(`invalid name ${quote(name)}; use 1 to 63 letters, digits or hyphens, with no hyphen at either end`);
+}
+
+function readSeconds(duration: string): number {
+  const seconds = Math.ceil((parseDuration(duration) ?? 0) / 1_000);
+  return seconds > 0 ? seconds : reject(`invalid duration ${quote(duration)}; write one such as 30m or 12h`);
+}
+
+const shortName = text.transform(checked(readName));
+
+function account(kind: UserResource['kind']): z.ZodType<UserResource> {
+  return z
+    .strictObject({
+      name: userName,
+      groups: list(groupName).transform(sortUnique),
+      logins: list(text).transform((logins) => [...new Set(logins)]),
+      sshKeys: list(text).transform(checked(async (lines) => (await readSshKeys(lines, MAX_SSH_KEYS)).sort())),
+      disabled: boolean.optional(),
+    })
+    .transform(({ disabled, ...user }) => ({ kind, ...user, disabled }));
+}
+
+const workloadRule = z
+  .strictObject({
+    name: shortName,
+    issuer: text,
+    audience: text.default(''),
+    claims: mapping(z.preprocess((value) => (typeof value === 'string' ? [value] : value), list(text))),
+    serviceAccount: userName.default(''),
+    ttl: text.transform(checked(readSeconds)).default(0),
+    site: shortName.default(''),
+    labels,
+    jwks: text.transform(checked(readKeySet)).default(''),
+    ca: text.default(''),
+  })
+  .transform(
+    checked(({ claims, serviceAccount, ttl, site, ...rule }): Resource => {
+      if ((serviceAccount === '') === (site === '')) reject('write either serviceAccount or site');
+      if (site !== '' && ttl !== 0) reject('ttl applies only to a service account; remove it');
+      if (site === '' && rule.labels.length > 0) reject('labels apply only to a site; remove them');
+      const required = claims.map(([claim, patterns]) => ({ claim, patterns }));
+      return { kind: 'WorkloadRule', ...rule, claims: required, account: serviceAccount, ttlSeconds: ttl, leaf: site };
+    }),
+  );
+
+const siteLabels = z.strictObject({ name: shortName, labels, nodes: mapping(labels) }).transform(
+  checked((site): Resource => {
+    const all = site.nodes.map(([node, own]) => ({ node: readName(node), labels: own }));
+    if (new Set(all.map(({ node }) => node)).size < all.length) reject('a node is listed twice; merge the entries');
+    const nodes = all.filter((each) => each.labels.length > 0).sort((a, b) => (a.node < b.node ? -1 : 1));
+    return { kind: 'Labels', name: site.name, labels: site.labels, nodes };
+  }),
+);
+
+const publication = z
+  .strictObject({
+    name: text.max(100, 'expected a port, or a host name of at most 100 characters').transform(canonicalPlace),
+    user: userName,
+    to: text.transform(checked((to) => formatTarget(parsePublishedTarget(to)))),
+  })
+  .transform((fields): Resource => ({ kind: 'Publication', ...fields }));
+
+/** The schema of a document without its `kind`, by kind. */
+export const SCHEMAS: Readonly<Record<string, z.ZodType<Resource | GroupDeclaration>>> = {
+  Policy: z.strictObject({ text }).transform((fields): Resource => ({ kind: 'Policy', name: 'policy', ...fields })),
+  User: account('User'),
+  Group: z
+    .strictObject({ name: groupName, members: list(userName) })
+    .transform((fields): GroupDeclaration => ({ kind: 'Group', ...fields })),
+  ServiceAccount: account('ServiceAccount'),
+  WorkloadRule: workloadRule,
+  Labels: siteLabels,
+  Publication: publication,
+};

@@ -1,0 +1,207 @@
+/** Stages one change by calling the code behind the corresponding administrative command. */
+import { isDeepStrictEqual } from 'node:util';
+import { revocationKey, userKey } from '@xylem/pki';
+import { NO_LABELS, emptySiteLabels, parseLabels } from '@xylem/policy/labels';
+import type { Labels } from '@xylem/policy/labels';
+import { RegistryRequestError } from '../errors.ts';
+import { decodeLabelRecord, labelsKey } from '../labels/label-record.ts';
+import { LabelStore } from '../labels/label-store.ts';
+import { PolicyStore } from '../policy/policies.ts';
+import { checkPublishLocation, parsePublishedTarget } from '../publish/publications.ts';
+import { planDeletion } from '../store/transaction.ts';
+import type { PasswordHasher } from '../users/passwords.ts';
+import { MAX_PUBLISHED, extractSshKey } from '../users/user-record.ts';
+import { userStateKey } from '../users/user-state-record.ts';
+import { MAX_SSH_KEYS, UserStore } from '../users/users.ts';
+import { ServiceAccountStore } from '../workloads/service-accounts.ts';
+import { WORKLOAD_RULES_PREFIX } from '../workloads/workload-records.ts';
+import { WorkloadRuleStore } from '../workloads/workload-rules.ts';
+import { findInstance } from './deployed.ts';
+import type { Change } from './plan.ts';
+import { getResourceId, isUserResource } from './resource.ts';
+import type { LabelsResource, PublicationResource, Resource, UserResource } from './resource.ts';
+import { ownerKey } from './resource-records.ts';
+import type { OwnerRecord } from './resource-records.ts';
+import type { StagedStore } from './staged-store.ts';
+
+export interface StageSettings {
+  readonly passwords: PasswordHasher;
+  /** The public host:port of the root cluster, or an empty string if it is not configured. */
+  readonly root: string;
+  /** The host names of the web UI. */
+  readonly hosts: readonly string[];
+  readonly userTtlMs: number;
+  readonly hasExternalCa: boolean;
+}
+
+export interface Run {
+  readonly owner: string;
+  readonly actor: string;
+}
+
+/** Rejects with a RegistryRequestError if the change is invalid, or if its resource is no longer the one it was planned for. */
+export async function stageChange(
+  stage: StagedStore,
+  change: Change,
+  run: Run,
+  settings: StageSettings,
+): Promise<void> {
+  const { action, kind, name, before, after, written } = change;
+  const key = ownerKey(getResourceId(change));
+  if (before !== undefined && (await readInstance(stage, before)) !== change.instance) {
+    // What is gone need not be removed, and its successor must not be.
+    if (action === 'remove') return void (await stage.commit(planDeletion(key)));
+    throw new RegistryRequestError('conflict', 'another command removed it');
+  }
+  if (settings.hasExternalCa && action === 'create' && (kind === 'ServiceAccount' || kind === 'WorkloadRule'))
+    throw new RegistryRequestError('invalid', 'it needs the built-in CA, but this deployment uses tls.*');
+  const writer = new ResourceWriter(stage, run.actor, settings);
+  if (action === 'remove' && before !== undefined) await writer.remove(before);
+  else if (action !== 'adopt' && after !== undefined) await writer.write(after, before);
+  const instance = action === 'adopt' ? change.instance : after && (await readInstance(stage, after));
+  if (instance === undefined) return void (await stage.commit(planDeletion(key)));
+  const record: OwnerRecord = { kind, name, owner: run.owner, instance, written };
+  await stage.commit({ compares: [], steps: [{ type: 'put', key, value: JSON.stringify(record), lease: 0n }] });
+}
+
+async function readInstance(stage: StagedStore, resource: Resource): Promise<string | undefined> {
+  const { kind, name } = resource;
+  const user = resource.kind === 'Publication' ? resource.user : name;
+  const keys =
+    kind === 'Labels' || kind === 'WorkloadRule'
+      ? [labelsKey(name), `${WORKLOAD_RULES_PREFIX}${name}`]
+      : [userKey(user), userStateKey(user), revocationKey(`user/${user}`)];
+  const reads = await Promise.all(keys.map((key) => stage.readText(key)));
+  return findInstance(new Map(reads.map(({ key, record }) => [key, record])), resource);
+}
+
+/** The files' SSH keys are validated when they are parsed, and compared with those of other users in the plan. */
+class PlannedUserStore extends UserStore {
+  override async checkedSshKeys(_name: string, lines: readonly string[]): Promise<string[]> {
+    if (lines.length <= MAX_SSH_KEYS) return [...lines];
+    throw new RegistryRequestError('invalid', `a user can have at most ${MAX_SSH_KEYS} SSH keys, including their own`);
+  }
+}
+
+class ResourceWriter {
+  readonly #store: StagedStore;
+  readonly #actor: string;
+  readonly #settings: StageSettings;
+  readonly #users: UserStore;
+  readonly #rules: WorkloadRuleStore;
+
+  constructor(store: StagedStore, actor: string, settings: StageSettings) {
+    this.#store = store;
+    this.#actor = actor;
+    this.#settings = settings;
+    const deps = { ...settings, store, audit: store.audit, now: Date.now };
+    const releaseServiceAccount = (name: string): Promise<void> => this.#rules.removeForAccount(name, actor);
+    this.#users = new PlannedUserStore({ ...deps, releaseServiceAccount });
+    this.#rules = new WorkloadRuleStore({ ...deps, users: this.#users });
+  }
+
+  async write(after: Resource, before: Resource | undefined): Promise<void> {
+    switch (after.kind) {
+      case 'Policy':
+        return this.#setPolicy(after.text);
+      case 'User':
+      case 'ServiceAccount':
+        return isUserResource(before) ? this.#updateUser(after, before) : this.#createUser(after);
+      case 'WorkloadRule': {
+        const { kind: _, ...rule } = after;
+        return void (await this.#rules.put(rule, before !== undefined, this.#actor));
+      }
+      case 'Labels':
+        return this.#setLabels(after);
+      case 'Publication':
+        if (before?.kind === 'Publication' && before.user !== after.user) await this.#unpublish(before);
+        return this.#publish(after);
+    }
+  }
+
+  async remove(resource: Resource): Promise<void> {
+    if (isUserResource(resource)) await this.#users.remove(resource.name, this.#actor);
+    else if (resource.kind === 'WorkloadRule') await this.#rules.remove(resource.name, this.#actor);
+    else if (resource.kind === 'Labels') await this.#setLabels({ ...resource, labels: [], nodes: [] });
+    else if (resource.kind === 'Publication') await this.#unpublish(resource);
+  }
+
+  async #setPolicy(text: string): Promise<void> {
+    const policies = new PolicyStore({ store: this.#store, audit: this.#store.audit, now: Date.now });
+    const outcome = await policies.set(text, (await policies.get()).version, this.#actor);
+    if (outcome.kind === 'invalid') throw new RegistryRequestError('invalid', outcome.problems.join('; '));
+  }
+
+  async #createUser(user: UserResource): Promise<void> {
+    const { name, groups, sshKeys, disabled } = user;
+    if (user.kind === 'ServiceAccount') {
+      const deps = { ...this.#settings, store: this.#store, audit: this.#store.audit, users: this.#users };
+      await new ServiceAccountStore(deps).add(name, groups, this.#actor);
+      return this.#updateUser(user, { ...user, logins: [], sshKeys: [], disabled: false });
+    }
+    const logins = user.logins.length === 0 ? undefined : user.logins;
+    await this.#users.put(
+      { name, groups, logins, sshKeys, disabled, password: undefined, replace: false },
+      this.#actor,
+    );
+  }
+
+  /** Writes only the fields that differ, so that a concurrent change of another field is kept. */
+  async #updateUser(after: UserResource, before: UserResource): Promise<void> {
+    const { name } = after;
+    const changed = <Key extends keyof UserResource>(key: Key): UserResource[Key] | undefined =>
+      isDeepStrictEqual(after[key], before[key]) ? undefined : after[key];
+    const fields = { groups: changed('groups'), logins: changed('logins'), disabled: changed('disabled') };
+    const declared = changed('sshKeys');
+    if (declared === undefined && Object.values(fields).every((value) => value === undefined)) return;
+    const sshKeys = declared && [...declared, ...(await this.#keepOwnKeys(name, declared))];
+    await this.#users.put({ name, ...fields, sshKeys, password: undefined, replace: true }, this.#actor);
+  }
+
+  /** Returns the keys that the user added. One that is also declared becomes an administrator's key. */
+  async #keepOwnKeys(name: string, declared: readonly string[]): Promise<readonly string[]> {
+    const { sshKeys = [], selfAddedKeys: all = [] } = (await this.#users.find(name)).record ?? {};
+    const selfAddedKeys = all.filter((key) => !declared.some((line) => extractSshKey(line) === key));
+    if (selfAddedKeys.length < all.length) {
+      await this.#users.change(name, ({ record }) => {
+        if (record === undefined) throw new RegistryRequestError('conflict', 'another command removed it');
+        return { record: { ...record, selfAddedKeys }, steps: [], entry: undefined };
+      });
+    }
+    return sshKeys.filter((line) => selfAddedKeys.includes(extractSshKey(line)));
+  }
+
+  /** A node cannot have a key of its site, so nodes lose keys before the site changes and gain them afterwards. */
+  async #setLabels({ name, labels, nodes }: LabelsResource): Promise<void> {
+    const store = new LabelStore(this.#store, this.#store.audit);
+    const { record: site = emptySiteLabels(name) } = await this.#store.read(labelsKey(name), decodeLabelRecord);
+    const wanted = new Map(nodes.map((each) => [each.node, parseLabels(each.labels)]));
+    const listRemoved = (from: Labels, to: Labels = NO_LABELS): string[] =>
+      Object.keys(from).filter((key) => !Object.hasOwn(to, key));
+    const own = parseLabels(labels);
+    const changes = [
+      ...[...site.nodes].map(([node, has]) => ({ node, set: NO_LABELS, remove: listRemoved(has, wanted.get(node)) })),
+      { node: '', set: own, remove: listRemoved(site.labels, own) },
+      ...[...wanted].map(([node, set]) => ({ node, set, remove: [] })),
+    ];
+    for (const change of changes) await store.update(name, change, this.#actor);
+  }
+
+  async #publish({ name: at, user, to }: PublicationResource): Promise<void> {
+    const { leaf, node, port } = parsePublishedTarget(to);
+    checkPublishLocation(at, port, this.#settings.hosts);
+    // A revocation removes the publications that are older than it.
+    const sinceMs = Math.max(Date.now(), (await this.#users.read(user)).state?.revokedBeforeMs ?? 0);
+    await this.#users.changePublished(user, this.#actor, at, (own) => {
+      const others = own.filter((each) => each.at !== at);
+      if (others.length < MAX_PUBLISHED) return [...others, { at, leaf, node, port, sinceMs }];
+      throw new RegistryRequestError('invalid', `a user can have at most ${MAX_PUBLISHED} publications`, 'remove one');
+    });
+  }
+
+  async #unpublish({ name: at, user }: PublicationResource): Promise<void> {
+    const { record } = await this.#users.read(user);
+    if (record?.published.some((each) => each.at === at) !== true) return;
+    await this.#users.changePublished(user, this.#actor, at, (own) => own.filter((each) => each.at !== at));
+  }
+}

@@ -1,0 +1,74 @@
+/** Writes resources in the format that `readResourceFiles` reads. */
+import { formatAccessDuration } from '@xylem/policy';
+import { parseLabels } from '@xylem/policy/labels';
+import { stringify } from 'yaml';
+import { createPacer } from './pacer.ts';
+import type { ResourceFile } from './read-files.ts';
+import type { Resource } from './resource.ts';
+import type { ResourceKind } from './resource-records.ts';
+
+const FILE_NAMES: Readonly<Record<ResourceKind, string>> = {
+  Policy: 'policy.yaml',
+  User: 'users.yaml',
+  ServiceAccount: 'service-accounts.yaml',
+  WorkloadRule: 'workload-rules.yaml',
+  Labels: 'labels.yaml',
+  Publication: 'publications.yaml',
+};
+
+/** Returns one file for each kind. Every document starts with `---`, so the files can be concatenated. */
+export async function writeResourceFiles(resources: readonly Resource[]): Promise<ResourceFile[]> {
+  const pace = createPacer();
+  const files: ResourceFile[] = [];
+  for (const [kind, path] of Object.entries(FILE_NAMES)) {
+    let text = '';
+    for (const resource of resources.filter((each) => each.kind === kind)) {
+      const name = kind === 'Policy' ? undefined : resource.name;
+      text += `---\n${stringify({ kind, name, ...listFields(resource) }, { lineWidth: 0 })}`;
+      await pace();
+    }
+    if (text !== '') files.push({ path, text });
+  }
+  return files;
+}
+
+/** Returns a resource's keys in a file, apart from its kind and name. Keys without a value are left out. */
+export function listFields(resource: Resource): Readonly<Record<string, unknown>> {
+  const isEmpty = (value: unknown): boolean =>
+    value === undefined || value === '' || (typeof value === 'object' && Object.keys({ ...value }).length === 0);
+  return Object.fromEntries(Object.entries(listAllFields(resource)).filter(([, value]) => !isEmpty(value)));
+}
+
+function listAllFields(resource: Resource): object {
+  switch (resource.kind) {
+    case 'Policy':
+      return { text: resource.text };
+    case 'User':
+    case 'ServiceAccount': {
+      const { groups, logins, sshKeys, disabled } = resource;
+      return { groups, logins, sshKeys, disabled };
+    }
+    case 'WorkloadRule': {
+      const { issuer, audience, account, ttlSeconds, leaf, labels, jwks, ca } = resource;
+      const claims = Object.fromEntries(resource.claims.map(({ claim, patterns }) => [claim, patterns]));
+      const ttl = ttlSeconds === 0 ? undefined : formatAccessDuration(ttlSeconds * 1_000);
+      return {
+        issuer,
+        audience,
+        claims,
+        serviceAccount: account,
+        ttl,
+        site: leaf,
+        labels: parseLabels(labels),
+        jwks,
+        ca,
+      };
+    }
+    case 'Labels': {
+      const nodes = Object.fromEntries(resource.nodes.map(({ node, labels }) => [node, parseLabels(labels)]));
+      return { labels: parseLabels(resource.labels), nodes };
+    }
+    case 'Publication':
+      return { user: resource.user, to: resource.to };
+  }
+}
