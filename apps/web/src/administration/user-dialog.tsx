@@ -9,6 +9,7 @@ import { Copyable } from '../ui/copy.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 import { State } from '../ui/state.tsx';
 import { Field } from '../ui/field.tsx';
+import { ManagedNotice } from '../ui/managed.tsx';
 import { askToConfirm, ConfirmButton } from '../ui/confirm.tsx';
 import type { Confirmation } from '../ui/confirm.tsx';
 import type { Query } from '../ui/query.tsx';
@@ -26,6 +27,8 @@ export interface UserDraft {
   /** SSH public keys, one per line. */
   readonly sshKeys: string;
   readonly isDisabled: boolean;
+  /** Set if `xylem apply` manages the user. Credentials and locking out are not in its files, and stay available. */
+  readonly owner?: string | undefined;
 }
 
 interface DialogProps {
@@ -88,7 +91,9 @@ export function UserDialog({ draft, users, warnings }: DialogProps) {
           {users.problem.value}
         </p>
         <footer>
-          {!isNew && <RemoveButton name={name} onClick={() => void remove().catch(report)} />}
+          {!isNew && known.owner === undefined && (
+            <RemoveButton name={name} onClick={() => void remove().catch(report)} />
+          )}
           {!isNew && name !== self && (
             <ConfirmButton confirmation={userResetConfirmation(name)} name={name} act={reset} />
           )}
@@ -151,21 +156,28 @@ interface FieldsProps {
   readonly set: (change: Partial<UserDraft>) => void;
 }
 
-function Fields({ known: { isNew, name, groups, logins, sshKeys, isDisabled }, password, set }: FieldsProps) {
+function Fields({ known: { isNew, name, groups, logins, sshKeys, isDisabled, owner }, password, set }: FieldsProps) {
+  const readOnly = owner !== undefined;
+  const hint = (example: string): string => (readOnly ? 'None' : example);
   return (
     <>
+      {readOnly && (
+        <ManagedNotice owner={owner}>To change the groups, logins or keys, or to remove the user,</ManagedNotice>
+      )}
       {isNew && <Field label="Name" value={name} onType={(typed) => set({ name: typed.trim() })} required autofocus />}
       <Field
         label="Groups"
         value={groups}
         onType={(typed) => set({ groups: typed })}
-        placeholder='ops, Domain Users, "CN=Ops,OU=G"'
+        placeholder={hint('ops, Domain Users, "CN=Ops,OU=G"')}
+        readOnly={readOnly}
       />
       <Field
         label="SSH logins"
         value={logins}
         onType={(typed) => set({ logins: typed })}
-        placeholder="deploy, ubuntu"
+        placeholder={hint('deploy, ubuntu')}
+        readOnly={readOnly}
       />
       <Field
         label={isNew ? 'Password' : 'New password'}
@@ -181,7 +193,8 @@ function Fields({ known: { isNew, name, groups, logins, sshKeys, isDisabled }, p
           rows={3}
           value={sshKeys}
           onInput={({ currentTarget }) => set({ sshKeys: currentTarget.value })}
-          placeholder="ssh-ed25519 AAAA…"
+          placeholder={hint('ssh-ed25519 AAAA…')}
+          readOnly={readOnly}
           spellcheck={false}
         />
       </label>
@@ -200,7 +213,7 @@ function Fields({ known: { isNew, name, groups, logins, sshKeys, isDisabled }, p
 }
 
 function requestOf(
-  { isNew, name, groups, logins, sshKeys, isDisabled }: UserDraft,
+  { isNew, name, groups, logins, sshKeys, isDisabled, owner }: UserDraft,
   password: string,
 ): admin.PutUserRequest {
   return {
@@ -209,9 +222,11 @@ function requestOf(
     password,
     disabled: isDisabled,
     replace: !isNew,
-    keepGroups: false,
-    logins: { names: parseLoginList(logins) },
-    sshKeys: { lines: partsOf(sshKeys, /\n/) },
+    keepGroups: owner !== undefined,
+    ...(owner === undefined && {
+      logins: { names: parseLoginList(logins) },
+      sshKeys: { lines: partsOf(sshKeys, /\n/) },
+    }),
   };
 }
 

@@ -8,6 +8,8 @@ export interface UserRow {
   readonly name: string;
   readonly role: string;
   readonly groups: string;
+  /** Empty unless `xylem apply` manages the user. */
+  readonly owner: string;
   readonly methods: string;
   readonly factors: string;
   /** Time of the last login, or 0 if the user has never logged in. */
@@ -24,7 +26,7 @@ export interface UserOrder {
 
 const COLLATOR = new Intl.Collator(undefined, { numeric: true });
 
-export function buildUserRow(user: admin.User, nowMs: number): UserRow {
+export function buildUserRow(user: admin.User, nowMs: number, owner = ''): UserRow {
   const { name, details, hasPassword, issuer, sshKeys } = user;
   const methods = [
     hasPassword && 'password',
@@ -34,6 +36,7 @@ export function buildUserRow(user: admin.User, nowMs: number): UserRow {
   ];
   const text = {
     name,
+    owner,
     role: details === undefined ? '' : details.isAdmin ? 'administrator' : 'user',
     groups: formatGroupList([...new Set([...user.groups, ...user.externalGroups])]),
     methods: methods.filter(Boolean).join(', ') || 'nothing yet',

@@ -16,14 +16,19 @@ const order = signal<UserOrder>({ column: 'name', isDescending: false });
 
 interface UserTableProps {
   readonly users: readonly admin.User[];
+  /** The owners of managed users, by name. */
+  readonly owners: ReadonlyMap<string, string>;
   readonly search: string;
   readonly onEdit: (user: admin.User) => void;
 }
 
 /** Shows one page of the users who match the search. */
-export function UserTable({ users, search, onEdit }: UserTableProps) {
+export function UserTable({ users, owners, search, onEdit }: UserTableProps) {
   const page = useSignal(0);
-  const all = useMemo(() => users.map((user) => buildUserRow(user, Date.now())), [users]);
+  const all = useMemo(
+    () => users.map((user) => buildUserRow(user, Date.now(), owners.get(user.name))),
+    [users, owners],
+  );
   const sorted = useMemo(() => sortUserRows(all, order.value), [all, order.value]);
   useEffect(() => void (page.value = 0), [search, order.value]);
   const rows = filterUserRows(sorted, search);
@@ -87,12 +92,14 @@ function sortHeading(label: string, column: UserOrder['column'], isExtra = false
 }
 
 function Row({ row, onEdit }: { readonly row: UserRow; readonly onEdit: () => void }) {
-  const { name, role, groups, methods, factors, lastLoginMs, status, user } = row;
+  const { name, role, groups, methods, factors, lastLoginMs, status, user, owner } = row;
+  const action = owner === '' ? 'Change' : 'View';
   const summary = [role === 'administrator' && role, factors !== 'none' && factors, status !== 'active' && status];
   return (
     <tr>
       <th scope="row">
         {name} <small>{groups}</small> <small class="narrow-only">{summary.filter(Boolean).join(' · ')}</small>
+        {owner !== '' && <small>Managed by {owner}</small>}
       </th>
       <td class="extra">
         <span class={role === 'administrator' ? 'role-badge' : 'dim'}>{role}</span>
@@ -110,8 +117,8 @@ function Row({ row, onEdit }: { readonly row: UserRow; readonly onEdit: () => vo
         <State mood={STATUS_SEVERITY[status]}>{status}</State>
       </td>
       <td>
-        <button type="button" class="quiet" onClick={onEdit} aria-label={`Change ${name}`}>
-          Change
+        <button type="button" class="quiet" onClick={onEdit} aria-label={`${action} ${name}`}>
+          {action}
         </button>
       </td>
     </tr>

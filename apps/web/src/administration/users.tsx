@@ -4,6 +4,7 @@ import { AdminService, fetchAllPages } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { call } from '../calls.ts';
 import { Icon } from '../ui/icon.tsx';
+import { fetchOwners } from '../ui/managed.tsx';
 import { Empty } from '../ui/screen.tsx';
 import { Search } from '../ui/search.tsx';
 import { State } from '../ui/state.tsx';
@@ -13,8 +14,14 @@ import { UserDialog } from './user-dialog.tsx';
 import type { UserDraft } from './user-dialog.tsx';
 import { UserTable } from './user-table.tsx';
 
+/** The owners of the users whom `xylem apply` manages. */
+const owners = signal<ReadonlyMap<string, string>>(new Map());
 const users = new Query(async () => {
-  const pages = await fetchAllPages((page) => call(AdminService.listUsers, { ...page, name: '' }));
+  const [pages, found] = await Promise.all([
+    fetchAllPages((page) => call(AdminService.listUsers, { ...page, name: '' })),
+    fetchOwners('User'),
+  ]);
+  owners.value = found;
   return pages.flatMap((page) => page.users);
 });
 /** The draft is stored outside the component, so that it is preserved if the user has to sign in again. */
@@ -57,7 +64,7 @@ export function UsersTab() {
           all.length === 0 ? (
             <Empty title="No users yet"> </Empty>
           ) : (
-            <UserTable users={all} search={search.value} onEdit={editUser} />
+            <UserTable users={all} owners={owners.value} search={search.value} onEdit={editUser} />
           )
         }
       </QueryResult>
@@ -76,5 +83,6 @@ function editUser({ name, groups, sshKeys, disabled, details }: admin.User): voi
     logins: details?.logins.join(', ') ?? '',
     sshKeys: sshKeys.join('\n'),
     isDisabled: disabled,
+    owner: owners.value.get(name),
   };
 }

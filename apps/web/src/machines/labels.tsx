@@ -3,11 +3,13 @@ import { errorMessage } from '@xylem/base';
 import { formatLabels, parseLabels } from '@xylem/policy/labels';
 import type { access } from '@xylem/wire/access';
 import { AdminService } from '@xylem/wire/admin';
+import { useEffect } from 'preact/hooks';
 import { call } from '../calls.ts';
 import { session } from '../session.ts';
 import { LabelTags } from '../sites/label-tags.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
+import { fetchOwners, ManagedNotice } from '../ui/managed.tsx';
 
 interface LabelsProps {
   readonly machine: access.Machine;
@@ -20,18 +22,29 @@ export function MachineLabels({ machine, onChange }: LabelsProps) {
   const isEditing = useSignal(false);
   const labels = machine.labels?.labels ?? [];
   const isAdmin = session.value?.isAdmin === true;
+  /** Undefined until it is known, and empty unless `xylem apply` manages the labels. */
+  const owner = useSignal<string | undefined>(undefined);
+  useEffect(() => {
+    owner.value = undefined;
+    if (!isAdmin) return;
+    fetchOwners('Labels', machine.leaf).then(
+      (owners) => (owner.value = owners.get(machine.leaf) ?? ''),
+      () => (owner.value = ''),
+    );
+  }, [machine.leaf, isAdmin]);
   if (labels.length === 0 && !isAdmin) return null;
   return (
     <>
       <h2>Site labels</h2>
       <div class="card machine-labels">
         <p>{labels.length === 0 ? <span class="dim">This site has no labels.</span> : <LabelTags labels={labels} />}</p>
-        {isAdmin && (
+        {owner.value === '' && (
           <button type="button" aria-haspopup="dialog" onClick={() => (isEditing.value = true)}>
             Edit labels
           </button>
         )}
       </div>
+      {owner.value && <ManagedNotice owner={owner.value}>To change the labels,</ManagedNotice>}
       {isEditing.value && (
         <LabelDialog machine={machine} onChange={onChange} onClose={() => (isEditing.value = false)} />
       )}

@@ -5,6 +5,7 @@ interface FieldProps {
   readonly type?: 'password';
   readonly placeholder?: string;
   readonly autocomplete?: 'new-password';
+  readonly readOnly?: boolean;
   readonly required?: boolean;
   readonly autofocus?: boolean;
 }

@@ -16,7 +16,8 @@ export interface BrowserRpcBridgeDeps {
   readonly administer: (request: wire.AdministerRequest) => Promise<wire.AdministerResponse>;
 }
 
-const ADMIN = '/xylem.admin.v1.AdminService/';
+/** The registry decides which methods of these services the web UI may call. */
+const ADMIN = /^\/xylem\.admin\.v1\.(?:Admin|Resource)Service\//;
 
 /** Minimum interval between updates. Large responses are sent less often, to stay near 100 KB/s per browser. */
 const LIVE_MS = 1_000;
@@ -42,7 +43,7 @@ export class BrowserRpcBridge {
 
   /** Calls the method at `path` (`/package.Service/Method`). Rejects with a StatusError. */
   async call(path: string, request: Buffer, principal: UserPrincipal): Promise<Buffer> {
-    if (path.startsWith(ADMIN)) {
+    if (ADMIN.test(path)) {
       const { response } = await this.#administer({ accessToken: principal.token, method: path, request });
       return Buffer.from(response);
     }

@@ -8,6 +8,7 @@ import { bracketMatching, HighlightStyle, syntaxHighlighting } from '@codemirror
 import { lintGutter, lintKeymap, setDiagnostics } from '@codemirror/lint';
 import type { Diagnostic } from '@codemirror/lint';
 import { search, searchKeymap } from '@codemirror/search';
+import { EditorState } from '@codemirror/state';
 import { EditorView, highlightActiveLine, highlightActiveLineGutter, keymap, lineNumbers } from '@codemirror/view';
 import { tags } from '@lezer/highlight';
 
@@ -46,7 +47,8 @@ const THEME = EditorView.theme({
 export class CodeEditor {
   readonly #view: EditorView;
 
-  constructor(parent: HTMLElement, text: string, onChange: (text: string) => void) {
+  /** Without `onChange`, the text is read-only. */
+  constructor(parent: HTMLElement, text: string, onChange: ((text: string) => void) | undefined) {
     this.#view = new EditorView({
       parent,
       doc: text,
@@ -63,9 +65,10 @@ export class CodeEditor {
         keymap.of([...defaultKeymap, ...historyKeymap, ...searchKeymap, ...lintKeymap]),
         THEME,
         EditorView.lineWrapping,
+        EditorState.readOnly.of(onChange === undefined),
         EditorView.contentAttributes.of({ 'aria-label': 'Policy', tabindex: '0' }),
         EditorView.updateListener.of(({ docChanged, state }) => {
-          if (docChanged) onChange(state.doc.toString());
+          if (docChanged) onChange?.(state.doc.toString());
         }),
       ],
     });

@@ -15,7 +15,8 @@ export interface ReviewedText {
 interface PolicyEditorProps {
   readonly text: string;
   readonly context: PolicyReviewContext;
-  readonly onChange: (text: string) => void;
+  /** Undefined makes the text read-only. It is read when the editor is mounted. */
+  readonly onChange: ((text: string) => void) | undefined;
   readonly reviewed: Signal<ReviewedText | undefined>;
 }
 
@@ -32,8 +33,10 @@ export function PolicyEditor({ text, context, onChange, reviewed }: PolicyEditor
     const open = async (): Promise<void> => {
       const loaded = await import('./code-editor.ts');
       if (host.current === null) return;
-      editor.value = new loaded.CodeEditor(host.current, latest.current.text, (typed) =>
-        latest.current.onChange(typed),
+      editor.value = new loaded.CodeEditor(
+        host.current,
+        latest.current.text,
+        onChange && ((typed) => latest.current.onChange?.(typed)),
       );
     };
     open().catch(() => (policyQuery.problem.value = 'The editor could not be loaded. Reload the page.'));

@@ -5,11 +5,14 @@ import { AdminService, fetchAllPages } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { call } from '../../calls.ts';
 import { session } from '../../session.ts';
+import { fetchOwners } from '../../ui/managed.tsx';
 import { Query } from '../../ui/query.tsx';
 
 export interface LoadedPolicy {
   readonly active: admin.GetPolicyResponse;
   readonly context: PolicyReviewContext;
+  /** Set if `xylem apply` manages the policy. */
+  readonly owner: string | undefined;
   /** Sorted newest first. */
   readonly versions: readonly admin.PolicyVersion[];
 }
@@ -23,15 +26,21 @@ export interface PolicyDraft {
 export const policyQuery = new Query(fetchPolicy);
 
 export async function fetchPolicy(): Promise<LoadedPolicy> {
-  const [active, { versions }, userPages, identityPages] = await Promise.all([
+  const [active, { versions }, userPages, identityPages, owners] = await Promise.all([
     call(AdminService.getPolicy, { version: 0n }),
     call(AdminService.listPolicies, {}),
     fetchAllPages((page) => call(AdminService.listUsers, { ...page, name: '' })),
     fetchAllPages((page) => call(AdminService.listIdentities, page)),
+    fetchOwners('Policy'),
   ]);
   const users = userPages.flatMap((page) => page.users);
   const identities = identityPages.flatMap((page) => page.identities);
-  return { active: { ...active, yaml: normalizeLineEnds(active.yaml) }, versions, context: { users, identities } };
+  return {
+    active: { ...active, yaml: normalizeLineEnds(active.yaml) },
+    versions,
+    context: { users, identities },
+    owner: owners.get('policy'),
+  };
 }
 
 /** The unsaved edit, or undefined if there is none. Change it with `setPolicyDraft`. */

@@ -7,6 +7,7 @@ import { useEffect } from 'preact/hooks';
 import { call } from '../../calls.ts';
 import { loadSession } from '../../session.ts';
 import { askToConfirm } from '../../ui/confirm.tsx';
+import { ManagedNotice } from '../../ui/managed.tsx';
 import { QueryResult } from '../../ui/query.tsx';
 import { AccessCheck } from './access-check.tsx';
 import { PolicyEditor } from './editor.tsx';
@@ -33,7 +34,11 @@ export function PolicyTab() {
     <QueryResult query={policyQuery} what="the policy">
       {(policy) => (
         <div class="policy">
-          <PolicyForm policy={policy} />
+          {policy.owner === undefined ? (
+            <PolicyForm policy={policy} />
+          ) : (
+            <ManagedPolicy policy={policy} owner={policy.owner} />
+          )}
           <AccessCheck />
         </div>
       )}
@@ -63,17 +68,7 @@ function PolicyForm({ policy: { active, versions, context } }: { readonly policy
   return (
     <section aria-label="Policy editor">
       <div class="policy-toolbar">
-        <select
-          aria-label="Version"
-          onChange={({ currentTarget }) => void load(BigInt(currentTarget.value))}
-          value={String(active.version)}
-        >
-          {versions.map(({ version, setBy, setAtMs }) => (
-            <option key={version} value={String(version)}>
-              {`Version ${version}, ${setBy.replace(/^user\//, '')}, ${formatApproximateDuration(Date.now() - Number(setAtMs))} ago`}
-            </option>
-          ))}
-        </select>
+        <VersionSelect versions={versions} selected={active.version} onSelect={load} />
         <button type="button" class="quiet end" disabled={draft === undefined} onClick={discard}>
           Discard edits
         </button>
@@ -86,6 +81,45 @@ function PolicyForm({ policy: { active, versions, context } }: { readonly policy
       )}
       <PolicyEditor text={draft?.text ?? active.yaml} context={context} onChange={edit} reviewed={reviewed} />
     </section>
+  );
+}
+
+/** Shows the policy and its earlier versions without letting anyone edit them. */
+function ManagedPolicy({ policy, owner }: { readonly policy: LoadedPolicy; readonly owner: string }) {
+  const reviewed = useSignal<ReviewedText | undefined>(undefined);
+  const chosen = useSignal<admin.GetPolicyResponse | undefined>(undefined);
+  const shown = chosen.value ?? policy.active;
+  const load = (version: bigint): Promise<void> =>
+    policyQuery.reportErrors(async () => (chosen.value = await call(AdminService.getPolicy, { version })));
+  return (
+    <section aria-label="Policy editor">
+      <div class="policy-toolbar">
+        <VersionSelect versions={policy.versions} selected={shown.version} onSelect={load} />
+      </div>
+      <ManagedNotice owner={owner}>To change the policy,</ManagedNotice>
+      <PolicyEditor text={shown.yaml} context={policy.context} onChange={undefined} reviewed={reviewed} />
+    </section>
+  );
+}
+
+interface VersionSelectProps extends Pick<LoadedPolicy, 'versions'> {
+  readonly selected: bigint;
+  readonly onSelect: (version: bigint) => Promise<void>;
+}
+
+function VersionSelect({ versions, selected, onSelect }: VersionSelectProps) {
+  return (
+    <select
+      aria-label="Version"
+      onChange={({ currentTarget }) => void onSelect(BigInt(currentTarget.value))}
+      value={String(selected)}
+    >
+      {versions.map(({ version, setBy, setAtMs }) => (
+        <option key={version} value={String(version)}>
+          {`Version ${version}, ${setBy.replace(/^user\//, '')}, ${formatApproximateDuration(Date.now() - Number(setAtMs))} ago`}
+        </option>
+      ))}
+    </select>
   );
 }
 
