@@ -25,7 +25,11 @@ const PERMISSION_DENIED = 7;
 const UNIMPLEMENTED = 12;
 
 /** Connects to a registry as an administrator, calls `run`, and closes the connection. Rejects with a CommandError. */
-export async function withRegistry<T>(flags: AdminFlags, run: (registry: Registry) => Promise<T>): Promise<T> {
+export async function withRegistry<T>(
+  flags: AdminFlags,
+  run: (registry: Registry) => Promise<T>,
+  maxMessageBytes = MAX_ANSWER_BYTES,
+): Promise<T> {
   const deadlineMs = parseTimeout(flags);
   const route = openAdminRoute(flags);
   const { address, proxy, tls, serverName } = route;
@@ -36,7 +40,7 @@ export async function withRegistry<T>(flags: AdminFlags, run: (registry: Registr
     tls,
     serverName,
     timeoutMs: deadlineMs,
-    maxMessageBytes: MAX_ANSWER_BYTES,
+    maxMessageBytes,
   });
   try {
     await withProgress('connecting to a registry', channel.connect());

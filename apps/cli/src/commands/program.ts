@@ -32,6 +32,7 @@ import { addPolicyCommand } from './admin/policy.ts';
 import { addProxyCommand } from './connect/proxy.ts';
 import { addPublishCommand } from './connect/publish.ts';
 import { addReadyCommand } from './host/ready.ts';
+import { addResourceCommands } from './resources/commands.ts';
 import { addRestoreCommand } from './host/restore.ts';
 import { addServerCommand } from './host/server.ts';
 import { addServiceAccountsCommand } from './admin/service-accounts.ts';
@@ -102,6 +103,9 @@ const GROUPS = new Map([
       'api-keys',
       'workload-rules',
       'policy',
+      'apply',
+      'diff',
+      'export',
       'identities',
       'ca',
       'backup',
@@ -146,6 +150,7 @@ const COMMANDS: readonly ((program: Command, terminal: Terminal) => void)[] = [
   addProxyCommand,
   addPublishCommand,
   addReadyCommand,
+  addResourceCommands,
   addRestoreCommand,
   addServerCommand,
   addServiceAccountsCommand,

@@ -1,0 +1,145 @@
+import { escapeUnprintable } from '@xylem/base';
+import { ResourceService } from '@xylem/wire/admin';
+import type { resources } from '@xylem/wire/admin';
+import { Option } from 'commander';
+import type { Command } from 'commander';
+import { withRegistry } from '../../client/admin-client.ts';
+import type { Registry } from '../../client/admin-client.ts';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { JSON_OPTION, formatJsonOutput } from '../../terminal/json.ts';
+import type { JsonFlag } from '../../terminal/json.ts';
+import type { Terminal } from '../../terminal/terminal.ts';
+import { adminFlags, withAdminOptions } from '../options.ts';
+import { readResourceFiles, writeResourceFiles } from './files.ts';
+import { describePlan, formatCounts, formatLines, formatPlan, formatProblem, hasDifferences } from './format-plan.ts';
+
+interface DesiredFlags extends JsonFlag {
+  readonly owner?: string;
+  readonly prune?: boolean;
+  readonly release?: boolean;
+  readonly takeOver?: boolean;
+  readonly expect?: string;
+}
+
+/** A run with thousands of users takes longer, and has larger messages, than any other administrative call. */
+const DEFAULT_DEADLINE_MS = 600_000;
+const MAX_MESSAGE_BYTES = 16 * 1024 * 1024;
+/** Terminal control and bidirectional override characters. */
+const ACTING = /[^\P{Cc}\n\t]|[\u2028\u2029\u202a-\u202e\u2066-\u2069]/gu;
+
+const EXAMPLE = `
+Examples:
+  xylem export --out access/     write the current resources to files
+  xylem diff access/             show what would change, and who gains and loses access
+  xylem apply access/ --prune    apply the files, and remove what was deleted from them
+
+See docs/operate/configuration-as-code.md for the format.`;
+
+/** Registers `xylem apply`, `xylem diff` and `xylem export`. */
+export function addResourceCommands(program: Command, terminal: Terminal): void {
+  withDesiredOptions(program.command('apply <path...>'))
+    .description('apply the policy, users and other resources in files or directories, all or nothing')
+    .option('--expect <revision>', 'fail if the resources have changed since xylem diff printed this revision')
+    .action((paths: string[], flags: DesiredFlags, self: Command) => apply(terminal, paths, flags, self));
+  withDesiredOptions(program.command('diff <path...>'))
+    .description('show what xylem apply would change; exits with 1 if the files differ')
+    .action((paths: string[], flags: DesiredFlags, self: Command) => diff(terminal, paths, flags, self));
+  withAdminOptions(program.command('export'))
+    .description('print the policy, users and other resources as YAML for xylem apply, without secrets')
+    .option('--out <directory>', 'write one file for each kind into a new or empty directory')
+    .option('--owner <name>', 'export only the resources of this owner')
+    .addHelpText('after', EXAMPLE)
+    .action(async ({ out, owner = '' }: { out?: string; owner?: string }, self: Command) => {
+      const { files } = await call(self, ({ channel, deadlineMs }) =>
+        channel.unary(ResourceService.exportResources, { owner }, deadlineMs),
+      );
+      if (files.length === 0) terminal.note('there are no resources to export\n');
+      else if (out === undefined) terminal.out(escapeForTerminal(files.map(({ text }) => text).join('')));
+      else {
+        writeResourceFiles(out, files);
+        terminal.out(formatLines([`wrote ${files.map(({ path }) => path).join(', ')} to ${out}`]));
+      }
+    });
+}
+
+function withDesiredOptions(command: Command): Command {
+  return withAdminOptions(command)
+    .option('--owner <name>', 'who manages these resources, such as a repository (default: "default")')
+    .addOption(new Option('--prune', "remove the owner's resources that are not in the files").conflicts('release'))
+    .option('--release', "stop managing the owner's resources that are not in the files, and keep them")
+    .option('--take-over', 'accept resources that belong to another owner')
+    .option(...JSON_OPTION)
+    .addHelpText('after', EXAMPLE);
+}
+
+async function diff(terminal: Terminal, paths: string[], flags: DesiredFlags, command: Command): Promise<void> {
+  const request = { desired: readDesired(paths, flags) };
+  const response = await call(command, ({ channel, deadlineMs }) =>
+    channel.unary(ResourceService.diffResources, request, deadlineMs),
+  );
+  const plan = requirePlan(response);
+  if (flags.json === true) terminal.out(formatJsonOutput(describePlan(plan)));
+  rejectProblems(plan);
+  if (hasDifferences(plan)) process.exitCode = STATUS.failed;
+  if (flags.json === true) return;
+  const summary = formatLines([`${formatCounts(plan, false)} (revision ${plan.revision})`]);
+  if (hasDifferences(plan)) terminal.out(formatPlan(plan) + summary);
+  else if (plan.changes.length > 0) terminal.note(`only owners differ: ${summary}`);
+  printWarnings(terminal, plan.warnings);
+}
+
+async function apply(terminal: Terminal, paths: string[], flags: DesiredFlags, command: Command): Promise<void> {
+  // An unset shell variable must not turn the check off.
+  if (flags.expect === '') throw new CommandError(STATUS.usage, '--expect is empty; see the revision in: xylem diff');
+  const request = { desired: readDesired(paths, flags), expectedRevision: flags.expect ?? '' };
+  const response = await call(command, ({ channel, deadlineMs }) =>
+    channel.unary(ResourceService.applyResources, request, deadlineMs),
+  );
+  const plan = requirePlan(response);
+  const { accepted, finished, skipped } = response;
+  if (flags.json === true) terminal.out(formatJsonOutput({ ...describePlan(plan), accepted, finished, skipped }));
+  rejectProblems(plan);
+  if (flags.json !== true) {
+    const summary = plan.changes.length === 0 ? 'nothing to change' : formatCounts(plan, finished);
+    terminal.out(`${formatPlan(plan)}${summary}\n`);
+    printWarnings(terminal, [...plan.warnings, ...skipped]);
+  }
+  if (!finished) {
+    const problem = 'the changes were accepted, but writing them was interrupted; the registries will finish it';
+    throw new CommandError(STATUS.temporary, `${problem}; check with: xylem diff`);
+  }
+  if (skipped.length > 0)
+    throw new CommandError(STATUS.temporary, 'other commands changed some resources meanwhile; run xylem apply again');
+}
+
+function readDesired(paths: readonly string[], flags: DesiredFlags): resources.DesiredResources {
+  const { owner = '', prune = false, release = false, takeOver = false } = flags;
+  if (flags.owner === '') throw new CommandError(STATUS.usage, '--owner is empty; give a name, or omit the option');
+  return { files: readResourceFiles(paths), owner, prune, release, takeOver };
+}
+
+function call<Response>(command: Command, run: (registry: Registry) => Promise<Response>): Promise<Response> {
+  const flags = adminFlags(command);
+  const deadline = flags.timeoutMs === undefined && { deadlineMs: DEFAULT_DEADLINE_MS };
+  return withRegistry(flags, (registry) => run({ ...registry, ...deadline }), MAX_MESSAGE_BYTES);
+}
+
+function requirePlan({ plan }: Pick<resources.DiffResourcesResponse, 'plan'>): resources.ResourcePlan {
+  if (plan === undefined) throw new CommandError(STATUS.protocol, "the registry's response has no plan");
+  return plan;
+}
+
+function rejectProblems({ problems }: resources.ResourcePlan): void {
+  if (problems.length === 0) return;
+  const lines = ['the files are not valid, so nothing was changed', ...problems.map(formatProblem)];
+  throw new CommandError(STATUS.usage, lines.join('\n  '));
+}
+
+function printWarnings(terminal: Terminal, warnings: readonly string[]): void {
+  if (warnings.length > 0) terminal.note(formatLines(warnings.map((warning) => `warning: ${warning}`)));
+}
+
+/** Output that is redirected to a file stays exact. */
+function escapeForTerminal(text: string): string {
+  return process.stdout.isTTY ? text.replaceAll(ACTING, escapeUnprintable) : text;
+}

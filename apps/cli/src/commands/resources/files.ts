@@ -1,0 +1,60 @@
+/** Reads and writes the files of `xylem apply`, `diff` and `export`. The registry parses them. */
+import { mkdirSync, readdirSync, realpathSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { errorMessage } from '@xylem/base';
+import { expandHome } from '@xylem/pki';
+import type { resources } from '@xylem/wire/admin';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { readInputFile } from '../../terminal/text-file.ts';
+
+/** Leaves room for the rest of a request, which may have 16 MiB. */
+const MAX_BYTES = 15_000_000;
+const RESOURCE_FILE = /\.(?:ya?ml|json)$/i;
+
+/** Reads files, directories with their subdirectories, and `-` for standard input. Throws a CommandError. */
+export function readResourceFiles(paths: readonly string[]): resources.ResourceFile[] {
+  const seen = new Set<string>();
+  let bytes = 0;
+  return [...new Set(paths)]
+    .flatMap((path) => (path === '-' ? path : listFiles(expandHome(path), seen)))
+    .map((path) => {
+      const text = readInputFile(path, MAX_BYTES);
+      bytes += Buffer.byteLength(text);
+      if (bytes <= MAX_BYTES) return { path: path === '-' ? '(standard input)' : path, text };
+      throw new CommandError(STATUS.usage, 'the files are larger than 15 MB; divide them among several owners');
+    });
+}
+
+/** Anything that cannot be read is an error, because `--prune` would remove the resources that it declares. */
+function listFiles(path: string, seen: Set<string>): string[] {
+  let names: readonly string[];
+  try {
+    const stats = statSync(path);
+    // A pipe has no real path.
+    const real = stats.isDirectory() || stats.isFile() ? realpathSync(path) : path;
+    if (seen.has(real)) return [];
+    seen.add(real);
+    if (!stats.isDirectory()) return [path];
+    names = readdirSync(path)
+      .filter((name) => !name.startsWith('.') && (RESOURCE_FILE.test(name) || statSync(join(path, name)).isDirectory()))
+      .sort();
+  } catch (error) {
+    throw new CommandError(STATUS.usage, `cannot read ${path}: ${errorMessage(error)}`, { cause: error });
+  }
+  return names.flatMap((name) => listFiles(join(path, name), seen));
+}
+
+/** Writes files into a directory that has no resource files yet. Throws a CommandError. */
+export function writeResourceFiles(directory: string, files: readonly resources.ResourceFile[]): void {
+  if (files.some(({ path }) => !/^[a-z-]+\.yaml$/.test(path)))
+    throw new CommandError(STATUS.protocol, 'the registry sent an invalid file name');
+  const target = expandHome(directory);
+  try {
+    mkdirSync(target, { recursive: true });
+    const [existing] = listFiles(target, new Set());
+    if (existing !== undefined) throw new Error(`it already contains ${existing}; choose an empty directory`);
+    for (const { path, text } of files) writeFileSync(join(target, path), text, { flag: 'wx' });
+  } catch (error) {
+    throw new CommandError(STATUS.usage, `cannot export to ${directory}: ${errorMessage(error)}`, { cause: error });
+  }
+}
