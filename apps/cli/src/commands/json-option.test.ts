@@ -12,7 +12,8 @@ const WITHOUT_JSON = {
   'is a dialogue on the terminal': ['mfa add'],
   'runs a service': ['server', 'registry', 'root-proxy', 'leaf-agent', 'tokens kubernetes'],
   "relays another program's data": ['ssh', 'scp', 'connect'],
-  'prints help, or text for another program to load': ['help', 'completion', 'ssh-config'],
+  'prints help, or text for another program to load': ['help', 'completion', 'ssh-config', 'export'],
+  'always prints JSON': ['api'],
   'only confirms a change, or reports through its exit status': [
     'ca rollback',
     'ca rotate',
