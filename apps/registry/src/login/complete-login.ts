@@ -1,7 +1,7 @@
 import { buildEnrolmentResponse } from '../ca/enrolment-response.ts';
-import { hashAccessToken } from '../mfa/mfa-sessions.ts';
 import type { LoginRecord } from './login-records.ts';
 import type { LoginService, UserLoginResult } from './logins.ts';
+import { hashSecret } from '../store/secrets.ts';
 
 const MS_PER_SECOND = 1_000;
 
@@ -20,7 +20,7 @@ export async function completeLogin(
   await logins.loginStore.add(user, { ...from, ...approver, notAfterMs, issuedAtMs, root: certificate.root, trust });
   // If the OpenID provider reports a second factor but no `auth_time`, the verification time is recorded as 0.
   if (mfaAtMs !== undefined)
-    await logins.mfa.sessions.record(hashAccessToken(accessToken.token.reveal()), mfaAtMs, notAfterMs);
+    await logins.mfa.sessions.record(hashSecret(accessToken.token.reveal()), mfaAtMs, notAfterMs);
   return {
     ...buildEnrolmentResponse(enrolled, domain),
     ...(mfaAtMs !== undefined &&

@@ -37,7 +37,3 @@ export class MfaSessionStore {
     return this.#times.peek(hashSecret(accessToken)) ?? 0;
   }
 }
-
-export function hashAccessToken(accessToken: string): string {
-  return hashSecret(accessToken);
-}

@@ -22,6 +22,7 @@ export function jsonDecoder<Record>(schema: z.ZodType<Record>): RecordDecoder<Re
     try {
       return schema.safeParse(JSON.parse(text)).data;
     } catch {
+      // Invalid JSON throws, and so may a schema's transform.
       return undefined;
     }
   };
