@@ -16,7 +16,12 @@ export async function connectScim(t: TestContext, at: Pick<BenchRegistry, 'regis
   const token = given ?? (await at.call(ScimService.addScimToken, { name: 'okta' })).secret;
   const issued = await registry.authority.keyring.issuer.issue({ kind: 'proxy', proxy: 'p1' }, 3_600_000);
   const tls = memoryTlsSource({ ca: registry.authority.tls.current().ca, cert: issued.cert, key: issued.key.reveal() });
-  const channel = new GrpcChannel({ address: `127.0.0.1:${registry.port}`, tls, serverName: `registry.${DOMAIN}` });
+  const channel = new GrpcChannel({
+    address: `127.0.0.1:${registry.port}`,
+    tls,
+    serverName: `registry.${DOMAIN}`,
+    maxMessageBytes: 16 * 1_024 * 1_024,
+  });
   t.after(() => channel.close());
   /** Returns the response's body, with the HTTP status as `code`. A string body is sent as it is. */
   const send = async (method: string, url: string, content: unknown = '') => {
