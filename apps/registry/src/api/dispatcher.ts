@@ -112,6 +112,10 @@ export class Dispatcher implements Relay {
     return this.answer({ method, path, address, origin: undefined, isRelayed, body: async () => parseJson(body) });
   }
 
+  servesEnrolment(path: string): boolean {
+    return this.#findEnrolment(path).length > 0;
+  }
+
   /** Handles a request to the enrolment API. Invalid input produces an error response, never a rejection. */
   async answer(request: EnrolmentRequest): Promise<EnrolmentResponse> {
     const routes = this.#findEnrolment(request.path);

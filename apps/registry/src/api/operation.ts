@@ -67,7 +67,7 @@ export interface EnrolmentResponse {
 }
 
 interface UnaryDeclaration<Request, Response>
-  extends Permission<Role, Request>, Partial<Pick<JsonRoute, 'route' | 'creates'>> {
+  extends Permission<Role, Request>, Partial<Pick<JsonRoute, 'route' | 'creates' | 'problemsIn'>> {
   /** A field of the response. If it is false, the JSON API answers 404. */
   readonly foundIf?: keyof Response & string;
   /** Replaces the usual limit per caller. */

@@ -25,6 +25,7 @@ export const POLICY_OPERATIONS: readonly Operation[] = [
   }),
   operation(AdminService.setPolicy, {
     route: 'PUT /v1/policy',
+    problemsIn: 'problems',
     caller: 'admin',
     viaRootProxy: 'recent-login',
     // Parsing a policy blocks the event loop for up to 250 ms.

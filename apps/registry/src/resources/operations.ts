@@ -18,12 +18,14 @@ export const RESOURCE_OPERATIONS: readonly Operation[] = [
   }),
   operation(ResourceService.diffResources, {
     route: 'POST /v1/resources/diff',
+    problemsIn: 'plan.problems',
     caller: 'auditor',
     viaRootProxy: 'never',
     handle: async ({ desired = NOTHING }, { resources, actor }) => ({ plan: await resources.diff(desired, actor) }),
   }),
   operation(ResourceService.applyResources, {
     route: 'POST /v1/resources/apply',
+    problemsIn: 'plan.problems',
     caller: 'admin',
     viaRootProxy: 'never',
     handle: ({ desired = NOTHING, expectedRevision }, { resources, actor }) =>

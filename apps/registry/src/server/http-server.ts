@@ -67,7 +67,8 @@ export class RegistryHttpServer {
   async #answer(request: IncomingMessage, response: ServerResponse): Promise<JsonAnswer> {
     const { method = '', url = '', socket } = request;
     const { peer = 'the connection has closed', origin } = this.#clients.get(socket) ?? {};
-    if (origin === undefined || this.#gateway.serves(url))
+    const isEnrolment = typeof peer === 'string' ? !this.#gateway.serves(url) : this.#dispatcher.servesEnrolment(url);
+    if (origin === undefined || !isEnrolment)
       return this.#gateway.answer(
         toJsonRequest(request, () => readApiBody(request, response)),
         (path) => {

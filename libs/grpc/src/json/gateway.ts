@@ -63,8 +63,12 @@ export class JsonGateway {
       const { input, output } = findMethod(route.path);
       const query = new URLSearchParams(request.url.slice(path.length));
       const response = decodeResponse(output, await call(encodeRequest(input, { path: values, query, body })));
-      if (route.foundIf !== undefined && Reflect.get(Object(response), route.foundIf) === false)
-        throw new JsonApiError('not-found', `${path} does not exist`);
+      if (readField(response, route.foundIf) === false) throw new JsonApiError('not-found', `${path} does not exist`);
+      const problems = readField(response, route.problemsIn);
+      if (Array.isArray(problems) && problems.length > 0) {
+        const error = 'the document has errors, which are listed under problems; nothing was changed';
+        return { status: 400, headers: {}, text: JSON.stringify({ code: 'invalid', error, problems }) };
+      }
       return { status: route.creates === true ? 201 : 200, headers: {}, text: JSON.stringify(response) };
     } catch (error) {
       const known = toJsonApiError(error);
@@ -85,6 +89,11 @@ export class JsonGateway {
     const allow = matches.map(({ verb }) => verb).join(', ');
     throw new JsonApiError('method-not-allowed', `method not allowed; use ${allow}`, { allow });
   }
+}
+
+/** @param path Field names separated by dots. */
+function readField(message: unknown, path: string | undefined): unknown {
+  return path?.split('.').reduce<unknown>((at, name) => Reflect.get(Object(at), name), message);
 }
 
 /** Adapts a request of Node's HTTP server. `read` reads the body, within the server's limits. */

@@ -11,6 +11,8 @@ export interface JsonRoute {
   readonly creates?: boolean | undefined;
   /** A boolean field of the response. If it is false, the answer is 404. */
   readonly foundIf?: string | undefined;
+  /** A list in the response, such as `plan.problems`. If it has entries, the answer is 400 and contains them. */
+  readonly problemsIn?: string | undefined;
 }
 
 export interface ParsedRoute {

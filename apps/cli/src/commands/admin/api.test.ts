@@ -133,6 +133,7 @@ describe('the JSON API', { timeout: 170_000 }, () => {
       [400, '/v1/users/%ff', [], /percent-encoded/],
       [409, '/v1/users', json('{"name": "bob"}'), /already exists/],
       [409, '/v1/policy', ['-X', 'PUT', ...json('{"yaml": "rules: []", "expectedVersion": 99}')], /version/],
+      [400, '/v1/policy', ['-X', 'PUT', ...json('{"yaml": "rulez: []"}')], /listed under problems/],
       [415, '/v1/users', ['-d', 'name=x'], /Content-Type/],
       [405, '/v1/users', ['-X', 'PUT'], /use POST, GET/],
       [404, '/v1/nothing', [], /not found/],
@@ -140,6 +141,7 @@ describe('the JSON API', { timeout: 170_000 }, () => {
       const answer = await curl('alice', path, ...args);
       assert.equal(answer.status, status, JSON.stringify([path, args, answer]));
       assert.match(answer.body.error, error);
+      assert.notEqual(answer.body.code, 'unknown');
     }
   });
 

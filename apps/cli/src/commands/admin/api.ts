@@ -62,7 +62,7 @@ async function fetchAnswer(request: ApiRequest, command: Command, terminal: Term
     throw new CommandError(STATUS.protocol, `the response is not a JSON object (HTTP ${status})`);
   if (status < 300) return answer;
   terminal.out(formatJsonOutput(answer));
-  const hint = answer['code'] === 'unknown' ? '; check the path, and that the registry runs release 0.4 or later' : '';
+  const hint = answer['code'] === 'unknown' ? '; the JSON API needs a registry of release 0.4 or later' : '';
   const message = `${escapeUnprintable(String(answer['error']))}${hint} (HTTP ${status})`;
   throw new CommandError(EXIT_STATUS[status] ?? STATUS.failed, message);
 }
