@@ -192,6 +192,7 @@ test('an agent follows the Docker containers that opt in', LONG, async (t) => {
   await expectLog('host', EVENT.serviceDiscoverySkipped, /container portless.*xylem\.ports/);
 
   await docker('stop', 'db');
+  await expectNodes('host', 'fixed', 'shop-web-1');
   await docker('rename', 'shop_web_1', 'web');
   await expectNodes('host', 'fixed', 'web');
   await stopEngine();

@@ -1,6 +1,7 @@
 /** Follows the running Docker containers that have the label `xylem.expose=true`. It only reads from the engine. */
 import { get } from 'node:http';
 import type { IncomingMessage } from 'node:http';
+import { setTimeout as delay } from 'node:timers/promises';
 import { udpPort } from '@xylem/base';
 import * as z from 'zod';
 import { readJsonLines, readJsonResponse } from '../kubernetes/json-response.ts';
@@ -13,6 +14,11 @@ const REQUEST_TIMEOUT_MS = 30_000;
 /** The event stream has no heartbeat, so it is replaced after this time in case the engine has stopped responding. */
 const EVENTS_MS = 300_000;
 const EVENTS = { type: ['container', 'network'], event: ['start', 'die', 'rename', 'connect', 'disconnect'] };
+/**
+ * The engine sends an event before its list shows the change, and a stopped container can stay listed for a while.
+ * After the last event, the list is therefore read again after each of these pauses.
+ */
+const RELIST_MS = [100, 400, 1_500, 5_000, 15_000];
 
 const endpoint = z.object({ IPAddress: z.string().nullish(), GlobalIPv6Address: z.string().nullish() });
 const containerList = z.array(
@@ -48,12 +54,25 @@ export async function followDockerContainers(
   events.on('error', () => undefined);
   try {
     await list();
-    for await (const _ of readJsonLines(events)) await list();
+    for await (const _ of withRepeats(readJsonLines(events))) await list();
     throw new Error('the Docker engine closed the event stream');
   } catch (error) {
     if (!expired.aborted) throw error;
   } finally {
     events.destroy();
+  }
+}
+
+/** Yields for each event, and after each pause of RELIST_MS in which no event arrived. */
+async function* withRepeats(events: AsyncIterator<unknown>): AsyncGenerator<void> {
+  for (;;) {
+    const next = events.next();
+    for (const pauseMs of RELIST_MS) {
+      if ((await Promise.race([next, delay(pauseMs, 'quiet', { ref: false })])) !== 'quiet') break;
+      yield;
+    }
+    if ((await next).done === true) return;
+    yield;
   }
 }
 
