@@ -24,6 +24,8 @@ interface GuardedMethod {
   readonly rateLimit?: RateLimits;
 }
 
+type Caller = Pick<CallContext, 'actor' | 'callerName' | 'issuedAtMs'>;
+
 /** Rate limit per user, high enough for a script that makes sequential requests. */
 const USUAL_LIMITS: RateLimits = { perSecond: 200, burst: 5_000 };
 const MAX_USERS = 1_000;
@@ -45,8 +47,15 @@ export class RegistryAuthorizer {
     this.#deps = deps;
   }
 
-  /** Identifies the caller. Throws a RegistryRequestError with the code `denied` or `too-many`. */
-  authorize(method: GuardedMethod, peer: StreamPeer): Pick<CallContext, 'actor' | 'callerName' | 'issuedAtMs'> {
+  /** Like `identify`, but also counts the call against the caller's rate limit, and may fail with `too-many`. */
+  authorize(method: GuardedMethod, peer: StreamPeer): Caller {
+    const caller = this.identify(method, peer);
+    if (method.caller !== 'root-proxy') this.#throttle(method, caller.actor);
+    return caller;
+  }
+
+  /** Returns the caller if it may call the method. Otherwise throws a RegistryRequestError with the code `denied`. */
+  identify(method: GuardedMethod, peer: StreamPeer): Caller {
     const { domain, callers, audit } = this.#deps;
     const { path, caller: role } = method;
     const identity = parseIdentity(peer.uris, domain);
@@ -66,7 +75,6 @@ export class RegistryAuthorizer {
     if (refusal !== undefined) throw deny(refusal, callers.isDeactivated(actor) ? 'deactivated' : 'revoked');
     const callerName = this.#findName(identity, role);
     if (callerName === undefined) throw deny(REQUIREMENTS[role]);
-    if (role !== 'root-proxy') this.#throttle(method, actor);
     return { actor, callerName, issuedAtMs };
   }
 

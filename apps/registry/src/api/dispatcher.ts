@@ -76,7 +76,12 @@ export class Dispatcher implements Relay {
     try {
       const operation = this.#findUnary(path);
       const context = this.#authorize(operation, peer);
-      return (request) => withStatusErrors(() => operation.prepare(request).run(context));
+      return (request) =>
+        withStatusErrors(() => {
+          // An HTTP client can hold its body back for minutes, and may have lost its access meanwhile.
+          this.#authorizer.identify(operation, peer);
+          return operation.prepare(request).run(context);
+        });
     } catch (error) {
       throw toStatusError(error);
     }

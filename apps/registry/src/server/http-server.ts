@@ -72,8 +72,11 @@ export class RegistryHttpServer {
       return this.#gateway.answer(
         toJsonRequest(request, () => readApiBody(request, response)),
         (path) => {
-          if (typeof peer !== 'string') return this.#dispatcher.open(path, peer);
-          throw new JsonApiError('unauthenticated', `${peer}; present the client certificate that xylem login saves`);
+          const call = this.#dispatcher.open(path, requireCertificate(peer));
+          return (bytes) => {
+            requireCertificate(peer);
+            return call(bytes);
+          };
         },
       );
     const body = (maxBytes: number): Promise<unknown> => readJson(request, maxBytes);
@@ -81,6 +84,15 @@ export class RegistryHttpServer {
     const { status, retryAfter, text } = await this.#dispatcher.answer({ method, path: url, ...from, body });
     return { status, text, headers: retryAfter === undefined ? {} : { 'retry-after': String(retryAfter) } };
   }
+}
+
+/** The handshake checked the certificate, but a request may arrive minutes later. */
+function requireCertificate(peer: HttpClient['peer']): StreamPeer {
+  if (typeof peer === 'string')
+    throw new JsonApiError('unauthenticated', `${peer}; present the client certificate that xylem login saves`);
+  if ((peer.notAfterMs ?? Infinity) < Date.now())
+    throw new JsonApiError('unauthenticated', 'the client certificate has expired; run: xylem login');
+  return peer;
 }
 
 /** Reads the body for an authorized caller. The connection's deadline applies. */

@@ -57,7 +57,11 @@ export class JsonGateway {
       const { route, values } = this.#find(request.method, path);
       where = route.route;
       const call = await authorize(route.path);
-      const body = parseRoute(route.route).hasBody ? await request.body() : undefined;
+      const sent = await request.body();
+      const body = parseRoute(route.route).hasBody ? sent : undefined;
+      // A body may be meant to narrow a deletion, so it is never ignored.
+      if (body === undefined && sent.length > 0)
+        throw new JsonApiError('invalid', `${request.method} takes no body; send the fields as query parameters`);
       // Imported lazily, because the descriptors are large and many processes never see a JSON request.
       const { decodeResponse, encodeRequest, findMethod } = await import('./transcoding.ts');
       const { input, output } = findMethod(route.path);

@@ -1,0 +1,89 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { request as httpRequest } from 'node:http';
+import type { ClientRequest, IncomingMessage } from 'node:http';
+import { createServer } from 'node:net';
+import { describe, it } from 'node:test';
+import type { TestContext } from 'node:test';
+import { bindServer } from '@xylem/net';
+import { AdminService } from '@xylem/wire/admin';
+import { Dispatcher } from '../api/dispatcher.ts';
+import { operation } from '../api/operation.ts';
+import { RegistryHttpServer } from './http-server.ts';
+
+/** Serves two routes to an administrator, whose standing the test can change through `state`. */
+async function serve(t: TestContext) {
+  const state = { isAdmin: true, refusal: undefined as string | undefined, notAfterMs: Infinity, calls: 0 };
+  const declared = {
+    caller: 'admin',
+    viaRootProxy: 'never',
+    handle: () => ({ removed: ++state.calls > 0, warnings: [] }),
+  } as const;
+  const operations = [
+    operation(AdminService.removeUser, { ...declared, route: 'POST /v1/things' }),
+    operation(AdminService.removeToken, { ...declared, route: 'DELETE /v1/things' }),
+  ];
+  const services = {
+    settings: {},
+    domain: 'xylem.internal',
+    access: { activePolicy: { isAdmin: () => state.isAdmin } },
+    callers: { refusal: () => state.refusal, isDeactivated: () => false },
+    audit: { record: () => undefined },
+  };
+  const onError = (_where: string, cause: unknown): void => assert.ifError(cause);
+  const dispatcher = new Dispatcher(operations, services as never, { onError, onAnswer: () => undefined });
+  const http = new RegistryHttpServer(dispatcher, onError);
+  const peer = {
+    address: '127.0.0.1:1',
+    uris: ['spiffe://xylem.internal/user/ada'],
+    notBeforeMs: 0,
+    get notAfterMs() {
+      return state.notAfterMs;
+    },
+    certificate: undefined,
+    onEnding: () => () => undefined,
+  };
+  const server = createServer((socket) => http.serve(socket, { peer }));
+  const port = await bindServer(server, '127.0.0.1:0', 'listen', (detail) => assert.fail(detail));
+  t.after(() => {
+    http.close();
+    server.close();
+  });
+  const start = (method: string, headers: Readonly<Record<string, string>> = {}): ClientRequest =>
+    httpRequest({
+      host: '127.0.0.1',
+      port,
+      method,
+      path: '/v1/things',
+      headers: { 'content-type': 'application/json', ...headers },
+    });
+  return { state, start };
+}
+
+async function finish(request: ClientRequest, body: string): Promise<number | undefined> {
+  const [response] = (await once(request.end(body), 'response')) as [IncomingMessage];
+  return response.resume().statusCode;
+}
+
+describe('the JSON API of a registry', { timeout: 60_000 }, () => {
+  for (const [what, change, status] of [
+    ['is still an administrator', {}, 200],
+    ['is no longer an administrator', { isAdmin: false }, 403],
+    ['was revoked', { refusal: 'its certificate was revoked' }, 401],
+    ['has an expired certificate', { notAfterMs: 1 }, 401],
+  ] as const) {
+    it(`answers ${status} to a caller who ${what} when the body arrives`, async (t) => {
+      const { state, start } = await serve(t);
+      const request = start('POST', { expect: '100-continue' });
+      await once(request, 'continue');
+      Object.assign(state, change);
+      assert.deepEqual([await finish(request, '{}'), state.calls], [status, status === 200 ? 1 : 0]);
+    });
+  }
+
+  it('refuses a body that would be ignored, because it may be meant to narrow a deletion', async (t) => {
+    const { state, start } = await serve(t);
+    assert.deepEqual([await finish(start('DELETE', { 'content-length': '2' }), '{}'), state.calls], [400, 0]);
+    assert.deepEqual([await finish(start('DELETE'), ''), state.calls], [200, 1]);
+  });
+});
