@@ -433,3 +433,13 @@ it("A112: a removed service account's workload rules do not log in to a new acco
     ['pods'],
   );
 });
+
+it('lists the API keys of all accounts oldest first', async (t) => {
+  const { call } = await startRegistries(t);
+  await call(WorkloadService.addServiceAccount, { name: 'backup', groups: [] });
+  const accounts = ['ci', 'backup', 'ci'];
+  for (const account of accounts) await call(WorkloadService.addApiKey, { account, ttlSeconds: 0 });
+  const { keys } = await call(WorkloadService.listApiKeys, { account: '' });
+  const times = keys.map(({ createdAtMs }) => Number(createdAtMs));
+  assert.deepEqual([times.length, times], [accounts.length, times.toSorted((a, b) => a - b)]);
+});

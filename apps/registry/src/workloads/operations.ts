@@ -85,11 +85,7 @@ export const WORKLOAD_OPERATIONS: readonly Operation[] = [
     needsBuiltInCa: true,
     handle: async (request, { access }) => {
       const all = await access.serviceAccounts.listKeys(normalizeAccount(request.account));
-      const { records, nextPageToken } = selectPage(
-        all,
-        ({ account, createdAtMs, id }) => `${account} ${createdAtMs} ${id}`,
-        request,
-      );
+      const { records, nextPageToken } = selectPage(all, ({ createdAtMs, id }) => `${createdAtMs} ${id}`, request);
       return { keys: records.map(keyToWire), nextPageToken };
     },
   }),
