@@ -1,4 +1,4 @@
-/** The paging fields that every list request of AdminService has. */
+/** The paging fields that every list request has. */
 interface PageRequest {
   readonly pageSize: number;
   readonly pageToken: string;

@@ -15,7 +15,7 @@ import type { RegistryServices } from './services.ts';
 
 /**
  * Who may call a gRPC method, judged by the client certificate. `auditor` includes administrators, and `admin` includes
- * the registry's local administrator, who is no `user`. An `auditor` operation must change nothing.
+ * the registry's local administrator, who is not a `user`. An `auditor` operation must change nothing.
  */
 export type Role = 'user' | 'auditor' | 'admin' | 'local-admin' | 'root-proxy';
 

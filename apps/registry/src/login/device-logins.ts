@@ -52,7 +52,7 @@ const LOG_IN_AGAIN = 'run xylem login again';
  * certificate request. This class only delivers the resulting certificate, and never signs one. An access token alone
  * therefore cannot approve a device, so a root proxy cannot turn the sessions that it holds into new logins.
  *
- * Methods reject like `EnrolmentRoute.handle`.
+ * Methods reject with a RegistryRequestError or a StoreDownError.
  */
 export class DeviceLoginService {
   readonly #deps: DeviceLoginDeps;

@@ -93,7 +93,11 @@ const MAX_COUNTED = 10_000;
 /** Maximum clock skew tolerated between this replica and the one that wrote a revocation. */
 const MAX_SKEW_MS = 3_000;
 
-/** Authenticates users by password, SSO, passkey or SSH key. Methods reject like `EnrolmentRoute.handle`. */
+/**
+ * Authenticates users by password, SSO, passkey or SSH key.
+ *
+ * Methods reject with a RegistryRequestError or a StoreDownError.
+ */
 export class LoginService {
   readonly #deps: LoginServiceDeps;
   readonly #rate = new RateQuota(LOGINS, MAX_COUNTED);

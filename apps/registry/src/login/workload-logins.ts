@@ -47,7 +47,11 @@ const API_KEY_LOGIN_MS = 3_600_000;
 const FAILURES = { perSecond: 2, burst: 300 } as const;
 const MAX_COUNTED = 10_000;
 
-/** Issues certificates to workloads that present an ID token or an API key. Methods reject like `EnrolmentRoute.handle`. */
+/**
+ * Issues certificates to workloads that present an ID token or an API key.
+ *
+ * Methods reject with a RegistryRequestError or a StoreDownError.
+ */
 export class WorkloadLoginService {
   readonly #deps: WorkloadLoginDeps;
   readonly #verifier = new WorkloadTokenVerifier();

@@ -61,7 +61,7 @@ const MAX_COUNTED = 10_000;
 /**
  * Challenges users for a second factor and checks their answers. A challenge is created only after a first factor was
  * verified, so an attacker without the first factor can neither guess codes nor use up a user's attempts. Methods
- * reject like `EnrolmentRoute.handle`.
+ * reject with a RegistryRequestError or a StoreDownError.
  */
 export class MfaService {
   readonly sessions: MfaSessionStore;

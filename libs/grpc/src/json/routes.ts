@@ -33,7 +33,7 @@ export function parseRoute(route: RoutePattern): ParsedRoute {
   return { verb, template, parameters, hasBody: verb !== 'GET' && verb !== 'DELETE' };
 }
 
-/** Returns the values of the route's parameters, still percent-encoded, or undefined if the path is another. */
+/** Returns the values of the route's parameters, still percent-encoded, or undefined if the path does not match. */
 export function matchRoutePath(route: RoutePattern, path: string): ReadonlyMap<string, string> | undefined {
   const [expected, actual] = [parseRoute(route).template.split('/'), path.split('/')];
   if (expected.length !== actual.length) return undefined;
