@@ -28,9 +28,9 @@ export function listRestrictingGroups({ rules, requireMfa = [] }: Policy): reado
 }
 
 /** Returns every group that the policy refers to. */
-export function listNamedGroups({ rules, admins, requireMfa = [] }: Policy): readonly string[] {
+export function listNamedGroups({ rules, admins, auditors = [], requireMfa = [] }: Policy): readonly string[] {
   const inRules = rules.flatMap(({ subjects, requestable }) => [...subjects, ...(requestable?.approvers ?? [])]);
-  return listGroups([...inRules, ...admins, ...requireMfa]);
+  return listGroups([...inRules, ...admins, ...auditors, ...requireMfa]);
 }
 
 function listGroups(subjects: readonly Subject[]): readonly string[] {
