@@ -8,7 +8,6 @@ import { followLink, screen } from './route.ts';
 import { signInError, RequestFailedError, loadSession, session, signOut } from './session.ts';
 import type { WebSession } from './session.ts';
 import { SignInScreen } from './sign-in/sign-in.tsx';
-import { SshCodeScreen } from './ssh/code.tsx';
 import { OfflineBadge } from './sites/badge.tsx';
 import { SitesScreen } from './sites/screen.tsx';
 import { tabs } from './terminals/tabs.ts';
@@ -64,6 +63,7 @@ const loadAdministration = async () => (await import('./lazy-screens.ts')).Admin
 const loadAccount = async () => (await import('./lazy-screens.ts')).AccountScreen;
 const loadApproval = async () => (await import('./lazy-screens.ts')).ApprovalScreen;
 const loadDevice = async () => (await import('./lazy-screens.ts')).DeviceScreen;
+const loadSshCode = async () => (await import('./lazy-screens.ts')).SshCodeScreen;
 const loadInvitation = async () => (await import('./lazy-screens.ts')).InvitationScreen;
 const loadAccess = async () => (await import('./lazy-screens.ts')).AccessScreen;
 const loadConnections = async () => (await import('./lazy-screens.ts')).ConnectionsScreen;
@@ -91,7 +91,7 @@ function CurrentScreen() {
     case 'audit':
       return <LazyScreen load={loadAudit} />;
     case 'ssh':
-      return <SshCodeScreen />;
+      return <LazyScreen load={loadSshCode} />;
     case 'connections':
       return <LazyScreen load={loadConnections} />;
     case 'watch':

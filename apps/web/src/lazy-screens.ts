@@ -14,3 +14,4 @@ export { FilesScreen } from './files/screen.tsx';
 export { RecordingsScreen } from './recordings/screen.tsx';
 export { DeviceScreen } from './device/screen.tsx';
 export { WatchScreen } from './terminals/watch.tsx';
+export { SshCodeScreen } from './ssh/code.tsx';
