@@ -5,7 +5,7 @@ import { AuthorityTab } from './authority.tsx';
 import { MachinesTab } from './members.tsx';
 import { PolicyTab } from './policy/tab.tsx';
 import { UsersTab } from './users.tsx';
-import { session } from '../session.ts';
+import { isAuditor } from '../ui/managed.tsx';
 
 const PARTS: readonly (readonly [part: string, name: string, Part: ComponentType])[] = [
   ['users', 'Users', UsersTab],
@@ -29,9 +29,7 @@ export function AdministrationScreen() {
           </li>
         ))}
       </ul>
-      {session.value?.isAdmin === false && session.value.mayAudit === true && (
-        <p class="remark">You are an auditor: you can read everything here, and change nothing.</p>
-      )}
+      {isAuditor() && <p class="remark">You are an auditor: you can read everything here, and change nothing.</p>}
       <Part />
     </Screen>
   );

@@ -9,7 +9,7 @@ import { Copyable } from '../ui/copy.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 import { State } from '../ui/state.tsx';
 import { Field } from '../ui/field.tsx';
-import { ManagedNotice } from '../ui/managed.tsx';
+import { isAuditor, ManagedNotice, READ_ONLY_STYLE } from '../ui/managed.tsx';
 import { askToConfirm, ConfirmButton } from '../ui/confirm.tsx';
 import type { Confirmation } from '../ui/confirm.tsx';
 import type { Query } from '../ui/query.tsx';
@@ -76,6 +76,7 @@ export function UserDialog({ draft, users, warnings }: DialogProps) {
   const report = (error: unknown): void => void (users.problem.value = errorMessage(error));
   if (isNew && command.value !== '')
     return <Added name={name} command={command.value} warnings={warnings.value} onClose={close} />;
+  if (isAuditor()) return <UserDetails known={known} password={password} onClose={close} />;
   return (
     <Dialog title={isNew ? 'Add a user' : name} onClose={close}>
       <form
@@ -102,6 +103,16 @@ export function UserDialog({ draft, users, warnings }: DialogProps) {
           </button>
         </footer>
       </form>
+    </Dialog>
+  );
+}
+
+function UserDetails({ onClose, ...fields }: Omit<FieldsProps, 'set'> & { readonly onClose: () => void }) {
+  return (
+    <Dialog title={fields.known.name} onClose={onClose}>
+      <div class="fields">
+        <Fields {...fields} set={() => undefined} />
+      </div>
     </Dialog>
   );
 }
@@ -157,11 +168,12 @@ interface FieldsProps {
 }
 
 function Fields({ known: { isNew, name, groups, logins, sshKeys, isDisabled, owner }, password, set }: FieldsProps) {
-  const readOnly = owner !== undefined;
-  const hint = (example: string): string => (readOnly ? 'None' : example);
+  const readOnly = owner !== undefined || isAuditor();
+  const hint = (placeholder: string) =>
+    readOnly ? { readOnly, placeholder: 'None', style: READ_ONLY_STYLE } : { placeholder };
   return (
     <>
-      {readOnly && (
+      {owner !== undefined && (
         <ManagedNotice owner={owner}>To change the groups, logins or keys, or to remove the user,</ManagedNotice>
       )}
       {isNew && <Field label="Name" value={name} onType={(typed) => set({ name: typed.trim() })} required autofocus />}
@@ -169,32 +181,26 @@ function Fields({ known: { isNew, name, groups, logins, sshKeys, isDisabled, own
         label="Groups"
         value={groups}
         onType={(typed) => set({ groups: typed })}
-        placeholder={hint('ops, Domain Users, "CN=Ops,OU=G"')}
-        readOnly={readOnly}
+        {...hint('ops, Domain Users, "CN=Ops,OU=G"')}
       />
-      <Field
-        label="SSH logins"
-        value={logins}
-        onType={(typed) => set({ logins: typed })}
-        placeholder={hint('deploy, ubuntu')}
-        readOnly={readOnly}
-      />
-      <Field
-        label={isNew ? 'Password' : 'New password'}
-        type="password"
-        value={password.value}
-        onType={(typed) => (password.value = typed)}
-        placeholder={isNew ? 'Leave empty for single sign-on only' : 'Leave empty to keep the current password'}
-        autocomplete="new-password"
-      />
+      <Field label="SSH logins" value={logins} onType={(typed) => set({ logins: typed })} {...hint('deploy, ubuntu')} />
+      {!isAuditor() && (
+        <Field
+          label={isNew ? 'Password' : 'New password'}
+          type="password"
+          value={password.value}
+          onType={(typed) => (password.value = typed)}
+          placeholder={isNew ? 'Leave empty for single sign-on only' : 'Leave empty to keep the current password'}
+          autocomplete="new-password"
+        />
+      )}
       <label>
         SSH public keys, one per line
         <textarea
           rows={3}
           value={sshKeys}
           onInput={({ currentTarget }) => set({ sshKeys: currentTarget.value })}
-          placeholder={hint('ssh-ed25519 AAAA…')}
-          readOnly={readOnly}
+          {...hint('ssh-ed25519 AAAA…')}
           spellcheck={false}
         />
       </label>
@@ -203,6 +209,7 @@ function Fields({ known: { isNew, name, groups, logins, sshKeys, isDisabled, own
           <input
             type="checkbox"
             checked={isDisabled}
+            disabled={isAuditor()}
             onChange={({ currentTarget }) => set({ isDisabled: currentTarget.checked })}
           />
           Locked out: closes the user's connections immediately

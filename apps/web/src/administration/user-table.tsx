@@ -3,6 +3,7 @@ import { formatApproximateDuration } from '@xylem/status';
 import type { admin } from '@xylem/wire/admin';
 import { useEffect, useMemo } from 'preact/hooks';
 import { formatDateTime } from '../account/logins.tsx';
+import { isAuditor } from '../ui/managed.tsx';
 import { Empty } from '../ui/screen.tsx';
 import { State } from '../ui/state.tsx';
 import { Table } from '../ui/table.tsx';
@@ -93,7 +94,7 @@ function sortHeading(label: string, column: UserOrder['column'], isExtra = false
 
 function Row({ row, onEdit }: { readonly row: UserRow; readonly onEdit: () => void }) {
   const { name, role, groups, methods, factors, lastLoginMs, status, user, owner } = row;
-  const action = owner === '' ? 'Change' : 'View';
+  const action = owner === '' && !isAuditor() ? 'Change' : 'View';
   const summary = [role === 'administrator' && role, factors !== 'none' && factors, status !== 'active' && status];
   return (
     <tr>

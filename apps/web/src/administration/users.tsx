@@ -4,7 +4,7 @@ import { AdminService, fetchAllPages } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import { call } from '../calls.ts';
 import { Icon } from '../ui/icon.tsx';
-import { fetchOwners } from '../ui/managed.tsx';
+import { fetchOwners, isAuditor } from '../ui/managed.tsx';
 import { Empty } from '../ui/screen.tsx';
 import { Search } from '../ui/search.tsx';
 import { State } from '../ui/state.tsx';
@@ -45,13 +45,17 @@ export function UsersTab() {
     <>
       <div class="users-toolbar">
         <Search label="Search users" text={search} />
-        <button type="button" class="end" onClick={() => (draft.value = NEW_USER)}>
-          Add a user
-        </button>
-        <button type="button" class="main" onClick={() => (isInviting.value = true)}>
-          <Icon name="plus" />
-          Invite a user
-        </button>
+        {!isAuditor() && (
+          <>
+            <button type="button" class="end" onClick={() => (draft.value = NEW_USER)}>
+              Add a user
+            </button>
+            <button type="button" class="main" onClick={() => (isInviting.value = true)}>
+              <Icon name="plus" />
+              Invite a user
+            </button>
+          </>
+        )}
       </div>
       {shown.slice(0, MAX_WARNINGS).map((warning) => (
         <p key={warning} class="remark" role="alert">

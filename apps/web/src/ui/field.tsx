@@ -6,6 +6,7 @@ interface FieldProps {
   readonly placeholder?: string;
   readonly autocomplete?: 'new-password';
   readonly readOnly?: boolean;
+  readonly style?: Readonly<Record<string, string>>;
   readonly required?: boolean;
   readonly autofocus?: boolean;
 }

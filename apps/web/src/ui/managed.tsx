@@ -2,8 +2,17 @@
 import { ResourceService, fetchAllPages } from '@xylem/wire/admin';
 import type { ComponentChildren } from 'preact';
 import { call } from '../calls.ts';
-import { RequestFailedError } from '../session.ts';
-import './managed.css';
+import { RequestFailedError, session } from '../session.ts';
+
+/** Inline, because every style sheet counts towards the size of the first screen. */
+const NOTICE_STYLE = {
+  margin: '8px 0',
+  padding: '8px 12px',
+  borderRadius: '6px',
+  background: 'var(--tint)',
+  overflowWrap: 'anywhere',
+};
+export const READ_ONLY_STYLE = { background: 'var(--faint)', color: 'var(--dim)' };
 
 /** Returns owners by resource name. `User` includes service accounts. */
 export async function fetchOwners(kind: 'Policy' | 'User' | 'Labels', name = ''): Promise<ReadonlyMap<string, string>> {
@@ -17,10 +26,15 @@ export async function fetchOwners(kind: 'Policy' | 'User' | 'Labels', name = '')
   }
 }
 
+/** An auditor sees every resource as read-only. */
+export function isAuditor(): boolean {
+  return session.value?.isAdmin === false && session.value.mayAudit === true;
+}
+
 /** `children` says what is read-only. */
 export function ManagedNotice({ owner, children }: { readonly owner: string; readonly children: ComponentChildren }) {
   return (
-    <p class="managed-notice" role="note">
+    <p style={NOTICE_STYLE} role="note">
       Managed by <b>{owner}</b>. {children} edit the files and run <code>xylem apply</code>.
     </p>
   );

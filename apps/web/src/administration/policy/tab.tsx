@@ -7,7 +7,7 @@ import { useEffect } from 'preact/hooks';
 import { call } from '../../calls.ts';
 import { loadSession } from '../../session.ts';
 import { askToConfirm } from '../../ui/confirm.tsx';
-import { ManagedNotice } from '../../ui/managed.tsx';
+import { isAuditor, ManagedNotice } from '../../ui/managed.tsx';
 import { QueryResult } from '../../ui/query.tsx';
 import { AccessCheck } from './access-check.tsx';
 import { PolicyEditor } from './editor.tsx';
@@ -34,10 +34,10 @@ export function PolicyTab() {
     <QueryResult query={policyQuery} what="the policy">
       {(policy) => (
         <div class="policy">
-          {policy.owner === undefined ? (
+          {policy.owner === undefined && !isAuditor() ? (
             <PolicyForm policy={policy} />
           ) : (
-            <ManagedPolicy policy={policy} owner={policy.owner} />
+            <ReadOnlyPolicy policy={policy} />
           )}
           <AccessCheck />
         </div>
@@ -85,7 +85,7 @@ function PolicyForm({ policy: { active, versions, context } }: { readonly policy
 }
 
 /** Shows the policy and its earlier versions without letting anyone edit them. */
-function ManagedPolicy({ policy, owner }: { readonly policy: LoadedPolicy; readonly owner: string }) {
+function ReadOnlyPolicy({ policy }: { readonly policy: LoadedPolicy }) {
   const reviewed = useSignal<ReviewedText | undefined>(undefined);
   const chosen = useSignal<admin.GetPolicyResponse | undefined>(undefined);
   const shown = chosen.value ?? policy.active;
@@ -96,7 +96,7 @@ function ManagedPolicy({ policy, owner }: { readonly policy: LoadedPolicy; reado
       <div class="policy-toolbar">
         <VersionSelect versions={policy.versions} selected={shown.version} onSelect={load} />
       </div>
-      <ManagedNotice owner={owner}>To change the policy,</ManagedNotice>
+      {policy.owner !== undefined && <ManagedNotice owner={policy.owner}>To change the policy,</ManagedNotice>}
       <PolicyEditor text={shown.yaml} context={policy.context} onChange={undefined} reviewed={reviewed} />
     </section>
   );
