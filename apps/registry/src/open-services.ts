@@ -36,7 +36,7 @@ import { startReplica } from './membership/replica.ts';
 import { SecurityBroadcaster } from './membership/security-broadcaster.ts';
 import type { SecurityPolicyFields } from './membership/security-broadcaster.ts';
 import { AppPinStore } from './publish/app-pins.ts';
-import { ResourceManager } from './resources/resource-manager.ts';
+import { ResourceReconciler } from './resources/reconciler.ts';
 import { openRegistryStore } from './store/registry-store.ts';
 import { CallerChecker } from './users/callers.ts';
 import type { PasswordCost } from './users/passwords.ts';
@@ -118,8 +118,8 @@ export async function openServices(
 function openResources(
   { settings, telemetry, audit, closers }: Context,
   { store, access }: CoreServices,
-): ResourceManager {
-  const resources = new ResourceManager({
+): ResourceReconciler {
+  const resources = new ResourceReconciler({
     store,
     audit,
     passwords: access.passwords,

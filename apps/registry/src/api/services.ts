@@ -19,7 +19,7 @@ import type { WorkloadLoginService } from '../login/workload-logins.ts';
 import type { RegistryInventory } from '../membership/inventory.ts';
 import type { SecurityBroadcaster } from '../membership/security-broadcaster.ts';
 import type { AppPinStore } from '../publish/app-pins.ts';
-import type { ResourceManager } from '../resources/resource-manager.ts';
+import type { ResourceReconciler } from '../resources/reconciler.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import type { CallerChecker } from '../users/callers.ts';
 
@@ -48,7 +48,7 @@ export interface RegistryServices {
   readonly access: AccessServices;
   readonly callers: CallerChecker;
   readonly labels: LabelStore;
-  readonly resources: ResourceManager;
+  readonly resources: ResourceReconciler;
   readonly appPins: AppPinStore;
   readonly grants: GrantIssuer;
   readonly ssh: SshCertificateIssuer;

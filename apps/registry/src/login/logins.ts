@@ -11,6 +11,7 @@ import { addressLimitKey } from '@xylem/service';
 import { chooseLoginRemedy, findUserRefusal } from '../users/callers.ts';
 import type { PasswordHasher } from '../users/passwords.ts';
 import { runAudited } from '../store/audited-change.ts';
+import type { ActivePolicy } from '../policy/active-policy.ts';
 import { isSignedBy } from '../users/ssh-key.ts';
 import type { SshAuthSignature } from '../users/ssh-key.ts';
 import { extractSshKey } from '../users/user-record.ts';
@@ -39,6 +40,7 @@ import { hashSecret } from '../store/secrets.ts';
 export interface LoginServiceDeps {
   readonly store: RegistryStore;
   readonly users: UserStore;
+  readonly activePolicy: Pick<ActivePolicy, 'checkNotHeldBack'>;
   readonly passwords: PasswordHasher;
   readonly enrolments: EnrolmentService;
   readonly signer: Pick<StatementSigner, 'accessToken'>;
@@ -264,6 +266,7 @@ export class LoginService {
     const problem = sshKeyError();
     const read = await users.find(user);
     if (read.record?.disabled !== false) throw this.#refused(user, address, 'disabled', problem);
+    this.#deps.activePolicy.checkNotHeldBack(read.record);
     await this.#waitPastRevocation(user);
     const token = this.#accessToken(user, Date.now(), 'ssh-key');
     // Fail if the key is removed or the user is disabled concurrently.
@@ -356,6 +359,7 @@ export class LoginService {
       const problem = new RegistryRequestError('user-disabled', 'the user is disabled', 'ask an administrator');
       throw this.#refused(user, address, 'disabled', problem);
     }
+    this.#deps.activePolicy.checkNotHeldBack(record);
     await this.#waitPastRevocation(user);
     const { enrolments, users } = this.#deps;
     const enrolled = await enrolments.issueUser(read, request, address).catch(async (error: unknown) => {
@@ -457,6 +461,7 @@ export function openLogins({ settings, caService, access, audit, browserKeys, si
   const deps = {
     store,
     users,
+    activePolicy: access.activePolicy,
     passwords,
     enrolments,
     signer,

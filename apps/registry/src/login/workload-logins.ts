@@ -197,6 +197,7 @@ export class WorkloadLoginService {
           const message = toPrintableAscii(`service account ${user} was removed or disabled`, 300);
           throw new RegistryRequestError('user-disabled', message, 'ask an administrator');
         }
+        access.activePolicy.checkNotHeldBack(read.record);
         return mergeTransactions(await authorize(key), { compares: [compareUnchanged(read)], steps: [] });
       },
     });

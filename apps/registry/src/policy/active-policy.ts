@@ -16,6 +16,7 @@ import {
 import type { PolicyDecision, PolicyQuery, Policy, Rule } from '@xylem/policy';
 import { ACCESS_REQUESTS_PREFIX, decodeAccessRequest } from '../access-requests/access-request-record.ts';
 import type { AccessRequestRecord } from '../access-requests/access-request-record.ts';
+import { RegistryRequestError } from '../errors.ts';
 import { APPLY_PROGRESS_KEY } from '../resources/resource-records.ts';
 import type { StoreMirror } from '../store/mirror.ts';
 import { decodePolicyRecord } from './policy-record.ts';
@@ -226,6 +227,18 @@ export class ActivePolicy {
     const state = decodeUserState(this.#mirror.get(userStateKey(name)) ?? '');
     const createdAtMs = state?.isRemoved === true ? state.revokedBeforeMs : state?.createdAtMs;
     return { ...record, createdAtMs };
+  }
+
+  /**
+   * Throws a RegistryRequestError if a large apply holds back the user's current groups. A login would otherwise escape
+   * the rules that restrict those groups.
+   */
+  checkNotHeldBack(record: UserRecord): void {
+    if (this.#mirror.get(APPLY_PROGRESS_KEY) === undefined) return;
+    const describe = (each: UserRecord | undefined): unknown =>
+      each && [each.disabled, each.createdAtMs, getUserGroups(each, this.#hooks.now())];
+    if (isDeepStrictEqual(describe(this.#usersByName.get(record.name)), describe(record))) return;
+    throw new RegistryRequestError('unavailable', 'a large configuration change is being applied', 'try again shortly');
   }
 
   /** Returns the name of the user who owns an SSH key, given in base64-encoded SSH wire format. */

@@ -69,7 +69,7 @@ export async function readDeployment(snapshot: StoreSnapshot): Promise<Deploymen
   for (const rule of list(WORKLOAD_RULES_PREFIX, decodeWorkloadRule)) add(describeRule(rule), String(rule.createdAtMs));
   for (const { leaf, labels, nodes } of list(LABELS_PREFIX, decodeLabelRecord).map(encodeSiteLabels))
     add({ kind: 'Labels', name: leaf, labels, nodes });
-  // Of two publications at one place, the older one is served.
+  // Of two publications at one port or host name, the older one is served.
   for (const one of publications.sort((a, b) => b.sinceMs - a.sinceMs))
     add({ kind: 'Publication', name: one.at, user: one.record.name, to: formatTarget(one) }, one.id);
   const sorted = new Map([...resources].sort(([a], [b]) => (a < b ? -1 : 1)));
@@ -78,7 +78,7 @@ export async function readDeployment(snapshot: StoreSnapshot): Promise<Deploymen
 }
 
 /**
- * Returns what tells a resource from a later one of the same name, or undefined if the resource does not exist.
+ * Returns what distinguishes a resource from a later one of the same name, or undefined if the resource does not exist.
  *
  * @param user The user of a publication.
  */

@@ -1,11 +1,15 @@
 import { ResourceService, resources as wire } from '@xylem/wire/admin';
 import { operation } from '../api/operation.ts';
-import type { Operation } from '../api/operation.ts';
+import type { CallContext, Operation } from '../api/operation.ts';
 import { readPage } from '../api/paging.ts';
+import { ADMIN_PREFIX } from '../ca/own-identity.ts';
+import { RegistryRequestError } from '../errors.ts';
 import { getResourceId } from './resource.ts';
 import { OWNERS_PREFIX, decodeOwner } from './resource-records.ts';
 import type { OwnerRecord } from './resource-records.ts';
 
+/** Each call reads all records, and parses up to two policies. */
+const rateLimit = { perSecond: 1, burst: 60 };
 const NOTHING = wire.DesiredResources.fromPartial({});
 
 /** Configuration as code. The web UI needs only the owners. */
@@ -14,6 +18,7 @@ export const RESOURCE_OPERATIONS: readonly Operation[] = [
     route: 'GET /v1/resources',
     caller: 'auditor',
     viaRootProxy: 'never',
+    rateLimit,
     handle: ({ owner }, { resources }) => resources.export(owner),
   }),
   operation(ResourceService.diffResources, {
@@ -21,6 +26,7 @@ export const RESOURCE_OPERATIONS: readonly Operation[] = [
     problemsIn: 'plan.problems',
     caller: 'auditor',
     viaRootProxy: 'never',
+    rateLimit,
     handle: async ({ desired = NOTHING }, { resources, actor }) => ({ plan: await resources.diff(desired, actor) }),
   }),
   operation(ResourceService.applyResources, {
@@ -28,8 +34,9 @@ export const RESOURCE_OPERATIONS: readonly Operation[] = [
     problemsIn: 'plan.problems',
     caller: 'admin',
     viaRootProxy: 'never',
-    handle: ({ desired = NOTHING, expectedRevision }, { resources, actor }) =>
-      resources.apply(desired, expectedRevision, actor),
+    rateLimit,
+    handle: ({ desired = NOTHING, expectedRevision }, context) =>
+      context.resources.apply(desired, expectedRevision, context.actor, () => checkStillAdmin(context)),
   }),
   operation(ResourceService.listResourceOwners, {
     route: 'GET /v1/resources/owners',
@@ -46,3 +53,12 @@ export const RESOURCE_OPERATIONS: readonly Operation[] = [
     },
   }),
 ];
+
+function checkStillAdmin({ actor, callerName, issuedAtMs, callers, access }: CallContext): void {
+  const isAdmin = callerName.startsWith(ADMIN_PREFIX) || access.activePolicy.isAdmin(callerName);
+  if (isAdmin && callers.refusal(actor, issuedAtMs) === undefined) return;
+  throw new RegistryRequestError(
+    'denied',
+    `${actor} lost administrator rights while the call waited, so nothing was applied`,
+  );
+}

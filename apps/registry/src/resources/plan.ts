@@ -156,7 +156,7 @@ class Planner {
     }
   }
 
-  /** A disabled user has no publications. That is no error, so that disabling a user never blocks the next run. */
+  /** A disabled user has no publications. That is not an error, so that disabling a user never blocks the next run. */
   #mayPublish(name: string, at: string, source: Source): boolean {
     const user = this.outcome.get(getResourceId({ kind: 'User', name }));
     if (!isUserResource(user)) this.#report(source, `Publication ${at}: user ${name} does not exist; declare the user`);
@@ -170,7 +170,7 @@ class Planner {
       return { ...resource, audience: resource.audience || this.#defaults.audience, ttlSeconds };
     }
     if (!isUserResource(resource) || resource.disabled !== undefined) return resource;
-    // A file that says nothing lifts only its own block, not one that an administrator set in an emergency.
+    // A file without `disabled` lifts only its own block, not one that an administrator set in an emergency.
     const isDisabled = isUserResource(deployed?.resource) && deployed.resource.disabled === true;
     return { ...resource, disabled: isDisabled && deployed?.ownership?.written.disabled !== true };
   }

@@ -15,7 +15,7 @@ const ownerRecord = z.object({
   kind: z.enum(['Policy', 'User', 'ServiceAccount', 'WorkloadRule', 'Labels', 'Publication']),
   name: z.string(),
   owner: z.string(),
-  /** Tells the resource from a later one of the same name, which does not inherit the owner. */
+  /** Distinguishes the resource from a later one of the same name, which does not inherit the owner. */
   instance: z.string(),
   /** The fields that have a default, as far as the file contained them. */
   written: z.object({

@@ -16,7 +16,7 @@ export interface UserResource {
   readonly logins: readonly string[];
   /** Excludes the keys that the user added. */
   readonly sshKeys: readonly string[];
-  /** Undefined in a file that does not say. */
+  /** Undefined if the file omits it. */
   readonly disabled: boolean | undefined;
 }
 

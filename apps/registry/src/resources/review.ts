@@ -19,6 +19,8 @@ import { listFields } from './write-files.ts';
 
 type Review = Pick<wire.ResourcePlan, 'changes' | 'access' | 'accessOmitted' | 'accessIncomplete' | 'warnings'>;
 
+type ChangeOfResource = Pick<Change, 'action' | 'before' | 'after'>;
+
 const NO_POLICY: Policy = { groups: new Map(), admins: [], rules: [], cutOpenConnections: true };
 
 export function reviewPlan({ changes, outcome }: Plan, deployment: Deployment): Review {
@@ -28,7 +30,7 @@ export function reviewPlan({ changes, outcome }: Plan, deployment: Deployment): 
   const diff = diffAccess(before, after, Date.now());
   return {
     changes: listed.map((change) => ({ ...pick(change), lines: describeChange(change) })),
-    access: [...diff.changes, ...changes.flatMap(listDirectAccess)],
+    access: [...diff.changes, ...[...changes, ...listEndedPublications(outcome, after)].flatMap(listDirectAccess)],
     accessOmitted: diff.omitted,
     accessIncomplete: diff.incomplete,
     warnings: [...findLockout(before, after), ...changes.flatMap((change) => findWarnings(change, after))],
@@ -83,8 +85,15 @@ function listValues(resource: Resource | undefined): Set<string> {
   return new Set(flatten('', listFields({ ...resource, sshKeys, disabled: resource.disabled || undefined })));
 }
 
-/** Returns the access that a workload rule, a publication or a user's own logins give outside the policy's rules. */
-function listDirectAccess({ action, before, after }: Change): wire.ResourceAccessChange[] {
+/** Returns the publications that end because their user is disabled or removed. */
+function listEndedPublications(outcome: Plan['outcome'], { users }: AccessState): ChangeOfResource[] {
+  return [...outcome.values()]
+    .filter((each) => each.kind === 'Publication' && users.get(each.user) === undefined)
+    .map((before) => ({ action: 'remove', before }));
+}
+
+/** Returns the access that workload rules, publications and a user's logins and keys give outside the policy's rules. */
+function listDirectAccess({ action, before, after }: ChangeOfResource): wire.ResourceAccessChange[] {
   if (action === 'adopt' || (isUserResource(before ?? after) && action !== 'update')) return [];
   const [old, wanted] = [listGrants(before), listGrants(after)];
   const subject = describeGrantee(after ?? before);
@@ -108,7 +117,19 @@ function listGrants(resource: Resource | undefined): Set<string> {
   if (resource?.kind === 'Publication') return new Set([`${resource.to} at ${resource.name}`]);
   if (resource?.kind === 'WorkloadRule')
     return new Set([resource.leaf === '' ? `logins as ${resource.account}` : `joining site ${resource.leaf}`]);
-  return new Set(isUserResource(resource) ? resource.logins.map((login) => `the SSH login ${login} as {user}`) : []);
+  if (!isUserResource(resource)) return new Set();
+  return new Set([
+    ...resource.logins.map((login) => `the SSH login ${login} wherever a rule allows {user}`),
+    ...resource.sshKeys.map((line) => `logging in with the SSH key ${fingerprintSshKey(line)}`),
+  ]);
+}
+
+/** The policy is exported as it was written, and only its author knows whether a header is a secret. */
+export function findPossibleSecrets(resource: Resource): string[] {
+  const read = resource.kind === 'Policy' ? readPolicy(resource.text) : undefined;
+  return [...((read?.ok === true && read.policy.apps) || [])]
+    .filter(([, { options }]) => Object.values(options?.requestHeaders ?? {}).some((value) => value !== ''))
+    .map(([host]) => `the policy sets requestHeaders for ${host}; check that they hold no secret before you commit it`);
 }
 
 function findLockout(before: AccessState, after: AccessState): string[] {

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { USERS_PREFIX } from '@xylem/pki';
-import { AdminService, admin } from '@xylem/wire/admin';
+import { GrpcChannel } from '@xylem/grpc';
+import { USERS_PREFIX, memoryTlsSource } from '@xylem/pki';
+import { AdminService, ResourceService, admin, resources } from '@xylem/wire/admin';
 import {
   declareUsers,
   interceptProgress,
@@ -118,6 +119,50 @@ test('a command during a run takes effect and is not overwritten', async (t) => 
   assert.deepEqual((await applying).skipped, ['User user141 was not changed: another command removed it']);
   const { disabled, groups } = (await other.findUser('user140')) ?? {};
   assert.deepEqual([disabled, groups, await other.findUser('user141')], [true, ['new'], undefined]);
+});
+
+test('A140: a user whose groups a run holds back cannot log in until it ends', async (t) => {
+  const store = await embedded(t);
+  const hold = holdAt(1);
+  const bench = await openResourceBench(t, interceptProgress(store, hold.hook));
+  await bench.putUser('unchanged');
+  const applying = bench.apply(inGroup('ops'));
+  await hold.reached;
+  await bench.putUser('contractor', { password: PASSWORD, groups: ['restricted'] });
+  const during = [(await bench.logIn('contractor')).status, (await bench.logIn('unchanged')).status];
+  hold.release();
+  await applying;
+  assert.deepEqual([...during, (await bench.logIn('contractor')).status], [503, 200, 200]);
+});
+
+test('A141: a run that waits behind the one that removes its administrator changes nothing', async (t) => {
+  const hold = holdAt(1);
+  const bench = await openResourceBench(t, interceptProgress(await embedded(t), hold.hook));
+  await bench.setPolicy('admins: [mallory]\nrules: []');
+  await bench.putUser('mallory');
+  const { certificate: cert, trust: ca, key } = await bench.logIn('mallory');
+  const tls = memoryTlsSource({ ca, cert, key: key.reveal() });
+  const channel = new GrpcChannel({
+    address: `127.0.0.1:${bench.registry.port}`,
+    tls,
+    serverName: 'registry.xylem.internal',
+  });
+  t.after(() => channel.close());
+  const applying = bench.apply(`admins: [alice]\nrules: []\n${inGroup('ops')}`);
+  await hold.reached;
+  const request = resources.ApplyResourcesRequest.fromPartial({
+    desired: { files: [{ text: 'admins: [mallory]\nrules: []' }] },
+  });
+  await channel.connect();
+  const refused = assert.rejects(
+    channel.unary(ResourceService.applyResources, request, 60_000),
+    /while the call waited/,
+  );
+  // The calls of one channel arrive in order.
+  await channel.unary(AdminService.getPolicy, { version: 0n }, 60_000);
+  hold.release();
+  await Promise.all([applying, refused]);
+  assert.match((await bench.call(AdminService.getPolicy, { version: 0n })).yaml, /alice/);
 });
 
 test('a restore reports a run that the backup interrupted, and does not continue it', async (t) => {

@@ -55,7 +55,7 @@ const text = z.string('expected a single value');
 /** A key without a value is an empty list or mapping. */
 const list = <Item>(item: z.ZodType<Item>): z.ZodType<Item[]> =>
   z.preprocess((value) => value || [], z.array(item, 'expected a list, such as [a, b]')).default([]);
-/** Yields entries, because `z.record` drops the key `__proto__` without a word. */
+/** Yields entries, because `z.record` silently drops the key `__proto__`. */
 const mapping = <Item>(item: z.ZodType<Item>): z.ZodType<[string, Item][]> =>
   z.preprocess(toEntries, z.array(z.tuple([z.string(), item]), 'expected lines of key: value')).default([]);
 

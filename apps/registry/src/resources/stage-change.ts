@@ -8,6 +8,7 @@ import { decodeLabelRecord, labelsKey } from '../labels/label-record.ts';
 import { LabelStore } from '../labels/label-store.ts';
 import { PolicyStore } from '../policy/policies.ts';
 import { checkPublishLocation, parsePublishedTarget } from '../publish/publications.ts';
+import { SCIM_BLOCK } from '../scim/records.ts';
 import { planDeletion } from '../store/transaction.ts';
 import type { PasswordHasher } from '../users/passwords.ts';
 import { MAX_PUBLISHED, extractSshKey } from '../users/user-record.ts';
@@ -48,7 +49,9 @@ export async function stageChange(
 ): Promise<void> {
   const { action, kind, name, before, after, written } = change;
   const key = ownerKey(getResourceId(change));
-  if (before !== undefined && (await readInstance(stage, before)) !== change.instance) {
+  // A publication may move away from a user whom the same run has removed.
+  const isMoved = kind === 'Publication' && action === 'update';
+  if (before !== undefined && !isMoved && (await readInstance(stage, before)) !== change.instance) {
     // What is gone need not be removed, and its successor must not be.
     if (action === 'remove') return void (await stage.commit(planDeletion(key)));
     throw new RegistryRequestError('conflict', 'another command removed it');
@@ -58,6 +61,7 @@ export async function stageChange(
   const writer = new ResourceWriter(stage, run.actor, settings);
   if (action === 'remove' && before !== undefined) await writer.remove(before);
   else if (action !== 'adopt' && after !== undefined) await writer.write(after, before);
+  else if (written.disabled === true && action === 'adopt') await writer.takeOverBlock(name);
   const instance = action === 'adopt' ? change.instance : after && (await readInstance(stage, after));
   if (instance === undefined) return void (await stage.commit(planDeletion(key)));
   const record: OwnerRecord = { kind, name, owner: run.owner, instance, written };
@@ -124,6 +128,13 @@ class ResourceWriter {
     else if (resource.kind === 'WorkloadRule') await this.#rules.remove(resource.name, this.#actor);
     else if (resource.kind === 'Labels') await this.#setLabels({ ...resource, labels: [], nodes: [] });
     else if (resource.kind === 'Publication') await this.#unpublish(resource);
+  }
+
+  /** Makes SCIM's block an administrator's, so that a reactivation does not enable a user whom the files disable. */
+  async takeOverBlock(name: string): Promise<void> {
+    if ((await this.#users.find(name)).record?.changedBy !== SCIM_BLOCK) return;
+    const kept = { groups: undefined, sshKeys: undefined, password: undefined };
+    await this.#users.put({ name, ...kept, disabled: true, replace: true }, this.#actor);
   }
 
   async #setPolicy(text: string): Promise<void> {

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { StoreEvent } from '@xylem/store/types';
 import { StoreMirror } from './mirror.ts';
 
 test('reports its staleness from the loss of the watch until the records are reloaded', async (t) => {
@@ -29,4 +30,21 @@ test('reports its staleness from the loss of the watch until the records are rel
   listed = Promise.withResolvers();
   await listed.promise;
   assert.equal(mirror.behindMs, 0);
+});
+
+test('during a bulk change, values are current and listeners are called twice a second and at its end', (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const mirror = new StoreMirror({ list: () => assert.fail(), openWatch: () => undefined, onLost: () => undefined });
+  let calls = 0;
+  mirror.onChange(() => (calls += 1));
+  mirror.throttleWhile('bulk');
+  const deliver = (event: StoreEvent): void =>
+    mirror.handleWatchEvent({ type: 'watchAdvanced', watch: 0, revision: 1n, events: [event] });
+  for (const key of ['bulk', 'a', 'b'])
+    deliver({ type: 'put', kv: { key, value: key, createRevision: 1n, modRevision: 1n, lease: 0n } });
+  assert.deepEqual([calls, mirror.get('b')], [0, 'b']);
+  t.mock.timers.tick(500);
+  assert.equal(calls, 1);
+  deliver({ type: 'delete', key: 'bulk', modRevision: 2n });
+  assert.equal(calls, 2);
 });

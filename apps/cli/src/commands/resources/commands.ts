@@ -50,9 +50,10 @@ export function addResourceCommands(program: Command, terminal: Terminal): void 
     .option('--owner <name>', 'export only the resources of this owner')
     .addHelpText('after', EXAMPLE)
     .action(async ({ out, owner = '' }: { out?: string; owner?: string }, self: Command) => {
-      const { files } = await call(self, ({ channel, deadlineMs }) =>
+      const { files, warnings } = await call(self, ({ channel, deadlineMs }) =>
         channel.unary(ResourceService.exportResources, { owner }, deadlineMs),
       );
+      printWarnings(terminal, warnings);
       if (files.length === 0) terminal.note('there are no resources to export\n');
       else if (out === undefined) terminal.out(escapeForTerminal(files.map(({ text }) => text).join('')));
       else {

@@ -42,6 +42,8 @@ export interface ExportResourcesResponse {
   files: ResourceFile[];
   /** A digest of all resources and their owners. */
   revision: string;
+  /** Names the apps whose request headers, which are part of the policy's text, may hold a secret. */
+  warnings: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -320,7 +322,7 @@ export const ExportResourcesRequest: MessageFns<ExportResourcesRequest> = {
 };
 
 function createBaseExportResourcesResponse(): ExportResourcesResponse {
-  return { files: [], revision: "", _unknownFields: {} };
+  return { files: [], revision: "", warnings: [], _unknownFields: {} };
 }
 
 export const ExportResourcesResponse: MessageFns<ExportResourcesResponse> = {
@@ -330,6 +332,9 @@ export const ExportResourcesResponse: MessageFns<ExportResourcesResponse> = {
     }
     if (message.revision !== "") {
       writer.uint32(18).string(message.revision);
+    }
+    for (const v of message.warnings) {
+      writer.uint32(26).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -371,6 +376,14 @@ export const ExportResourcesResponse: MessageFns<ExportResourcesResponse> = {
             message.revision = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -398,6 +411,7 @@ export const ExportResourcesResponse: MessageFns<ExportResourcesResponse> = {
     const message = createBaseExportResourcesResponse();
     message.files = object.files?.map((e) => ResourceFile.fromPartial(e)) || [];
     message.revision = object.revision ?? "";
+    message.warnings = object.warnings?.map((e) => e) || [];
     return message;
   },
 };
@@ -1637,7 +1651,7 @@ export const ResourceOwner: MessageFns<ResourceOwner> = {
  */
 export type ResourceServiceService = typeof ResourceServiceService;
 export const ResourceServiceService = {
-  /** Returns the resources as files that ApplyResources accepts. They contain no secrets. */
+  /** Returns the resources as files that ApplyResources accepts. They contain no credentials of users or programs. */
   exportResources: {
     path: "/xylem.admin.v1.ResourceService/ExportResources" as const,
     requestStream: false as const,
@@ -1687,7 +1701,7 @@ export const ResourceServiceService = {
 } as const;
 
 export interface ResourceServiceServer extends UntypedServiceImplementation {
-  /** Returns the resources as files that ApplyResources accepts. They contain no secrets. */
+  /** Returns the resources as files that ApplyResources accepts. They contain no credentials of users or programs. */
   exportResources: handleUnaryCall<ExportResourcesRequest, ExportResourcesResponse>;
   /** Validates files and returns what ApplyResources would change. */
   diffResources: handleUnaryCall<DiffResourcesRequest, DiffResourcesResponse>;
@@ -1698,7 +1712,7 @@ export interface ResourceServiceServer extends UntypedServiceImplementation {
 }
 
 export interface ResourceServiceClient extends Client {
-  /** Returns the resources as files that ApplyResources accepts. They contain no secrets. */
+  /** Returns the resources as files that ApplyResources accepts. They contain no credentials of users or programs. */
   exportResources(
     request: ExportResourcesRequest,
     callback: (error: ServiceError | null, response: ExportResourcesResponse) => void,

@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { formatAccessChange } from '@xylem/base';
-import { REVOCATIONS_PREFIX, userKey } from '@xylem/pki';
-import { AdminService, WorkloadService, admin, workload } from '@xylem/wire/admin';
+import { REVOCATIONS_PREFIX, USERS_PREFIX, userKey } from '@xylem/pki';
+import { AdminService, ResourceService, WorkloadService, admin, workload } from '@xylem/wire/admin';
 import type { resources } from '@xylem/wire/admin';
+import { SCIM_BLOCK } from '../scim/records.ts';
 import { createSshKey, listChanges, listStoredValues, openResourceBench } from '../testing/resource-bench.ts';
 import { PASSWORD, changeRecords, readAsOldRegistry } from '../testing/user-bench.ts';
 import { STORES, embedded } from '../testing/world.ts';
@@ -261,6 +262,43 @@ test('shows who gains and loses access through rules, groups, labels, workload r
   ]);
   assert.deepEqual(plan.changes.find(({ name }) => name === 'alice')?.lines, ['-groups: ops', '+groups: dev']);
   assert.match(plan.warnings.join('\n'), /no administrator remains[^]*20001 is not served until the policy lets alice/);
+});
+
+test('moves a publication and an SSH key away from a user whom the same run removes', async (t) => {
+  const bench = await openResourceBench(t, await embedded(t));
+  const key = `sshKeys: [${createSshKey()}]`;
+  const publish = (name: string): string => `---\nkind: Publication\nname: 20000\nuser: ${name}\nto: web.berlin:80\n`;
+  await bench.apply(user('alice', key) + user('bob') + publish('alice'));
+  const moved = user('bob', key) + publish('bob');
+  const { access } = await bench.apply(moved, { prune: true });
+  assert.match(access.map(formatAccessChange).join(), /^user:bob gains logging in with the SSH key SHA256:\S+$/);
+  assert.deepEqual(listChanges(await bench.diff(moved)), []);
+  const disabled = await bench.diff(moved.replace('name: bob', 'name: bob\ndisabled: true'));
+  assert.deepEqual(disabled.access.map(formatAccessChange), ['the public loses web.berlin:80 at 20000']);
+});
+
+test("a file that disables a user replaces SCIM's block, which a reactivation would lift", async (t) => {
+  const store = await embedded(t);
+  const bench = await openResourceBench(t, store);
+  await bench.apply(user('alice'));
+  await changeRecords(store, {
+    [userKey('alice')]: { ...(await readAsOldRegistry(store, 'alice')), disabled: true, changedBy: SCIM_BLOCK },
+  });
+  const isScimBlock = async () =>
+    JSON.parse((await listStoredValues(store, USERS_PREFIX)).join()).changedBy === SCIM_BLOCK;
+  await bench.apply(user('alice'));
+  assert.equal(await isScimBlock(), true);
+  await bench.apply(user('alice', 'disabled: true'));
+  assert.equal(await isScimBlock(), false);
+});
+
+test('an export warns of request headers in the policy', async (t) => {
+  const bench = await openResourceBench(t, await embedded(t));
+  await bench.apply(
+    `${POLICY}apps:\n  a.example.com: { upstream: 'http://web.berlin:80', requestHeaders: { X-Key: k } }\n`,
+  );
+  const { warnings } = await bench.call(ResourceService.exportResources, { owner: '' });
+  assert.match(warnings.join(), /sets requestHeaders for a.example.com/);
 });
 
 test('a run is in effect when it returns', async (t) => {

@@ -19,7 +19,7 @@ import { NO_SOURCE, formatResource } from './resource.ts';
 import type { Problem } from './resource.ts';
 import { APPLY_COUNT_KEY, APPLY_PROGRESS_KEY } from './resource-records.ts';
 import type { OwnerRecord } from './resource-records.ts';
-import { reviewPlan } from './review.ts';
+import { findPossibleSecrets, reviewPlan } from './review.ts';
 import { Rollout } from './rollout.ts';
 import type { RolloutDeps } from './rollout.ts';
 import { explainError, quote } from './schema.ts';
@@ -29,7 +29,7 @@ import type { Run } from './stage-change.ts';
 import { StagedStore } from './staged-store.ts';
 import { writeResourceFiles } from './write-files.ts';
 
-export interface ResourceManagerDeps extends RolloutDeps {
+export interface ResourceReconcilerDeps extends RolloutDeps {
   readonly activePolicy: ActivePolicy;
 }
 
@@ -53,13 +53,14 @@ const PROPAGATION_TIMEOUT_MS = 2_000;
 const POLL_MS = 20;
 
 /** Methods reject with a RegistryRequestError, a RecordError, a StoreDownError or an AuditError. */
-export class ResourceManager {
-  readonly #deps: ResourceManagerDeps;
+export class ResourceReconciler {
+  readonly #deps: ResourceReconcilerDeps;
   readonly #rollout: Rollout;
   #queue: Promise<unknown> = Promise.resolve();
-  #waiting = 0;
+  /** Counted separately, so that auditors cannot take the places of administrators. */
+  readonly #waiting = { read: 0, write: 0 };
 
-  constructor(deps: ResourceManagerDeps) {
+  constructor(deps: ResourceReconcilerDeps) {
     this.#deps = deps;
     this.#rollout = new Rollout(deps);
   }
@@ -81,29 +82,37 @@ export class ResourceManager {
   }
 
   export(owner: string): Promise<wire.ExportResourcesResponse> {
-    return this.#enqueue(async () => {
+    return this.#enqueue('read', async () => {
       const { resources, revision } = await readDeployment(await this.#loadSnapshot());
       const selected = [...resources.values()].filter(({ ownership, isImplicit }) =>
         owner === '' ? !isImplicit : ownership?.owner === owner,
       );
       const defaults = getRuleDefaults(this.#deps);
-      return { files: await writeResourceFiles(selected.map((each) => withoutDefaults(each, defaults))), revision };
+      const written = selected.map((each) => withoutDefaults(each, defaults));
+      return { files: await writeResourceFiles(written), revision, warnings: written.flatMap(findPossibleSecrets) };
     });
   }
 
   diff(desired: wire.DesiredResources, actor: string): Promise<wire.ResourcePlan> {
-    return this.#enqueue(async () => {
+    return this.#enqueue('read', async () => {
       const options = readOptions(desired);
       return (await this.#prepare(await readResourceFiles(desired.files), options, actor)).plan;
     });
   }
 
-  apply(desired: wire.DesiredResources, expectedRevision: string, actor: string): Promise<wire.ApplyResourcesResponse> {
-    return this.#enqueue(async () => {
+  /** @param checkCaller Throws if the caller is no longer an administrator, as may happen while the call waits. */
+  apply(
+    desired: wire.DesiredResources,
+    expectedRevision: string,
+    actor: string,
+    checkCaller: () => void,
+  ): Promise<wire.ApplyResourcesResponse> {
+    return this.#enqueue('write', async () => {
       const options = readOptions(desired);
       const files = await readResourceFiles(desired.files);
       return retryOnConflict(async () => {
         const prepared = await this.#prepare(files, options, actor);
+        checkCaller();
         const { plan } = prepared;
         if (plan.problems.length > 0) return { plan, accepted: false, finished: false, skipped: [] };
         if (expectedRevision !== '' && expectedRevision !== plan.revision) {
@@ -116,11 +125,11 @@ export class ResourceManager {
     });
   }
 
-  async #enqueue<Result>(call: () => Promise<Result>): Promise<Result> {
-    if (this.#waiting >= MAX_WAITING_CALLS)
+  async #enqueue<Result>(kind: 'read' | 'write', call: () => Promise<Result>): Promise<Result> {
+    if (this.#waiting[kind] >= MAX_WAITING_CALLS)
       throw new RegistryRequestError('unavailable', 'too many runs of apply, diff and export are waiting', 'try again');
-    this.#waiting += 1;
-    const result = this.#queue.then(call).finally(() => (this.#waiting -= 1));
+    this.#waiting[kind] += 1;
+    const result = this.#queue.then(call).finally(() => (this.#waiting[kind] -= 1));
     this.#queue = result.catch(() => undefined);
     return result;
   }
