@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { applyPatch, readResource } from './edit.ts';
+import { listGroupNames } from './records.ts';
 import { GROUP, USER } from './schemas.ts';
 
 const CORE = 'urn:ietf:params:scim:schemas:core:2.0:User';
@@ -101,4 +102,14 @@ it("applies Entra ID's default mappings, and ignores those that are not stored",
   );
   const [emails, name] = [[{ type: 'work', value: 'sam@example.com' }], { givenName: 'Sam', familyName: 'Lee' }];
   assert.deepEqual(user, { userName: 'sam', active: true, emails, name });
+});
+
+describe('a group', () => {
+  it('refuses the removal of an empty list, which may mean all members or none', () =>
+    assert.throws(() => patchGroup({ op: 'remove', path: 'members', value: [] }), { name: 'ScimError', status: 400 }));
+
+  it('is named as the groups of an ID token are stored', () => {
+    const attributes = { displayName: 'Cafe\u0301 ' };
+    assert.deepEqual(listGroupNames({ attributes, formerNames: [' old'] }), ['Caf\u00e9', 'old']);
+  });
 });

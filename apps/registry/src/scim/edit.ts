@@ -139,6 +139,8 @@ function editList(attribute: Attribute, entries: Attributes[], { verb, value }: 
     throw new ScimError('invalidValue', 'an entry has an operation, as in SCIM 1.1; use the op remove of SCIM 2.0');
   if (verb === 'remove') {
     // Entra ID lists what to remove as the value. Without a value, everything is removed.
+    if (Array.isArray(value) && value.length === 0)
+      throw new ScimError('invalidValue', 'the list of entries to remove is empty; to remove all, omit the value');
     const values = new Set(listed.map((entry) => entry['value']));
     edit.removed.push(...values);
     return value === undefined || value === null ? [] : entries.filter((entry) => !values.has(entry['value']));

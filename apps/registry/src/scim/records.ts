@@ -2,7 +2,7 @@
  * What an identity provider has told the registry through SCIM. No record here grants anything: they only say whose
  * access to withdraw. Older registries do not read them.
  */
-import { normalizeUserName } from '@xylem/base';
+import { normalizeGroupName, normalizeUserName } from '@xylem/base';
 import { AUTHORITY_PREFIX } from '@xylem/pki';
 import * as z from 'zod';
 import { jsonDecoder } from '../store/collection.ts';
@@ -95,7 +95,9 @@ export function listCandidateNames({
 export function listGroupNames(group: Pick<ScimGroupRecord, 'attributes' | 'formerNames'> | undefined): string[] {
   if (group === undefined) return [];
   const { displayName, externalId = displayName } = group.attributes;
-  return [...new Set([displayName, externalId, ...group.formerNames])];
+  return [
+    ...new Set([displayName, externalId, ...group.formerNames].flatMap((name) => normalizeGroupName(name) ?? [])),
+  ];
 }
 
 /** Returns the `formerNames` of a group that gets new attributes. */
