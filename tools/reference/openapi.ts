@@ -14,6 +14,8 @@ import { findComment } from './proto-docs.ts';
 type Direction = 'request' | 'response';
 
 const UINT32 = { minimum: 0, maximum: 2 ** 32 - 1 };
+const UINT64 = { pattern: '^[0-9]+$', minimum: 0 };
+const INT64 = { pattern: '^-?[0-9]+$' };
 const REGISTRY = { tags: ['registry'] };
 const ROOT_PROXY = {
   tags: ['root-proxy'],
@@ -132,10 +134,13 @@ function describeScalar(field: DescField, direction: Direction): object {
   const type = getJsonType(field);
   if (field.enum !== undefined) return { type, enum: field.enum.values.map(({ name }) => name) };
   if (field.jsonName === 'pageSize')
-    return { type, minimum: 1, maximum: JSON_PAGE_SIZE.max, default: JSON_PAGE_SIZE.usual };
+    return { type, minimum: 1, maximum: JSON_PAGE_SIZE.max, default: JSON_PAGE_SIZE.default };
   if (field.scalar === ScalarType.BYTES) return { type, contentEncoding: 'base64' };
   if (type === 'int64')
-    return { type: direction === 'request' ? ['string', 'integer'] : 'string', pattern: '^-?[0-9]+$' };
+    return {
+      type: direction === 'request' ? ['string', 'integer'] : 'string',
+      ...(field.scalar === ScalarType.UINT64 ? UINT64 : INT64),
+    };
   return field.scalar === ScalarType.UINT32 ? { type, ...UINT32 } : { type };
 }
 

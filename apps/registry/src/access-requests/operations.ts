@@ -6,7 +6,7 @@ import type { user as wire } from '@xylem/wire/admin';
 import * as z from 'zod';
 import { enrolmentOperation, operation } from '../api/operation.ts';
 import type { CallContext, EnrolmentContext, Operation } from '../api/operation.ts';
-import { bySignature, byToken } from '../api/proofs.ts';
+import { authenticateSignature, authenticateToken } from '../api/proofs.ts';
 import type { SignedLogin, TokenLogin } from '../api/proofs.ts';
 import { accessTokenField, parseBody, signedBody } from '../api/request-body.ts';
 import type { RegistryServices } from '../api/services.ts';
@@ -101,8 +101,8 @@ async function identifyRequester(
   body: z.output<typeof commandBody>,
   context: EnrolmentContext,
 ): Promise<SignedLogin | TokenLogin> {
-  if (!('command' in body)) return bySignature(body, context);
-  const login = await byToken(body, context);
+  if (!('command' in body)) return authenticateSignature(body, context);
+  const login = await authenticateToken(body, context);
   if (login.token.content.by !== 'ssh-key') return login;
   const message = 'you cannot manage access requests when logged in with an SSH key';
   throw new RegistryRequestError('denied', message, 'run: xylem login');

@@ -7,6 +7,7 @@ import type { Identity } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
 import { RegistryAuthorizer } from './authorizer.ts';
 import { OPERATIONS } from './table.ts';
+import { NOT_LOADED } from '../users/callers.ts';
 
 const DOMAIN = 'xylem.internal';
 const CALLERS: readonly (Identity & { readonly may: readonly string[] })[] = [
@@ -108,4 +109,9 @@ test('an administrator who exceeds the rate limit is throttled without affecting
     assert.ok(calls >= 60);
     assert.equal(authorizer.authorize(method, userPeer('admin@r1')).actor, 'user/admin@r1');
   }
+});
+
+test('a registry that has not loaded its users is unavailable, and does not call the login revoked', () => {
+  const call = () => createAuthorizer([], NOT_LOADED).authorize(declared(AdminService.listUsers), userPeer('root'));
+  assert.throws(call, { code: 'unavailable' });
 });

@@ -8,6 +8,7 @@ import { formatIdentityPath } from '../ca/enrolments.ts';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
 import { RegistryRequestError } from '../errors.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
+import { NOT_LOADED } from '../users/callers.ts';
 import type { CallerChecker } from '../users/callers.ts';
 import type { CallContext, Role } from './operation.ts';
 
@@ -27,7 +28,7 @@ interface GuardedMethod {
 type Caller = Pick<CallContext, 'actor' | 'callerName' | 'issuedAtMs'>;
 
 /** Rate limit per user, high enough for a script that makes sequential requests. */
-const USUAL_LIMITS: RateLimits = { perSecond: 200, burst: 5_000 };
+const DEFAULT_LIMITS: RateLimits = { perSecond: 200, burst: 5_000 };
 const MAX_USERS = 1_000;
 
 const REQUIREMENTS: Readonly<Record<Role, string>> = {
@@ -72,6 +73,7 @@ export class RegistryAuthorizer {
     if (identity.kind === 'problem') throw deny(identity.detail);
     const issuedAtMs = (peer.notBeforeMs ?? 0) + BACKDATE_MS;
     const refusal = callers.refusal(actor, issuedAtMs);
+    if (refusal === NOT_LOADED) throw new RegistryRequestError('unavailable', refusal);
     if (refusal !== undefined) throw deny(refusal, callers.isDeactivated(actor) ? 'deactivated' : 'revoked');
     const callerName = this.#findName(identity, role);
     if (callerName === undefined) throw deny(REQUIREMENTS[role]);
@@ -92,7 +94,7 @@ export class RegistryAuthorizer {
     return hasRole ? user : undefined;
   }
 
-  #throttle({ path, rateLimit = USUAL_LIMITS }: GuardedMethod, actor: string): void {
+  #throttle({ path, rateLimit = DEFAULT_LIMITS }: GuardedMethod, actor: string): void {
     const quota = this.#quotas.get(rateLimit) ?? new RateQuota(rateLimit, MAX_USERS);
     this.#quotas.set(rateLimit, quota);
     const answer = quota.take(actor, performance.now());

@@ -18,7 +18,7 @@ export interface SignedLogin extends PresentedCertificate {
 const LOG_IN = 'run: xylem login';
 
 /** Accepts an access token that has neither expired nor been revoked. */
-export async function byToken(
+export async function authenticateToken(
   { accessToken }: { readonly accessToken: string },
   { verifier, callers }: EnrolmentContext,
 ): Promise<TokenLogin> {
@@ -31,7 +31,7 @@ export async function byToken(
 }
 
 /** Accepts a request that is signed with the key of a user's valid login. */
-export function bySignature(request: SignedRequest, context: EnrolmentContext): SignedLogin {
+export function authenticateSignature(request: SignedRequest, context: EnrolmentContext): SignedLogin {
   return requireUser(verifySignature(request, context), context);
 }
 

@@ -6,7 +6,7 @@ import { RegistryService } from '@xylem/wire/registry';
 import * as z from 'zod';
 import { enrolmentOperation, operation } from '../api/operation.ts';
 import type { Operation } from '../api/operation.ts';
-import { bySignature, requireUser, verifySignature } from '../api/proofs.ts';
+import { authenticateSignature, requireUser, verifySignature } from '../api/proofs.ts';
 import { parseBody, signedBody } from '../api/request-body.ts';
 import { RegistryRequestError } from '../errors.ts';
 
@@ -69,7 +69,7 @@ export const GRANT_OPERATIONS: readonly Operation[] = [
     {
       caller: 'user',
       viaRootProxy: 'never',
-      proof: bySignature,
+      proof: authenticateSignature,
       handle: (body, { ssh, caService, domain }, { user }) => {
         const request = parseBody(sshSignRequestSchema, parseJson(body.request));
         const target = readTarget(parseTarget(request.target, 'required'));
@@ -95,7 +95,7 @@ export const GRANT_OPERATIONS: readonly Operation[] = [
     {
       caller: 'user',
       viaRootProxy: 'never',
-      proof: bySignature,
+      proof: authenticateSignature,
       handle: ({ request }, { access }, { user }) => ({
         rule: access.activePolicy.sealRuleFor({ ...readTarget(parseTarget(request)), user }) ?? '',
       }),

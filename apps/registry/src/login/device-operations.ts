@@ -3,7 +3,7 @@ import { escapeUnprintable, isUserName } from '@xylem/base';
 import * as z from 'zod';
 import { enrolmentOperation } from '../api/operation.ts';
 import type { Operation } from '../api/operation.ts';
-import { byToken } from '../api/proofs.ts';
+import { authenticateToken } from '../api/proofs.ts';
 import type { RegistryServices } from '../api/services.ts';
 import { RegistryRequestError } from '../errors.ts';
 import type { DeviceLoginService } from './device-logins.ts';
@@ -57,7 +57,7 @@ export const DEVICE_LOGIN_OPERATIONS: readonly Operation[] = [
         const [devices, { address }] = [requireEnabled(context), context];
         if (deny === true) return devices.deny(code, address).then(() => ({}));
         if (approve === undefined) return devices.describe(code, address);
-        const { user, token } = await byToken(approve, context);
+        const { user, token } = await authenticateToken(approve, context);
         await devices.approve(code, approve.certificate, token, address);
         return { user };
       },

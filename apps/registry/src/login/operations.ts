@@ -18,7 +18,7 @@ import type { registry } from '@xylem/wire/registry';
 import * as z from 'zod';
 import { enrolmentOperation, operation } from '../api/operation.ts';
 import type { CallContext, EnrolmentContext, Operation } from '../api/operation.ts';
-import { byToken, checkSignature, verifySignature } from '../api/proofs.ts';
+import { authenticateToken, checkSignature, verifySignature } from '../api/proofs.ts';
 import {
   ID_TOKEN_LIMITS,
   accessTokenField,
@@ -148,7 +148,7 @@ export const LOGIN_OPERATIONS: readonly Operation[] = [
     {
       caller: 'user',
       viaRootProxy: 'any-login',
-      proof: byToken,
+      proof: authenticateToken,
       handle: async ({ end }, { logins, address }, { user, issuedAtMs }) => {
         if (end !== undefined) await endLogin(logins, user, end, address);
         return { current: issuedAtMs, logins: await logins.listLogins(user) };

@@ -4,7 +4,7 @@ import { loginId } from '@xylem/pki';
 import * as z from 'zod';
 import { enrolmentOperation } from '../api/operation.ts';
 import type { EnrolmentContext, Operation } from '../api/operation.ts';
-import { byToken, checkSignature } from '../api/proofs.ts';
+import { authenticateToken, checkSignature } from '../api/proofs.ts';
 import { accessTokenField, deviceField, webAuthnField } from '../api/request-body.ts';
 import { RegistryRequestError } from '../errors.ts';
 import { completeLogin } from '../login/complete-login.ts';
@@ -36,7 +36,7 @@ export const PRESENT_FACTOR: Operation = enrolmentOperation(
         address,
       } = context;
       if ('approval' in body) return mfa.approve(body.approval, body.passkey, address);
-      if ('accessToken' in body) return mfa.challengeSession((await byToken(body, context)).token, address);
+      if ('accessToken' in body) return mfa.challengeSession((await authenticateToken(body, context)).token, address);
       const passed = await mfa.answer(body.ticket, body, address);
       if (passed === undefined) return { isPending: true };
       const { recoveryCodes, recoveryCodesLeft } = passed;

@@ -3,7 +3,7 @@ import { APPROVE_PASSKEY_PATH, PASSKEYS_PATH } from '@xylem/api';
 import * as z from 'zod';
 import { enrolmentOperation } from '../api/operation.ts';
 import type { Operation } from '../api/operation.ts';
-import { bySignature, byToken } from '../api/proofs.ts';
+import { authenticateSignature, authenticateToken } from '../api/proofs.ts';
 import { accessTokenField, signedBody, webAuthnField } from '../api/request-body.ts';
 import { RegistryRequestError } from '../errors.ts';
 import { checkMayChangeCredentials } from '../users/own-credentials.ts';
@@ -26,7 +26,7 @@ export const PASSKEY_OPERATIONS: readonly Operation[] = [
         when: ({ add, remove }) => (add ?? remove) !== undefined,
         viaRootProxy: 'recent-login',
       },
-      proof: byToken,
+      proof: authenticateToken,
       handle: async ({ accessToken, add, remove }, { logins }, { user, issuedAtMs, token }) => {
         const { passkeys, mfa } = logins;
         const record = await logins.readAccount(user, issuedAtMs);
@@ -51,7 +51,7 @@ export const PASSKEY_OPERATIONS: readonly Operation[] = [
     {
       caller: 'user',
       viaRootProxy: 'never',
-      proof: bySignature,
+      proof: authenticateSignature,
       handle: async ({ request }, { logins }, { user, key, issuedAtMs }) => {
         if (!(await logins.listLogins(user)).some(({ approverKey }) => approverKey === key))
           throw new RegistryRequestError(

@@ -5,7 +5,7 @@ import { RegistryService } from '@xylem/wire/registry';
 import * as z from 'zod';
 import { enrolmentOperation, operation } from '../api/operation.ts';
 import type { Operation } from '../api/operation.ts';
-import { bySignature } from '../api/proofs.ts';
+import { authenticateSignature } from '../api/proofs.ts';
 import { parseBody, signedBody } from '../api/request-body.ts';
 
 /** Published ports and host names, and the certificates of web apps. */
@@ -15,7 +15,7 @@ export const PUBLISH_OPERATIONS: readonly Operation[] = [
     {
       caller: 'user',
       viaRootProxy: 'never',
-      proof: bySignature,
+      proof: authenticateSignature,
       handle: ({ request }, { access }, { user, issuedAtMs }) =>
         access.publications.answer(user, issuedAtMs, parseBody(publishRequestSchema, parseJson(request))),
     },

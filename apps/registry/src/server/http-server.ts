@@ -2,8 +2,8 @@ import { createServer } from 'node:http';
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { StreamPeer } from '@xylem/connection';
-import { JsonApiError, JsonGateway, sendJsonAnswer, toJsonRequest } from '@xylem/grpc/json';
-import type { JsonAnswer } from '@xylem/grpc/json';
+import { JsonApiError, JsonGateway, writeJsonResponse, toJsonRequest } from '@xylem/grpc/json';
+import type { JsonResponse } from '@xylem/grpc/json';
 import { readBody } from '@xylem/net';
 import type { Dispatcher } from '../api/dispatcher.ts';
 import type { JoinOrigin } from '../ca/token-sources.ts';
@@ -38,7 +38,7 @@ export class RegistryHttpServer {
     // An error, even in a callback, affects only this request.
     const serve = (request: IncomingMessage, response: ServerResponse): void =>
       void this.#answer(request, response).then(
-        (answer) => sendJsonAnswer(response, { ...answer, headers: { ...answer.headers, connection: 'close' } }),
+        (answer) => writeJsonResponse(response, { ...answer, headers: { ...answer.headers, connection: 'close' } }),
         (cause: unknown) => {
           request.socket.destroy();
           onError('enrolment', cause);
@@ -64,7 +64,7 @@ export class RegistryHttpServer {
     for (const socket of this.#clients.keys()) socket.destroy();
   }
 
-  async #answer(request: IncomingMessage, response: ServerResponse): Promise<JsonAnswer> {
+  async #answer(request: IncomingMessage, response: ServerResponse): Promise<JsonResponse> {
     const { method = '', url = '', socket } = request;
     const { peer = 'the connection has closed', origin } = this.#clients.get(socket) ?? {};
     const isEnrolment = typeof peer === 'string' ? !this.#gateway.serves(url) : this.#dispatcher.servesEnrolment(url);

@@ -13,7 +13,7 @@ import type { user as wire } from '@xylem/wire/admin';
 import * as z from 'zod';
 import { enrolmentOperation, operation } from '../api/operation.ts';
 import type { CallContext, Operation } from '../api/operation.ts';
-import { byToken } from '../api/proofs.ts';
+import { authenticateToken } from '../api/proofs.ts';
 import { accessTokenField, webAuthnField } from '../api/request-body.ts';
 import type { RegistryServices } from '../api/services.ts';
 import { RegistryRequestError } from '../errors.ts';
@@ -65,7 +65,7 @@ export const ACCOUNT_OPERATIONS: readonly Operation[] = [
     {
       caller: 'user',
       viaRootProxy: 'any-login',
-      proof: byToken,
+      proof: authenticateToken,
       handle: async ({ currentPassword, change }, context, { user, token }) => {
         const { logins, address } = context;
         const record = await logins.readAccount(user, token.issuedAtMs);

@@ -23,6 +23,8 @@ export interface LoginRefusal {
   readonly remedy: string;
 }
 
+/** The one refusal that says nothing about the credential. */
+export const NOT_LOADED = 'the registry has not loaded its users yet; try again';
 const LOG_IN = 'run: xylem login';
 const ASK_ADMINISTRATOR = 'your account is disabled or was removed, so ask an administrator';
 const USER = 'user/';
@@ -44,7 +46,7 @@ export class CallerChecker {
     const revocation = revoked.checkCredential(identity, issuedAtMs);
     if (revocation !== undefined || !identity.startsWith(USER) || identity.startsWith(`${USER}${ADMIN_PREFIX}`))
       return revocation;
-    if (mirror.revision === 0n) return 'the registry has not loaded its users yet; try again';
+    if (mirror.revision === 0n) return NOT_LOADED;
     const user = directory.get(identity.slice(USER.length));
     if (!hasExternalCa || user.record?.disabled === true) return findUserRefusal(user, issuedAtMs);
     return issuedAtMs < (user.state?.revokedBeforeMs ?? 0) ? REVOKED : undefined;

@@ -109,7 +109,7 @@ export function peerServices(ports: RpcServiceDeps): readonly MethodBinding[] {
 }
 
 /** The number of audit lines to look for when a request names none. */
-const USUAL_AUDIT_LINES = 100;
+const DEFAULT_AUDIT_LINES = 100;
 
 function accessServices(ports: RpcServiceDeps): readonly MethodBinding[] {
   const { guard, dials, overview, authorizer, sessions, live, trail } = ports;
@@ -157,7 +157,7 @@ function accessServices(ports: RpcServiceDeps): readonly MethodBinding[] {
     }),
     handleUnary(AccessService.searchAudit, async (request, { peer }) => {
       const { user } = authorise('/xylem.access.v1.AccessService/SearchAudit', peer, guard);
-      if (authorizer.mayAudit(user)) return trail.search({ ...request, enough: request.enough || USUAL_AUDIT_LINES });
+      if (authorizer.mayAudit(user)) return trail.search({ ...request, enough: request.enough || DEFAULT_AUDIT_LINES });
       throw new StatusError(status.PERMISSION_DENIED, 'only administrators and auditors can read the audit log');
     }),
   ];

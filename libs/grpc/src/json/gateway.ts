@@ -12,7 +12,7 @@ export interface JsonRequest {
   readonly body: () => Promise<Buffer>;
 }
 
-export interface JsonAnswer {
+export interface JsonResponse {
   readonly status: number;
   readonly headers: Readonly<Record<string, string>>;
   readonly text: string;
@@ -50,7 +50,7 @@ export class JsonGateway {
   async answer(
     request: JsonRequest,
     authorize: (path: string) => EncodedCall | Promise<EncodedCall>,
-  ): Promise<JsonAnswer> {
+  ): Promise<JsonResponse> {
     let where = 'the JSON API';
     try {
       const [path = ''] = request.url.split('?', 1);
@@ -113,7 +113,7 @@ export function toJsonRequest(
   return { method, url, body };
 }
 
-export function sendJsonAnswer(response: ServerResponse, { status, headers, text }: JsonAnswer): void {
+export function writeJsonResponse(response: ServerResponse, { status, headers, text }: JsonResponse): void {
   if (response.headersSent || response.destroyed) return;
   response.writeHead(status, {
     'content-type': 'application/json',

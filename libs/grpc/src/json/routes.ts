@@ -25,7 +25,7 @@ export interface ParsedRoute {
 }
 
 /** The page size of a list when the request names none, and the largest one. */
-export const JSON_PAGE_SIZE = { usual: 100, max: 1_000 } as const;
+export const JSON_PAGE_SIZE = { default: 100, max: 1_000 } as const;
 
 export function parseRoute(route: RoutePattern): ParsedRoute {
   const [verb = '', template = ''] = route.split(' ');

@@ -144,8 +144,8 @@ function decodeSegment(segment: string): string {
 
 /** Over gRPC a page size of 0 returns the whole list, for clients that predate paging. JSON lists are always paged. */
 function readPageSize(fields: ReadonlyMap<string, JsonValue>): number {
-  const { usual, max } = JSON_PAGE_SIZE;
-  const value = fields.has('pageSize') ? fields.get('pageSize') : usual;
+  const { max } = JSON_PAGE_SIZE;
+  const value = fields.has('pageSize') ? fields.get('pageSize') : JSON_PAGE_SIZE.default;
   const size = typeof value === 'number' ? value : 0;
   if (size < 1 || size > max) throw invalid(`pageSize must be a number from 1 to ${max}`);
   return size;

@@ -189,6 +189,11 @@ describe('the JSON API', { timeout: 170_000 }, () => {
       (await api('reporter', 'GET', '/v1/audit-events', '-f', 'words[]=reporter')).lines.join(),
       /user\/reporter/,
     );
+    const events = async (...args: readonly string[]) =>
+      (await api('alice', 'GET', '/v1/audit-events', '-f', 'user=bob', ...args)).lines;
+    const all = await events();
+    assert.ok((await events('-F', 'enough=1')).length < all.length);
+    assert.deepEqual(await events('-F', 'enough=1', '--paginate'), all);
     assert.equal((await curl(undefined, `${web}/v1/machines`, '-k')).status, 401);
     const rpc = `${web}/rpc/xylem.access.v1.AccessService/GetMachine`;
     assert.equal((await curl(undefined, rpc, '-k', ...header, '--json', '{"leaf": "first"}')).status, 415);

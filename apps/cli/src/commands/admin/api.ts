@@ -70,11 +70,17 @@ async function fetchAnswer(request: ApiRequest, command: Command, terminal: Term
 /** Joins the pages of a list. The entries are the first array in a response. */
 async function fetchEveryPage(request: ApiRequest, send: (request: ApiRequest) => Promise<Answer>): Promise<Answer> {
   const url = new URL(request.url, 'https://api.invalid');
+  // The audit log is paged by time, and ends at time 0.
+  const isByTime = url.pathname === '/v1/audit-events';
+  const [tokenName, nextName, sizeName] = isByTime
+    ? ['beforeMs', 'sinceMs', 'enough']
+    : ['pageToken', 'nextPageToken', 'pageSize'];
   const pages = await fetchAllPages(async ({ pageToken, pageSize }) => {
-    if (pageToken !== '') url.searchParams.set('pageToken', pageToken);
-    if (pageToken !== '' && !url.searchParams.has('pageSize')) url.searchParams.set('pageSize', String(pageSize));
+    if (pageToken !== '') url.searchParams.set(tokenName, pageToken);
+    if (pageToken !== '' && !url.searchParams.has(sizeName)) url.searchParams.set(sizeName, String(pageSize));
     const answer = await send({ ...request, url: url.pathname + url.search });
-    return { answer, nextPageToken: typeof answer['nextPageToken'] === 'string' ? answer['nextPageToken'] : '' };
+    const next = answer[nextName];
+    return { answer, nextPageToken: typeof next !== 'string' || (isByTime && next === '0') ? '' : next };
   });
   const last = pages.at(-1)?.answer ?? {};
   const list = Object.keys(last).find((key) => Array.isArray(last[key]));

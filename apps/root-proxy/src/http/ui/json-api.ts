@@ -1,5 +1,5 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { JsonApiError, JsonGateway, ROOT_PROXY_ROUTES, sendJsonAnswer, toJsonRequest } from '@xylem/grpc/json';
+import { JsonApiError, JsonGateway, ROOT_PROXY_ROUTES, writeJsonResponse, toJsonRequest } from '@xylem/grpc/json';
 import type { UserPrincipal } from '../../auth/principal.ts';
 import { HttpStatusError } from '../../net/http-error.ts';
 import { readRequestBody } from '../respond.ts';
@@ -26,7 +26,7 @@ export class RootProxyJsonApi {
     });
     // Close the connection if the body is unread, or the rest would be parsed as the next request.
     if (!request.complete) response.setHeader('connection', 'close');
-    sendJsonAnswer(response, answer);
+    writeJsonResponse(response, answer);
   }
 }
 
