@@ -1,5 +1,6 @@
 /** Compares the files with the deployment, and lists the changes in the order in which they are written. */
 import { isDeepStrictEqual } from 'node:util';
+import { isDisabledByScim } from '../scim/records.ts';
 import { extractSshKey } from '../users/user-record.ts';
 import type { RuleDefaults } from '../workloads/workload-rules.ts';
 import type { DeployedResource, Deployment } from './deployed.ts';
@@ -172,7 +173,9 @@ class Planner {
     if (!isUserResource(resource) || resource.disabled !== undefined) return resource;
     // A file without `disabled` lifts only its own block, not one that an administrator set in an emergency.
     const isDisabled = isUserResource(deployed?.resource) && deployed.resource.disabled === true;
-    return { ...resource, disabled: isDisabled && deployed?.ownership?.written.disabled !== true };
+    // An export writes SCIM's block into the files, which does not make it theirs to lift.
+    const isScimBlock = isDisabledByScim(this.#deployment.users.get(resource.name));
+    return { ...resource, disabled: isDisabled && (isScimBlock || deployed?.ownership?.written.disabled !== true) };
   }
 
   #report(source: Source, message: string): void {

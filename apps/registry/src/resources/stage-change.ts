@@ -130,7 +130,7 @@ class ResourceWriter {
     else if (resource.kind === 'Publication') await this.#unpublish(resource);
   }
 
-  /** Makes SCIM's block an administrator's, so that a reactivation does not enable a user whom the files disable. */
+  /** Makes SCIM's block lasting, so that a reactivation does not enable a user whom the files disable. */
   async takeOverBlock(name: string): Promise<void> {
     if ((await this.#users.find(name)).record?.changedBy !== SCIM_BLOCK) return;
     const kept = { groups: undefined, sshKeys: undefined, password: undefined };

@@ -12,10 +12,16 @@ export const SCIM_TOKENS_PREFIX = `${AUTHORITY_PREFIX}scim/tokens/`;
 export const SCIM_USERS_PREFIX = `${AUTHORITY_PREFIX}scim/users/`;
 export const SCIM_GROUPS_PREFIX = `${AUTHORITY_PREFIX}scim/groups/`;
 
-/** The `changedBy` of a user whom SCIM disabled and may enable again. Any change by an administrator replaces it. */
+/** The `changedBy` of a user whom SCIM disabled and may enable again. An administrator's change makes it lasting. */
 export const SCIM_BLOCK = 'SCIM';
 /** The `changedBy` of a user whom SCIM disabled, and whom only an administrator may enable. */
 export const SCIM_LASTING_BLOCK = 'SCIM (lasting)';
+
+export function isDisabledByScim(
+  user: { readonly disabled: boolean; readonly changedBy: string } | undefined,
+): boolean {
+  return user?.disabled === true && (user.changedBy === SCIM_BLOCK || user.changedBy === SCIM_LASTING_BLOCK);
+}
 
 export const SCIM_ID = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
 export const MAX_MEMBERS = 20_000;

@@ -4,6 +4,7 @@ import { USERS_PREFIX, userKey, isUserName } from '@xylem/pki';
 import type { TransactionStep, VersionedRecord } from '@xylem/pki';
 import { parseLogin } from '@xylem/policy';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
+import { SCIM_LASTING_BLOCK, isDisabledByScim } from '../scim/records.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { RegistryRequestError, notFoundError } from '../errors.ts';
 import type { PasswordHasher } from './passwords.ts';
@@ -161,7 +162,7 @@ export class UserStore {
       passkeys: password === undefined ? (record?.passkeys ?? []) : [],
       published: password === undefined && !disabled ? (record?.published ?? []) : [],
       disabled,
-      changedBy: actor,
+      changedBy: disabled && isDisabledByScim(record) ? SCIM_LASTING_BLOCK : actor,
       changedAtMs: now(),
     };
     const details = {
