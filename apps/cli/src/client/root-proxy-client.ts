@@ -128,7 +128,8 @@ export async function fetchNames(config: ClientConfig): Promise<CachedNames> {
 /** Returns a remedy for errors caused by a wrong port or certificate, and an empty string for other errors. */
 export function rootProxyRemedy({ code, reason }: StatusError): string {
   if (code === UNIMPLEMENTED) return "check that the address is a root proxy's public port (listen, default 7200)";
-  return code === PERMISSION_DENIED ? refusedLoginRemedy(reason) : '';
+  if (code !== PERMISSION_DENIED) return '';
+  return reason === 'role' ? 'xylem whoami shows your login' : refusedLoginRemedy(reason);
 }
 
 /** Returns the remedy for a login that was refused with this code. Earlier releases send none. */

@@ -15,6 +15,7 @@ export const REQUEST_MS = 5_000;
 export const MAX_MESSAGE_BYTES = 16 * 1024 * 1024;
 const MAX_HEADER_BYTES = 8 * 1024;
 const MAX_HEADERS = 32;
+const NOT_FOUND = "path not found; live state, such as /v1/machines, is served at the web UI's address";
 
 /** Who is at the other end of a connection. */
 export interface HttpClient {
@@ -34,7 +35,7 @@ export class RegistryHttpServer {
   /** @param onError Called with internal errors, which are never sent to clients. */
   constructor(dispatcher: Dispatcher, onError: (where: string, cause: unknown) => void) {
     this.#dispatcher = dispatcher;
-    this.#gateway = new JsonGateway({ routes: dispatcher.routes, onError, notFound: 'path not found' });
+    this.#gateway = new JsonGateway({ routes: dispatcher.routes, onError, notFound: NOT_FOUND });
     // An error, even in a callback, affects only this request.
     const serve = (request: IncomingMessage, response: ServerResponse): void =>
       void this.#answer(request, response).then(

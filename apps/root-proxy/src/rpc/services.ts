@@ -158,7 +158,9 @@ function accessServices(ports: RpcServiceDeps): readonly MethodBinding[] {
     handleUnary(AccessService.searchAudit, async (request, { peer }) => {
       const { user } = authorise('/xylem.access.v1.AccessService/SearchAudit', peer, guard);
       if (authorizer.mayAudit(user)) return trail.search({ ...request, enough: request.enough || DEFAULT_AUDIT_LINES });
-      throw new StatusError(status.PERMISSION_DENIED, 'only administrators and auditors can read the audit log');
+      throw new StatusError(status.PERMISSION_DENIED, 'only administrators and auditors can read the audit log', {
+        reason: 'role',
+      });
     }),
   ];
 }

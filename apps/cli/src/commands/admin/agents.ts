@@ -202,7 +202,7 @@ async function upgradeAgents(names: readonly string[], command: Command, termina
   const flags = command.opts<UpgradeFlags>();
   const { label, all = false, dryRun: isDryRun = false, allowDowngrade: allowsDowngrade = false } = flags;
   if (all === (names.length > 0 || label !== undefined))
-    throw new CommandError(STATUS.usage, 'select the agents either with --label and names, or with --all');
+    throw new CommandError(STATUS.usage, 'select the agents by name or with --label, or use --all alone');
   const limits = parseLimits(flags);
   const release = await readAgentRelease(flags.from, flags.to);
   const access = resolveAccess({ ...adminFlags(command), prefersLogin: false });

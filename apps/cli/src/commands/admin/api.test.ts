@@ -145,6 +145,14 @@ describe('the JSON API', { timeout: 170_000 }, () => {
     }
   });
 
+  it('says where live state is served, and does not tell a user without a role to log in again', async () => {
+    const { status, body } = await curl('reporter', '/v1/machines');
+    assert.deepEqual([status, body.code], [404, 'not-found']);
+    assert.match(body.error, /web UI's address/);
+    const { err } = await server.runAs('bob', 'audit');
+    assert.match(err, /only administrators and auditors can read the audit log; xylem whoami shows your login/);
+  });
+
   it('A124: refuses callers without a valid login, users without a role, and every change by an auditor', async () => {
     assert.equal((await curl(undefined, '/v1/users')).status, 401);
     assert.equal((await curl('bob', '/v1/users')).status, 403);
