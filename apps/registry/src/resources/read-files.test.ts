@@ -48,6 +48,7 @@ for (const [text, expected] of [
   ['kind: User\nname: a\nname: b\n', /^0.yaml:3: duplicate key "name"/],
   ['kind: User\nname: a\n---\nkind: ServiceAccount\nname: A\n', /^0.yaml:4: .* is also declared at 0.yaml:1/],
   ['\nkind: User\ngroups: [x]\n', /^0.yaml:2: User: the key "name" is missing/],
+  ['{"kind": "User",\n"name": null}', /^0.yaml:2: null is not a value/],
   ['name: a\ngroups: [x]\n', /^0.yaml:1: the key "kind" is missing/],
   ['name: a\nkind: constructor\n', /^0.yaml:2: unknown kind "constructor"/],
   ['kind: User\nname: a\n---\nkind: User\n\tname: b\n', /^0.yaml:5: invalid YAML/],

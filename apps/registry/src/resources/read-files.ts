@@ -103,6 +103,10 @@ class FileReader {
     if (isMapping(value) && Object.keys(value).length === 0) return;
     if (isMapping(value) && !('kind' in value) && POLICY_KEYS.some((key) => key in value))
       return this.#addPolicy(text, start);
+    const nulls = document.findNullLines();
+    for (const line of nulls)
+      this.#report(shift(start, line), 'null is not a value; remove it, or quote it if it is a name');
+    if (nulls.length > 0) return;
     if (!isList(value)) return this.#readResource(value, new Locator(document, start, []));
     for (const [index, item] of value.entries()) {
       await this.#readResource(item, new Locator(document, start, [index]));

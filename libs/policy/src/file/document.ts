@@ -1,5 +1,5 @@
 import { escapeUnprintable } from '@xylem/base';
-import { isAlias, isMap, isNode, isScalar, isSeq, LineCounter, parseAllDocuments } from 'yaml';
+import { isAlias, isMap, isNode, isScalar, isSeq, LineCounter, parseAllDocuments, visit } from 'yaml';
 import type { Pair } from 'yaml';
 import { quoteUntrusted } from './grammar.ts';
 
@@ -84,6 +84,18 @@ export class PolicyDocument {
     for (const step of path) node = getChild(node, step);
     const pair = isMap(node) ? node.items.find((item) => keyText(item) === key) : undefined;
     return this.#place(pair?.key ?? node);
+  }
+
+  /** Returns the lines of unquoted `null` and `~`, which `plain` reads as strings like any other scalar. */
+  findNullLines(): readonly number[] {
+    const lines: number[] = [];
+    visit(isNode(this.#root) ? this.#root : null, {
+      Scalar: (key, node) => {
+        const isNull = key !== 'key' && node.type === 'PLAIN' && /^(?:~|null)$/i.test(String(node.value));
+        if (isNull) lines.push(this.#place(node).line);
+      },
+    });
+    return lines;
   }
 
   #parse(text: string): unknown {
