@@ -177,7 +177,7 @@ export class AccessRequestService {
       return new RegistryRequestError('denied', cause);
     };
     if (!listPermittedActions(request, user, context).includes(action)) {
-      if (request.user !== user) throw refuse(`only the approvers of rule ${request.rule} can approve this request`);
+      if (request.user !== user) throw refuse(`only the approvers of rule ${request.rule} can ${action} this request`);
       throw refuse(`you cannot ${action} your own request; ask another approver, or revoke it`);
     }
     const status = getRequestStatus(request, context.nowMs);

@@ -90,6 +90,14 @@ for (const [what, uris] of [
   });
 }
 
+test('the audit event of a denial says that the login was revoked', () => {
+  const entries: AuditEntry[] = [];
+  assert.throws(() =>
+    createAuthorizer(entries, 'revoked').authorize(declared(AdminService.listUsers), userPeer('root')),
+  );
+  assert.equal(entries[0]?.details?.['cause'], 'revoked');
+});
+
 test('the denial for a user who is not an administrator has no method path', () => {
   assert.throws(() => createAuthorizer([]).authorize(declared(AdminService.setPolicy), userPeer('ada')), {
     message: 'user ada may not do this: it is restricted to administrators; they are listed under admins in the policy',

@@ -62,7 +62,7 @@ export class RegistryAuthorizer {
     const identity = parseIdentity(peer.uris, domain);
     const actor = identity.kind === 'problem' ? 'anonymous' : formatIdentityPath(identity, domain);
     const deny = (why: string, reason = 'role'): RegistryRequestError => {
-      const details = { source: peer.address, cause: identity.kind === 'problem' ? 'identity' : 'role' };
+      const details = { source: peer.address, cause: identity.kind === 'problem' ? 'identity' : reason };
       audit.record({ kind: 'request.denied', actor, subject: path, outcome: 'denied', details });
       if (identity.kind === 'problem') return new RegistryRequestError('denied', why);
       // A gRPC path means nothing to people. The audit event has it.

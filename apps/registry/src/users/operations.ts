@@ -2,6 +2,7 @@ import { normalizeGroupName, normalizeUserName } from '@xylem/base';
 import { USERS_PREFIX } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
+import { mayAudit } from '@xylem/policy';
 import type { IssuedInvitation } from './invitations.ts';
 import { creationWarnings, removalWarnings } from '../policy/name-reuse.ts';
 import type { AccessServices } from '../access/open-access.ts';
@@ -190,6 +191,7 @@ function userToWire(record: UserRecord, { mirror }: RegistryStore, access: Acces
       recoveryCodes: recoveryCodes.length,
       isMfaRequired: isMfaRequiredFor(context.policy, record),
       isAdmin: isEnabledAdmin(record, context),
+      isAuditor: !disabled && !isEnabledAdmin(record, context) && mayAudit(context.policy, name, all),
       lastLoginMs: BigInt(readLastLogin(mirror, record)),
       linkExpiresAtMs: BigInt(invitation?.expiresAtMs ?? 0),
       warnings: findUserWarnings(record, context),

@@ -62,7 +62,8 @@ export class LiveConnections {
     if (this.endOwn(request)) return;
     const answers = await this.#queryPeers(PeerService.endConnection, request);
     if (answers.some(({ ended }) => ended)) return;
-    throw new StatusError(Status.NOT_FOUND, `you have no open connection with ID ${request.id}; see: xylem top`);
+    const remedy = request.any ? 'see: xylem top' : "only administrators can end other users' connections";
+    throw new StatusError(Status.NOT_FOUND, `you have no open connection with ID ${request.id}; ${remedy}`);
   }
 
   async #queryPeers<Request, Response>(

@@ -37,7 +37,7 @@ export function buildUserRow(user: admin.User, nowMs: number, owner = ''): UserR
   const text = {
     name,
     owner,
-    role: details === undefined ? '' : details.isAdmin ? 'administrator' : 'user',
+    role: details === undefined ? '' : describeRole(details),
     groups: formatGroupList([...new Set([...user.groups, ...user.externalGroups])]),
     methods: methods.filter(Boolean).join(', ') || 'nothing yet',
     factors: describeFactors(user),
@@ -71,4 +71,9 @@ export function sortUserRows(rows: readonly UserRow[], { column, isDescending }:
 export function filterUserRows(rows: readonly UserRow[], search: string): readonly UserRow[] {
   const words = search.toLowerCase().split(/\s+/);
   return rows.filter(({ searchText }) => words.every((word) => searchText.includes(word)));
+}
+
+function describeRole({ isAdmin, isAuditor }: admin.UserDetails): string {
+  if (isAdmin) return 'administrator';
+  return isAuditor === true ? 'auditor' : 'user';
 }

@@ -95,7 +95,7 @@ function sortHeading(label: string, column: UserOrder['column'], isExtra = false
 function Row({ row, onEdit }: { readonly row: UserRow; readonly onEdit: () => void }) {
   const { name, role, groups, methods, factors, lastLoginMs, status, user, owner } = row;
   const action = owner === '' && !isAuditor() ? 'Change' : 'View';
-  const summary = [role === 'administrator' && role, factors !== 'none' && factors, status !== 'active' && status];
+  const summary = [role !== 'user' && role, factors !== 'none' && factors, status !== 'active' && status];
   return (
     <tr>
       <th scope="row">
@@ -103,7 +103,7 @@ function Row({ row, onEdit }: { readonly row: UserRow; readonly onEdit: () => vo
         {owner !== '' && <small>Managed by {owner}</small>}
       </th>
       <td class="extra">
-        <span class={role === 'administrator' ? 'role-badge' : 'dim'}>{role}</span>
+        <span class={role === 'administrator' || role === 'auditor' ? 'role-badge' : 'dim'}>{role}</span>
       </td>
       <td class="dim extra" title={user.issuer}>
         {methods}

@@ -156,6 +156,11 @@ describe('the JSON API', { timeout: 170_000 }, () => {
   it('A124: refuses callers without a valid login, users without a role, and every change by an auditor', async () => {
     assert.equal((await curl(undefined, '/v1/users')).status, 401);
     assert.equal((await curl('bob', '/v1/users')).status, 403);
+    const { users } = (await curl('reporter', '/v1/users')).body;
+    assert.deepEqual(
+      users.flatMap(({ name, details }) => (details.isAuditor ? [name] : [])),
+      ['reporter'],
+    );
     const admin = join(server.directory, 'server', 'admin');
     const local = await curl(undefined, '/v1/users', '--cert', `${admin}/cert.pem`, '--key', `${admin}/key.pem`);
     assert.equal(local.status, 401);

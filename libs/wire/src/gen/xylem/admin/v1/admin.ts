@@ -421,7 +421,11 @@ export interface UserDetails {
   /** The policy's `requireMfa` covers the user. */
   isMfaRequired: boolean;
   /** The user's immutable ID. A later user of the same name has another. Absent in the responses of older registries. */
-  id?: string | undefined;
+  id?:
+    | string
+    | undefined;
+  /** The user is enabled and no administrator, and the policy lists them under `auditors`. Absent in the responses of older registries. */
+  isAuditor?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -4098,6 +4102,7 @@ function createBaseUserDetails(): UserDetails {
     recoveryCodes: 0,
     isMfaRequired: false,
     id: undefined,
+    isAuditor: undefined,
     _unknownFields: {},
   };
 }
@@ -4139,6 +4144,9 @@ export const UserDetails: MessageFns<UserDetails> = {
     }
     if (message.id !== undefined) {
       writer.uint32(106).string(message.id);
+    }
+    if (message.isAuditor !== undefined) {
+      writer.uint32(112).bool(message.isAuditor);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4244,6 +4252,14 @@ export const UserDetails: MessageFns<UserDetails> = {
             message.id = reader.string();
             continue;
           }
+          case 14: {
+            if (tag !== 112) {
+              break;
+            }
+
+            message.isAuditor = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4283,6 +4299,7 @@ export const UserDetails: MessageFns<UserDetails> = {
     message.recoveryCodes = object.recoveryCodes ?? 0;
     message.isMfaRequired = object.isMfaRequired ?? false;
     message.id = object.id ?? undefined;
+    message.isAuditor = object.isAuditor ?? undefined;
     return message;
   },
 };
