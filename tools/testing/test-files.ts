@@ -43,7 +43,7 @@ export function planTests(
   // Tests spend more than half their time waiting, so run more files than there are cores. Long tests wait less.
   const concurrency = cores + (includesLong ? 1 : 2);
   return [
-    { name: 'unit', files: standard(UNIT), concurrency: cores + 3, fileDeadlineMs: 300_000 },
+    { name: 'unit', files: standard(UNIT), concurrency: cores + 2, fileDeadlineMs: 300_000 },
     { name: 'end to end', files: standard(END_TO_END), concurrency, fileDeadlineMs: 600_000 },
   ];
 }
