@@ -76,6 +76,24 @@ describe('buf curl', () => {
       {
         ...registry,
         component: 'you',
+        service: 'xylem.admin.v1.UserService',
+        call: ['GetAccount', '{}', /"isAdmin": true/],
+      },
+      {
+        ...registry,
+        component: 'you',
+        service: 'xylem.admin.v1.ScimService',
+        call: ['ListScimTokens', '{}', /"nextPageToken": ""/],
+      },
+      {
+        ...registry,
+        component: 'you',
+        service: 'xylem.admin.v1.ResourceService',
+        call: ['ListResourceOwners', '{}', /^\{\}/],
+      },
+      {
+        ...registry,
+        component: 'you',
         service: 'xylem.upgrade.v1.UpgradeSigningService',
         call: ['SignOrder', '{}', /local administrator/],
       },
