@@ -10,17 +10,20 @@ const CHUNK_BYTES = 256 * 1024;
 const MAX_CONCURRENT = 2;
 const DOWNLOAD_LIMIT_MS = 30 * 60_000;
 
-let running = 0;
+/** The number of backups in progress, by registry. */
+const inProgress = new WeakMap<object, { count: number }>();
 
 /** A backup contains the CA key, so only the registry's local administrator may request one, and it must be audited. */
 export const BACKUP: Operation = streamOperation(AdminService.backup, {
   caller: 'local-admin',
   viaRootProxy: 'never',
   handle: async (stream, { maintenance, audit, actor }) => {
-    if (running >= MAX_CONCURRENT) {
-      throw new RegistryRequestError('too-many', `${running} backups are in progress`, 'try again later');
+    const running = inProgress.get(maintenance) ?? { count: 0 };
+    inProgress.set(maintenance, running);
+    if (running.count >= MAX_CONCURRENT) {
+      throw new RegistryRequestError('too-many', `${running.count} backups are in progress`, 'try again later');
     }
-    running += 1;
+    running.count += 1;
     const limit = setTimeout(
       () => stream.cancel('the download timed out', Status.DEADLINE_EXCEEDED),
       DOWNLOAD_LIMIT_MS,
@@ -37,7 +40,7 @@ export const BACKUP: Operation = streamOperation(AdminService.backup, {
       throw error instanceof BackupError ? new RegistryRequestError('unavailable', error.message) : error;
     } finally {
       clearTimeout(limit);
-      running -= 1;
+      running.count -= 1;
     }
   },
 });
