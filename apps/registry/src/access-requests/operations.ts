@@ -12,10 +12,7 @@ import { accessTokenField, parseBody, signedBody } from '../api/request-body.ts'
 import type { RegistryServices } from '../api/services.ts';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
 import { RegistryRequestError } from '../errors.ts';
-import { StoreDownError } from '../store/registry-store.ts';
 import { describeRequest, listRequestableNodes } from './request-view.ts';
-
-const LOAD_TIMEOUT_MS = 1_000;
 
 /** The web UI sends a command with the user's access token. The CLI signs it with the login's key. */
 const commandBody = z.union([
@@ -38,7 +35,7 @@ export const ACCESS_REQUEST_OPERATIONS: readonly Operation[] = [
       proof: identifyRequester,
       handle: async (body, context, { user }) => {
         const command = 'command' in body ? body.command : parseBody(accessCommandSchema, parseJson(body.request));
-        await waitForPolicy(context);
+        await context.access.activePolicy.catchUp();
         if (user.startsWith(ADMIN_PREFIX))
           throw new RegistryRequestError('denied', 'a local administrator has no access requests', 'run: xylem login');
         return runCommand(context, user, command);
@@ -50,7 +47,7 @@ export const ACCESS_REQUEST_OPERATIONS: readonly Operation[] = [
     caller: 'user',
     viaRootProxy: 'never',
     handle: async (request, context) => {
-      await waitForPolicy(context);
+      await context.access.activePolicy.catchUp();
       const all = context.access.requests.listVisible(context.callerName);
       const page = selectPage(all, ({ requestedAtMs, id }) => `${descendingKey(requestedAtMs)}-${id}`, request);
       const requests = page.records.map((each) =>
@@ -88,7 +85,7 @@ export const ACCESS_REQUEST_OPERATIONS: readonly Operation[] = [
     caller: 'user',
     viaRootProxy: 'never',
     handle: async (request, context) => {
-      await waitForPolicy(context);
+      await context.access.activePolicy.catchUp();
       const { inventory, callerName, access } = context;
       const all = listRequestableNodes(() => inventory.list(), callerName, access.activePolicy.requestContext);
       const { records, nextPageToken } = selectPage(all, ({ name }) => name, request);
@@ -108,14 +105,9 @@ async function identifyRequester(
   throw new RegistryRequestError('denied', message, 'run: xylem login');
 }
 
-async function waitForPolicy({ access }: RegistryServices): Promise<void> {
-  if (!(await access.activePolicy.waitUntilLoaded(LOAD_TIMEOUT_MS)))
-    throw new StoreDownError('the policy is not loaded');
-}
-
 /** Runs a command that concerns one request. */
 async function runForOne(command: AccessCommand, context: CallContext): Promise<wire.GetAccessRequestResponse> {
-  await waitForPolicy(context);
+  await context.access.activePolicy.catchUp();
   const result = await runCommand(context, context.callerName, parseBody(accessCommandSchema, command));
   const [request] = 'requests' in result ? result.requests : [];
   return { request: request && toWire(request) };

@@ -28,6 +28,7 @@ import { UnconfirmedGroups, withUnconfirmedGroups } from './unconfirmed-groups.t
 import { decodeUser, getUserGroups, extractSshKey } from '../users/user-record.ts';
 import type { PublicationRecord, UserRecord } from '../users/user-record.ts';
 import { decodeUserState, userStateKey } from '../users/user-state-record.ts';
+import { StoreDownError } from '../store/registry-store.ts';
 
 /** A user and the port that they want to reach. */
 type UserTarget = Omit<PolicyQuery, 'groups' | 'nowMs'>;
@@ -87,6 +88,7 @@ const REFRESH_INTERVAL_MS = 50;
 const PROPAGATION_TIMEOUT_MS = 2_000;
 /** SSO group memberships expire without a store change, so they are re-evaluated at this interval. */
 const RECHECK_MS = 15_000;
+const LOAD_TIMEOUT_MS = 1_000;
 const MAX_NOTICES = 50;
 
 /**
@@ -248,6 +250,17 @@ export class ActivePolicy {
 
   isAdmin(user: string): boolean {
     return isAdmin(this.#rules.policy, user, this.getUserGroups(user));
+  }
+
+  /**
+   * Applies the changes that the throttle holds back, for a request that may directly follow one. Rejects with a
+   * StoreDownError if a registry that has just started does not load the policy soon.
+   */
+  async catchUp(): Promise<void> {
+    if (!(await this.waitUntilLoaded(LOAD_TIMEOUT_MS))) throw new StoreDownError('the policy is not loaded');
+    if (!this.#refreshPending) return;
+    this.#refreshPending = false;
+    this.refresh();
   }
 
   /** Whether the user is an administrator or an auditor. */

@@ -47,6 +47,7 @@ export class PublicationService {
   /** @param issuedAtMs The issue time of the user's login. */
   async answer(user: string, issuedAtMs: number, update: PublishRequest): Promise<PublishResponse> {
     const { hosts, activePolicy } = this.#deps;
+    await activePolicy.catchUp();
     const at = 'to' in update ? await this.#publish(user, issuedAtMs, update.at, update.to) : '';
     if ('remove' in update) await this.#remove(user, update.remove);
     const all = [...activePolicy.rules.published.values()];

@@ -321,7 +321,8 @@ test('A117: without a complete log, a login of a later user of a name does not b
   const { r1, logs, stop, restore } = await openRestoreBench(t, EMBEDDED);
   await setPolicy(r1);
   await r1.putUser('carol', { password: PASSWORD, groups: ['team'] });
-  await publish(r1, await r1.logIn('carol'), { at: '20001', to: 'web.berlin:80' });
+  const first = await publish(r1, await r1.logIn('carol'), { at: '20001', to: 'web.berlin:80' });
+  assert.equal(first.status, 200, first.error);
   const readId = async (at: BenchRegistry) =>
     (await at.registry.authority.store.read(userStateKey('carol'), decodeUserState)).record.id;
   const [id, backup] = [await readId(r1), await r1.takeBackup()];
