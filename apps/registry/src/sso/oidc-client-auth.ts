@@ -1,9 +1,9 @@
-import { X509Certificate, createHash, createPrivateKey, randomUUID } from 'node:crypto';
+import { X509Certificate, createHash, createPrivateKey } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { errorMessage } from '@xylem/base';
 import { Secret, readKeyFile, readSecret } from '@xylem/pki';
-import { SignJWT } from 'jose';
 import type { JWTHeaderParameters } from 'jose';
+import * as oidc from 'openid-client';
 import { readEnvironmentSecret } from '../config.ts';
 import type { OidcSettings } from '../config/oidc-settings.ts';
 
@@ -12,14 +12,8 @@ export type ClientCredential =
   | { readonly kind: 'secret'; readonly secret: Secret<string>; readonly method: OidcSettings['clientAuthMethod'] }
   | { readonly kind: 'key'; readonly key: KeyObject; readonly header: JWTHeaderParameters };
 
-/** The headers and form fields that identify the client in a token request. */
-interface ClientAuthentication {
-  readonly headers: Readonly<Record<string, string>>;
-  readonly fields: Readonly<Record<string, string>>;
-}
-
 const SECRET_METHODS = ['client_secret_basic', 'client_secret_post', 'client_secret_jwt'] as const;
-const ASSERTION_TYPE = 'urn:ietf:params:oauth:client-assertion-type:jwt-bearer';
+const ASSERTION_LIFETIME_S = 300;
 const MIN_RSA_BITS = 2_048;
 
 /** Reads the configured credential, or returns undefined for a public client. Errors name the configuration key. */
@@ -61,28 +55,34 @@ function parseClientKey(pem: string, kid: string | undefined): ClientCredential 
  *
  * @param supported The methods that the provider's discovery document lists.
  */
-export async function authenticateClient(
-  clientId: string,
+export function authenticateClient(
   credential: ClientCredential | undefined,
   tokenEndpoint: string,
   supported: readonly string[],
-): Promise<ClientAuthentication> {
-  const inForm = (fields: Readonly<Record<string, string>>): ClientAuthentication => ({
-    headers: {},
-    fields: { client_id: clientId, ...fields },
-  });
-  const withAssertion = async (header: JWTHeaderParameters, key: KeyObject | Uint8Array) => {
-    const assertion = new SignJWT({ iss: clientId, sub: clientId, aud: tokenEndpoint, jti: randomUUID() });
-    const signed = await assertion.setProtectedHeader(header).setIssuedAt().setExpirationTime('5m').sign(key);
-    return inForm({ client_assertion_type: ASSERTION_TYPE, client_assertion: signed });
+): oidc.ClientAuth {
+  if (credential === undefined) return oidc.None();
+  const assertion: oidc.ModifyAssertionOptions = {
+    [oidc.modifyAssertion](header, payload) {
+      if (credential.kind === 'key') Object.assign(header, credential.header);
+      // Entra ID and Okta require the token endpoint as the audience. The times allow for clocks that differ.
+      Object.assign(payload, {
+        aud: tokenEndpoint,
+        exp: Number(payload['iat']) + ASSERTION_LIFETIME_S,
+        nbf: undefined,
+      });
+    },
   };
-  if (credential === undefined) return inForm({});
-  if (credential.kind === 'key') return withAssertion(credential.header, credential.key);
+  if (credential.kind === 'key') {
+    const isRsa = credential.header.alg === 'RS256';
+    const algorithm = isRsa ? { name: 'RSASSA-PKCS1-v1_5', hash: 'SHA-256' } : { name: 'ECDSA', namedCurve: 'P-256' };
+    return oidc.PrivateKeyJwt(credential.key.toCryptoKey(algorithm, false, ['sign']), assertion);
+  }
   const secret = credential.secret.reveal();
   const method = credential.method ?? SECRET_METHODS.find((name) => supported.includes(name));
-  if (method === 'client_secret_post') return inForm({ client_secret: secret });
-  if (method === 'client_secret_jwt') return withAssertion({ alg: 'HS256' }, Buffer.from(secret));
-  // Both parts are form-encoded before they are joined (RFC 6749, section 2.3.1).
-  const basic = Buffer.from(`${encodeURIComponent(clientId)}:${encodeURIComponent(secret)}`).toString('base64');
-  return { headers: { authorization: `Basic ${basic}` }, fields: {} };
+  if (method === 'client_secret_post') return oidc.ClientSecretPost(secret);
+  if (method === 'client_secret_jwt') return oidc.ClientSecretJwt(secret, assertion);
+  // Both parts are form-encoded (RFC 6749, section 2.3.1). The library's ClientSecretBasic also escapes "-", "_" and
+  // ".", so most client IDs would fail at a provider that does not decode them.
+  return (_server, { client_id: clientId }, _body, headers) =>
+    headers.set('authorization', `Basic ${btoa(`${encodeURIComponent(clientId)}:${encodeURIComponent(secret)}`)}`);
 }

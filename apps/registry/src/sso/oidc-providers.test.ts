@@ -1,7 +1,14 @@
 /** Runs the registry's code flow against oidc-provider, configured to behave like each provider in the documentation. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { X509Certificate, createHash, createPublicKey, randomBytes, randomUUID } from 'node:crypto';
+import {
+  X509Certificate,
+  createHash,
+  createPublicKey,
+  generateKeyPairSync,
+  randomBytes,
+  randomUUID,
+} from 'node:crypto';
 import { once } from 'node:events';
 import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
@@ -334,6 +341,14 @@ describe('client authentication', () => {
     const credential = await loadClientCredential(configure(settings).settings);
     const thumbprint = Buffer.from(new X509Certificate(tls.cert).fingerprint256.replaceAll(':', ''), 'hex');
     assert.equal(credential?.kind === 'key' && credential.header['x5t#S256'], thumbprint.toString('base64url'));
+  });
+
+  it('signs with a P-256 key', async (t) => {
+    const { privateKey, publicKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+    const jwks = { keys: [publicKey.export({ format: 'jwk' })] };
+    const { logIn } = await openProvider(t, { client: { token_endpoint_auth_method: 'private_key_jwt', jwks } });
+    const clientKeyFile = privateFile(privateKey.export({ type: 'sec1', format: 'pem' }));
+    assert.equal((await logIn({ clientSecretFile: undefined, clientKeyFile })).subject, 'dora');
   });
 
   it('reads the secret from the environment, and reports an unusable one at startup', async (t) => {

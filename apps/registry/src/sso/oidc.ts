@@ -1,4 +1,4 @@
-import { X509Certificate, createHash } from 'node:crypto';
+import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { errorMessage } from '@xylem/base';
 import { OperatingError } from '@xylem/service';
@@ -12,12 +12,13 @@ import { claimAt, hasGroupOverage } from './groups-claim.ts';
 import type { OidcClaims } from './groups-claim.ts';
 import { IdTokenVerifier } from './id-token.ts';
 import type { IdTokenClaims } from './id-token.ts';
-import { authenticateClient, loadClientCredential } from './oidc-client-auth.ts';
+import { loadClientCredential } from './oidc-client-auth.ts';
+import { buildAuthorizationUrl, redeemCode } from './oidc-code-flow.ts';
 import { loginRefused, providerUnavailable } from './oidc-error.ts';
 import { ProviderHttpClient, describeProviderError } from './oidc-http.ts';
 import { lacksClaims, readIdentity } from './oidc-identity.ts';
 import type { ExternalIdentity } from './oidc-identity.ts';
-import { OidcProvider, TENANT_PLACEHOLDER } from './oidc-provider.ts';
+import { OidcProvider } from './oidc-provider.ts';
 import type { OidcProviderMetadata } from './oidc-provider.ts';
 
 /** The OIDC client registration that a login uses. */
@@ -39,16 +40,12 @@ const EXCHANGE_TIMEOUT_MS = 8_000;
 const MAX_EXCHANGES = 128;
 const MAX_CA_BYTES = 1_048_576;
 
-const tokenResponse = z.object({ id_token: z.string(), access_token: z.string(), scope: z.string().nullish() });
 const memberObjects = z.object({ value: z.array(z.string()) });
 
 /**
  * The registry's side of single sign-on: the authorization code flow with PKCE. It stores nothing between `start` and
  * `finish`, which may run on different replicas. Both derive the nonce and the PKCE verifier from the client's key and
  * secret salt, so a code is useless to any other client. Methods reject with an OidcError.
- *
- * openid-client cannot redeem the codes: it compares an ID token's `iss` with one fixed issuer, which refuses Google's
- * form without a scheme, and Entra's multi-tenant tokens unless the issuer is at login.microsoftonline.com.
  */
 export class OidcRelyingParty {
   readonly settings: OidcSettings;
@@ -81,26 +78,18 @@ export class OidcRelyingParty {
   async start(login: SignOnStartRequest, isWeb: boolean): Promise<string> {
     const { clientId, redirect } = this.#registration(login.redirect, isWeb);
     const { nonce, verifier } = await deriveSecrets(login.request, login.salt);
-    const endpoint = (await this.#provider.metadata()).authorization_endpoint ?? '';
-    if (!isSafeUrl(endpoint)) throw providerUnavailable('it publishes no https authorization endpoint');
+    const metadata = await this.#provider.metadata();
     const { scopes, hostedDomains: [domain = '*', otherDomain] = [] } = this.settings;
-    const url = new URL(endpoint);
     const parameters = {
-      response_type: 'code',
-      client_id: clientId,
-      redirect_uri: redirect,
       scope: [...new Set(['openid', ...scopes])].join(' '),
       state: login.state,
       nonce,
-      code_challenge: createHash('sha256').update(verifier).digest('base64url'),
-      code_challenge_method: 'S256',
       // Unlike prompt=login, max_age also obliges the provider to put auth_time in the ID token.
       ...(login.reauthenticate === true && { max_age: '0' }),
       // This only preselects the account at Google. The ID token's hd claim is what is enforced.
       ...(domain !== '*' && otherDomain === undefined && { hd: domain }),
     };
-    for (const [name, value] of Object.entries(parameters)) url.searchParams.set(name, value);
-    return url.href;
+    return buildAuthorizationUrl({ metadata, clientId, redirect, verifier }, parameters);
   }
 
   /** Exchanges the authorization code and returns the user's identity. */
@@ -122,12 +111,17 @@ export class OidcRelyingParty {
     const registration = this.#registration(login.redirect, isWeb);
     const { nonce, verifier } = await deriveSecrets(login.request, login.salt);
     const exchange = { ...registration, metadata: await this.#provider.metadata(), signal };
-    const tokens = await this.#redeem(exchange, readCode(login.response, exchange.metadata), verifier);
+    const credential = exchange.isConfidential
+      ? await loadClientCredential(this.settings).catch((error: unknown) => {
+          throw providerUnavailable(errorMessage(error), error);
+        })
+      : undefined;
+    const tokens = await redeemCode(this.#http, { ...exchange, response: login.response, verifier, credential });
     const expected = { clientIds: [exchange.clientId], nonce, isFromProvider: true };
-    const claims = await this.#tokens.verify(tokens.id_token, expected);
+    const claims = await this.#tokens.verify(tokens.idToken, expected);
     const fetched = {
-      ...(await this.#fetchUserinfo(exchange, claims, tokens.access_token)),
-      ...(await this.#fetchEntraGroups(exchange, claims, tokens.access_token)),
+      ...(await this.#fetchUserinfo(exchange, claims, tokens.accessToken)),
+      ...(await this.#fetchEntraGroups(exchange, claims, tokens.accessToken)),
     };
     checkGroupsScope(tokens.scope, [claims, fetched], this.settings);
     return readIdentity(claims, fetched, this.settings);
@@ -158,35 +152,6 @@ export class OidcRelyingParty {
     const { origin } = new URL(redirect);
     if (isWeb && origin !== url.origin) throw loginRefused(`single sign-on works only at ${origin}; sign in there`);
     return { clientId: webClientId, isConfidential: hasClientCredential(this.settings), redirect };
-  }
-
-  async #redeem(exchange: Exchange, code: string, verifier: string): Promise<z.output<typeof tokenResponse>> {
-    const { clientId, isConfidential, redirect, metadata, signal } = exchange;
-    const url = metadata.token_endpoint ?? '';
-    const credential = isConfidential
-      ? await loadClientCredential(this.settings).catch((error: unknown) => {
-          throw providerUnavailable(errorMessage(error), error);
-        })
-      : undefined;
-    const supported = metadata.token_endpoint_auth_methods_supported ?? [];
-    const { headers, fields } = await authenticateClient(clientId, credential, url, supported);
-    const form = { grant_type: 'authorization_code', code, redirect_uri: redirect, code_verifier: verifier, ...fields };
-    const response = await this.#http.send({
-      purpose: 'token',
-      url,
-      headers: { ...headers, 'content-type': 'application/x-www-form-urlencoded' },
-      body: new URLSearchParams(form).toString(),
-      signal,
-    });
-    const tokens = tokenResponse.safeParse(response.json).data;
-    if (response.status === 200 && tokens !== undefined) return tokens;
-    if (response.status === 200) throw providerUnavailable('its token response has no ID token or no access token');
-    const cause = describeProviderError(response);
-    if (response.status >= 500 || response.status === 429)
-      throw providerUnavailable(`the token request failed: ${cause}`);
-    const isClientError = /^(?:invalid|unauthorized)_client/.test(cause);
-    const subject = isClientError ? "the registry's client ID or secret" : 'the login';
-    throw loginRefused(`the OpenID provider refused ${subject}: ${cause}`);
   }
 
   /**
@@ -243,29 +208,11 @@ async function deriveSecrets(request: string, salt: string): Promise<ReturnType<
   }
 }
 
-/** Returns the code of an authorization response, after checking who sent it (RFC 9207). */
-function readCode(response: SignOnFinishRequest['response'], metadata: OidcProviderMetadata): string {
-  const { code, iss, error, error_description: description } = response;
-  if (error !== undefined)
-    throw loginRefused(`the OpenID provider refused the login: ${[error, description].filter(Boolean).join(': ')}`);
-  if (code === undefined) throw loginRefused('the OpenID provider returned no authorization code; log in again');
-  const isOurs =
-    iss === undefined
-      ? metadata.authorization_response_iss_parameter_supported !== true
-      : iss === metadata.issuer || metadata.issuer.includes(TENANT_PLACEHOLDER);
-  if (!isOurs) throw loginRefused('the authorization response does not name oidc.issuer as its issuer; log in again');
-  return code;
-}
-
 /**
  * Checks that the provider granted the groups scope. A user could remove the scope from the authorization URL to appear
  * to have no groups.
  */
-function checkGroupsScope(
-  granted: string | null | undefined,
-  sources: readonly OidcClaims[],
-  settings: OidcSettings,
-): void {
+function checkGroupsScope(granted: string | undefined, sources: readonly OidcClaims[], settings: OidcSettings): void {
   const { groupsClaim, scopes } = settings;
   if (!granted || groupsClaim === undefined || sources.some((claims) => claimAt(claims, groupsClaim) !== undefined))
     return;
