@@ -55,6 +55,8 @@ export interface RegistryErrorOptions extends ErrorOptions {
   readonly status?: number;
   /** The Retry-After header, in seconds. */
   readonly retryAfter?: number;
+  /** With the status 405, the Allow header. */
+  readonly allow?: string;
   /** With `mfa-required`, the challenge that the login must answer. */
   readonly challenge?: MfaChallenge;
   /** Refines the gRPC status. See `StatusError.reason`. */
@@ -71,6 +73,7 @@ export class RegistryRequestError extends Error {
   readonly remedy: string;
   readonly status: number;
   readonly retryAfter: number | undefined;
+  readonly allow: string | undefined;
   readonly challenge: MfaChallenge | undefined;
   readonly reason: string | undefined;
 
@@ -80,6 +83,7 @@ export class RegistryRequestError extends Error {
     this.remedy = remedy;
     this.status = options.status ?? STATUSES[code][0];
     this.retryAfter = options.retryAfter ?? (code === 'unavailable' ? RETRY_AFTER_S : undefined);
+    this.allow = options.allow;
     this.challenge = options.challenge;
     this.reason = options.reason;
   }

@@ -1,6 +1,7 @@
 /** Evaluates filters (RFC 7644, section 3.4.2.2). The parser's own evaluator knows neither attributes nor their case. */
 import { parse } from 'scim2-parse-filter';
 import type { Compare, Filter } from 'scim2-parse-filter';
+import * as z from 'zod';
 import { ScimError, quote } from './error.ts';
 import { findAttribute } from './schemas.ts';
 import type { Attribute } from './schemas.ts';
@@ -9,6 +10,7 @@ export type Attributes = Record<string, unknown>;
 export type Predicate = (value: Attributes) => boolean;
 
 const MAX_FILTER_CHARACTERS = 1_024;
+const dateTime = z.iso.datetime({ offset: true });
 
 export function isAttributes(value: unknown): value is Attributes {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
@@ -46,7 +48,19 @@ export function compileFilter(filter: Filter, attributes: readonly Attribute[]):
     const matches = compileFilter(inner, attribute.subAttributes);
     return (value) => read(value).filter(isAttributes).some(matches);
   }
-  return (value) => 'compValue' in filter && compare(filter, attribute, read(value)[0]);
+  if (!('compValue' in filter)) return () => false;
+  const comparison = attribute.type === 'dateTime' ? normalizeTime(filter) : filter;
+  return (value) => compare(comparison, attribute, read(value)[0]);
+}
+
+/** Rewrites the time in the form that resources use, in which the order of the texts is that of the instants. */
+function normalizeTime(filter: Compare): Compare {
+  const { op, compValue } = filter;
+  if (compValue === null || op === 'co' || op === 'sw' || op === 'ew') return filter;
+  // A time without an offset is taken as UTC.
+  const time = dateTime.safeParse(compValue).data ?? dateTime.safeParse(`${compValue}Z`).data;
+  if (time !== undefined) return { ...filter, compValue: new Date(time).toISOString() };
+  throw new ScimError('invalidFilter', `invalid time ${quote(compValue)}; write one such as "2030-01-31T18:00:00Z"`);
 }
 
 function compare({ op, compValue }: Compare, { caseExact }: Attribute, actual: unknown): boolean {

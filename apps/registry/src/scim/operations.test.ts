@@ -255,6 +255,33 @@ test('lists are filtered and paged, and names are unique', async (t) => {
     assert.equal((await send('POST', '/Users', body)).code, 400);
 });
 
+test('filters compare times as instants', async (t) => {
+  const { send } = (await open(t)).scim;
+  const { created } = (await send('POST', '/Users', { userName: 'a' })).meta;
+  const inZone = (hours: number): string =>
+    new Date(Date.parse(created) + hours * 3_600_000).toISOString().slice(0, -1);
+  for (const [filter, expected] of [
+    [`meta.created eq "${inZone(2)}+02:00"`, 1],
+    [`meta.created eq "${inZone(0)}0000"`, 1],
+    [`meta.lastModified gt "${inZone(1)}+02:00"`, 1],
+    [`meta[created gt "${inZone(-1)}-02:00"]`, 0],
+    [`meta.created ge "${created.slice(0, 19)}Z"`, 1],
+    ['meta.created gt "yesterday"', 'invalidFilter'],
+    ['meta.created gt "2030-02-30T00:00:00Z"', 'invalidFilter'],
+  ] as const) {
+    const { totalResults, scimType } = await send('GET', `/Users?filter=${encodeURIComponent(filter)}`);
+    assert.equal(totalResults ?? scimType, expected, filter);
+  }
+});
+
+test('a refused method names the allowed ones, and discovery documents cannot be filtered', async (t) => {
+  const { send } = (await open(t)).scim;
+  const { code, allow } = await send('PUT', '/Users');
+  assert.deepEqual([code, allow], [405, 'GET, POST']);
+  for (const path of ['/Schemas', '/ResourceTypes', '/ResourceTypes/User', '/ServiceProviderConfig'])
+    assert.deepEqual([(await send('GET', path)).code, (await send('GET', `${path}?filter=id+pr`)).code], [200, 403]);
+});
+
 test('a restore repeats deactivations and withdrawals, and keeps the IDs that the provider was given', async (t) => {
   const bench = await openRestoreBench(t, STORES[0]);
   const { r1 } = bench;

@@ -18,7 +18,11 @@ const COMMON: readonly Attribute[] = [
   {
     name: 'meta',
     description: '',
-    subAttributes: ['resourceType', 'created', 'lastModified'].map((name) => ({ name, description: '' })),
+    subAttributes: [
+      { name: 'resourceType', description: '' },
+      { name: 'created', description: '', type: 'dateTime' },
+      { name: 'lastModified', description: '', type: 'dateTime' },
+    ],
   },
 ];
 

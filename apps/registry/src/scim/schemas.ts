@@ -4,7 +4,7 @@ export interface Attribute {
   readonly name: string;
   readonly description: string;
   /** Default `string`. */
-  readonly type?: 'boolean' | 'complex' | 'reference';
+  readonly type?: 'boolean' | 'complex' | 'dateTime' | 'reference';
   readonly multiValued?: boolean;
   readonly required?: boolean;
   readonly caseExact?: boolean;

@@ -74,7 +74,7 @@ export class ScimService {
   async answer(request: wire.ScimRequest): Promise<wire.ScimResponse> {
     try {
       const { status, body, location = '' } = await this.#route(request, await this.#authenticate(request));
-      return { status, body: body === undefined ? '' : JSON.stringify(body), location, retryAfterS: 0 };
+      return { status, body: body === undefined ? '' : JSON.stringify(body), location, retryAfterS: 0, allow: '' };
     } catch (cause) {
       const error = cause instanceof ScimError ? cause : toRequestError(cause);
       if (error === undefined) throw cause;
@@ -84,8 +84,14 @@ export class ScimService {
         error instanceof ScimError
           ? { scimType: error.scimType, detail: message }
           : { detail: error.remedy === '' ? message : `${message}; ${error.remedy}` };
-      const retryAfterS = error instanceof ScimError ? 0 : (error.retryAfter ?? 0);
-      return { status, body: JSON.stringify({ schemas, status: String(status), ...own }), location: '', retryAfterS };
+      const { retryAfter: retryAfterS = 0, allow = '' } = error instanceof ScimError ? {} : error;
+      return {
+        status,
+        body: JSON.stringify({ schemas, status: String(status), ...own }),
+        location: '',
+        retryAfterS,
+        allow,
+      };
     }
   }
 
@@ -146,6 +152,9 @@ export class ScimService {
     const document = findDiscoveryDocument(endpoint, id, base);
     if (document === undefined) throw unknownPath(path);
     requireMethod(method, 'GET');
+    // A client must not take the whole document for a match (RFC 7644, section 4).
+    if (parameters('filter') !== undefined)
+      throw new RegistryRequestError('denied', `/${endpoint} cannot be filtered`, 'omit the filter');
     return { status: 200, body: document };
   }
 }
@@ -205,7 +214,10 @@ function decodeSegment(segment: string): string {
 
 function requireMethod(method: string, ...allowed: readonly string[]): void {
   if (allowed.includes(method)) return;
-  throw new RegistryRequestError('unknown', 'method not allowed', `use ${allowed.join(' or ')}`, { status: 405 });
+  throw new RegistryRequestError('unknown', 'method not allowed', `use ${allowed.join(' or ')}`, {
+    status: 405,
+    allow: allowed.join(', '),
+  });
 }
 
 function unknownPath(path: string): RegistryRequestError {

@@ -23,13 +23,17 @@ export async function connectScim(t: TestContext, at: Pick<BenchRegistry, 'regis
     maxMessageBytes: 16 * 1_024 * 1_024,
   });
   t.after(() => channel.close());
-  /** Returns the response's body, with the HTTP status as `code`. A string body is sent as it is. */
+  /** Returns the response's body, with the HTTP status as `code` and any `allow`. A string body is sent as it is. */
   const send = async (method: string, url: string, content: unknown = '') => {
     const [path = '', query = ''] = url.split('?');
     const body = typeof content === 'string' ? content : JSON.stringify(content);
     const request = { token, method, path, query, body, baseUrl: 'https://root.example/scim/v2', address: '192.0.2.1' };
     const response = await channel.unary(RegistryService.scim, request, DEADLINE_MS);
-    return { code: response.status, ...JSON.parse(response.body || '{}') };
+    return {
+      code: response.status,
+      ...(response.allow && { allow: response.allow }),
+      ...JSON.parse(response.body || '{}'),
+    };
   };
   /** Returns the path of the new resource. */
   const create = async (endpoint: string, resource: object): Promise<string> => {

@@ -14,7 +14,9 @@ async function openEndpoint(t: TestContext) {
   const endpoint = new ScimEndpoint(async (forwarded) => {
     if (registry.error !== undefined) throw registry.error;
     registry.requests.push(forwarded);
-    return { status: forwarded.token === 'valid' ? 200 : 401, body: '{}', location: '', retryAfterS: 0 };
+    if (forwarded.method === 'PUT')
+      return { status: 405, body: '{}', location: '', retryAfterS: 0, allow: 'GET, POST' };
+    return { status: forwarded.token === 'valid' ? 200 : 401, body: '{}', location: '', retryAfterS: 0, allow: '' };
   });
   const server = createServer(
     (incoming, response) => void endpoint.serve(incoming.url.split('?')[0], incoming, response, '192.0.2.1:1'),
@@ -38,6 +40,15 @@ test('forwards a request without an Origin header, with its query and body', asy
   );
   assert.equal((await send('valid', '/scim/Users')).status, 404);
   assert.equal((await send('')).headers.get('www-authenticate'), 'Bearer');
+});
+
+test('sends the Allow header of a 405, and of no other response', async (t) => {
+  const { send } = await openEndpoint(t);
+  const responses = [await send('valid', '/scim/v2/Users', { method: 'PUT' }), await send('valid')];
+  assert.deepEqual(
+    responses.map(({ headers }) => headers.get('allow')),
+    ['GET, POST', null],
+  );
 });
 
 test('answers 503, which providers retry, if the registry is unreachable or too old', async (t) => {

@@ -39,8 +39,12 @@ export class ScimEndpoint {
   /** Rejects only on an internal error, or if the client disconnects. `source` is the client address as host:port. */
   async serve(path: string, request: IncomingMessage, response: ServerResponse, source: string): Promise<void> {
     try {
-      const { status, body, location, retryAfterS } = await this.#answer(path, request, source);
-      const headers = { ...(location && { Location: location }), ...(retryAfterS && { 'Retry-After': retryAfterS }) };
+      const { status, body, location, retryAfterS, allow } = await this.#answer(path, request, source);
+      const headers = {
+        ...(location && { Location: location }),
+        ...(retryAfterS && { 'Retry-After': retryAfterS }),
+        ...(allow && { Allow: allow }),
+      };
       send(response, status, body, headers);
     } catch (error) {
       const { status, message: detail, headers } = toRefusal(error);

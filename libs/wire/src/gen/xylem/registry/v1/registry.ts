@@ -548,6 +548,8 @@ export interface ScimResponse {
   location: string;
   /** The Retry-After header in seconds, or 0 for none. */
   retryAfterS: number;
+  /** The Allow header, if any. */
+  allow: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5227,7 +5229,7 @@ export const ScimRequest: MessageFns<ScimRequest> = {
 };
 
 function createBaseScimResponse(): ScimResponse {
-  return { status: 0, body: "", location: "", retryAfterS: 0, _unknownFields: {} };
+  return { status: 0, body: "", location: "", retryAfterS: 0, allow: "", _unknownFields: {} };
 }
 
 export const ScimResponse: MessageFns<ScimResponse> = {
@@ -5243,6 +5245,9 @@ export const ScimResponse: MessageFns<ScimResponse> = {
     }
     if (message.retryAfterS !== 0) {
       writer.uint32(32).uint32(message.retryAfterS);
+    }
+    if (message.allow !== "") {
+      writer.uint32(42).string(message.allow);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -5300,6 +5305,14 @@ export const ScimResponse: MessageFns<ScimResponse> = {
             message.retryAfterS = reader.uint32();
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.allow = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5329,6 +5342,7 @@ export const ScimResponse: MessageFns<ScimResponse> = {
     message.body = object.body ?? "";
     message.location = object.location ?? "";
     message.retryAfterS = object.retryAfterS ?? 0;
+    message.allow = object.allow ?? "";
     return message;
   },
 };
