@@ -81,6 +81,15 @@ describe('the JSON API of a registry', { timeout: 60_000 }, () => {
     });
   }
 
+  it('names the missing credential in the challenge of a 401', async (t) => {
+    for (const change of [{ refusal: 'its certificate was revoked' }, { notAfterMs: 1 }]) {
+      const { state, start } = await serve(t);
+      Object.assign(state, change);
+      const [response] = (await once(start('DELETE').end(), 'response')) as [IncomingMessage];
+      assert.equal(response.resume().headers['www-authenticate'], 'ClientCertificate');
+    }
+  });
+
   it('refuses a body that would be ignored, because it may be meant to narrow a deletion', async (t) => {
     const { state, start } = await serve(t);
     assert.deepEqual([await finish(start('DELETE', { 'content-length': '2' }), '{}'), state.calls], [400, 0]);

@@ -15,6 +15,8 @@ export const REQUEST_MS = 5_000;
 export const MAX_MESSAGE_BYTES = 16 * 1024 * 1024;
 const MAX_HEADER_BYTES = 8 * 1024;
 const MAX_HEADERS = 32;
+/** A 401 needs a challenge (RFC 9110, section 15.5.2). No registered scheme stands for a TLS client certificate. */
+const CHALLENGE = { 'www-authenticate': 'ClientCertificate' };
 const NOT_FOUND = "path not found; live state, such as /v1/machines, is served at the web UI's address";
 
 /** Who is at the other end of a connection. */
@@ -69,8 +71,8 @@ export class RegistryHttpServer {
     const { method = '', url = '', socket } = request;
     const { peer = 'the connection has closed', origin } = this.#clients.get(socket) ?? {};
     const isEnrolment = typeof peer === 'string' ? !this.#gateway.serves(url) : this.#dispatcher.servesEnrolment(url);
-    if (origin === undefined || !isEnrolment)
-      return this.#gateway.answer(
+    if (origin === undefined || !isEnrolment) {
+      const answer = await this.#gateway.answer(
         toJsonRequest(request, () => readApiBody(request, response)),
         (path) => {
           const call = this.#dispatcher.open(path, requireCertificate(peer));
@@ -80,6 +82,8 @@ export class RegistryHttpServer {
           };
         },
       );
+      return answer.status === 401 ? { ...answer, headers: { ...answer.headers, ...CHALLENGE } } : answer;
+    }
     const body = (maxBytes: number): Promise<unknown> => readJson(request, maxBytes);
     const from = { address: origin.client ?? origin.peer, origin, isRelayed: false };
     const { status, retryAfter, text } = await this.#dispatcher.answer({ method, path: url, ...from, body });
