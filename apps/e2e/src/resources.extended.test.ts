@@ -89,7 +89,7 @@ describe('configuration as code', { timeout: 600_000 }, () => {
 
     await page.getByRole('link', { name: 'Users' }).click();
     await page
-      .getByRole('row', { name: /alice.*Managed by acme\/access/ })
+      .getByRole('row', { name: /alice.*Managed in files \(owner: acme\/access\)/ })
       .getByRole('button')
       .click();
     await expectNotice('user');

@@ -100,7 +100,7 @@ function Row({ row, onEdit }: { readonly row: UserRow; readonly onEdit: () => vo
     <tr>
       <th scope="row">
         {name} <small>{groups}</small> <small class="narrow-only">{summary.filter(Boolean).join(' · ')}</small>
-        {owner !== '' && <small>Managed by {owner}</small>}
+        {owner !== '' && <small>Managed in files (owner: {owner})</small>}
       </th>
       <td class="extra">
         <span class={role === 'administrator' || role === 'auditor' ? 'role-badge' : 'dim'}>{role}</span>

@@ -35,7 +35,7 @@ export function isAuditor(): boolean {
 export function ManagedNotice({ owner, children }: { readonly owner: string; readonly children: ComponentChildren }) {
   return (
     <p style={NOTICE_STYLE} role="note">
-      Managed by <b>{owner}</b>. {children} edit the files and run <code>xylem apply</code>.
+      Managed in files (owner: <b>{owner}</b>). {children} edit the files and run <code>xylem apply</code>.
     </p>
   );
 }
