@@ -34,6 +34,16 @@ export function buildApiRequest(args: readonly string[], flags: FieldFlags): Api
   return { method, url: url.pathname + url.search, body };
 }
 
+/** Returns advice on `-f` fields that `-F` would send as a boolean or number, if the error names one. */
+export function suggestTypedField({ rawField = [] }: FieldFlags, error: string): string {
+  const words = new Set(error.split(/\W+/));
+  const [key] =
+    rawField
+      .map(splitField)
+      .find(([name, text]) => words.has(name.replace(/\[\]$/, '')) && parseScalar(text) !== text) ?? [];
+  return key === undefined ? '' : `; -f sends ${key} as a string, so use -F for a boolean or number`;
+}
+
 /** The error does not quote the argument, which may be a secret. */
 function splitField(argument: string): readonly [key: string, text: string] {
   const [, key, text = ''] = /^(\w+(?:\[\])?)=(.*)$/s.exec(argument) ?? [];
@@ -43,6 +53,10 @@ function splitField(argument: string): readonly [key: string, text: string] {
 
 function readTypedValue(text: string): string | number | boolean {
   if (text.startsWith('@')) return readInputFile(text.slice(1), MAX_INPUT_BYTES).replace(/^(.*)\r?\n$/, '$1');
+  return parseScalar(text);
+}
+
+function parseScalar(text: string): string | number | boolean {
   const value = parseJson(text);
   return typeof value === 'boolean' || (typeof value === 'number' && Number.isSafeInteger(value)) ? value : text;
 }

@@ -222,6 +222,20 @@ describe('the JSON API', { timeout: 170_000 }, () => {
     assert.equal((await run('python3', ['-c', python], { env })).stdout, 'alice\nbob\nreporter\n');
   });
 
+  it('suggests -F for a boolean or number that was sent as a string', async () => {
+    const errorOf = async (...args: readonly string[]) => (await server.runAs('alice', 'api', ...args)).err;
+    assert.match(await errorOf('PATCH', '/v1/users/bob', '-f', 'disabled=false'), /sends disabled as a string.* -F /);
+    assert.match(await errorOf('/v1/fleet-tokens', '-f', 'leaf=7', '-f', 'maxUses=2'), /sends maxUses as a string/);
+    assert.doesNotMatch(await errorOf('PATCH', '/v1/users/bob', '-f', 'disabled=no'), /-F/);
+  });
+
+  it('is not changed by xylem apply --dry-run, which does what xylem diff does', async () => {
+    const file = server.writeFile('carol.yaml', 'kind: User\nname: carol\n');
+    const { status, out } = await server.runAs('alice', 'apply', '--dry-run', file);
+    assert.deepEqual([status, out], [1, (await server.runAs('alice', 'diff', file)).out]);
+    assert.equal((await curl('alice', '/v1/users/carol')).status, 404);
+  });
+
   it('reports a mistake in the arguments without quoting a value', async () => {
     for (const args of [
       ['FETCH', '/v1/users'],

@@ -8,7 +8,7 @@ import { CommandError, STATUS } from '../../terminal/exit.ts';
 import { formatJsonOutput } from '../../terminal/json.ts';
 import type { Terminal } from '../../terminal/terminal.ts';
 import { adminFlags, append, withAdminOptions } from '../options.ts';
-import { buildApiRequest } from './api-fields.ts';
+import { buildApiRequest, suggestTypedField } from './api-fields.ts';
 import type { FieldFlags } from './api-fields.ts';
 
 const answerSchema = z.record(z.string(), z.unknown());
@@ -63,7 +63,10 @@ async function fetchAnswer(request: ApiRequest, command: Command, terminal: Term
   if (status < 300) return answer;
   terminal.out(formatJsonOutput(answer));
   const hint = answer['code'] === 'unknown' ? '; the JSON API needs a registry of release 0.4 or later' : '';
-  const message = `${escapeUnprintable(String(answer['error']))}${hint} (HTTP ${status})`;
+  const error = escapeUnprintable(String(answer['error']));
+  // Only a body tells strings from other values.
+  const advice = status === 400 && request.body !== '' ? suggestTypedField(command.opts<FieldFlags>(), error) : '';
+  const message = `${error}${hint}${advice} (HTTP ${status})`;
   throw new CommandError(EXIT_STATUS[status] ?? STATUS.failed, message);
 }
 

@@ -19,6 +19,7 @@ interface DesiredFlags extends JsonFlag {
   readonly release?: boolean;
   readonly takeOver?: boolean;
   readonly expect?: string;
+  readonly dryRun?: boolean;
 }
 
 /** A run with thousands of users takes longer, and has larger messages, than any other administrative call. */
@@ -40,7 +41,10 @@ export function addResourceCommands(program: Command, terminal: Terminal): void 
   withDesiredOptions(program.command('apply <path...>'))
     .description('apply the policy, users and other resources in files or directories, all or nothing')
     .option('--expect <revision>', 'fail if the resources have changed since xylem diff printed this revision')
-    .action((paths: string[], flags: DesiredFlags, self: Command) => apply(terminal, paths, flags, self));
+    .addOption(new Option('--dry-run', 'change nothing; the same as xylem diff').conflicts('expect'))
+    .action((paths: string[], flags: DesiredFlags, self: Command) =>
+      (flags.dryRun === true ? diff : apply)(terminal, paths, flags, self),
+    );
   withDesiredOptions(program.command('diff <path...>'))
     .description('show what xylem apply would change; exits with 1 if the files differ')
     .action((paths: string[], flags: DesiredFlags, self: Command) => diff(terminal, paths, flags, self));

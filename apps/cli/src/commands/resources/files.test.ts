@@ -35,9 +35,14 @@ test('reads the YAML and JSON files of a tree once each, and skips hidden and ot
 
 test('fails on a missing path or a broken link instead of leaving resources out', (t) => {
   const directory = createDirectory(t, { 'a.yaml': 'a' });
-  assert.throws(() => readResourceFiles([join(directory, 'typo')]), /cannot read .*typo/);
+  assert.throws(
+    () => readResourceFiles([join(directory, 'typo')]),
+    /cannot read \S*typo: no such file or directory; check the path$/,
+  );
   symlinkSync('nowhere', join(directory, 'users.yaml'));
   assert.throws(() => readResourceFiles([directory]), /cannot read .*users\.yaml/);
+  symlinkSync('nowhere', join(directory, 'team'));
+  assert.throws(() => readResourceFiles([directory]), /cannot read \S*team: no such file/);
 });
 
 test('exports only into a directory without resource files, and only under plain names', (t) => {

@@ -2,7 +2,7 @@
 import { mkdirSync, readdirSync, realpathSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { errorMessage } from '@xylem/base';
-import { expandHome } from '@xylem/pki';
+import { TextFileError, expandHome } from '@xylem/pki';
 import type { resources } from '@xylem/wire/admin';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
 import { readInputFile } from '../../terminal/text-file.ts';
@@ -39,7 +39,11 @@ function listFiles(path: string, seen: Set<string>): string[] {
       .filter((name) => !name.startsWith('.') && (RESOURCE_FILE.test(name) || statSync(join(path, name)).isDirectory()))
       .sort();
   } catch (error) {
-    throw new CommandError(STATUS.usage, `cannot read ${path}: ${errorMessage(error)}`, { cause: error });
+    // The error may concern an entry of the directory.
+    const failed = error instanceof Error && 'path' in error ? String(error.path) : path;
+    const { code, reason } = new TextFileError(failed, error);
+    const cause = code === 'ENOENT' ? 'no such file or directory; check the path' : reason;
+    throw new CommandError(STATUS.usage, `cannot read ${failed}: ${cause}`, { cause: error });
   }
   return names.flatMap((name) => listFiles(join(path, name), seen));
 }
