@@ -16,6 +16,7 @@ export {
   formatTargetPattern,
 } from './file/grammar.ts';
 export { formatPolicyProblem, readCanonicalPolicy, readNewPolicy, readPolicy } from './file/read-policy.ts';
+export { findRedactedHeaders, redactPolicyText } from './file/redaction.ts';
 export { POLICY_LIMITS } from './file/schema.ts';
 export { applyTextEdits, toPortablePolicy } from './file/portable-text.ts';
 export type { PolicyKey, RuleKey } from './file/schema.ts';

@@ -6,6 +6,7 @@ import type { admin } from '@xylem/wire/admin';
 import { RegistryRequestError } from '../errors.ts';
 import type { ActivePolicy } from './active-policy.ts';
 import type { SetPolicyResult } from './policies.ts';
+import { choosePolicyView } from './policy-view.ts';
 import { RESERVED_NAMES } from '../users/users.ts';
 import { StoreDownError } from '../store/registry-store.ts';
 import { isMfaRequiredFor } from './unconfirmed-groups.ts';
@@ -18,9 +19,10 @@ export const POLICY_OPERATIONS: readonly Operation[] = [
     route: 'GET /v1/policy',
     caller: 'auditor',
     viaRootProxy: 'any-login',
-    handle: async (request, { access }) => {
+    handle: async (request, { access, callerName }) => {
       const { version, yaml, setBy, setAtMs } = await access.policies.get(Number(request.version));
-      return { version: BigInt(version), yaml, setBy, setAtMs: BigInt(setAtMs) };
+      const view = choosePolicyView(callerName, access.activePolicy);
+      return { version: BigInt(version), yaml: view(yaml), setBy, setAtMs: BigInt(setAtMs) };
     },
   }),
   operation(AdminService.setPolicy, {

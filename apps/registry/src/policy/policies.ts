@@ -2,7 +2,7 @@ import { createHash, randomBytes } from 'node:crypto';
 import type { AuditLog } from '@xylem/audit';
 import { IDENTITIES_PREFIX, POLICY_KEY, USERS_PREFIX, decodeIdentity, compareUnchanged } from '@xylem/pki';
 import type { VersionedRecord } from '@xylem/pki';
-import { formatPolicyProblem, readNewPolicy, isAdmin } from '@xylem/policy';
+import { findRedactedHeaders, formatPolicyProblem, readNewPolicy, isAdmin } from '@xylem/policy';
 import type { KnownNames, Policy } from '@xylem/policy';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { RegistryRequestError, notFoundError } from '../errors.ts';
@@ -81,6 +81,8 @@ export class PolicyStore {
     const labels = new SiteLabelReader(this.#deps.store.mirror, () => undefined).read();
     const outcome = readNewPolicy(yaml, { ...known, removedUsers, leaves: this.#leaves(), labels });
     if (!outcome.ok) return { kind: 'invalid', problems: outcome.problems.map(formatPolicyProblem) };
+    const problems = findRedactedHeaders(outcome.policy);
+    if (problems.length > 0) return { kind: 'invalid', problems };
     const warnings = [...outcome.warnings, ...findLockoutWarnings(outcome.policy, users, actor, this.#deps.now())];
     if (checkOnly) return { kind: 'valid', warnings };
     const read = await this.#read();

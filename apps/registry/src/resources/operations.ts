@@ -4,6 +4,7 @@ import type { CallContext, Operation } from '../api/operation.ts';
 import { readPage } from '../api/paging.ts';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
 import { RegistryRequestError } from '../errors.ts';
+import { choosePolicyView } from '../policy/policy-view.ts';
 import { getResourceId } from './resource.ts';
 import { OWNERS_PREFIX, decodeOwner } from './resource-records.ts';
 import type { OwnerRecord } from './resource-records.ts';
@@ -19,7 +20,8 @@ export const RESOURCE_OPERATIONS: readonly Operation[] = [
     caller: 'auditor',
     viaRootProxy: 'never',
     rateLimit,
-    handle: ({ owner }, { resources }) => resources.export(owner),
+    handle: ({ owner }, { resources, callerName, access }) =>
+      resources.export(owner, choosePolicyView(callerName, access.activePolicy)),
   }),
   operation(ResourceService.diffResources, {
     route: 'POST /v1/resources/diff',
@@ -27,7 +29,9 @@ export const RESOURCE_OPERATIONS: readonly Operation[] = [
     caller: 'auditor',
     viaRootProxy: 'never',
     rateLimit,
-    handle: async ({ desired = NOTHING }, { resources, actor }) => ({ plan: await resources.diff(desired, actor) }),
+    handle: async ({ desired = NOTHING }, { resources, actor, callerName, access }) => ({
+      plan: await resources.diff(desired, actor, choosePolicyView(callerName, access.activePolicy)),
+    }),
   }),
   operation(ResourceService.applyResources, {
     route: 'POST /v1/resources/apply',

@@ -6,6 +6,7 @@ import { resources as wire } from '@xylem/wire/admin';
 import { RegistryRequestError } from '../errors.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
 import { PolicyStore } from '../policy/policies.ts';
+import type { PolicyView } from '../policy/policy-view.ts';
 import { mergeTransactions, planWrite, retryOnConflict } from '../store/transaction.ts';
 import { getRuleDefaults } from '../workloads/workload-rules.ts';
 import { findInstance, readDeployment } from './deployed.ts';
@@ -81,22 +82,24 @@ export class ResourceReconciler {
     return user !== undefined && findInstance(this.#deps.store.mirror, { ...record, user }) === record.instance;
   }
 
-  export(owner: string): Promise<wire.ExportResourcesResponse> {
+  export(owner: string, view: PolicyView): Promise<wire.ExportResourcesResponse> {
     return this.#enqueue('read', async () => {
       const { resources, revision } = await readDeployment(await this.#loadSnapshot());
       const selected = [...resources.values()].filter(({ ownership, isImplicit }) =>
         owner === '' ? !isImplicit : ownership?.owner === owner,
       );
       const defaults = getRuleDefaults(this.#deps);
-      const written = selected.map((each) => withoutDefaults(each, defaults));
+      const written = selected
+        .map((each) => withoutDefaults(each, defaults))
+        .map((each) => (each.kind === 'Policy' ? { ...each, text: view(each.text) } : each));
       return { files: await writeResourceFiles(written), revision, warnings: written.flatMap(findPossibleSecrets) };
     });
   }
 
-  diff(desired: wire.DesiredResources, actor: string): Promise<wire.ResourcePlan> {
+  diff(desired: wire.DesiredResources, actor: string, view: PolicyView): Promise<wire.ResourcePlan> {
     return this.#enqueue('read', async () => {
       const options = readOptions(desired);
-      return (await this.#prepare(await readResourceFiles(desired.files), options, actor)).plan;
+      return (await this.#prepare(await readResourceFiles(desired.files), options, actor, view)).plan;
     });
   }
 
@@ -111,7 +114,7 @@ export class ResourceReconciler {
       const options = readOptions(desired);
       const files = await readResourceFiles(desired.files);
       return retryOnConflict(async () => {
-        const prepared = await this.#prepare(files, options, actor);
+        const prepared = await this.#prepare(files, options, actor, (text) => text);
         checkCaller();
         const { plan } = prepared;
         if (plan.problems.length > 0) return { plan, accepted: false, finished: false, skipped: [] };
@@ -146,7 +149,7 @@ export class ResourceReconciler {
   }
 
   /** Validates the files by staging every change. */
-  async #prepare(files: ParsedFiles, options: PlanOptions, actor: string): Promise<Prepared> {
+  async #prepare(files: ParsedFiles, options: PlanOptions, actor: string, view: PolicyView): Promise<Prepared> {
     const snapshot = await this.#loadSnapshot();
     const deployment = await readDeployment(snapshot);
     const stage = new StagedStore(this.#deps.store, snapshot);
@@ -164,7 +167,7 @@ export class ResourceReconciler {
     const { changes } = planned;
     const problems = [...planned.problems, ...(await this.#stageAll(stage, changes, { ...options, actor }))];
     if (problems.length > 0) return refuse(problems);
-    const review = reviewPlan(planned, deployment);
+    const review = reviewPlan(planned, deployment, view);
     const all = [...review.warnings, ...planned.warnings, ...(await findPolicyWarnings(stage, changes, actor))];
     const more = all.length > MAX_WARNINGS ? [`and ${all.length - MAX_WARNINGS} more warnings`] : [];
     const warnings = [...all.slice(0, MAX_WARNINGS), ...more];

@@ -8,6 +8,7 @@ import { diffAccess } from '@xylem/policy/review';
 import type { AccessState } from '@xylem/policy/review';
 import type { resources as wire } from '@xylem/wire/admin';
 import { removalWarnings } from '../policy/name-reuse.ts';
+import type { PolicyView } from '../policy/policy-view.ts';
 import { parsePublishedTarget } from '../publish/publications.ts';
 import { fingerprintSshKey } from '../users/ssh-key.ts';
 import { getUserGroups } from '../users/user-record.ts';
@@ -23,13 +24,13 @@ type ChangeOfResource = Pick<Change, 'action' | 'before' | 'after'>;
 
 const NO_POLICY: Policy = { groups: new Map(), admins: [], rules: [], cutOpenConnections: true };
 
-export function reviewPlan({ changes, outcome }: Plan, deployment: Deployment): Review {
+export function reviewPlan({ changes, outcome }: Plan, deployment: Deployment, view: PolicyView): Review {
   const deployed = [...deployment.resources.values()].map(({ resource }) => resource);
   const listed = changes.filter(({ action }) => action !== 'forget');
   const [before, after] = [toAccessState(deployed, deployment), toAccessState([...outcome.values()], deployment)];
   const diff = diffAccess(before, after, Date.now());
   return {
-    changes: listed.map((change) => ({ ...pick(change), lines: describeChange(change) })),
+    changes: listed.map((change) => ({ ...pick(change), lines: describeChange(change, view) })),
     access: [...diff.changes, ...[...changes, ...listEndedPublications(outcome, after)].flatMap(listDirectAccess)],
     accessOmitted: diff.omitted,
     accessIncomplete: diff.incomplete,
@@ -57,9 +58,10 @@ function toAccessState(resources: readonly Resource[], { users: records }: Deplo
   return { policy: { ...(read?.ok === true ? read.policy : NO_POLICY), siteLabels }, users: new Map(users) };
 }
 
-function describeChange({ action, before, after }: Change): string[] {
+function describeChange({ action, before, after }: Change, view: PolicyView): string[] {
   if (action !== 'create' && action !== 'update') return [];
-  if (after?.kind === 'Policy') return [...lineDiff(before?.kind === 'Policy' ? before.text : '', after.text)];
+  if (after?.kind === 'Policy')
+    return [...lineDiff(before?.kind === 'Policy' ? view(before.text) : '', view(after.text))];
   const [old, wanted] = [listValues(before), listValues(after)];
   return [...subtract(old, wanted).map((line) => `-${line}`), ...subtract(wanted, old).map((line) => `+${line}`)];
 }

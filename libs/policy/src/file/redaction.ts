@@ -1,0 +1,42 @@
+/** Hides the values of the apps' `requestHeaders`, which may be credentials for the upstream. */
+import type { Policy } from '../rules/types.ts';
+import { PolicyDocument } from './document.ts';
+import type { YamlValue } from './document.ts';
+import { applyTextEdits } from './portable-text.ts';
+import type { TextEdit } from './portable-text.ts';
+
+const PLACEHOLDER = '(hidden from auditors)';
+
+/** Replaces each value with a placeholder. Empty values, which remove a header, and all other text are kept. */
+export function redactPolicyText(text: string): string {
+  // A quoted key can also be spelled with backslash escapes.
+  if (!/requestHeaders|\\/.test(text)) return text;
+  const document = new PolicyDocument(text);
+  const apps = toEntries(toEntries(document.plain()).get('apps'));
+  const edits = [...apps].flatMap(([host, app]) =>
+    [...toEntries(toEntries(app).get('requestHeaders')).keys()].flatMap((name): TextEdit[] => {
+      const { value } = document.findEntry(['apps', host, 'requestHeaders'], name);
+      if (value === undefined || value.text === '') return [];
+      // A block scalar's source includes the line break that ends it.
+      return [[value.start, text.slice(value.start, value.end).trimEnd().length, JSON.stringify(PLACEHOLDER)]];
+    }),
+  );
+  return applyTextEdits(
+    text,
+    edits.sort(([a], [b]) => a - b),
+  );
+}
+
+/** Returns a problem for each app that has a placeholder, because storing it would overwrite the real value. */
+export function findRedactedHeaders({ apps }: Policy): string[] {
+  return [...(apps ?? [])]
+    .filter(([, { options }]) => Object.values(options?.requestHeaders ?? {}).includes(PLACEHOLDER))
+    .map(
+      ([host]) =>
+        `the requestHeaders of ${host} are hidden in this copy; write the real values, or start from an administrator's copy`,
+    );
+}
+
+function toEntries(value: YamlValue | undefined): ReadonlyMap<string, YamlValue> {
+  return new Map(typeof value === 'object' ? Object.entries(value) : []);
+}
