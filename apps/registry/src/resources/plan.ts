@@ -1,6 +1,7 @@
 /** Compares the files with the deployment, and lists the changes in the order in which they are written. */
 import { isDeepStrictEqual } from 'node:util';
 import { isDisabledByScim } from '../scim/records.ts';
+import { outlastsFiles } from '../users/disabling.ts';
 import { extractSshKey } from '../users/user-record.ts';
 import type { RuleDefaults } from '../workloads/workload-rules.ts';
 import type { DeployedResource, Deployment } from './deployed.ts';
@@ -170,12 +171,17 @@ class Planner {
       const ttlSeconds = resource.account === '' ? 0 : resource.ttlSeconds || this.#defaults.ttlSeconds;
       return { ...resource, audience: resource.audience || this.#defaults.audience, ttlSeconds };
     }
-    if (!isUserResource(resource) || resource.disabled !== undefined) return resource;
-    // A file without `disabled` lifts only its own block, not one that an administrator set in an emergency.
-    const isDisabled = isUserResource(deployed?.resource) && deployed.resource.disabled === true;
-    // An export writes SCIM's block into the files, which does not make it theirs to lift.
-    const isScimBlock = isDisabledByScim(this.#deployment.users.get(resource.name));
-    return { ...resource, disabled: isDisabled && (isScimBlock || deployed?.ownership?.written.disabled !== true) };
+    if (!isUserResource(resource) || resource.disabled === true) return resource;
+    const { name } = resource;
+    const record = this.#deployment.users.get(name);
+    const disabled = outlastsFiles(record, resource.disabled);
+    if (disabled && (resource.disabled === false || deployed?.ownership?.written.disabled === true)) {
+      const cause = isDisabledByScim(record) ? 'SCIM deactivated' : 'an administrator or a restore disabled';
+      this.warnings.push(
+        `${name} stays disabled, because ${cause} them; to undo that, run: xylem users enable ${name}`,
+      );
+    }
+    return { ...resource, disabled };
   }
 
   #report(source: Source, message: string): void {

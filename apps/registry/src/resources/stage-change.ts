@@ -10,6 +10,7 @@ import { PolicyStore } from '../policy/policies.ts';
 import { checkPublishLocation, parsePublishedTarget } from '../publish/publications.ts';
 import { SCIM_BLOCK } from '../scim/records.ts';
 import { planDeletion } from '../store/transaction.ts';
+import { outlastsFiles } from '../users/disabling.ts';
 import type { PasswordHasher } from '../users/passwords.ts';
 import { MAX_PUBLISHED, extractSshKey } from '../users/user-record.ts';
 import { userStateKey } from '../users/user-state-record.ts';
@@ -59,6 +60,8 @@ export async function stageChange(
   if (settings.hasExternalCa && action === 'create' && (kind === 'ServiceAccount' || kind === 'WorkloadRule'))
     throw new RegistryRequestError('invalid', 'it needs the built-in CA, but this deployment uses tls.*');
   const writer = new ResourceWriter(stage, run.actor, settings);
+  if (isUserResource(before) && before.disabled === true && isUserResource(after) && after.disabled === false)
+    await writer.checkMayEnable(name, written.disabled);
   if (action === 'remove' && before !== undefined) await writer.remove(before);
   else if (action !== 'adopt' && after !== undefined) await writer.write(after, before);
   else if (written.disabled === true && action === 'adopt') await writer.takeOverBlock(name);
@@ -130,6 +133,12 @@ class ResourceWriter {
     else if (resource.kind === 'Publication') await this.#unpublish(resource);
   }
 
+  /** Rejects if somebody else has disabled the user since the run was planned. */
+  async checkMayEnable(name: string, written: boolean | undefined): Promise<void> {
+    if (outlastsFiles((await this.#users.read(name)).record, written))
+      throw new RegistryRequestError('conflict', 'SCIM or another command disabled it');
+  }
+
   /** Makes SCIM's block lasting, so that a reactivation does not enable a user whom the files disable. */
   async takeOverBlock(name: string): Promise<void> {
     if ((await this.#users.find(name)).record?.changedBy !== SCIM_BLOCK) return;
@@ -152,7 +161,7 @@ class ResourceWriter {
     }
     const logins = user.logins.length === 0 ? undefined : user.logins;
     await this.#users.put(
-      { name, groups, logins, sshKeys, disabled, password: undefined, replace: false },
+      { name, groups, logins, sshKeys, disabled, password: undefined, replace: false, isFromFiles: true },
       this.#actor,
     );
   }
@@ -166,7 +175,10 @@ class ResourceWriter {
     const declared = changed('sshKeys');
     if (declared === undefined && Object.values(fields).every((value) => value === undefined)) return;
     const sshKeys = declared && [...declared, ...(await this.#keepOwnKeys(name, declared))];
-    await this.#users.put({ name, ...fields, sshKeys, password: undefined, replace: true }, this.#actor);
+    await this.#users.put(
+      { name, ...fields, sshKeys, password: undefined, replace: true, isFromFiles: true },
+      this.#actor,
+    );
   }
 
   /** Returns the keys that the user added. One that is also declared becomes an administrator's key. */

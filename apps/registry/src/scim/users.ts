@@ -18,6 +18,7 @@ import {
   SCIM_LASTING_BLOCK,
   SCIM_USERS_PREFIX,
   decodeScimUser,
+  isDisabledByScim,
   listCandidateNames,
   scimNameKey,
   userAttributes,
@@ -114,9 +115,10 @@ export class ScimUsers implements ResourceKind<ScimUserRecord> {
   /** Removes every credential that works without the identity provider, except a password. */
   async #planBlock(read: PersonRead, actor: string): Promise<Effect[]> {
     const { record } = read;
-    if (record.disabled && record.sshKeys.length === 0 && record.passkeys.length === 0) return [];
+    if (isDisabledByScim(record) && record.sshKeys.length === 0 && record.passkeys.length === 0) return [];
     const nowMs = Date.now();
-    const isLasting = await this.#needsAdministrator(record);
+    // A reactivation must not lift the block of an administrator or of the files, nor may the files lift this one.
+    const isLasting = record.disabled ? record.changedBy !== SCIM_BLOCK : await this.#needsAdministrator(record);
     const blocked: UserRecord = {
       ...record,
       // Lapsed groups still restrict, but grant nothing until the next sign-on.
@@ -126,11 +128,10 @@ export class ScimUsers implements ResourceKind<ScimUserRecord> {
       passkeys: [],
       invitation: undefined,
       disabled: true,
-      // An administrator's block stays the administrator's.
-      changedBy: record.disabled ? record.changedBy : isLasting ? SCIM_LASTING_BLOCK : SCIM_BLOCK,
+      changedBy: isLasting ? SCIM_LASTING_BLOCK : SCIM_BLOCK,
       changedAtMs: nowMs,
     };
-    const details = { ...describeWithdrawals(record, blocked, true), isLasting: blocked.changedBy !== SCIM_BLOCK };
+    const details = { ...describeWithdrawals(record, blocked, true), isLasting };
     const entry = { kind: 'user.deactivated', actor, subject: `user/${record.name}`, details } as const;
     return [[read.plan(blocked, { reason: 'the user was disabled' }), entry]];
   }

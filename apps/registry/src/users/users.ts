@@ -4,9 +4,10 @@ import { USERS_PREFIX, userKey, isUserName } from '@xylem/pki';
 import type { TransactionStep, VersionedRecord } from '@xylem/pki';
 import { parseLogin } from '@xylem/policy';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
-import { SCIM_LASTING_BLOCK, isDisabledByScim } from '../scim/records.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { RegistryRequestError, notFoundError } from '../errors.ts';
+import { chooseChangedBy } from './disabling.ts';
+import type { DisablingUpdate } from './disabling.ts';
 import type { PasswordHasher } from './passwords.ts';
 import { requireValidUser } from './callers.ts';
 import { readSshKeys } from './ssh-key.ts';
@@ -40,7 +41,7 @@ export interface UserStoreDeps {
 }
 
 /** An administrator's request to create or update a user. */
-export interface UserUpdate {
+export interface UserUpdate extends DisablingUpdate {
   readonly name: string;
   /** The new groups, or undefined to leave them unchanged. */
   readonly groups: readonly string[] | undefined;
@@ -50,8 +51,6 @@ export interface UserUpdate {
   readonly password: string | undefined;
   /** The new keys in `authorized_keys` format, or undefined to leave them unchanged. */
   readonly sshKeys: readonly string[] | undefined;
-  /** Whether the user is disabled, or undefined to leave that unchanged. */
-  readonly disabled: boolean | undefined;
   /** Whether an existing user may be updated. */
   readonly replace: boolean;
 }
@@ -162,7 +161,7 @@ export class UserStore {
       passkeys: password === undefined ? (record?.passkeys ?? []) : [],
       published: password === undefined && !disabled ? (record?.published ?? []) : [],
       disabled,
-      changedBy: disabled && isDisabledByScim(record) ? SCIM_LASTING_BLOCK : actor,
+      changedBy: chooseChangedBy(record, update, actor),
       changedAtMs: now(),
     };
     const details = {

@@ -226,7 +226,7 @@ const SCIM_EFFECTS = {
       const user = state.users.get(name);
       if (user === undefined || user.kind === 'service') return;
       if (isActive) return void (user.hasScimBlock && Object.assign(user, { isDisabled: false, hasScimBlock: false }));
-      if (user.isDisabled && user.sshKey === undefined) return;
+      if (user.hasScimBlock === true && user.sshKey === undefined) return;
       cutOff(user, state);
       if (user.signOn !== undefined) user.signOn.age = 'lapsed';
       const hasScimBlock = !user.isDisabled && user.kind === 'sso';
@@ -438,6 +438,7 @@ const EFFECTS: Effects = {
       // The files contain neither the keys that users add themselves, nor who disabled a user.
       if (change.do === 'removeSshKey' && state.users.get(change.user)?.sshKey === 'own') return undefined;
       if (change.do === 'disableUser' && state.users.get(change.user)?.isDisabled === true) return undefined;
+      if (change.do === 'enableUser' && state.provisioned.has(change.user)) return undefined;
       return succeeds(state, change);
     },
     apply: (state, { change }) => applyAction(state, change),

@@ -6,7 +6,8 @@ import type { Policy } from '@xylem/policy';
 import { Secret } from 'otpauth';
 import { decodeFactors, factorKey } from '../../mfa/factor-record.ts';
 import type { FactorRecord } from '../../mfa/factor-record.ts';
-import { SCIM_BLOCK } from '../../scim/records.ts';
+import { SCIM_BLOCK, SCIM_LASTING_BLOCK } from '../../scim/records.ts';
+import { FILES_BLOCK } from '../../users/disabling.ts';
 import { UNUSABLE_HASH, encodeUser, extractSshKey, hasUsablePassword } from '../../users/user-record.ts';
 import type { UserRecord } from '../../users/user-record.ts';
 import { DISABLING_REASON } from '../../users/user-state-record.ts';
@@ -105,7 +106,8 @@ export class UserReplay {
     const { name } = saved;
     if (saved.disabled && !user.disabled) this.#lose('was enabled', xylem('users', 'enable', name));
     if (user.disabled && !saved.disabled) {
-      [user.changedBy, user.changedAtMs] = ['restore', store.nowMs];
+      if (user.changedBy !== SCIM_LASTING_BLOCK) user.changedBy = 'restore';
+      user.changedAtMs = store.nowMs;
       this.endLogins(store.nowMs);
     }
     user.disabled ||= saved.disabled;
@@ -135,12 +137,15 @@ export class UserReplay {
     user.external &&= { ...user.external, untilMs: Math.min(user.external.untilMs, event.atMs) };
     if (event.kind === 'user.groups-withdrawn') return;
     [user.disabled, user.sshKeys, user.passkeys, user.published, this.#passkeyCount] = [true, [], [], [], 0];
-    if (event.details['isLasting'] === true) this.#takeOverBlock();
+    const isSavedBlock = this.#saved.disabled && user.changedBy === SCIM_BLOCK;
+    if (!isSavedBlock || event.details['isLasting'] === true) user.changedBy = SCIM_LASTING_BLOCK;
   }
 
-  /** Keeps SCIM from lifting a block that has since become an administrator's. */
+  /** Keeps SCIM and the files from lifting a block that has since become an administrator's. */
   #takeOverBlock(): void {
-    if (this.#user.changedBy === SCIM_BLOCK) this.#user.changedBy = 'restore';
+    const user = this.#user;
+    if (user.disabled && user.changedBy === SCIM_BLOCK) user.changedBy = SCIM_LASTING_BLOCK;
+    else if (user.changedBy === FILES_BLOCK) user.changedBy = 'restore';
   }
 
   #put(event: UserChange): void {
