@@ -123,7 +123,9 @@ export class ResourceReconciler {
           throw new RegistryRequestError('conflict', problem, 'review the files again: xylem diff');
         }
         const written = await this.#write(prepared, { owner: options.owner, actor });
-        return written && { plan, accepted: true, ...written };
+        const outage = written?.finished === false ? this.#rollout.outage : undefined;
+        const warnings = [...plan.warnings, ...(outage === undefined ? [] : [outage.message])];
+        return written && { plan: { ...plan, warnings }, accepted: true, ...written };
       });
     });
   }
@@ -140,10 +142,15 @@ export class ResourceReconciler {
   /** Returns the records at a revision at which no run is partly written. */
   async #loadSnapshot(): Promise<StoreSnapshot> {
     const { store } = this.#deps;
+    const earlierOutage = this.#rollout.outage;
     for (const deadline = performance.now() + OTHER_RUN_TIMEOUT_MS; performance.now() < deadline;) {
       const isBusy = (await store.read(APPLY_PROGRESS_KEY, String)).record !== undefined;
       const snapshot = isBusy ? await sleep(10 * POLL_MS, undefined) : await StoreSnapshot.load(store);
       if (snapshot !== undefined && snapshot.get(APPLY_PROGRESS_KEY) === undefined) return snapshot;
+      // Only a new failure counts, because the cause of an earlier one may have been removed.
+      const { outage } = this.#rollout;
+      if (outage !== undefined && outage !== earlierOutage)
+        throw new RegistryRequestError('unavailable', `an earlier xylem apply cannot be finished: ${outage.message}`);
     }
     throw new RegistryRequestError('unavailable', 'another xylem apply is still being written', 'try again');
   }

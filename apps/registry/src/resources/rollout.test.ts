@@ -14,6 +14,7 @@ import { prepareBackup } from '../backup/replay/replay.ts';
 import { openRestoreBench } from '../testing/restore-bench.ts';
 import { PASSWORD, changeRecords, eventually } from '../testing/user-bench.ts';
 import { STORES, embedded } from '../testing/world.ts';
+import { StoreDownError } from '../store/registry-store.ts';
 import { APPLY_PROGRESS_KEY, JOURNALS_PREFIX } from './resource-records.ts';
 
 type Bench = Awaited<ReturnType<typeof openResourceBench>>;
@@ -175,6 +176,20 @@ test('a restore reports a run that the backup interrupted, and does not continue
   );
   assert.ok(records.every(({ key }) => key !== APPLY_PROGRESS_KEY));
   assert.match(report.undecided.map(({ text }) => text).join(), /taken during a large xylem apply/);
+});
+
+test('a run that the store interrupts names the cause, as do later calls, and ends once the store recovers', async (t) => {
+  let isFull = true;
+  const store = interceptProgress(await embedded(t), (index) => {
+    if (index > 1 && isFull) throw new StoreDownError('the disk is full');
+  });
+  const bench = await openResourceBench(t, store);
+  const { plan, accepted, finished } = await bench.tryApply(inGroup('ops'));
+  assert.deepEqual([accepted, finished], [true, false]);
+  assert.match(plan?.warnings.join() ?? '', /the disk is full/);
+  await assert.rejects(bench.diff(inGroup('ops')), /an earlier xylem apply cannot be finished: .*the disk is full/);
+  isFull = false;
+  assert.deepEqual(listChanges(await bench.diff(inGroup('ops'))), []);
 });
 
 test('a run whose journal is damaged does not block later runs', async (t) => {

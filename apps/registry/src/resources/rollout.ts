@@ -1,9 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { AuditError } from '@xylem/audit';
 import type { AuditLog } from '@xylem/audit';
 import { errorMessage } from '@xylem/base';
 import type { VersionedRecord } from '@xylem/pki';
 import { RegistryRequestError } from '../errors.ts';
-import { RecordError } from '../store/registry-store.ts';
+import { RecordError, StoreDownError } from '../store/registry-store.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { conflictError, planWrite } from '../store/transaction.ts';
 import { deleteJournals, readJournal } from './journal.ts';
@@ -43,12 +44,18 @@ export class Rollout {
   readonly #closed = new AbortController();
   readonly #unsubscribe: () => void;
   #active = 0;
+  #outage: Error | undefined;
   #retry: NodeJS.Timeout | undefined;
 
   constructor(deps: RolloutDeps) {
     this.#deps = deps;
     deps.store.mirror.throttleWhile(APPLY_PROGRESS_KEY);
     this.#unsubscribe = deps.store.mirror.onChange(() => this.#resumeIfPending());
+  }
+
+  /** Why this registry last failed to continue a run, if the store or the audit log was the cause. */
+  get outage(): Error | undefined {
+    return this.#outage;
   }
 
   /** Writes a run that this registry has just accepted. Resolves with the changes that it skipped. */
@@ -77,6 +84,7 @@ export class Rollout {
     try {
       return await finishing;
     } catch (error) {
+      this.#outage = error instanceof StoreDownError || error instanceof AuditError ? error : undefined;
       if (!this.#closed.signal.aborted) this.#deps.onProblem(`cannot finish an apply yet: ${errorMessage(error)}`);
       throw error;
     } finally {
