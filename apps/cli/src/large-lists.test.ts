@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -6,9 +7,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
+import { promisify } from 'node:util';
 import { avoidingDefaultServerPorts, freeAddress, putRecords, startEtcd } from '@xylem/testkit';
 import { userKey } from '@xylem/pki';
-import { runCommand, startXylem } from './testing/run.ts';
+import { BIN, runCommand, startXylem } from './testing/run.ts';
 
 const LIMIT = { timeout: 240_000 };
 
@@ -17,7 +19,7 @@ function userRecords(count: number, keysEach: number) {
   return Array.from({ length: count }, (_, index) => {
     const name = `user${String(index).padStart(5, '0')}`;
     const sshKeys = Array.from({ length: keysEach }, () => `ssh-rsa ${randomBytes(535).toString('base64')} ${name}`);
-    const record = { name, groups: ['team'], sshKeys, disabled: false, changedBy: 'test', changedAtMs: 1 };
+    const record = { name, groups: ['staff'], sshKeys, disabled: false, changedBy: 'test', changedAtMs: 1 };
     return { key: userKey(name), value: JSON.stringify(record) };
   });
 }
@@ -69,6 +71,18 @@ test('xylem server starts with 10,000 users who have RSA keys, lists them all an
   const disabled = await runCommand(['users', 'disable', 'user09999', ...admin]);
   assert.equal(disabled.status, 0, disabled.err);
   assert.equal((await runCommand(['users', 'disable', 'user10000', ...admin])).status, 68);
+  const { err } = await runCommand(['users', 'ls', ...admin]);
+  assert.match(err, /^(?:warning: .*\n){20}warning: \d+ more warnings are not shown.*\n$/);
+
+  // A failing command's output arrives whole, although it exceeds what a pipe holds for a slow reader.
+  const file = join(tempDir, 'bad.json');
+  writeFileSync(file, JSON.stringify(Array.from({ length: 50 }, () => ({ kind: 'User' }))));
+  const longPath = `${tempDir}/${'./'.repeat(1_500)}bad.json`;
+  const script = '"$0" "$@" 2>&1 | { read -r first; sleep 1; cat; }';
+  const args = ['-c', script, process.execPath, BIN, 'apply', longPath, '--json', ...admin];
+  const { stdout } = await promisify(execFile)('/bin/sh', args, { env: { PATH: process.env['PATH'], HOME: tempDir } });
+  assert.ok(stdout.length > 128 * 1_024);
+  assert.equal(stdout.match(/bad\.json/g)?.length, 100);
   await stopAgain();
 });
 

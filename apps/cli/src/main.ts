@@ -11,6 +11,8 @@ import { clearProgress } from './terminal/progress.ts';
 import { SERVICES, SUPERVISE_COMMAND, startService, superviseService } from './host/services.ts';
 import { canRedraw } from './terminal/terminal.ts';
 
+let hasPrinted = false;
+
 void run(process.argv.slice(2));
 
 /** Imports only what the command needs, so that services and `--version` start quickly. */
@@ -38,7 +40,8 @@ async function run([command = '', ...rest]: readonly string[]): Promise<void> {
   } catch (error) {
     const { status, text } = describeFailure(error);
     process.exitCode = status;
-    if (text !== '') writeSync(2, text);
+    if (hasPrinted) await writeFully(process.stdout, '');
+    await writeFully(process.stderr, text);
     await flushClientTraces();
     // A failed connection leaves standard input open, which would keep the process alive.
     process.exit();
@@ -49,7 +52,14 @@ async function run([command = '', ...rest]: readonly string[]): Promise<void> {
 function print(text: string): void {
   clearProgress();
   if (process.stdout.listenerCount('error') === 0) process.stdout.on('error', unwritable);
+  hasPrinted = true;
   process.stdout.write(text);
+}
+
+/** Waits until a pipe has taken the text and everything before it, which `process.exit` would discard. */
+function writeFully(stream: NodeJS.WriteStream, text: string): Promise<unknown> {
+  // A reader that has gone must not change the exit status.
+  return new Promise((resolve) => stream.on('error', resolve).write(text, resolve));
 }
 
 function unwritable(error: NodeJS.ErrnoException): never {

@@ -114,12 +114,17 @@ function formatAddedUser(
   return `user ${name} is ${state}:\n  ${loginCommand}\n${reach}${warningLines(warnings)}`;
 }
 
+const LISTED_WARNINGS = 20;
+
 /** Returns the output of `xylem users ls`. */
 async function listUsers(registry: Registry, json: boolean, terminal: Terminal): Promise<string> {
   const users = await fetchUsers(registry);
   if (json) return formatJsonOutput({ users: users.map(summarizeUser) });
   if (users.length === 0) return 'there are no users; add one: xylem users add <name>\n';
-  terminal.note(warningLines(users.flatMap(({ details }) => details?.warnings ?? [])));
+  const warnings = users.flatMap(({ details }) => details?.warnings ?? []);
+  const more = warnings.length - LISTED_WARNINGS;
+  const rest = more > 0 ? [`${more} more warnings are not shown; see: xylem users ls --json`] : [];
+  terminal.note(warningLines([...warnings.slice(0, LISTED_WARNINGS), ...rest]));
   const rows = users.map((user) => {
     const quoted = (group: string): string => formatGroupList([group]);
     const groups = [
