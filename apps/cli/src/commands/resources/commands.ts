@@ -1,4 +1,5 @@
 import { escapeUnprintable } from '@xylem/base';
+import { StatusError } from '@xylem/grpc';
 import { ResourceService } from '@xylem/wire/admin';
 import type { resources } from '@xylem/wire/admin';
 import { Option } from 'commander';
@@ -25,6 +26,8 @@ interface DesiredFlags extends JsonFlag {
 /** A run with thousands of users takes longer, and has larger messages, than any other administrative call. */
 const DEFAULT_DEADLINE_MS = 600_000;
 const MAX_MESSAGE_BYTES = 16 * 1024 * 1024;
+/** The gRPC status codes CANCELLED, DEADLINE_EXCEEDED and UNAVAILABLE. */
+const INTERRUPTED: ReadonlySet<number> = new Set([1, 4, 14]);
 /** Terminal control and bidirectional override characters. */
 const ACTING = /[^\P{Cc}\n\t]|[\u2028\u2029\u202a-\u202e\u2066-\u2069]/gu;
 
@@ -99,7 +102,7 @@ async function apply(terminal: Terminal, paths: string[], flags: DesiredFlags, c
   const request = { desired: readDesired(paths, flags), expectedRevision: flags.expect ?? '' };
   const response = await call(command, ({ channel, deadlineMs }) =>
     channel.unary(ResourceService.applyResources, request, deadlineMs),
-  );
+  ).catch(explainUnknownOutcome);
   const plan = requirePlan(response);
   const { accepted, finished, skipped } = response;
   if (flags.json === true) terminal.out(formatJsonOutput({ ...describePlan(plan), accepted, finished, skipped }));
@@ -115,6 +118,14 @@ async function apply(terminal: Terminal, paths: string[], flags: DesiredFlags, c
   }
   if (skipped.length > 0)
     throw new CommandError(STATUS.temporary, 'other commands changed some resources meanwhile; run xylem apply again');
+}
+
+/** A run that the registry has accepted is completed even if the call fails afterwards. */
+function explainUnknownOutcome(error: unknown): never {
+  if (!(error instanceof CommandError && error.cause instanceof StatusError && INTERRUPTED.has(error.cause.code)))
+    throw error;
+  const outcome = 'the registries make either all of the changes or none; to see which, run: xylem diff';
+  throw new CommandError(error.status, `${error.message}\n${outcome}`, { cause: error });
 }
 
 function readDesired(paths: readonly string[], flags: DesiredFlags): resources.DesiredResources {
