@@ -5,6 +5,7 @@ import { POLICY_KEY, USERS_PREFIX, decodeRevocation, revocationKey, userKey } fr
 import { encodeSiteLabels } from '@xylem/policy/labels';
 import { LABELS_PREFIX, decodeLabelRecord, labelsKey } from '../labels/label-record.ts';
 import { decodePolicyRecord } from '../policy/policy-record.ts';
+import { SCIM_USERS_PREFIX, decodeScimUser, listInactiveNames } from '../scim/records.ts';
 import { RecordError } from '../store/registry-store.ts';
 import type { RecordDecoder } from '../store/registry-store.ts';
 import { decodeUser, extractSshKey } from '../users/user-record.ts';
@@ -34,6 +35,8 @@ export interface Deployment {
   /** By resource ID. */
   readonly resources: ReadonlyMap<string, DeployedResource>;
   readonly users: ReadonlyMap<string, UserRecord>;
+  /** The user names of the people whom SCIM lists as inactive, whether or not such users exist. */
+  readonly inactiveNames: ReadonlySet<string>;
   /** The owner records of resources that another command has removed. */
   readonly orphans: readonly OwnerRecord[];
   /** A digest of the resources and their owners. Logins and passwords do not change it. */
@@ -74,7 +77,8 @@ export async function readDeployment(snapshot: StoreSnapshot): Promise<Deploymen
     add({ kind: 'Publication', name: one.at, user: one.record.name, to: formatTarget(one) }, one.id);
   const sorted = new Map([...resources].sort(([a], [b]) => (a < b ? -1 : 1)));
   const orphans = [...owners].flatMap(([id, record]) => (resources.get(id)?.ownership === undefined ? record : []));
-  return { resources: sorted, users, orphans, revision: computeRevision(sorted) };
+  const inactiveNames = listInactiveNames(list(SCIM_USERS_PREFIX, decodeScimUser));
+  return { resources: sorted, users, inactiveNames, orphans, revision: computeRevision(sorted) };
 }
 
 /**

@@ -3,11 +3,18 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { ResourceService, resources } from '@xylem/wire/admin';
-import { declareUsers, interceptProgress, listChanges, openResourceBench } from '../testing/resource-bench.ts';
+import {
+  createSshKey,
+  declareUsers,
+  interceptProgress,
+  listChanges,
+  openResourceBench,
+} from '../testing/resource-bench.ts';
 import { openRestoreBench } from '../testing/restore-bench.ts';
 import type { BenchRegistry } from '../testing/restore-bench.ts';
 import { connectScim } from '../testing/scim-bench.ts';
 import { STORES, embedded } from '../testing/world.ts';
+import { getUserGroups } from '../users/user-record.ts';
 
 const sam = (fields = ''): string => `---\nkind: User\nname: sam\n${fields}\n`;
 const DISABLED = sam('disabled: true');
@@ -69,6 +76,41 @@ test('a large run does not enable a user whom SCIM deactivates while it is being
   const { skipped } = await bench.tryApply(declareUsers(100, () => '') + sam());
   assert.equal(await bench.isDisabled(), true);
   assert.match(skipped.join(), /User sam was not changed/);
+});
+
+test('the files create a person whom SCIM lists as inactive as a disabled user', async (t) => {
+  const { apply, diff, scim, path, isDisabled } = await open(t);
+  await scim.setActive(path, false);
+  assert.match((await apply(sam())).warnings.join(), /sam is created disabled/);
+  assert.equal(await isDisabled(), true);
+  assert.deepEqual(listChanges(await diff(sam())), []);
+  await scim.setActive(path, true);
+  assert.equal(await isDisabled(), false);
+});
+
+for (const fields of [`sshKeys: [${createSshKey()}]`, 'disabled: true'])
+  test(`a reactivation does not enable a user who was created with ${fields.split(':')[0]} while inactive`, async (t) => {
+    const { apply, scim, path, isDisabled } = await open(t);
+    await scim.setActive(path, false);
+    await apply(sam(fields));
+    await apply(sam());
+    await scim.setActive(path, true);
+    assert.equal(await isDisabled(), true);
+  });
+
+test('the files and SCIM each withdraw only their own groups from a user who signs on', async (t) => {
+  const { apply, diff, scim, path, registry } = await open(t);
+  const listGroups = async () => getUserGroups((await registry.access.users.find('sam')).record, Date.now());
+  const files = sam('groups: [both, files]');
+  await apply(files);
+  const login = { user: 'sam', issuer: 'https://id.example', subject: 's', groups: ['both', 'kept', 'provider'] };
+  await registry.access.users.recordExternal(login);
+  assert.deepEqual(listChanges(await diff(files)), []);
+  for (const displayName of ['both', 'provider'])
+    await scim.send('DELETE', await scim.create('/Groups', { displayName, members: [{ value: path.split('/')[2] }] }));
+  assert.deepEqual(await listGroups(), ['both', 'files', 'kept']);
+  await apply(sam());
+  assert.deepEqual(await listGroups(), ['kept']);
 });
 
 test('after a restore, the files do not enable a user whom SCIM deactivated after the backup', async (t) => {

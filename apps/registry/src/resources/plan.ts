@@ -25,6 +25,8 @@ export interface Change extends Pick<OwnerRecord, 'kind' | 'name' | 'instance' |
   readonly before?: Resource | undefined;
   /** With its defaults filled in. */
   readonly after?: Resource | undefined;
+  /** With `create`, whether SCIM lists the user as inactive. */
+  readonly isInactive?: boolean;
   readonly source: Source;
 }
 
@@ -96,12 +98,14 @@ class Planner {
     if (before !== undefined && before.kind !== kind)
       return this.#report(source, `${name} is a ${before.kind} and cannot become a ${kind}; remove it first`);
     if (resource.kind === 'Publication' && !this.#mayPublish(resource.user, name, source)) return;
-    const after = this.#fillDefaults(resource, deployed);
+    const isInactive = resource.kind === 'User' && before === undefined && this.#deployment.inactiveNames.has(name);
+    if (isInactive) this.warnings.push(`${name} is created disabled, because SCIM lists them as inactive`);
+    const after = this.#fillDefaults(isInactive ? { ...resource, disabled: true } : resource, deployed);
     const written = listWritten(resource);
     const change = { kind, name, instance, written, before, after, source };
     this.outcome.set(id, after);
     if (before === undefined) {
-      if (!isEmptyLabels(after)) this.changes.push({ ...change, action: 'create' });
+      if (!isEmptyLabels(after)) this.changes.push({ ...change, action: 'create', ...(isInactive && { isInactive }) });
     } else if (!isSame(before, after)) this.changes.push({ ...change, action: 'update' });
     else if (ownership?.owner !== owner || !isDeepStrictEqual(ownership.written, written))
       this.changes.push({ ...change, action: 'adopt', before: undefined });

@@ -8,7 +8,7 @@ import { decodeLabelRecord, labelsKey } from '../labels/label-record.ts';
 import { LabelStore } from '../labels/label-store.ts';
 import { PolicyStore } from '../policy/policies.ts';
 import { checkPublishLocation, parsePublishedTarget } from '../publish/publications.ts';
-import { SCIM_BLOCK } from '../scim/records.ts';
+import { SCIM_BLOCK, SCIM_LASTING_BLOCK } from '../scim/records.ts';
 import { planDeletion } from '../store/transaction.ts';
 import { outlastsFiles } from '../users/disabling.ts';
 import type { PasswordHasher } from '../users/passwords.ts';
@@ -65,6 +65,7 @@ export async function stageChange(
   if (action === 'remove' && before !== undefined) await writer.remove(before);
   else if (action !== 'adopt' && after !== undefined) await writer.write(after, before);
   else if (written.disabled === true && action === 'adopt') await writer.takeOverBlock(name);
+  if (change.isInactive === true) await writer.handOverBlock(name, written.disabled === true);
   const instance = action === 'adopt' ? change.instance : after && (await readInstance(stage, after));
   if (instance === undefined) return void (await stage.commit(planDeletion(key)));
   const record: OwnerRecord = { kind, name, owner: run.owner, instance, written };
@@ -144,6 +145,15 @@ class ResourceWriter {
     if ((await this.#users.find(name)).record?.changedBy !== SCIM_BLOCK) return;
     const kept = { groups: undefined, sshKeys: undefined, password: undefined };
     await this.#users.put({ name, ...kept, disabled: true, replace: true }, this.#actor);
+  }
+
+  /** Makes a new user's block SCIM's. It is lasting if the user has an SSH key, which works without the provider. */
+  async handOverBlock(name: string, isDisabledByFiles: boolean): Promise<void> {
+    await this.#users.change(name, ({ record }) => {
+      if (record === undefined) throw new RegistryRequestError('conflict', 'another command removed it');
+      const changedBy = isDisabledByFiles || record.sshKeys.length > 0 ? SCIM_LASTING_BLOCK : SCIM_BLOCK;
+      return { record: { ...record, changedBy }, steps: [], entry: undefined };
+    });
   }
 
   async #setPolicy(text: string): Promise<void> {

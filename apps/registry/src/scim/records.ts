@@ -97,6 +97,15 @@ export function listCandidateNames({
   return [...new Set([userName, email?.value ?? ''].flatMap((name) => normalizeUserName(name) ?? []))];
 }
 
+/** Returns the user names of inactive people. An address does not count if it is another person's user name. */
+export function listInactiveNames(people: readonly ScimUserRecord[]): ReadonlySet<string> {
+  const nameOf = ({ attributes }: ScimUserRecord): string | undefined => normalizeUserName(attributes.userName);
+  const userNames = new Set(people.map(nameOf));
+  const listNames = (person: ScimUserRecord): string[] =>
+    listCandidateNames(person).filter((name) => name === nameOf(person) || !userNames.has(name));
+  return new Set(people.filter(({ attributes }) => !attributes.active).flatMap(listNames));
+}
+
 /** Returns the names under which an ID token may list a group. Entra ID lists object IDs by default. */
 export function listGroupNames(group: Pick<ScimGroupRecord, 'attributes' | 'formerNames'> | undefined): string[] {
   if (group === undefined) return [];

@@ -374,6 +374,11 @@ const SCIM_OPENINGS = {
     { do: 'disableUser', user: 'sam' },
     setActive('sam', true),
     signOn('dev'),
+    { do: 'enableUser', user: 'sam' },
+    apply({ do: 'disableUser', user: 'sam' }),
+    setActive('sam', false),
+    setActive('sam', true),
+    signOn('dev'),
   ],
   'scim-groups': [
     policy([EVERYTHING, DEPLOY, rule('no-echo', 'deny', 'group:ops', { nodes: ['web:echo'] })]),
