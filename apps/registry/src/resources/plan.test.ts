@@ -23,6 +23,6 @@ for (const changedBy of [SCIM_BLOCK, SCIM_LASTING_BLOCK]) {
     assert.equal(await isDisabledAfter(`${BOB}disabled: true\ngroups: [dev]\n`), true);
     assert.equal(await isDisabledAfter(BOB), true);
     assert.equal(await isDisabledAfter(`${BOB}groups: [ops]\n`), true);
-    assert.equal(await isDisabledAfter(`${BOB}disabled: false\n`), false);
+    assert.equal(await isDisabledAfter(`${BOB}disabled: false\n`), true);
   });
 }

@@ -375,6 +375,7 @@ const SCIM_OPENINGS = {
     setActive('sam', true),
     signOn('dev'),
     { do: 'enableUser', user: 'sam' },
+    { do: 'addSshKey', user: 'sam' },
     apply({ do: 'disableUser', user: 'sam' }),
     setActive('sam', false),
     setActive('sam', true),
