@@ -3,6 +3,8 @@
  * provides the clients that send traffic through a deployment and the helpers that inspect its logs and status.
  */
 export { ConnectRefusedError, formatConnectRequest, openConnect } from './clients/connect.ts';
+export { ConnectionCrowd } from './clients/crowd.ts';
+export type { CrowdMember } from './clients/crowd.ts';
 export { EchoConnection } from './clients/echo.ts';
 export { setProxyAccessToken } from './clients/login.ts';
 export { download, fetchText, testBytes, upload } from './clients/transfer.ts';

@@ -31,6 +31,8 @@ export interface HaproxyOptions {
   /** Local source address for backend connections. Setting it also enables the PROXY protocol. */
   readonly source?: string;
   readonly servers: readonly HaproxyServer[];
+  /** Default 4,096. HAProxy needs twice as many file descriptors. */
+  readonly maxConnections?: number;
 }
 
 /** A real HAProxy on 127.0.0.1 in TCP mode. It is killed when this process exits for any reason. */
@@ -200,7 +202,7 @@ function killGroup(pid: number): void {
 }
 
 const HEAD = `global
-  maxconn 4096
+  maxconn MAXCONN
   stats socket 'STATS' mode 600 level admin expose-fd listeners
 defaults
   mode tcp
@@ -216,7 +218,7 @@ defaults
 function configuration(
   address: string,
   stats: string,
-  { mode, domain, source }: HaproxyOptions,
+  { mode, domain, source, maxConnections = 4_096 }: HaproxyOptions,
   servers: readonly HaproxyServer[],
 ): string {
   const proxied = source === undefined ? '' : ` source ${source} send-proxy-v2`;
@@ -237,5 +239,6 @@ function configuration(
     }
   }
   const sections = [frontend, ...backends].map(([title = '', ...rest]) => `${title}\n  ${rest.join('\n  ')}\n`);
-  return [HEAD.replace('STATS', stats), ...sections].join('\n');
+  const head = HEAD.replace('MAXCONN', `${maxConnections}`).replace('STATS', stats);
+  return [head, ...sections].join('\n');
 }
