@@ -23,6 +23,7 @@ export const LONG_TESTS: readonly string[] = [
   'apps/e2e/src/attacks-sealed.test.ts',
   'apps/e2e/src/bench.test.ts',
   'apps/e2e/src/lost-bytes.test.ts',
+  'apps/e2e/src/mass-resumption.test.ts',
   'apps/leaf-agent/src/fuzz.test.ts',
   'apps/registry/src/enrolment-attacks.test.ts',
   'apps/registry/src/fuzz.test.ts',

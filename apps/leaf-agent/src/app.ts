@@ -252,7 +252,7 @@ function createAgent(
         grants: new OpenGrants({ policy, networks }),
         telemetry: new DialTelemetry(telemetry, audit),
         lanes: new SpareLanePool({ root, proxy, transport, domain, tls, refusal: (peer) => policy.refusal(peer) }),
-        resumable: new ResumableConnections(),
+        resumable: new ResumableConnections({ maxDetachedPerOwner: config.maxConnectionsPerTunnel }),
         hostKeys,
         sshAccounts: new SshAccountGuard(config.sshAccounts, audit),
         kubectl: new KubectlGateway(config.kubernetes, { policy, audit }),

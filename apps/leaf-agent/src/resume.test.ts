@@ -4,7 +4,15 @@ import type { Socket } from 'node:net';
 import { duplexPair } from 'node:stream';
 import type { Duplex } from 'node:stream';
 import { after, afterEach, before, beforeEach, describe, test } from 'node:test';
-import { Connection, parseResumeResponse, SocketEndpoint, ResumableClientEndpoint } from '@xylem/connection';
+import {
+  Connection,
+  parseResumeResponse,
+  SocketEndpoint,
+  ResumableClientEndpoint,
+  ResumeScheduler,
+} from '@xylem/connection';
+import type { ResumeRequest } from '@xylem/connection';
+import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/platform';
 import type { Lane } from '@xylem/connection';
 import type { SignedDialFields } from '@xylem/pki/statements';
 import { carry } from '@xylem/wire';
@@ -66,15 +74,23 @@ describe('resuming connections', { timeout: 60_000 }, () => {
     const connection = asked.signature?.nonce ?? Buffer.alloc(0);
     const { lane } = await tunnel.dial({ target: WEB }, asked);
     const [user, socket] = duplexPair();
-    const side = new ResumableClientEndpoint(lane, async ({ attempt, receivedBytes }) => {
-      const resume = { connection, agent: 'a1', attempt, receivedBytes: BigInt(receivedBytes) };
+    const ask = async (nonce: Buffer, { attempt, receivedBytes }: ResumeRequest) => {
+      const resume = { connection: nonce, agent: 'a1', attempt, receivedBytes: BigInt(receivedBytes) };
       await ready;
       const next = await tunnel.ask(
         { target: WEB, resume },
-        buildSessionProof(root.registry.session(), { ...ALICE, resumes: { connection, attempt } }),
+        buildSessionProof(root.registry.session(), { ...ALICE, resumes: resume }),
       );
       return parseResumeResponse(next, await next.next(5_000));
-    });
+    };
+    const path = {
+      connection,
+      route: 'a1',
+      group: 'web',
+      resume: (from: ResumeRequest) => ask(connection, from),
+      openStandby: () => assert.fail('a single connection needs no standby channel'),
+    };
+    const side = new ResumableClientEndpoint(lane, path, new ResumeScheduler(SYSTEM_CLOCK, SYSTEM_RANDOM));
     void new Connection(new SocketEndpoint(socket), side);
     return { user, atNode: await node.accepted(), lane, connection };
   }

@@ -14,6 +14,7 @@ import type { ServiceCredentials } from '@xylem/api';
 import { defaultRootConfig, ProxyRunner, RegistryLink, RootDiscovery } from '@xylem/control';
 import type { ProxyRegistrationInfo, RegistryLinkStatus, RootStatus, LivenessConfig } from '@xylem/control';
 import { formatHostPort, parseHostPort, withDeadline } from '@xylem/net';
+import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/platform';
 import {
   OperatingError,
   auditHooks,
@@ -24,8 +25,6 @@ import {
   startTelemetry,
   credentialHooks,
   observeFileCredentials,
-  SYSTEM_CLOCK,
-  SYSTEM_RANDOM,
   ATTRIBUTE,
   SPAN,
 } from '@xylem/service';

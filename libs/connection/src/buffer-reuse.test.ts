@@ -104,7 +104,7 @@ for (const [name, createPair] of Object.entries({ TCP: createTcpPair, TLS: creat
 
 test('a written buffer is not reused until it is acknowledged, nor while it is retransmitted', async (t) => {
   const [first, second] = [await createTlsPair(t), await createTlsPair(t)];
-  const endpoint = new ResumableEndpoint(new Lane(first[0]), nothing);
+  const endpoint = new ResumableEndpoint(new Lane(first[0]), { detached: nothing, active: nothing });
   endpoint.start(LISTENER);
   const arrived = receive(new Lane(first[1]), 4_000_000);
   for (let at = 0; at < 4_000_000; at += 200_000) writePooled(endpoint, DATA.subarray(at, at + 200_000));
@@ -165,7 +165,10 @@ async function openSealedLanes(t: TestContext): Promise<{ lanes: readonly [Lane,
 async function openSealedConnection(t: TestContext) {
   const [[user, atClient], [atAgent, node]] = [await createTcpPair(t), await createTcpPair(t)];
   let { lanes, wire } = await openSealedLanes(t);
-  const [client, agent] = [new ResumableEndpoint(lanes[0], nothing), new ResumableEndpoint(lanes[1], nothing)];
+  const [client, agent] = [
+    new ResumableEndpoint(lanes[0], { detached: nothing, active: nothing }),
+    new ResumableEndpoint(lanes[1], { detached: nothing, active: nothing }),
+  ];
   const connections = [
     new Connection(new SocketEndpoint(atClient), client),
     new Connection(agent, new SocketEndpoint(atAgent)),

@@ -15,11 +15,15 @@ export { IdleLanePool } from './idle-lanes.ts';
 export { HttpConnectionPool } from './http-pool.ts';
 export { Lane, PeerTimeoutError } from './lane.ts';
 export type { LaneMessage, DialTransport } from './lane.ts';
-export { ResumableConnections } from './resumable/resumable-connections.ts';
+export { ALREADY_CLOSED, ResumableConnections } from './resumable/resumable-connections.ts';
 export { ResumableEndpoint } from './resumable/resumable-endpoint.ts';
 export type { ResumeRequest } from './resumable/resumable-endpoint.ts';
-export { ResumableClientEndpoint, classifyResumeFailure, parseResumeResponse } from './resumable/client-endpoint.ts';
-export type { ResumeFunction, ResumeResult } from './resumable/client-endpoint.ts';
+export { ResumableClientEndpoint } from './resumable/client-endpoint.ts';
+export { RESUME_HEADROOM, classifyResumeFailure, parseResumeResponse } from './resumable/resume-path.ts';
+export type { ResumeFailure, ResumePath, ResumeResult } from './resumable/resume-path.ts';
+export { ResumeScheduler } from './resumable/resume-scheduler.ts';
+export { AgentStandbyChannel } from './resumable/agent-standby.ts';
+export { STANDBY_CONNECTION, isStandbyRequest } from './resumable/standby-channel.ts';
 export { HTTP1_PROTOCOL, HTTP2_PROTOCOL, LANE_PROTOCOL, TlsServer, openLane, openMutualTls } from './mutual-tls.ts';
 export type { MutualTlsOptions, SecuredConnection } from './mutual-tls.ts';
 export {

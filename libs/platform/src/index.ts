@@ -30,3 +30,4 @@ export {
   terminalDevice,
   windowsCommandLine,
 } from './processes.ts';
+export { SYSTEM_CLOCK, SYSTEM_RANDOM } from './system-clock.ts';

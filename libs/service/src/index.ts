@@ -26,7 +26,6 @@ export type { RunningService } from './run.ts';
 export { openBucketStorage } from './storage/bucket-storage.ts';
 export type { BucketStorage, Uploader } from './storage/bucket-storage.ts';
 export { storageKeys } from './storage/config.ts';
-export { SYSTEM_CLOCK, SYSTEM_RANDOM } from './system.ts';
 export { startCommandTracing } from './telemetry/command-tracing.ts';
 export { auditHooks, credentialHooks } from './telemetry/credentials.ts';
 export { observeFileCredentials } from './telemetry/file-credentials.ts';

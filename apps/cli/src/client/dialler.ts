@@ -13,14 +13,27 @@ import {
   reasonFromWire,
   SocketEndpoint,
   ResumableClientEndpoint,
+  ResumableEndpoint,
+  ResumeScheduler,
+  STANDBY_CONNECTION,
   WrongSealedPeerError,
   openLane,
 } from '@xylem/connection';
-import type { DialOutcome, Lane, LaneMessage, ResetReason, ResumeFunction, Endpoint } from '@xylem/connection';
+import type {
+  DialOutcome,
+  Lane,
+  LaneMessage,
+  ResetReason,
+  ResumePath,
+  ResumeRequest,
+  ResumeResult,
+  Endpoint,
+} from '@xylem/connection';
 import { clientTransport } from '@xylem/net';
 import type { TlsDialOptions } from '@xylem/net';
 import { parseIdentity, verifyHostKey } from '@xylem/pki';
 import type { FileTlsSource } from '@xylem/pki';
+import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/platform';
 import { readDenialReason } from '@xylem/policy';
 import type { DenialReason } from '@xylem/policy';
 import { createSignedDialRequest, unsignedDial } from '@xylem/pki/statements';
@@ -57,6 +70,7 @@ const RESUME_MS = 3_000;
  * route to the root proxy that failed.
  */
 const SILENT_MS = 200;
+const MAX_SILENT_MS = 2_000;
 /** Delay before retrying a dial whose route was lost. */
 const LOST_PAUSE_MS = 100;
 /** Interval of the liveness check. A root proxy sends a heartbeat every 5 s. */
@@ -117,13 +131,15 @@ export class Dialler {
   /** The root proxy at the other end of each lane. */
   readonly #entries = new WeakMap<Lane, string>();
   readonly #lanes = new Set<Lane>();
+  readonly #resumes = new ResumeScheduler(SYSTEM_CLOCK, SYSTEM_RANDOM);
   readonly #carried = new Set<Connection>();
   readonly #looks = setInterval(() => this.#closeSilent(), LIVENESS_INTERVAL_MS).unref();
   readonly #stopWarning: () => void;
   readonly #factorPrompt: DialFactorPrompt;
   /** The address that answered last. Sealed lanes try it first, so that they do not wait for a frozen one again. */
   #latestAddress: string | undefined;
-  #isClosed = false;
+  /** How long it took to open the last lane. */
+  #latestOpenMs = 0;
 
   /**
    * Throws a CommandError if the user is not logged in or the login has expired.
@@ -206,7 +222,11 @@ export class Dialler {
     if (outcome === 'connected') {
       this.#freeAfterwards(lane);
       const agent = this.#sealed.agentOf(lane) ?? response?.via.at(-1) ?? '';
-      const side = new ResumableClientEndpoint(lane, this.#resume(target, userRequest, agent, isSealed));
+      const side = new ResumableClientEndpoint(
+        lane,
+        this.#resumePath(target, userRequest, agent, isSealed),
+        this.#resumes,
+      );
       return onHostKey === undefined ? side : this.#withHostKeyCheck(side, target, userRequest, onHostKey);
     }
     if (response === undefined || (isSealed && outcome === 'tunnel-lost')) lane.close();
@@ -286,7 +306,9 @@ export class Dialler {
   async #request(dial: DialAttempt): Promise<Exchange> {
     const { target, resume } = dial;
     const open = (): Promise<Lane> =>
-      resume === undefined ? withProgress('connecting to a root proxy', this.#open()) : this.#open(SILENT_MS);
+      resume === undefined
+        ? withProgress('connecting to a root proxy', this.#open())
+        : this.#open(this.#resumeSilentMs());
     const lane = this.#free.take() ?? (await open());
     return { ...(await sendOpen(lane, dial, this.#sign(lane, target, resume))), isSealed: false };
   }
@@ -359,6 +381,7 @@ export class Dialler {
     if (signal === 'SIGTERM' && stopAccepting !== undefined) await this.#drain(stopAccepting);
     if (this.#carried.size > 0) this.#note(`xylem: received ${signal}; reset ${this.#describeOpen()}\n`);
     for (const connection of this.#carried) connection.abort('cancelled', 'cancelled by the user');
+    this.#resumes.close('cancelled', 'cancelled by the user');
     await turnOver();
     return signal;
   }
@@ -382,7 +405,7 @@ export class Dialler {
 
   /** Stops opening lanes. Existing connections stay open but cannot be resumed. */
   close(): void {
-    this.#isClosed = true;
+    this.#resumes.close('cancelled', 'the command has exited');
     this.#stopWarning();
     clearInterval(this.#looks);
     this.#free.close();
@@ -398,7 +421,13 @@ export class Dialler {
     return { address, proxy: proxyTo(root[0] ?? ''), transport: clientTransport(), timeoutMs };
   }
 
+  /** If handshakes are slow because the root proxies are busy, a second one in parallel would only add to the load. */
+  #resumeSilentMs(): number {
+    return Math.min(MAX_SILENT_MS, Math.max(SILENT_MS, 2 * this.#latestOpenMs));
+  }
+
   async #open(silentMs?: number): Promise<Lane> {
+    const startedAt = performance.now();
     const { domain, root, timeoutMs } = this.#config;
     const address = rootProxies(this.#config);
     const options = { address, proxy: proxyTo(root[0] ?? ''), tls: this.#tls, serverName: domain, timeoutMs };
@@ -408,6 +437,7 @@ export class Dialler {
         throw toRootProxyError(error);
       },
     );
+    this.#latestOpenMs = performance.now() - startedAt;
     // Send a heartbeat immediately, so that the root proxy knows to expect heartbeats on this lane.
     lane.beat();
     this.#lanes.add(lane);
@@ -433,11 +463,9 @@ export class Dialler {
     this.#sealed.checkLiveness();
   }
 
-  /** Returns a function that asks the agent, through any root proxy, to resume a connection that lost its lane. */
-  #resume(target: Target, { signature }: carry.UserRequest, agent: string, isSealed: boolean): ResumeFunction {
-    const connection = signature?.nonce ?? Buffer.alloc(0);
-    return async ({ attempt, receivedBytes }) => {
-      if (this.#isClosed) return { kind: 'over', reason: 'cancelled', detail: 'the command has exited' };
+  /** Returns the way to ask the agent, through any root proxy, to resume a connection that lost its lane. */
+  #resumePath(target: Target, { signature }: carry.UserRequest, agent: string, isSealed: boolean): ResumePath {
+    const ask = async (connection: Buffer, { attempt, receivedBytes }: ResumeRequest): Promise<ResumeResult> => {
       try {
         assertLoggedIn(this.#tls);
         const resume = { connection, agent, attempt, receivedBytes: BigInt(receivedBytes) };
@@ -452,6 +480,19 @@ export class Dialler {
         const isOver = error instanceof CommandError && error.status === STATUS.denied;
         return isOver ? { kind: 'over', reason: 'denied', detail } : { kind: 'retryable', detail };
       }
+    };
+    const connection = signature?.nonce ?? Buffer.alloc(0);
+    return {
+      connection,
+      route: `${target.leaf}/${agent}`,
+      group: `${formatTarget(target)} ${isSealed}`,
+      resume: (request) => ask(connection, request),
+      openStandby: async (channel) => {
+        const opened = await ask(STANDBY_CONNECTION, { attempt: 1, receivedBytes: 0 });
+        if (opened.kind !== 'connected') return opened;
+        void new Connection(channel, new ResumableEndpoint(opened.lane));
+        return undefined;
+      },
     };
   }
 

@@ -2,7 +2,7 @@ import { describeGrant } from '@xylem/audit';
 import type { AuditLog } from '@xylem/audit';
 import { ATTRIBUTE, EVENT, METRIC, SPAN } from '@xylem/service';
 import type { CounterBy, Metrics, SpanHandle, Telemetry, LogFields } from '@xylem/service';
-import { DIAL_OUTCOMES, RESET_REASONS, USER_ERROR_OUTCOMES } from '@xylem/connection';
+import { DIAL_OUTCOMES, RESET_REASONS, USER_ERROR_OUTCOMES, isStandbyRequest } from '@xylem/connection';
 import type { Connection, ConnectionResult, DialOutcome } from '@xylem/connection';
 import { formatTarget, portNumber, formatPort } from '@xylem/base';
 import type { carry } from '@xylem/wire';
@@ -96,6 +96,7 @@ export class DialTelemetry {
           by,
           ...(isSealed && { sealed: true }),
           ...(request.grantOnly === true && { grantOnly: true }),
+          ...(isStandbyRequest(request.resume) && { standby: true }),
           ...describeGrant(grant),
         });
       },

@@ -5,7 +5,7 @@ import { carry } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
 import { randomBytes } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
-import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/service';
+import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/platform';
 import { VerificationBackoff } from '../trust/gossip-admission.ts';
 import type { AttachedTunnel } from './attach.ts';
 import { TunnelDialHandler } from './dial-handler.ts';

@@ -1,5 +1,14 @@
-import { Connection, outcomeToWire } from '@xylem/connection';
-import type { DialOutcome, Lane, ResumableConnections, ResumableEndpoint, Endpoint } from '@xylem/connection';
+import { randomUUID } from 'node:crypto';
+import {
+  ALREADY_CLOSED,
+  AgentStandbyChannel,
+  Connection,
+  RESUME_HEADROOM,
+  ResumableEndpoint,
+  isStandbyRequest,
+  outcomeToWire,
+} from '@xylem/connection';
+import type { DialOutcome, Lane, ResumableConnections, Endpoint } from '@xylem/connection';
 import type { FenceMark, PingRunner } from '@xylem/control';
 import { signHostKey } from '@xylem/pki';
 import type { TlsMaterial } from '@xylem/pki';
@@ -229,7 +238,7 @@ export class TunnelDialHandler {
     return isCarried;
   }
 
-  #check({ target, claim, seal }: carry.Open): NodeDialFailure | undefined {
+  #check({ target, claim, seal, resume }: carry.Open): NodeDialFailure | undefined {
     if (this.#aborted) return nodeDialFailure('tunnel-lost', 'the leaf agent has closed this tunnel');
     const { incarnation = 0n, token = 0n } = claim ?? {};
     const stale = this.#tunnel.whyStale({ incarnation, token });
@@ -238,7 +247,8 @@ export class TunnelDialHandler {
       return nodeDialFailure('invalid', 'the dial has a missing or invalid target');
     const { leaf, maxConnectionsPerTunnel: limit } = this.#deps;
     if (target.leaf !== leaf) return nodeDialFailure('denied', `this agent belongs to site ${leaf}`);
-    if (this.size <= limit && (seal === undefined || this.#sealed.hasRoom)) return undefined;
+    const headroom = resume === undefined ? 0 : RESUME_HEADROOM;
+    if (this.size <= limit + headroom && (seal === undefined || this.#sealed.hasRoom)) return undefined;
     return nodeDialFailure(
       'overloaded',
       `the agent has reached its limit of ${limit} connections for this root proxy (maxConnectionsPerTunnel)`,
@@ -257,9 +267,9 @@ export class TunnelDialHandler {
     const node = open.target?.node ?? '';
     const target = networks.find(node, open.target?.port ?? 0);
     if (target.kind !== 'listed') return nodeDialFailure(target.kind, target.detail);
-    const begunBy = resume?.connection ?? userRequest?.signature?.nonce;
     // The ID includes the node name, so that access to one node cannot be used to resume a connection to another.
-    const id = `${begunBy?.toString('hex')} ${node}:${target.port}`;
+    const idOf = (nonce: Buffer | undefined): string => `${nonce?.toString('hex')} ${node}:${target.port}`;
+    const id = idOf(resume?.connection ?? userRequest?.signature?.nonce);
     const timeoutMs = open.timeoutMs === 0 ? DEFAULT_TIMEOUT_MS : Math.min(open.timeoutMs, MAX_TIMEOUT_MS);
     const resumed = resume && grants.get(id);
     const issued = await issuer.issue({ open, target, proxy: this.#proxy, isOnSealedLane, resumed, signal, timeoutMs });
@@ -272,6 +282,11 @@ export class TunnelDialHandler {
     // The tunnel may have closed during authorization, for example because the root proxy was revoked.
     if (signal.aborted) return nodeDialFailure('tunnel-lost', 'the dial was cancelled');
     if (open.seal !== undefined) return { kind: 'sealed', user: issued.requester.user, port: target.port };
+    if (isStandbyRequest(resume)) {
+      const side = new AgentStandbyChannel(this.#deps.resumable, issued.requester.owner, idOf);
+      // The user chooses nonces, and must not be able to give two grants one ID.
+      return { kind: 'connected', side, id: `standby ${randomUUID()}`, issued };
+    }
     if (resume !== undefined) return this.#resume(id, issued, resume.attempt);
     if (open.grantOnly === true) return { kind: 'connected', side: new GrantOnlyEndpoint(), id, issued };
     const connected = await (issued.request.isCluster === true
@@ -319,8 +334,7 @@ export class TunnelDialHandler {
   #resume(id: string, issued: IssuedGrant, attempt: number): DialSuccess | NodeDialFailure {
     const taken = this.#deps.resumable.takeOver(id, issued.requester.owner, attempt);
     if (taken === 'old') return nodeDialFailure('tunnel-lost', 'superseded by a later resume attempt');
-    if (taken === 'unknown')
-      return nodeDialFailure('refused', 'cannot resume: the leaf agent has already closed this connection');
+    if (taken === 'unknown') return nodeDialFailure('refused', ALREADY_CLOSED);
     this.#deps.grants.resume(id, issued);
     return { kind: 'resumed', ...taken, issued };
   }
@@ -355,7 +369,7 @@ export class TunnelDialHandler {
     record.outcome('connected', '', grant);
     const { resumable, grants } = this.#deps;
     const { owner } = issued.requester;
-    const side = resumable.begin(id, owner, lane);
+    const side = node instanceof AgentStandbyChannel ? new ResumableEndpoint(lane) : resumable.begin(id, owner, lane);
     this.#occupy(lane);
     const carried = new Connection(side, node);
     carried.owner = owner;

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { MEMBERSHIP_PREFIX, MEMBERSHIP_PREFIX_END, RegistryCore, RegistryRunner } from '@xylem/control';
 import type { RegistryConfig } from '@xylem/control';
-import { SYSTEM_CLOCK } from '@xylem/service';
+import { SYSTEM_CLOCK } from '@xylem/platform';
 import type { RecordStore } from '@xylem/store';
 import type { MembershipSigner } from './attestor.ts';
 import type { ReplicaObserver } from './observer.ts';

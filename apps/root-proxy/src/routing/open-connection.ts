@@ -1,4 +1,11 @@
-import { classifyResumeFailure, Connection, ResumableClientEndpoint } from '@xylem/connection';
+import { formatTarget } from '@xylem/base';
+import {
+  classifyResumeFailure,
+  Connection,
+  ResumableClientEndpoint,
+  ResumableEndpoint,
+  STANDBY_CONNECTION,
+} from '@xylem/connection';
 import type {
   ConnectionResult,
   DialOutcome,
@@ -6,8 +13,11 @@ import type {
   Lane,
   ReadThrottleFactory,
   ResetReason,
+  ResumeFailure,
+  ResumePath,
   ResumeRequest,
   ResumeResult,
+  ResumeScheduler,
 } from '@xylem/connection';
 import type { DenialReason } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
@@ -54,6 +64,7 @@ export type RoutedDialResult =
 /** The router that tracks an open connection and can find it another route. */
 export interface ConnectionOwner {
   readonly aborted: AbortCause | undefined;
+  readonly resumes: ResumeScheduler;
   dial(request: RouterDialRequest): { readonly answer: Promise<RoutedDialResult> };
   createReadThrottle(request: RouterDialRequest): ReadThrottleFactory;
   createSealedRoute(open: OpenConnection, user: Lane): SealedRoute;
@@ -91,7 +102,16 @@ export class OpenConnection {
   /** Returns a resumable node side, for a connection that terminates on this root proxy. Call it at most once. */
   usersEnd(): Endpoint {
     this.#isUsersEnd = true;
-    return new ResumableClientEndpoint(this.lane, (from) => this.#resume(from));
+    const { request, port, agent } = this.dial;
+    const connection = request.userRequest.signature?.nonce ?? Buffer.alloc(0);
+    const path: ResumePath = {
+      connection,
+      route: `${request.user} ${request.login ?? ''} ${request.leaf}/${agent}`,
+      group: `${formatTarget({ ...request, port })} ${request.path} ${request.isRecorded === true}`,
+      resume: (from) => this.#resume(connection, from),
+      openStandby: (channel) => this.#openStandby(channel),
+    };
+    return new ResumableClientEndpoint(this.lane, path, this.#router.resumes);
   }
 
   /** Forwards bytes between the two sides until both have closed. */
@@ -140,12 +160,28 @@ export class OpenConnection {
   }
 
   /** Resumes the connection over another route to the same agent. */
-  async #resume({ attempt, receivedBytes }: ResumeRequest): Promise<ResumeResult> {
+  async #resume(connection: Buffer, from: ResumeRequest): Promise<ResumeResult> {
+    const next = await this.#dialAgent(connection, from);
+    if (!(next instanceof OpenConnection)) return next;
+    this.#router.transferRoute(this, next);
+    return { kind: 'connected', lane: this.lane, receivedBytes: Number(next.dial.receivedBytes ?? 0n) };
+  }
+
+  async #openStandby(channel: Endpoint): Promise<ResumeFailure | undefined> {
+    const opened = await this.#dialAgent(STANDBY_CONNECTION, { attempt: 1, receivedBytes: 0 });
+    if (!(opened instanceof OpenConnection)) return opened;
+    opened.carry(channel, new ResumableEndpoint(opened.lane));
+    return undefined;
+  }
+
+  async #dialAgent(
+    connection: Buffer,
+    { attempt, receivedBytes }: ResumeRequest,
+  ): Promise<OpenConnection | ResumeFailure> {
     const router = this.#router;
     if (router.aborted !== undefined) return { kind: 'over', ...router.aborted };
     const { request, agent } = this.dial;
-    const { leaf, node, port, userRequest, reauthorize } = request;
-    const connection = userRequest.signature?.nonce ?? Buffer.alloc(0);
+    const { leaf, node, port, reauthorize } = request;
     const renewed = await reauthorize?.({ leaf, node, port, resumes: { connection, attempt } });
     if (renewed === undefined)
       return {
@@ -159,8 +195,6 @@ export class OpenConnection {
     }
     const resume = { connection, agent, attempt, receivedBytes: BigInt(receivedBytes) };
     const answer = await router.dial({ ...request, userRequest: renewed, resume, timeoutMs: RESUME_MS }).answer;
-    if (answer.outcome !== 'connected') return classifyResumeFailure(answer.outcome, answer.detail);
-    router.transferRoute(this, answer.connection);
-    return { kind: 'connected', lane: this.lane, receivedBytes: Number(answer.connection.dial.receivedBytes ?? 0n) };
+    return answer.outcome === 'connected' ? answer.connection : classifyResumeFailure(answer.outcome, answer.detail);
   }
 }

@@ -1,5 +1,6 @@
 import { publicationLoginId } from '@xylem/api';
 import { CountQuota, RateQuota } from '@xylem/base';
+import { RESUME_HEADROOM } from '@xylem/connection';
 import { ByteRates } from './byte-rates.ts';
 import type { ByteLimit } from './byte-rates.ts';
 import type { RouterDialRequest } from './types.ts';
@@ -53,7 +54,7 @@ export class DialQuotas {
     const entered: Place[] = [];
     let waitMs = 0;
     for (const place of places) {
-      const answer = place.share.enter(place.key, now);
+      const answer = place.share.enter(place.key, now, order.resume !== undefined);
       if (typeof answer !== 'number') {
         leaveAll(entered);
         const sharesLimit = (other: RouterDialRequest): boolean =>
@@ -93,12 +94,13 @@ class Share {
   constructor(limits: DialLimits) {
     this.#limits = limits;
     this.#rate = new RateQuota({ perSecond: limits.dialsPerSecond, burst: limits.dialBurst }, MAX_KEYS);
-    this.#count = new CountQuota(limits.connections);
+    this.#count = new CountQuota(limits.connections + RESUME_HEADROOM);
   }
 
   /** Returns the delay in milliseconds before the dial may start, or an error message if it is over the limit. */
-  enter(key: string, now: number): number | { readonly detail: string; readonly isFull: boolean } {
-    if (this.#count.acquire(key).kind === 'refused') {
+  enter(key: string, now: number, isResume: boolean): number | { readonly detail: string; readonly isFull: boolean } {
+    const isFull = !isResume && this.#count.held(key) >= this.#limits.connections;
+    if (isFull || this.#count.acquire(key).kind === 'refused') {
       const detail = `has ${this.#limits.connections} connections open on this root proxy, which is the limit; close some and try again`;
       return { detail, isFull: true };
     }

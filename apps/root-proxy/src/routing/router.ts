@@ -2,9 +2,10 @@ import { randomUUID } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AuditLog } from '@xylem/audit';
 import type { ProxyRunner } from '@xylem/control';
-import { outcomeFromWire, FairScheduler, READ_BUDGET, START_BUDGET } from '@xylem/connection';
+import { outcomeFromWire, FairScheduler, READ_BUDGET, ResumeScheduler, START_BUDGET } from '@xylem/connection';
 import type { ConnectionResult, DialOutcome, Lane, ReadThrottleFactory } from '@xylem/connection';
 import { toPrintableAscii, isName, assert } from '@xylem/base';
+import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/platform';
 import { ATTRIBUTE } from '@xylem/service';
 import type { SpanHandle, Tracing } from '@xylem/service';
 import { readDenialReason } from '@xylem/policy';
@@ -133,6 +134,7 @@ interface DialRouterOptions {
  */
 export class DialRouter implements ConnectionOwner {
   readonly sealed: SealedRoutes;
+  readonly resumes = new ResumeScheduler(SYSTEM_CLOCK, SYSTEM_RANDOM);
   readonly #self: string;
   readonly #deps: DialRouterDeps;
   readonly #tracing: Tracing;
@@ -402,6 +404,7 @@ export class DialRouter implements ConnectionOwner {
   /** Resets connections that terminate here and redirects the others. Also applies to connections that open later. */
   abortAll(reason: 'drain-deadline' | 'shutdown', detail: string): void {
     this.#aborted = { reason, detail };
+    this.resumes.close(reason, detail);
     for (const open of [...this.#open.values()]) open.redirectOrReset(reason, detail);
   }
 
@@ -499,6 +502,7 @@ export class DialRouter implements ConnectionOwner {
 
   stop(): void {
     this.#aborted ??= { reason: 'shutdown', detail: 'the root proxy has stopped' };
+    this.resumes.close(this.#aborted.reason, this.#aborted.detail);
     for (const { end } of this.#pending.values()) end(CANCELLED);
   }
 

@@ -25,6 +25,7 @@ export interface DialSummary extends Target {
   readonly path?: string;
   /** True if the dial asks for a grant without a connection to the node. */
   readonly grantOnly?: boolean | undefined;
+  readonly resume?: carry.Resume | undefined;
   /** The agent's decision, once it has allowed the dial. */
   readonly grant?: carry.Grant | undefined;
   /** Set if the dial is on a sealed lane or asks for one. */

@@ -4,6 +4,7 @@ import type { AuditLog } from '@xylem/audit';
 import type { ServerFault } from '@xylem/grpc';
 import { ATTRIBUTE, EVENT, SPAN } from '@xylem/service';
 import type { SpanHandle, Telemetry, Tracing } from '@xylem/service';
+import { isStandbyRequest } from '@xylem/connection';
 import type { ConnectionResult, DialOutcome } from '@xylem/connection';
 import type { RecordingMetadata } from '@xylem/web';
 import { describeGrant } from '@xylem/audit';
@@ -196,6 +197,7 @@ export class ProxyRecorder {
       ...sealedField(order),
       ...(order.path !== undefined && { path: order.path }),
       ...(order.grantOnly === true && { grantOnly: true }),
+      ...(isStandbyRequest(order.resume) && { standby: true }),
       ...describeGrant(order.grant),
     });
   }

@@ -6,7 +6,7 @@ import { Liveness, PingRunner } from '@xylem/control';
 import type { LivenessConfig, PingHost, ProxyRecord, MembershipSnapshot } from '@xylem/control';
 import type { MessageStream } from '@xylem/grpc';
 import type { StreamPeer } from '@xylem/connection';
-import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/service';
+import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/platform';
 import { tunnel as wire } from '@xylem/wire';
 import type { carry } from '@xylem/wire';
 import { now } from '../clock.ts';

@@ -49,6 +49,10 @@ export class ReplayBuffer {
     return this.#receivedBytes;
   }
 
+  get sentBytes(): number {
+    return this.#sentBytes;
+  }
+
   get hasSentEnd(): boolean {
     return this.#hasSentEnd;
   }

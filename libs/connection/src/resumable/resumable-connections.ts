@@ -1,20 +1,38 @@
 import type { Endpoint } from '../endpoint.ts';
 import type { Instant } from '@xylem/base';
+import type { carry } from '@xylem/wire';
+import type { ResetReason } from '../outcome.ts';
 import { ResumableEndpoint } from './resumable-endpoint.ts';
+import type { ResetCause } from './resumable-endpoint.ts';
 import type { ReplayBuffer } from './replay-buffer.ts';
 
 /** How long a connection that has lost its lane can be resumed. */
 export const RESUME_TIMEOUT_MS = 120_000;
-/**
- * Maximum number of connections per owner that may be waiting to resume. It matches the per-user connection limit at a
- * root proxy. When it is exceeded, the oldest connection is aborted.
- */
-const MAX_DETACHED_PER_OWNER = 2_000;
+/** The lower bound of `maxDetachedPerOwner`. It matches the per-user connection limit at one root proxy. */
+const MIN_DETACHED_PER_OWNER = 2_000;
 /** How long a reset connection stays resumable, in case its final data was lost with the lane. */
 const RESET_RETENTION_MS = 15_000;
 /** Maximum number of reset connections that are retained. The oldest is evicted first. */
 const MAX_RETAINED_RESETS = 256;
 const SWEEP_MS = 5_000;
+
+/** Why a connection that the table does not know cannot be resumed. */
+export const ALREADY_CLOSED = 'cannot resume: the leaf agent has already closed this connection';
+
+/** A standby channel, which keeps detached connections from timing out and passes on what happens to them. */
+export interface ConnectionKeeper {
+  ready(connection: Buffer): void;
+  gone(connection: Buffer, reason: ResetReason, detail: string): void;
+}
+
+interface Kept {
+  readonly keeper: ConnectionKeeper;
+  readonly connection: Buffer;
+  /** Bytes that the user's end has received. */
+  readonly receivedBytes: number;
+  /** Whether the keeper has been told that the connection needs a lane. */
+  isReported: boolean;
+}
 
 interface ResumableEntry {
   /** The only principal allowed to resume the connection. */
@@ -22,6 +40,7 @@ interface ResumableEntry {
   readonly side: ResumableEndpoint;
   /** Deadline for resuming, while the connection is detached. */
   until: Instant;
+  kept: Kept | undefined;
 }
 
 export interface TakeOverResult {
@@ -34,6 +53,8 @@ export interface ResumableConnectionsOptions {
   /** Monotonic clock. Defaults to performance.now. */
   readonly now?: () => Instant;
   readonly ledger?: () => ReplayBuffer;
+  /** Maximum number of an owner's connections without a lane. When it is exceeded, the oldest is aborted. */
+  readonly maxDetachedPerOwner?: number;
 }
 
 /** The agent's table of resumable connections, keyed by the ID of the signed dial that opened each one. */
@@ -45,9 +66,11 @@ export class ResumableConnections {
   readonly #retainedResets = new Set<string>();
   readonly #now: () => Instant;
   readonly #ledger: (() => ReplayBuffer) | undefined;
+  readonly #maxDetached: number;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor({ now = () => performance.now(), ledger }: ResumableConnectionsOptions = {}) {
+  constructor({ now = () => performance.now(), ledger, maxDetachedPerOwner }: ResumableConnectionsOptions = {}) {
+    this.#maxDetached = Math.max(MIN_DETACHED_PER_OWNER, maxDetachedPerOwner ?? 0);
     this.#now = now;
     this.#ledger = ledger;
   }
@@ -58,8 +81,9 @@ export class ResumableConnections {
 
   /** Registers a new connection. `id` must not be in use. */
   begin(id: string, owner: string, lane: Endpoint): ResumableEndpoint {
-    const side = new ResumableEndpoint(lane, () => this.#wait(id, entry, RESUME_TIMEOUT_MS), this.#ledger?.());
-    const entry: ResumableEntry = { owner, side, until: 0 };
+    const events = { detached: () => this.#wait(id, entry, RESUME_TIMEOUT_MS), active: () => this.#report(id, entry) };
+    const side = new ResumableEndpoint(lane, events, this.#ledger?.());
+    const entry: ResumableEntry = { owner, side, until: 0, kept: undefined };
     this.#all.set(id, entry);
     return side;
   }
@@ -71,9 +95,45 @@ export class ResumableConnections {
     const { side } = entry;
     const receivedBytes = side.takeOver(attempt);
     if (receivedBytes === undefined) return 'old';
+    entry.kept = undefined;
     // A reset connection stays scheduled for removal; resuming it only delivers the final data and the reset.
     if (!side.isReset) this.#stopWaiting(id, owner);
     return { side, receivedBytes };
+  }
+
+  /** Detaches a connection from its lane and keeps it, without a deadline, until it resumes or `release` is called. */
+  keep(id: string, owner: string, request: carry.Resume, keeper: ConnectionKeeper): void {
+    const { connection, attempt, receivedBytes } = request;
+    const entry = this.#all.get(id);
+    if (entry === undefined || entry.owner !== owner) return keeper.gone(connection, 'peer-reset', ALREADY_CLOSED);
+    if (entry.side.takeOver(attempt) === undefined) return;
+    entry.kept = { keeper, connection, receivedBytes: Number(receivedBytes), isReported: false };
+    if (!entry.side.isReset) this.#wait(id, entry, Infinity);
+    this.#report(id, entry);
+  }
+
+  /** Lets the connections of a keeper time out again or, if `cause` is given, aborts them. */
+  release(keeper: ConnectionKeeper, cause: ResetCause | undefined): void {
+    for (const [id, entry] of this.#waiting) {
+      if (entry.kept?.keeper !== keeper) continue;
+      entry.kept = undefined;
+      entry.until = Math.min(entry.until, this.#now() + RESUME_TIMEOUT_MS);
+      if (cause === undefined) continue;
+      this.#forget(id);
+      entry.side.abort(cause.reason, cause.detail);
+    }
+  }
+
+  /** Tells a connection's keeper if there is something to deliver. A reset without final data needs no lane. */
+  #report(id: string, entry: ResumableEntry): void {
+    const { kept, side } = entry;
+    if (kept === undefined || kept.isReported) return;
+    if (side.hasMoreThan(kept.receivedBytes)) {
+      kept.isReported = true;
+      kept.keeper.ready(kept.connection);
+    } else if (side.isReset) {
+      this.#forget(id);
+    }
   }
 
   /**
@@ -113,8 +173,8 @@ export class ResumableConnections {
     const own = this.#waitingByOwner.get(entry.owner) ?? new Set();
     this.#waitingByOwner.set(entry.owner, own.add(id));
     const [oldest = id] = own;
-    if (own.size > MAX_DETACHED_PER_OWNER)
-      this.#abort(oldest, `${MAX_DETACHED_PER_OWNER} newer connections of the same user are waiting to resume`);
+    if (own.size > this.#maxDetached)
+      this.#abort(oldest, `${this.#maxDetached} newer connections of the same user are waiting to resume`);
     this.#timer ??= setTimeout(() => this.sweep(), SWEEP_MS).unref();
   }
 
@@ -133,6 +193,9 @@ export class ResumableConnections {
   #forget(id: string): void {
     const entry = this.#all.get(id);
     if (entry === undefined) return;
+    const { reason, detail } = entry.side.resetCause ?? { reason: 'peer-reset', detail: ALREADY_CLOSED };
+    entry.kept?.keeper.gone(entry.kept.connection, reason, detail);
+    entry.kept = undefined;
     entry.side.close();
     this.#all.delete(id);
     this.#stopWaiting(id, entry.owner);

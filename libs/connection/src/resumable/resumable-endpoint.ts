@@ -23,6 +23,19 @@ export interface ResumeRequest {
   readonly receivedBytes: number;
 }
 
+export interface ResetCause {
+  readonly reason: ResetReason;
+  readonly detail: string;
+}
+
+/** Receives the events of an endpoint that has no lane. */
+export interface DetachListener {
+  /** Called when the lane is lost but the connection can still be resumed. */
+  detached(detail: string): void;
+  /** Called when there is new data, the end of the stream or a reset to deliver. */
+  active(): void;
+}
+
 /**
  * An endpoint whose connection survives the loss of its lane. The client and the agent each buffer sent data until the
  * other acknowledges it. When the lane is lost, they reconnect over a new lane and retransmit what is missing.
@@ -31,8 +44,7 @@ export interface ResumeRequest {
  * `attach`.
  */
 export class ResumableEndpoint implements Endpoint, EndpointListener {
-  /** Called when the lane is lost but the connection can still be resumed. */
-  readonly #onDetached: (detail: string) => void;
+  readonly #events: DetachListener | undefined;
   readonly #buffer: ReplayBuffer;
   /** The current lane, or undefined while detached. */
   #lane: Endpoint | undefined;
@@ -51,18 +63,33 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
   /** Whether `write` has returned false, so that the listener is waiting for `drained`. */
   #isHeldBack = false;
   /** Set when the connection was reset locally. */
-  #reset: { readonly reason: ResetReason; readonly detail: string } | undefined;
+  #reset: ResetCause | undefined;
 
-  /** @param onDetached Called when the lane is lost. By default, the connection is aborted. */
-  constructor(lane: Endpoint, onDetached?: (detail: string) => void, ledger = new ReplayBuffer()) {
+  /** @param events Without it, the connection is aborted when it loses its lane. */
+  constructor(lane: Endpoint, events?: DetachListener, ledger = new ReplayBuffer()) {
     this.#lane = lane;
-    this.#onDetached = onDetached ?? ((detail) => this.abort('tunnel-lost', detail));
+    this.#events = events;
     this.#buffer = ledger;
   }
 
   /** Whether the connection was reset locally. The peer may not have received the reset yet. */
   get isReset(): boolean {
     return this.#reset !== undefined;
+  }
+
+  /** The local reset, if there was one. */
+  get resetCause(): ResetCause | undefined {
+    return this.#reset;
+  }
+
+  /** Whether the peer may still have to receive data, the end of the stream or a reset. */
+  get hasUndelivered(): boolean {
+    return this.isReset || this.#buffer.hasSentEnd || this.#buffer.bufferedBytes > 0;
+  }
+
+  /** Whether a peer that has received `receivedBytes` lacks data, or may lack the end of the stream. */
+  hasMoreThan(receivedBytes: number): boolean {
+    return this.#buffer.hasSentEnd || this.#buffer.sentBytes !== receivedBytes;
   }
 
   start(listener: EndpointListener): void {
@@ -75,6 +102,7 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
     // Without a lane to take over the caller's reference, it is never released, so the bytes stay valid.
     if (this.#missing.length > 0) this.#missing.push(...pieces);
     else if (this.#lane?.write(pieces, bytes, pooled) === false) this.#isLaneFull = true;
+    if (this.#lane === undefined) this.#events?.active();
     // A listener that was held back may still write what it had already read. It keeps waiting for `drained`.
     if (this.#mustHoldBack()) this.#isHeldBack = true;
     return !this.#isHeldBack;
@@ -83,7 +111,8 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
   end(): void {
     this.#buffer.sendEnd();
     if (this.#needsEndAck) this.#confirm();
-    if (this.#missing.length === 0) this.#lane?.end();
+    if (this.#lane === undefined) this.#events?.active();
+    else if (this.#missing.length === 0) this.#lane.end();
   }
 
   reset(reason: ResetReason, detail: string): void {
@@ -91,8 +120,9 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
     this.#listener = undefined;
     // Under memory pressure, do not retain the final data either.
     if (reason === 'overloaded') this.close();
+    if (this.#lane === undefined) return this.#events?.active();
     if (this.#missing.length > 0) return;
-    this.#lane?.reset(reason, detail);
+    this.#lane.reset(reason, detail);
     this.#lane = undefined;
   }
 
@@ -197,8 +227,8 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
     this.#lane = undefined;
     this.#isLaneFull = false;
     // After a local reset, losing the lane does not restart the period in which the peer can fetch the final data.
-    if (reason !== 'tunnel-lost') this.abort(reason, detail);
-    else if (!this.isReset) this.#onDetached(detail);
+    if (reason !== 'tunnel-lost' || this.#events === undefined) this.abort(reason, detail);
+    else if (!this.isReset) this.#events.detached(detail);
   }
 
   #readFrom(lane: Endpoint): void {

@@ -144,7 +144,7 @@ const NO_LANE = { start: nothing, write: () => true, end: nothing, reset: nothin
 
 test('A49: a user who resumes repeatedly without reading is sent only what each lane can buffer', () => {
   const [most, kept] = [1_048_576, 64];
-  const side = new ResumableEndpoint({ ...NO_LANE }, nothing);
+  const side = new ResumableEndpoint({ ...NO_LANE }, { detached: nothing, active: nothing });
   for (let piece = 0; piece < kept; piece += 1) side.write([Buffer.alloc(65_536)], 65_536);
   for (let attempt = 1; attempt <= 3; attempt += 1) {
     let sentBytes = 0;
@@ -179,7 +179,7 @@ test('a writer that was held back is woken even if it wrote again after the caus
   };
   for (const [name, run] of Object.entries(causes)) {
     drained.mock.resetCalls();
-    const side = new ResumableEndpoint(NO_LANE, nothing);
+    const side = new ResumableEndpoint(NO_LANE, { detached: nothing, active: nothing });
     side.start(user);
     run(side);
     assert.equal(drained.mock.callCount(), 1, name);

@@ -262,7 +262,11 @@ export function runResumeModel(
   let isApart = false;
   let lastAttempt = 0;
   let current: Asked | undefined;
-  const userSide = new ResumableEndpoint(first[0], () => (isApart = true), account());
+  const userSide = new ResumableEndpoint(
+    first[0],
+    { detached: () => (isApart = true), active: () => undefined },
+    account(),
+  );
   const user = new Program('the user', userSide, upBytes, say);
   const node = new Program('the node', agent.begin(ID, OWNER, first[1]), downBytes, say);
   userSide.start(user);

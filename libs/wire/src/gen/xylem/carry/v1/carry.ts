@@ -230,7 +230,7 @@ export interface Alive {
 
 /** Resumes an existing connection on this lane. Each attempt has its own signature (docs/reference/protocol.md). */
 export interface Resume {
-  /** Nonce of the signed dial that began the connection. */
+  /** Nonce of the signed dial that began the connection, or the text `standby` to open a standby channel. */
   connection: Buffer;
   /** The agent that holds the connection. */
   agent: string;
@@ -238,6 +238,23 @@ export interface Resume {
   attempt: number;
   /** Payload bytes that the user's end has received. */
   receivedBytes: bigint;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The payload of a standby channel consists of these messages, each after a four-byte length (docs/reference/protocol.md). */
+export interface Standby {
+  /** From the user's end: connections without a lane, which the agent keeps for as long as the channel is open. `agent` is empty. */
+  keep: Resume[];
+  /** From the agent: kept connections that have something to deliver, and so need a lane. */
+  ready: Buffer[];
+  /** From the agent: connections that it has reset or does not know. */
+  gone: StandbyReset[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface StandbyReset {
+  connection: Buffer;
+  reset?: Reset | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1498,6 +1515,184 @@ export const Resume: MessageFns<Resume> = {
     message.receivedBytes = (object.receivedBytes !== undefined && object.receivedBytes !== null)
       ? BigInt(object.receivedBytes)
       : 0n;
+    return message;
+  },
+};
+
+function createBaseStandby(): Standby {
+  return { keep: [], ready: [], gone: [], _unknownFields: {} };
+}
+
+export const Standby: MessageFns<Standby> = {
+  encode(message: Standby, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.keep) {
+      Resume.encode(v!, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.ready) {
+      writer.uint32(18).bytes(v!);
+    }
+    for (const v of message.gone) {
+      StandbyReset.encode(v!, writer.uint32(26).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Standby {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStandby();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.keep.push(Resume.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.ready.push(Buffer.from(reader.bytes()));
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.gone.push(StandbyReset.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<Standby>, I>>(base?: I): Standby {
+    return Standby.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<Standby>, I>>(object: I): Standby {
+    const message = createBaseStandby();
+    message.keep = object.keep?.map((e) => Resume.fromPartial(e)) || [];
+    message.ready = object.ready?.map((e) => e) || [];
+    message.gone = object.gone?.map((e) => StandbyReset.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseStandbyReset(): StandbyReset {
+  return { connection: Buffer.alloc(0), reset: undefined, _unknownFields: {} };
+}
+
+export const StandbyReset: MessageFns<StandbyReset> = {
+  encode(message: StandbyReset, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.connection.length !== 0) {
+      writer.uint32(10).bytes(message.connection);
+    }
+    if (message.reset !== undefined) {
+      Reset.encode(message.reset, writer.uint32(18).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): StandbyReset {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseStandbyReset();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.connection = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.reset = Reset.decode(reader, reader.uint32());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<StandbyReset>, I>>(base?: I): StandbyReset {
+    return StandbyReset.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<StandbyReset>, I>>(object: I): StandbyReset {
+    const message = createBaseStandbyReset();
+    message.connection = object.connection ?? Buffer.alloc(0);
+    message.reset = (object.reset !== undefined && object.reset !== null) ? Reset.fromPartial(object.reset) : undefined;
     return message;
   },
 };

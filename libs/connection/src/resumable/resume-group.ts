@@ -1,0 +1,186 @@
+import type { Clock, Instant } from '@xylem/base';
+import type { ResetReason } from '../outcome.ts';
+import { ClientStandbyChannel } from './client-standby.ts';
+import { RESUME_TIMEOUT_MS } from './resumable-connections.ts';
+import type { DetachedConnection, ResumeFailure } from './resume-path.ts';
+
+/** Up to this many idle connections simply resume, which is quicker than waiting for a standby channel first. */
+const MAX_IDLE_WITHOUT_STANDBY = 16;
+/** With more connections than this, the last in the queue might outwait the agent, even if none is idle. */
+const MAX_QUEUED_WITHOUT_STANDBY = 256;
+/** A connection that was reset counts against no quota, so the agent is told only if that is possible soon. */
+const RESET_NOTICE_MS = 3_000;
+
+interface Member {
+  readonly id: string;
+  readonly connection: DetachedConnection;
+  /** Why the connection lost its lane. */
+  readonly lostBy: string;
+  /** Since when the connection has needed a lane. */
+  since: Instant;
+}
+
+/** One attempt. It never rejects, and resolves with undefined on success. */
+export type ResumeAttempt = () => Promise<ResumeFailure | undefined>;
+
+/** The detached connections of one login to one target, and their standby channel. */
+export class ResumeGroup {
+  /** When an attempt last succeeded. */
+  succeededAt: Instant = -Infinity;
+  readonly #clock: Clock;
+  readonly #changed: () => void;
+  readonly #members = new Map<string, Member>();
+  /** The queues, oldest first. A member whose attempt is running is in neither. */
+  readonly #busy = new Set<Member>();
+  readonly #idle = new Set<Member>();
+  #channel: ClientStandbyChannel | undefined;
+  #standby: 'none' | 'opening' | 'open' | 'refused' = 'none';
+
+  /** @param changed Called when the standby channel has changed the queues. */
+  constructor(clock: Clock, changed: () => void) {
+    this.#clock = clock;
+    this.#changed = changed;
+  }
+
+  get isEmpty(): boolean {
+    return this.#members.size === 0;
+  }
+
+  add(connection: DetachedConnection, lostBy: string): void {
+    const member = { id: connection.path.connection.toString('hex'), connection, lostBy, since: this.#clock.now() };
+    this.#members.set(member.id, member);
+    this.#enqueue(member, false);
+  }
+
+  /** Moves an idle connection to the queue of those that need a lane. Returns false if it was not idle. */
+  wake(id: string): boolean {
+    const member = this.#members.get(id);
+    if (member === undefined || !this.#idle.delete(member)) return false;
+    if (this.#standby === 'open' || member.connection.isReset) member.since = this.#clock.now();
+    this.#busy.add(member);
+    return true;
+  }
+
+  /** Returns an attempt that data is waiting for. The standby channel comes first, as only it reveals the node's data. */
+  nextUrgent(): ResumeAttempt | undefined {
+    const [member] = this.#busy.size > 0 ? this.#busy : this.#idle;
+    if (member === undefined) return undefined;
+    const isLarge = this.#idle.size > MAX_IDLE_WITHOUT_STANDBY || this.#members.size > MAX_QUEUED_WITHOUT_STANDBY;
+    if (this.#standby === 'none' && isLarge) return () => this.#openStandby(member);
+    return this.#busy.size > 0 ? () => this.#resume(member) : undefined;
+  }
+
+  /** Returns an attempt for an idle connection that no standby channel keeps. */
+  nextUnkept(): ResumeAttempt | undefined {
+    return this.#standby === 'none' || this.#standby === 'refused' ? this.#nextIdle() : undefined;
+  }
+
+  /** Returns an attempt for an idle connection that can wait. */
+  nextKept(): ResumeAttempt | undefined {
+    return this.#standby === 'open' ? this.#nextIdle() : undefined;
+  }
+
+  /** Resets the connections that have needed a lane for too long since `succeededAt`. Queueing alone never does that. */
+  expire(succeededAt: Instant, { detail }: ResumeFailure): void {
+    const now = this.#clock.now();
+    for (const member of [...this.#busy, ...(this.#standby === 'open' ? [] : this.#idle)]) {
+      const limitMs = member.connection.isReset ? RESET_NOTICE_MS : RESUME_TIMEOUT_MS;
+      if (now - Math.max(member.since, succeededAt) <= limitMs) continue;
+      const cause = `${member.lostBy}; could not resume the connection within ${RESUME_TIMEOUT_MS / 1_000} s: ${detail}`;
+      this.#abort(member, 'tunnel-lost', cause);
+    }
+  }
+
+  /** Resets all connections. If a standby channel is open, the agent learns of that at once. */
+  abortAll(reason: ResetReason, detail: string): void {
+    this.#channel?.abort(reason, detail);
+    for (const member of [...this.#members.values()]) this.#abort(member, reason, detail);
+  }
+
+  #nextIdle(): ResumeAttempt | undefined {
+    const [member] = this.#idle;
+    return member && (() => this.#resume(member));
+  }
+
+  #enqueue(member: Member, isBusy: boolean): void {
+    (isBusy || member.connection.hasUndelivered ? this.#busy : this.#idle).add(member);
+    if (this.#standby === 'open') this.#keep(member);
+  }
+
+  #keep({ connection }: Member): void {
+    this.#channel?.keep(connection.path.connection, connection.detach());
+  }
+
+  async #resume(member: Member): Promise<ResumeFailure | undefined> {
+    const { connection } = member;
+    const wasBusy = this.#busy.delete(member);
+    this.#idle.delete(member);
+    const result = await connection.path.resume(connection.detach());
+    if (this.#members.get(member.id) !== member) {
+      if (result.kind === 'connected') result.lane.reset('cancelled', 'the connection was reset while it resumed');
+    } else if (result.kind === 'connected') {
+      this.#remove(member);
+      connection.attach(result.lane, result.receivedBytes);
+    } else if (result.kind === 'over') {
+      this.#abort(member, result.reason, result.detail);
+    } else {
+      if (!wasBusy && (this.#standby === 'open' || connection.isReset)) member.since = this.#clock.now();
+      this.#enqueue(member, wasBusy);
+    }
+    return result.kind === 'connected' ? undefined : result;
+  }
+
+  async #openStandby({ connection }: Member): Promise<ResumeFailure | undefined> {
+    const channel: ClientStandbyChannel = new ClientStandbyChannel({
+      ready: (id) => this.wake(id) && this.#changed(),
+      gone: (id, reason, detail) => this.#gone(id, reason, detail),
+      closed: (reason, detail) => this.#channel === channel && this.#standbyClosed(reason, detail),
+    });
+    this.#channel = channel;
+    this.#standby = 'opening';
+    const failure = await connection.path.openStandby(channel);
+    if (this.#channel !== channel) {
+      channel.finish();
+      return failure ?? { kind: 'retryable', detail: 'the standby channel closed at once' };
+    }
+    if (failure !== undefined) {
+      this.#channel = undefined;
+      // After a refusal, for example by an older agent, each connection gets its own answer.
+      this.#standby = failure.kind === 'over' ? 'refused' : 'none';
+      return failure;
+    }
+    this.#standby = 'open';
+    for (const member of [...this.#busy, ...this.#idle]) this.#keep(member);
+    if (this.isEmpty) channel.finish();
+    return undefined;
+  }
+
+  #gone(id: string, reason: ResetReason, detail: string): void {
+    const member = this.#members.get(id);
+    if (member === undefined) return;
+    this.#abort(member, reason, detail);
+    this.#changed();
+  }
+
+  /** A reset of the channel means what it would on each connection's own lane. */
+  #standbyClosed(reason: ResetReason | undefined, detail: string): void {
+    const wasOpen = this.#standby === 'open';
+    this.#channel = undefined;
+    this.#standby = 'none';
+    if (wasOpen) for (const member of this.#idle) member.since = this.#clock.now();
+    if (wasOpen && reason !== undefined && reason !== 'tunnel-lost') this.abortAll(reason, detail);
+    this.#changed();
+  }
+
+  #abort(member: Member, reason: ResetReason, detail: string): void {
+    this.#remove(member);
+    member.connection.abort(reason, detail);
+  }
+
+  #remove(member: Member): void {
+    this.#members.delete(member.id);
+    this.#busy.delete(member);
+    this.#idle.delete(member);
+    if (this.isEmpty && this.#standby === 'open') this.#channel?.finish();
+  }
+}

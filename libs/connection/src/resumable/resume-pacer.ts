@@ -1,0 +1,63 @@
+import type { Instant, Random } from '@xylem/base';
+
+const INITIAL_WINDOW = 4;
+/** Limit on concurrent attempts. It equals the number of lanes that an agent opens at a time. */
+const MAX_WINDOW = 64;
+/** The window grows while an attempt takes at most this much longer than the fastest, and shrinks at twice that. */
+const QUEUEING_MS = 500;
+const INITIAL_BACKOFF_MS = 50;
+/** A restart takes a few seconds, so probes are frequent at first. */
+const SHORT_OUTAGE_MS = 5_000;
+const SHORT_OUTAGE_BACKOFF_MS = 400;
+const MAX_BACKOFF_MS = 1_500;
+
+/**
+ * Decides how many attempts to resume may run on one route. While the route is down, it allows a single probe with
+ * exponential backoff. Once attempts succeed, it adds more until they only queue behind each other.
+ */
+export class ResumePacer {
+  /** Number of attempts that are running. */
+  running = 0;
+  /** When an attempt last succeeded. */
+  succeededAt: Instant = -Infinity;
+  /** No attempt may start before this instant. */
+  notBefore: Instant = -Infinity;
+  readonly #random: Random;
+  #window = INITIAL_WINDOW;
+  #fastestMs = Infinity;
+  #backoffMs = 0;
+  #downSince: Instant = 0;
+  #slowedAt: Instant = -Infinity;
+
+  constructor(random: Random) {
+    this.#random = random;
+  }
+
+  get hasRoom(): boolean {
+    return this.running < this.#window;
+  }
+
+  succeeded(startedAt: Instant, now: Instant): void {
+    const queuedMs = now - startedAt - (this.#fastestMs = Math.min(this.#fastestMs, now - startedAt));
+    if (queuedMs <= QUEUEING_MS) this.#window = Math.min(MAX_WINDOW, this.#window + 1);
+    else if (queuedMs > 2 * QUEUEING_MS) this.#window = Math.max(1, this.#window - 1);
+    this.succeededAt = now;
+    this.notBefore = -Infinity;
+    this.#backoffMs = 0;
+  }
+
+  failed(startedAt: Instant, now: Instant): void {
+    // Attempts that ran side by side failed for the same reason, so only the first of them counts.
+    if (startedAt < this.#slowedAt) return;
+    this.#slowedAt = now;
+    if (this.succeededAt > startedAt) {
+      this.#window = Math.ceil(this.#window / 2);
+      return;
+    }
+    this.#window = 1;
+    if (this.#backoffMs === 0) this.#downSince = now;
+    const maxMs = now - this.#downSince < SHORT_OUTAGE_MS ? SHORT_OUTAGE_BACKOFF_MS : MAX_BACKOFF_MS;
+    this.#backoffMs = Math.min(maxMs, Math.max(INITIAL_BACKOFF_MS, 2 * this.#backoffMs));
+    this.notBefore = now + this.#backoffMs * (0.5 + this.#random.next('resume-backoff') / 2);
+  }
+}
