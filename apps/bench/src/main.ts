@@ -19,6 +19,7 @@ import { benchRecordings } from './recordings.ts';
 import { Report, saveResult } from './report.ts';
 import type { BenchOptions, BenchRun } from './run.ts';
 import { benchStartup } from './start.ts';
+import { benchStorm } from './storm.ts';
 import { benchFailover } from './survive.ts';
 import { benchThroughput } from './throughput.ts';
 
@@ -30,7 +31,8 @@ const BENCHES: Readonly<Record<string, (run: BenchRun) => Promise<void>>> = {
   join: benchJoin,
   pgbench: benchPostgres,
   start: benchStartup,
-  survive: benchFailover,
+  survive: benchSurvival,
+  storm: benchStorm,
   console: benchConsole,
   recordings: benchRecordings,
   policy: benchPolicy,
@@ -50,8 +52,9 @@ const USAGE = `Usage: npm run bench -- <name> [options]
               [--rounds 3] [--seconds 20]
   start       time from process start to first output
               [--rounds 3]
-  survive     pauses in scp, pg_dump, a WebSocket and shells while root proxies, the load balancer and the network fail
-              [--mib 1024]
+  survive     pauses in scp, pg_dump, a WebSocket and shells while root proxies, the load balancer and the network fail,
+              followed by storm [--mib 1024]
+  storm       recovery of 2,000 connections of one client, with every process on one core (needs taskset)
   recordings  time to search session recordings on disk and in SeaweedFS, which micromamba installs
               [--rounds 3] [--mib 1024]
   policy      time for one policy decision with 2,000 label rules
@@ -98,6 +101,12 @@ async function createRig(): Promise<Rig> {
   const rig = await Rig.create();
   rigs.push(rig);
   return rig;
+}
+
+async function benchSurvival(run: BenchRun): Promise<void> {
+  await benchFailover(run);
+  await closeRigs();
+  await benchStorm(run);
 }
 
 function closeRigs(): Promise<unknown> {
