@@ -36,6 +36,7 @@ describe('agents in the foreground', LONG, () => {
 
   const upgrade = async (...flags: readonly string[]) => {
     const args = ['agents', 'upgrade', '--label', 'ring=canary', '--from', downloads, '--json', '--root', root];
+    args.push('--soak', '1s');
     const { status, out, err } = await deployment.xylem([...args, ...deployment.adminFlags, ...flags]);
     assert.notEqual(out, '', err);
     const { agents } = JSON.parse(out) as { agents: { agent: string; result: string; detail: string }[] };

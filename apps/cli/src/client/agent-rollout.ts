@@ -18,6 +18,8 @@ export interface RolloutOptions {
   readonly release: AgentRelease;
   readonly waveSize: number;
   readonly reconnectTimeoutMs: number;
+  /** How long the agents of a wave must keep running after their upgrade. */
+  readonly soakMs: number;
   readonly allowsDowngrade: boolean;
   readonly isDryRun: boolean;
   readonly onProgress: (line: string) => void;
@@ -99,13 +101,35 @@ export async function rollOutUpgrade(
     options.onProgress(`wave ${index + 1} of ${waves.length}: ${wave.join(', ')}`);
     const finished = await new UpgradeWave(client, options).run(wave);
     for (const [agent, outcome] of finished) outcomes.set(agent, outcome);
-    if ([...finished.values()].some(({ result }) => result === 'failed' || result === 'rolled-back')) break;
+    await findLateRollbacks(client, outcomes, options);
+    if ([...outcomes.values()].some(isFailure)) break;
   }
   return agents.map((agent) => ({
     agent,
     from: before.get(agent)?.version ?? '',
     ...(outcomes.get(agent) ?? { result: 'not-started', detail: 'an earlier wave failed' }),
   }));
+}
+
+export function isFailure({ result }: Outcome): boolean {
+  return result === 'failed' || result === 'rolled-back';
+}
+
+/** Corrects the outcomes of agents that have rolled back since their soak ended. */
+async function findLateRollbacks(
+  client: RolloutClient,
+  outcomes: Map<string, Outcome>,
+  { onProgress }: RolloutOptions,
+): Promise<void> {
+  const upgraded = [...outcomes].filter(([, { result }]) => result === 'upgraded').map(([agent]) => agent);
+  if (upgraded.length === 0) return;
+  const current = await client.describe(upgraded).catch(() => undefined);
+  for (const agent of upgraded) {
+    const status = current?.get(agent)?.status;
+    if (status?.phase !== 'rolled-back') continue;
+    outcomes.set(agent, { result: status.phase, detail: status.detail });
+    onProgress(`  ${agent}: ${status.phase}, ${status.detail}`);
+  }
 }
 
 interface PendingUpgrade {
@@ -117,9 +141,11 @@ interface PendingUpgrade {
   deadline: number;
   /** When to give up on an agent that has stopped reporting on the order. It is infinite while the agent reports. */
   silenceDeadline: number;
+  /** Set once the agent has kept the new version. Its nonce changes if it restarts. */
+  soak?: { readonly processNonce: string; readonly endsAt: number };
 }
 
-/** Orders the agents of one wave to upgrade, and follows each until it has an outcome. */
+/** Orders the agents of one wave to upgrade, and follows each until it has failed or has soaked. */
 class UpgradeWave {
   readonly #client: RolloutClient;
   readonly #options: RolloutOptions;
@@ -171,12 +197,19 @@ class UpgradeWave {
   #follow(agent: string, pending: PendingUpgrade, connected: upgrade.ConnectedAgent | undefined): void {
     const now = performance.now();
     const restartMs = this.#options.reconnectTimeoutMs + RESTART_MARGIN_MS;
+    if (pending.soak !== undefined) return this.#followSoak(agent, pending.soak, connected?.status, restartMs);
     const status = connected?.status?.orderNonce === pending.nonce ? connected.status : undefined;
     pending.silenceDeadline = status === undefined ? Math.min(pending.silenceDeadline, now + restartMs) : Infinity;
     if (status === undefined) {
+      // Agents of 0.3 forget an order if they restart before its download has ended.
+      if (connected?.status !== undefined && connected.status.nonce !== pending.nonce)
+        return this.#finish(agent, 'failed', `restarted without finishing the upgrade (last state: ${pending.phase})`);
       // An agent may restart before any of its reports was polled.
       if (connected === undefined && pending.phase === 'ordered')
         Object.assign(pending, { phase: 'restarting', deadline: now + restartMs });
+    } else if (status.phase === 'upgraded' && this.#options.soakMs > 0) {
+      pending.soak = { processNonce: status.nonce, endsAt: now + this.#options.soakMs };
+      return this.#options.onProgress(`  ${agent}: soaking for ${this.#options.soakMs / 1_000} s`);
     } else if (status.phase === 'upgraded' || status.phase === 'rolled-back') {
       return this.#finish(agent, status.phase, status.detail);
     } else if (status.phase === 'refused' && pending.hadRefused && now < pending.deadline) {
@@ -191,6 +224,26 @@ class UpgradeWave {
     if (now < Math.min(pending.deadline, pending.silenceDeadline)) return;
     const what = connected === undefined ? 'did not reconnect' : 'reported no result';
     this.#finish(agent, 'failed', `${what} (last state: ${pending.phase}); check its log`);
+  }
+
+  /** An agent passes if the process that kept the new version is connected at the end of the soak. */
+  #followSoak(
+    agent: string,
+    { processNonce, endsAt }: NonNullable<PendingUpgrade['soak']>,
+    status: upgrade.ConnectedAgent['status'],
+    restartMs: number,
+  ): void {
+    const now = performance.now();
+    // A root proxy may still have a tunnel of the replaced process, whose last report was `restarting`.
+    if (status === undefined || status.phase === 'restarting') {
+      if (now >= endsAt + restartMs) this.#finish(agent, 'failed', 'went offline during the soak; check its log');
+    } else if (status.phase === 'rolled-back') {
+      this.#finish(agent, status.phase, status.detail);
+    } else if (status.nonce !== processNonce) {
+      this.#finish(agent, 'failed', `restarted during the soak${status.detail && ` (${status.detail})`}`);
+    } else if (now >= endsAt) {
+      this.#finish(agent, 'upgraded', status.detail);
+    }
   }
 
   #finish(agent: string, result: Outcome['result'], detail: string): void {

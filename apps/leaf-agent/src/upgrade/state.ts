@@ -10,10 +10,29 @@ import * as z from 'zod';
 /** The environment variable by which the supervisor tells an agent which build it is: `current` or `trial`. */
 export const SUPERVISED_VARIABLE = 'SUPERVISED_BY_XYLEM';
 
-const buildSchema = z.looseObject({
+const executableSchema = z.looseObject({
   version: z.string().regex(/^\d+\.\d+\.\d+$/),
   /** SHA-256 of the uncompressed executable. */
   sha256: z.string().regex(/^[0-9a-f]{64}$/),
+});
+
+const buildSchema = executableSchema.extend({
+  /**
+   * Set by the supervisor while crashes can still roll this build back. It is part of the build because every version of
+   * the agent copies `trial.build` to `current` whole.
+   */
+  probation: z
+    .looseObject({
+      /** The nonce of the order that installed the build. */
+      nonce: z.string(),
+      /** The build to return to, or undefined for the installed executable. */
+      previous: executableSchema.optional(),
+      startedAtMs: z.number(),
+      crashesAtMs: z.array(z.number()),
+      /** If this is set when a supervisor starts, the last one was killed together with the agent. */
+      isRunning: z.boolean(),
+    })
+    .optional(),
 });
 
 const stateSchema = z.looseObject({
@@ -25,7 +44,7 @@ const stateSchema = z.looseObject({
   trial: z
     .looseObject({ build: buildSchema, nonce: z.string(), reconnectTimeoutMs: z.int().min(1), isStarted: z.boolean() })
     .optional(),
-  /** The outcome of the last trial. */
+  /** The outcome of the last order. */
   outcome: z.looseObject({ nonce: z.string(), phase: z.string(), detail: z.string() }).optional(),
 });
 
@@ -64,9 +83,10 @@ export class UpgradeDirectory {
     return join(this.path, `xylem-${version}-${sha256.slice(0, 16)}${process.platform === 'win32' ? '.exe' : ''}`);
   }
 
-  /** Deletes partial downloads and every build except `keep`. */
+  /** Deletes partial downloads and every build except `keep` and those that they can be rolled back to. */
   prune(keep: readonly (StoredBuild | undefined)[]): void {
-    const kept = new Set(keep.map((build) => build && this.executable(build)));
+    const builds = keep.flatMap((build) => [build, build?.probation?.previous]);
+    const kept = new Set(builds.map((build) => build && this.executable(build)));
     const paths = readdirSync(this.path)
       .filter((name) => name.startsWith('xylem-'))
       .map((name) => join(this.path, name));

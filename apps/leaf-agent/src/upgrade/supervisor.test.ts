@@ -1,11 +1,13 @@
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
-import { mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import { VERSION } from '@xylem/service/version';
+import { markRunning } from './probation.ts';
 import { UpgradeDirectory } from './state.ts';
 import type { StoredBuild, UpgradeState } from './state.ts';
 import { AgentSupervisor } from './supervisor.ts';
@@ -23,22 +25,13 @@ function setUp(t: TestContext) {
     writeFileSync(directory.executable(build), script, { mode: 0o700 });
     return build;
   };
+  const installed = ['/bin/sh', '-c', `exit ${INSTALLED}`];
+  const options = { identityDirectory, installed, flags: [], env: { PATH: '/usr/bin:/bin' }, warn() {} };
   const supervise = (state?: UpgradeState): Promise<number> => {
     if (state !== undefined) directory.write({ installedVersion: VERSION, ...state });
-    const installed = ['/bin/sh', '-c', `exit ${INSTALLED}`];
-    return new Promise(
-      (onExit) =>
-        new AgentSupervisor({
-          identityDirectory,
-          installed,
-          flags: [],
-          env: { PATH: '/usr/bin:/bin' },
-          warn() {},
-          onExit,
-        }),
-    );
+    return new Promise((onExit) => new AgentSupervisor({ ...options, onExit }));
   };
-  return { directory, store, supervise, current: () => store('1.0.0', `#!/bin/sh\nexit ${DOWNLOADED}`) };
+  return { directory, options, store, supervise, current: () => store('1.0.0', `#!/bin/sh\nexit ${DOWNLOADED}`) };
 }
 
 for (const [script, reconnectTimeoutMs, cause] of [
@@ -73,4 +66,81 @@ test('runs the installed version if it has changed, or if the download or the st
   writeFileSync(join(directory.path, 'state.json'), '{"cur');
   assert.equal(await supervise(), INSTALLED);
   assert.equal(readFileSync(join(directory.path, 'state.json.invalid'), 'utf8'), '{"cur');
+});
+
+/** A build that confirms its trial as an agent of any release does, and then runs `then`. */
+function confirmingScript(directory: UpgradeDirectory, then: string): string {
+  return `#!${process.execPath}
+const fs = require('node:fs'), file = ${JSON.stringify(join(directory.path, 'state.json'))};
+const { trial, ...state } = JSON.parse(fs.readFileSync(file, 'utf8'));
+const outcome = { nonce: 'n', phase: 'upgraded', detail: 'running 2.0.0' };
+if (trial) fs.writeFileSync(file, JSON.stringify({ ...state, current: trial.build, outcome }));
+${then}`;
+}
+
+function setUpKeptBuild(t: TestContext, then: string) {
+  const world = setUp(t);
+  const build = world.store('2.0.0', confirmingScript(world.directory, then));
+  return { ...world, trial: { build, nonce: 'n', reconnectTimeoutMs: 60_000, isStarted: false } };
+}
+
+for (const [name, expected] of [
+  ['previous download', DOWNLOADED],
+  ['installed version', INSTALLED],
+] as const) {
+  test(`returns to the ${name} at the third crash after a trial, across restarts of the supervisor`, async (t) => {
+    const { directory, supervise, current, trial } = setUpKeptBuild(t, 'process.exit(70)');
+    assert.equal(await supervise({ current: expected === DOWNLOADED ? current() : undefined, trial }), 70);
+    assert.equal(directory.read().outcome?.detail, 'running 2.0.0 after a crash in which it exited with status 70');
+    assert.deepEqual([await supervise(), await supervise()], [70, expected]);
+    const detail = 'version 2.0.0 crashed 3 times within an hour, and last exited with status 70';
+    assert.deepEqual(directory.read().outcome, { nonce: 'n', phase: 'rolled-back', detail });
+    assert.ok(!readdirSync(directory.path).some((file) => file.includes('2.0.0')));
+    for (let run = 0; run < 3; run += 1) assert.equal(await supervise(), expected);
+  });
+}
+
+test('counts a run that ended together with its supervisor as a crash', async (t) => {
+  const { directory, supervise, trial } = setUpKeptBuild(t, 'process.exit(70)');
+  await supervise({ trial });
+  await supervise();
+  assert.equal(await supervise(markRunning(directory.read(), true, Date.now())), INSTALLED);
+  assert.match(directory.read().outcome?.detail ?? '', /last ended together with its supervisor$/);
+});
+
+test('does not roll back for an invalid configuration, or for crashes that are hours apart', async (t) => {
+  t.mock.timers.enable({ apis: ['Date'] });
+  for (const [status, pauseMs] of [
+    [2, 0],
+    [70, 1_800_000],
+  ] as const) {
+    const { supervise, trial } = setUpKeptBuild(t, `process.exit(${status})`);
+    for (const state of [{ trial }, undefined, undefined, undefined]) {
+      assert.equal(await supervise(state), status);
+      t.mock.timers.tick(pauseMs);
+    }
+  }
+});
+
+test('does not count a requested stop as a crash', async (t) => {
+  const then = "fs.writeFileSync(file + '.started', ''); process.stdin.resume()";
+  const { directory, options, trial } = setUpKeptBuild(t, then);
+  const started = join(directory.path, 'state.json.started');
+  directory.write({ installedVersion: VERSION, trial });
+  for (let run = 0; run < 4; run += 1) {
+    const supervisor = new AgentSupervisor({ ...options, onExit: () => assert.fail('the agent exited') });
+    while (!existsSync(started)) await delay(10);
+    rmSync(started);
+    await supervisor.stop();
+  }
+  assert.deepEqual(directory.read().current?.probation?.crashesAtMs, []);
+});
+
+test('A155: a week after an upgrade, crashes cannot bring back the previous build', async (t) => {
+  t.mock.timers.enable({ apis: ['Date'] });
+  const { directory, supervise, current, trial } = setUpKeptBuild(t, 'process.exit(70)');
+  await supervise({ current: current(), trial });
+  t.mock.timers.tick(8 * 86_400_000);
+  for (let run = 0; run < 3; run += 1) assert.equal(await supervise(), 70);
+  assert.ok(!readdirSync(directory.path).some((name) => name.includes('1.0.0')));
 });

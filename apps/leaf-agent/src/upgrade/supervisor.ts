@@ -8,9 +8,10 @@ import { createHash } from 'node:crypto';
 import { createReadStream, existsSync, mkdirSync, statSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { errorMessage } from '@xylem/base';
-import { OperatingError } from '@xylem/service';
+import { EXIT, OperatingError } from '@xylem/service';
 import type { RunningService } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
+import { markRunning, recordCrash, startProbation } from './probation.ts';
 import { SUPERVISED_VARIABLE, UpgradeDirectory } from './state.ts';
 import type { StoredBuild, UpgradeState } from './state.ts';
 
@@ -27,6 +28,7 @@ export interface AgentSupervisorOptions {
 
 interface AgentExit {
   readonly status: number;
+  readonly signal?: NodeJS.Signals | null;
   /** Completes the sentence "version 1.2.0 ...". */
   readonly cause: string;
 }
@@ -67,25 +69,45 @@ export class AgentSupervisor implements RunningService {
   async #supervise(): Promise<void> {
     let state = this.#recover(this.#directory.read());
     while (!this.#isStopping) {
+      state = this.#save(markStarted(state));
       const { trial } = state;
-      this.#save({ ...state, trial: trial && { ...trial, isStarted: true } });
       const exit = await (trial === undefined ? this.#runCurrent(state) : this.#runTrial(trial));
-      if (this.#isStopping) return;
       state = this.#directory.read();
-      if (trial !== undefined && state.trial?.nonce === trial.nonce) state = this.#rollBack(state, exit.cause);
-      else if (state.trial === undefined && (trial === undefined || state.outcome?.phase === 'upgraded'))
-        return this.#options.onExit(exit.status);
+      if (trial !== undefined && state.trial?.nonce === trial.nonce) {
+        if (!this.#isStopping) state = this.#rollBack(state, exit.cause);
+        continue;
+      }
+      const isKept = trial === undefined || state.current?.sha256 === trial.build.sha256;
+      const isReplaced = state.trial !== undefined || !isKept;
+      const ran = state.current?.sha256;
+      const isCrash = !isReplaced && this.#isCrash(exit);
+      state = this.#save(isCrash ? this.#recordCrash(state, exit.cause) : markRunning(state, false, Date.now()));
+      if (!this.#isStopping && !isReplaced && state.current?.sha256 === ran) return this.#options.onExit(exit.status);
     }
   }
 
-  /** Handles what happened while the supervisor was not running: an interrupted trial, or a new installed version. */
+  #isCrash({ status, signal }: AgentExit): boolean {
+    // When the kernel kills an agent for lack of memory, systemd stops the supervisor at the same moment.
+    return this.#isStopping ? signal === 'SIGKILL' : status !== EXIT.configuration;
+  }
+
+  #recordCrash(state: UpgradeState, cause: string): UpgradeState {
+    const next = recordCrash(state, cause, Date.now());
+    if (next.current?.sha256 !== state.current?.sha256)
+      this.#options.warn(`${next.outcome?.detail}; rolling back to ${next.current?.version ?? VERSION}`);
+    return next;
+  }
+
+  /** Handles what happened while the supervisor was not running: an interrupted trial or run, or a new installed version. */
   #recover(stored: UpgradeState): UpgradeState {
     if (stored.installedVersion !== VERSION) {
       if (stored.current !== undefined)
         this.#options.warn(`version ${VERSION} was installed, and replaces the downloaded ${stored.current.version}`);
       return { installedVersion: VERSION };
     }
-    return stored.trial?.isStarted === true ? this.#rollBack(stored, 'was stopped before it had connected') : stored;
+    if (stored.trial?.isStarted === true) return this.#rollBack(stored, 'was stopped before it had connected');
+    const wasKilled = stored.trial === undefined && stored.current?.probation?.isRunning === true;
+    return wasKilled ? this.#recordCrash(stored, 'ended together with its supervisor') : stored;
   }
 
   #rollBack({ trial, ...state }: UpgradeState, cause: string): UpgradeState {
@@ -153,13 +175,22 @@ export class AgentSupervisor implements RunningService {
       this.#child.stdin?.on('error', () => undefined);
       this.#child.on('error', failed);
       this.#child.once('exit', (status, signal) => {
-        resolve({ status: status ?? 1, cause: signal ? `was killed by ${signal}` : `exited with status ${status}` });
+        const cause = signal ? `was killed by ${signal}` : `exited with status ${status}`;
+        resolve({ status: status ?? 1, signal, cause });
       });
     } catch (error) {
       failed(error);
     }
     return promise;
   }
+}
+
+/** Returns the state to store before the trial build starts, or the current one if there is no trial. */
+function markStarted(state: UpgradeState): UpgradeState {
+  const { trial, current } = state;
+  if (trial === undefined) return markRunning(state, true, Date.now());
+  const build = startProbation(trial.build, trial.nonce, current, Date.now());
+  return { ...markRunning(state, false, Date.now()), trial: { ...trial, build, isStarted: true } };
 }
 
 /** Keeps `sudo xylem leaf-agent` from running a program that the service's unprivileged user could have replaced. */

@@ -1,19 +1,23 @@
 import assert from 'node:assert/strict';
 import { hash, randomBytes } from 'node:crypto';
-import { existsSync, mkdtempSync, readFileSync, readdirSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import type { GrpcChannel } from '@xylem/grpc';
 import { CertificateIssuer, createRootCa } from '@xylem/pki';
 import { StatementSigner, StatementVerifier } from '@xylem/pki/statements';
 import type { UpgradeOrderStatement } from '@xylem/pki/statements';
+import { VERSION } from '@xylem/service/version';
 import type { tunnel } from '@xylem/wire';
 import type { upgrade } from '@xylem/wire/upgrade';
+import { startProbation } from './probation.ts';
 import { UpgradeDirectory } from './state.ts';
 import { AgentUpgrader } from './upgrader.ts';
+import type { UpgraderDeps } from './upgrader.ts';
 
 const DOMAIN = 'xylem.internal';
 const EXECUTABLE = randomBytes(5_000);
@@ -27,7 +31,7 @@ function startUpgrader(t: TestContext, served: Buffer = FILE) {
   let settled = Promise.withResolvers<tunnel.UpgradeStatus>();
   const unary = (_: unknown, { offset }: upgrade.ReadRequest): Promise<upgrade.ReadResponse> =>
     Promise.resolve({ data: served.subarray(offset, offset + 1_000), size: FILE.length });
-  const upgrader = new AgentUpgrader({
+  const deps: UpgraderDeps = {
     leaf: 'berlin',
     agent: 'a1',
     identityDirectory,
@@ -38,7 +42,8 @@ function startUpgrader(t: TestContext, served: Buffer = FILE) {
     isServing: () => true,
     report: (status) => status.phase !== 'downloading' && settled.resolve(status),
     restart() {},
-  });
+  };
+  const upgrader = new AgentUpgrader(deps);
   const sign = (changes: Partial<UpgradeOrderStatement> = {}, ca = root, nowMs = Date.now()): string => {
     const issuer = new CertificateIssuer({ domain: DOMAIN, root: ca });
     const { nonce, platform } = upgrader.status;
@@ -53,7 +58,9 @@ function startUpgrader(t: TestContext, served: Buffer = FILE) {
     return `${phase}: ${detail}`;
   };
   const directory = new UpgradeDirectory(identityDirectory);
-  return { sign, deliver, directory, files: () => (existsSync(directory.path) ? readdirSync(directory.path) : []) };
+  const files = (): string[] =>
+    existsSync(directory.path) ? readdirSync(directory.path).filter((name) => name !== 'state.json') : [];
+  return { sign, deliver, directory, files, upgrader, deps };
 }
 
 test('stores the signed build for the supervisor to try', async (t) => {
@@ -62,6 +69,32 @@ test('stores the signed build for the supervisor to try', async (t) => {
   const { trial } = directory.read();
   assert.ok(trial);
   assert.deepEqual(readFileSync(directory.executable(trial.build)), EXECUTABLE);
+});
+
+test('the next process reports a download that a restart interrupted, or why it had failed', async (t) => {
+  const { sign, deliver, upgrader, deps } = startUpgrader(t, Buffer.alloc(0));
+  const { nonce } = upgrader.status;
+  await upgrader.receive(sign());
+  const { orderNonce, phase, detail } = new AgentUpgrader(deps).status;
+  assert.deepEqual([orderNonce, phase, detail], [nonce, 'failed', 'the agent restarted during the download']);
+  while (upgrader.status.phase === 'downloading') await delay(10);
+  await deliver(sign());
+  assert.match(new AgentUpgrader(deps).status.detail, /^the download is truncated/);
+});
+
+test('keeps the build that a confirmed one replaces', async (t) => {
+  const { directory, deps } = startUpgrader(t);
+  const [older, previous, build] = ['0.0.1', '0.0.2', VERSION].map((version) => ({ version, sha256: '0'.repeat(64) }));
+  mkdirSync(directory.path);
+  for (const each of [older, previous, build]) writeFileSync(directory.executable(each), '');
+  const trial = { build: startProbation(build, 'n', previous, 0), nonce: 'n', reconnectTimeoutMs: 1, isStarted: true };
+  directory.write({ current: previous, trial });
+  await new Promise((report) => new AgentUpgrader({ ...deps, isTrial: true, report }));
+  assert.deepEqual(directory.read().current?.probation?.previous, previous);
+  assert.deepEqual(
+    [older, previous, build].map((each) => existsSync(directory.executable(each))),
+    [false, true, true],
+  );
 });
 
 test('A84: a truncated or altered release file is refused and deleted', async (t) => {

@@ -102,12 +102,25 @@ export class AgentUpgrader {
   }
 
   #fail(error: unknown): void {
-    if (!this.#stopped.signal.aborted) this.#update({ phase: 'failed', detail: errorMessage(error) });
+    if (this.#stopped.signal.aborted) return;
+    this.#update({ phase: 'failed', detail: errorMessage(error) });
+    try {
+      this.#storeFailure(errorMessage(error));
+    } catch {
+      // The failure was reported. If the disk is full, only its cause is forgotten at the next restart.
+    }
+  }
+
+  /** Stores what the next process reports about the current order, unless a trial replaces it. */
+  #storeFailure(detail: string): void {
+    const outcome = { nonce: this.#status.orderNonce, phase: 'failed', detail };
+    this.#directory.write({ ...this.#directory.read(), outcome });
   }
 
   async #install(order: UpgradeOrderStatement): Promise<void> {
     const directory = this.#directory;
     mkdirSync(directory.path, { recursive: true, mode: 0o700 });
+    this.#storeFailure('the agent restarted during the download');
     const late = AbortSignal.timeout(DOWNLOAD_MS);
     const build = await downloadBuild({
       order,
@@ -119,7 +132,8 @@ export class AgentUpgrader {
       throw late.aborted ? new Error('the download did not finish within an hour', { cause }) : cause;
     });
     const { nonce, reconnectTimeoutMs } = order;
-    directory.write({ ...directory.read(), trial: { build, nonce, reconnectTimeoutMs, isStarted: false } });
+    const trial = { build, nonce, reconnectTimeoutMs, isStarted: false };
+    directory.write({ ...directory.read(), trial, outcome: undefined });
     this.#update({ phase: 'restarting', detail: `from ${VERSION} to ${order.version}` });
     this.#deps.restart();
   }

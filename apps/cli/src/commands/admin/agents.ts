@@ -14,8 +14,8 @@ import type { AdminFlags } from '../../client/admin-client.ts';
 import { fetchAgents } from '../../client/admin-lists.ts';
 import { openAdminRoute } from '../../client/admin-route.ts';
 import { readAgentRelease } from '../../client/agent-release.ts';
-import { findUpgradeObstacle, rollOutUpgrade } from '../../client/agent-rollout.ts';
-import type { RolloutClient, RolloutResult } from '../../client/agent-rollout.ts';
+import { findUpgradeObstacle, isFailure, rollOutUpgrade } from '../../client/agent-rollout.ts';
+import type { RolloutClient, RolloutOptions, RolloutResult } from '../../client/agent-rollout.ts';
 import { loadClientConfig } from '../../client/config.ts';
 import type { ClientConfig } from '../../client/config.ts';
 import { formatSuggestion } from '../../client/name-cache.ts';
@@ -39,6 +39,7 @@ interface UpgradeFlags extends AgentSelectionFlags {
   readonly to?: string;
   readonly waveSize: string;
   readonly reconnectTimeout: string;
+  readonly soak: string;
   readonly allowDowngrade?: boolean;
   readonly dryRun?: boolean;
 }
@@ -53,6 +54,7 @@ export interface FleetAccess {
 /** gRPC status code. */
 const UNIMPLEMENTED = 12;
 const MAX_WAVE_SIZE = 100;
+const MAX_SOAK_MS = 86_400_000;
 export const LABEL_OPTION = [
   '--label <selector>',
   'select the sites with this label, such as ring=canary (repeatable)',
@@ -178,7 +180,7 @@ async function listAgents(names: readonly string[], command: Command, terminal: 
   terminal.out(formatTable([['AGENT', 'VERSION', 'REMOTE UPGRADES'], ...rows]));
 }
 
-function parseLimits(flags: UpgradeFlags): { readonly waveSize: number; readonly reconnectTimeoutMs: number } {
+function parseLimits(flags: UpgradeFlags): Pick<RolloutOptions, 'waveSize' | 'reconnectTimeoutMs' | 'soakMs'> {
   const waveSize = Number(flags.waveSize);
   if (!Number.isInteger(waveSize) || waveSize < 1 || waveSize > MAX_WAVE_SIZE) {
     const remedy = `use a whole number from 1 to ${MAX_WAVE_SIZE}`;
@@ -189,7 +191,13 @@ function parseLimits(flags: UpgradeFlags): { readonly waveSize: number; readonly
     const quoted = JSON.stringify(flags.reconnectTimeout);
     throw new CommandError(STATUS.usage, `invalid --reconnect-timeout ${quoted}; use a duration from 1s to 1h`);
   }
-  return { waveSize, reconnectTimeoutMs };
+  const soakMs = parseDuration(flags.soak);
+  if (soakMs === undefined || soakMs > MAX_SOAK_MS)
+    throw new CommandError(
+      STATUS.usage,
+      `invalid --soak ${JSON.stringify(flags.soak)}; use 0, or a duration up to 24h`,
+    );
+  return { waveSize, reconnectTimeoutMs, soakMs };
 }
 
 function formatResults(version: string, results: readonly RolloutResult[]): string {
@@ -218,7 +226,7 @@ async function upgradeAgents(names: readonly string[], command: Command, termina
   const options = { release, ...limits, allowsDowngrade, isDryRun, onProgress };
   const results = await rollOutUpgrade(createRolloutClient(access), agents, options);
   terminal.out(flags.json === true ? formatJsonOutput({ version, agents: results }) : formatResults(version, results));
-  const failed = results.find(({ result }) => result === 'failed' || result === 'rolled-back');
+  const failed = results.find(isFailure);
   if (failed === undefined) return;
   const remedy = 'fix the cause, then run the command again to continue';
   throw new CommandError(STATUS.failed, `the upgrade stopped at ${failed.agent}; ${remedy}`);
@@ -249,6 +257,7 @@ export function addUpgradeCommand(parent: Command, terminal: Terminal): void {
     .option('--to <version>', 'the version to install (default: the newest in --from)')
     .option('--wave-size <count>', 'agents to upgrade concurrently, after a first wave of one', '10')
     .option('--reconnect-timeout <duration>', 'time for the new version to connect before the agent rolls back', '2m')
+    .option('--soak <duration>', 'time for which each wave must run without a restart or rollback', '1m')
     .option('--allow-downgrade', 'also change agents that run a newer version')
     .option('--dry-run', 'show the waves and the skipped agents without changing anything')
     .option(...JSON_OPTION)
