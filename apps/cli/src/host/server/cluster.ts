@@ -1,4 +1,4 @@
-import { hasIdentity, parseFullJoinToken } from '@xylem/pki';
+import { hasIdentity, parseFullJoinToken, readIdentityMetadata } from '@xylem/pki';
 import { joinByToken } from '@xylem/api';
 import { start as startRegistry } from '@xylem/registry';
 import { loadRegistryConfig } from '@xylem/registry/config';
@@ -15,6 +15,7 @@ import { fetchIdentities } from '../../client/admin-lists.ts';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
 import type { ServerFiles } from './files.ts';
 import { runOwnProxy } from './own-proxy.ts';
+import type { RenewalObstacle } from './own-proxy.ts';
 
 /** The two configurations of `xylem server`. */
 export interface ServerSettings {
@@ -23,6 +24,8 @@ export interface ServerSettings {
 }
 
 const TOKEN_TTL_S = 60;
+/** Time for the root proxy to start and renew before `authority.absenceMs` ends. */
+const RENEWAL_MARGIN_MS = 60_000;
 
 /** Loads the registry and root proxy configuration files with the services' own loaders. */
 export function loadServer(files: ServerFiles): ConfigResult<ServerSettings> {
@@ -51,7 +54,7 @@ export async function startCluster(
     if (!hasIdentity(files.proxyIdentity)) await joinProxy(settings, files);
     const proxy = await runOwnProxy({
       config: settings.proxy,
-      isRevoked: () => isProxyRevoked(settings, files),
+      findObstacle: () => findRenewalObstacle(settings, files),
       enrol: () => joinProxy(settings, files),
       note,
     });
@@ -82,9 +85,17 @@ function localAddressOf(listen: string): HostPort {
   return { host: localHostFor(host), port };
 }
 
-async function isProxyRevoked(settings: ServerSettings, files: ServerFiles): Promise<boolean> {
+async function findRenewalObstacle(settings: ServerSettings, files: ServerFiles): Promise<RenewalObstacle | undefined> {
   const identities = await withRegistry(serverAdminFlags(settings, files), fetchIdentities);
-  return identities.some(({ identity, state }) => identity === `proxy/${settings.proxy.id}` && state === 'revoked');
+  const record = identities.find(({ identity }) => identity === `proxy/${settings.proxy.id}`);
+  if (record?.state === 'revoked') return 'revoked';
+  // The record is ahead of the directory while the disk is full, and behind it after a restore.
+  const storedMs = readIdentityMetadata(files.proxyIdentity)?.notAfterMs ?? 0;
+  const expiredMs = Date.now() - Math.max(storedMs, Number(record?.notAfterMs ?? 0));
+  // The registry may refuse any expired certificate of which it has no record.
+  const isRecorded = record !== undefined && record.generation > 0n;
+  const graceMs = isRecorded ? Math.max(0, settings.registry.authority.absenceMs - RENEWAL_MARGIN_MS) : 0;
+  return expiredMs > graceMs ? 'away' : undefined;
 }
 
 async function joinProxy(settings: ServerSettings, files: ServerFiles): Promise<void> {

@@ -4,36 +4,44 @@ import { start as startProxy } from '@xylem/root-proxy';
 import type { ProxyConfig } from '@xylem/root-proxy/config';
 import type { RunningService } from '@xylem/service';
 
+export type RenewalObstacle = 'revoked' | 'away';
+
 export interface OwnProxyDeps {
   readonly config: ProxyConfig;
-  /** Asks the registry whether the root proxy's identity is revoked. */
-  readonly isRevoked: () => Promise<boolean>;
+  /** Asks the registry whether the root proxy's identity can no longer be renewed without an administrator, and why. */
+  readonly findObstacle: () => Promise<RenewalObstacle | undefined>;
   /** Enrols the root proxy with a new key. */
   readonly enrol: () => Promise<void>;
   readonly note: (text: string) => void;
 }
+
+const OUTCOMES: Readonly<Record<RenewalObstacle, string>> = {
+  revoked: 'was revoked and has joined again with a new key; the old key stays revoked',
+  away: 'was off for too long to renew its certificate, and has joined again with a new key',
+};
 
 const POLL_MS = 1_000;
 /** Delay before querying the registry again if the root proxy has not recovered. */
 const RETRY_MS = 5_000;
 
 /**
- * Runs the root proxy of `xylem server`, and enrols it again whenever its identity is revoked. The revoked key stays
- * invalid. Enrolling again grants no additional privileges, because this process already holds the CA key.
+ * Runs the root proxy of `xylem server`, and enrols it again whenever its identity is revoked or expired too long
+ * ago. The old key stays invalid. Enrolling again grants no additional privileges, because this process already holds the CA key.
  */
-export async function runOwnProxy({ config, isRevoked, enrol, note }: OwnProxyDeps): Promise<RunningService> {
-  const enrolIfRevoked = async (): Promise<boolean> => {
-    if (!(await isRevoked())) return false;
+export async function runOwnProxy({ config, findObstacle, enrol, note }: OwnProxyDeps): Promise<RunningService> {
+  const enrolIfNeeded = async (): Promise<boolean> => {
+    const obstacle = await findObstacle();
+    if (obstacle === undefined) return false;
     await enrol();
-    note(`root proxy ${config.id} was revoked and has joined again with a new key; the old key stays revoked\n`);
+    note(`root proxy ${config.id} ${OUTCOMES[obstacle]}\n`);
     return true;
   };
-  await enrolIfRevoked();
+  await enrolIfNeeded();
   let proxy: Awaited<ReturnType<typeof startProxy>> | undefined = await startProxy(config);
 
   const recover = async (): Promise<boolean> => {
     if (proxy !== undefined) {
-      if (!(await enrolIfRevoked())) return false;
+      if (!(await enrolIfNeeded())) return false;
       // A restart drops the user sessions that were issued to the revoked identity.
       const revoked = proxy;
       proxy = undefined;
