@@ -100,13 +100,13 @@ async function join(config: AgentConfig, token: JoinToken, deps: FleetIdentityDe
   return withStoredNames(config);
 }
 
-/** Reports whether the registry has removed this device. An unreachable registry does not count as a refusal. */
+/** Reports whether the registry has removed this device or wants approval. An unreachable registry does not count. */
 async function isRefused(directory: string, addresses: readonly EnrolmentAddress[]): Promise<boolean> {
   try {
     await renewIdentity(directory, addresses);
     return false;
   } catch (error) {
-    return error instanceof EnrolmentError && error.final;
+    return error instanceof EnrolmentError && (error.final || error.code === 'approval-pending');
   }
 }
 

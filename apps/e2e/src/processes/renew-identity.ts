@@ -7,6 +7,7 @@ try {
   await renewIdentity(directory, [{ host, port: Number(port) }]);
   console.log('renewed');
 } catch (error) {
-  if (!(error instanceof EnrolmentError) || error.stage !== 'answer' || !error.final) throw error;
+  if (!(error instanceof EnrolmentError) || error.stage !== 'answer') throw error;
+  if (!error.final && error.code !== 'approval-pending') throw error;
   console.log(`refused ${error.message}`);
 }

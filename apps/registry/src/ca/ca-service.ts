@@ -10,6 +10,7 @@ import { Keyring } from './keyring.ts';
 import { OwnIdentity } from './own-identity.ts';
 import { JoinTokenStore } from './join-tokens.ts';
 import { pruneExpiredIdentities } from './prune-identities.ts';
+import { ReturnQueue } from './returns.ts';
 import { RevocationKeeper } from './revocation-keeper.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 
@@ -49,6 +50,7 @@ export class CaService {
   readonly store: RegistryStore;
   readonly keyring: Keyring;
   readonly enrolments: EnrolmentService;
+  readonly returns: ReturnQueue;
   readonly tokens: JoinTokenStore;
   readonly #options: CaServiceOptions;
   readonly #own: OwnIdentity;
@@ -73,7 +75,9 @@ export class CaService {
       onError: (error) => options.onEvent({ kind: 'tending-failed', detail: errorMessage(error) }),
     });
     const now = (): number => Date.now();
+    this.returns = new ReturnQueue({ store, audit, now });
     this.enrolments = new EnrolmentService({
+      returns: this.returns,
       domain,
       store,
       keyring,

@@ -34,6 +34,7 @@ import type {
 } from '@xylem/pki';
 import type { Keyring } from './keyring.ts';
 import { readPruningCutoff } from './prune-identities.ts';
+import type { ReturnQueue } from './returns.ts';
 import { RegistryRequestError } from '../errors.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { planTokenLabels } from './token-labels.ts';
@@ -86,6 +87,7 @@ export interface EnrolmentServiceDeps {
   readonly store: RegistryStore;
   readonly keyring: Keyring;
   readonly audit: AuditLog;
+  readonly returns: ReturnQueue;
   /** Lifetimes of certificates. */
   readonly certificateTtlMs: number;
   readonly userTtlMs: number;
@@ -163,14 +165,17 @@ export class EnrolmentService {
     });
   }
 
-  /** Renews a certificate. Rejects like `join`, and reports a duplicate identity if the key has been superseded. */
+  /**
+   * Renews a certificate. Rejects like `join`, and reports a duplicate identity if the key has been superseded. After
+   * more than `absenceMs`, it rejects with `approval-pending` until an administrator has decided.
+   */
   async renew(
     certificate: PresentedCertificate & { readonly isFormat1?: boolean },
     generation: number,
     request: string,
     address: string,
   ): Promise<EnrolmentResult> {
-    const { store, domain, absenceMs, now } = this.#deps;
+    const { store, domain, absenceMs, returns, now } = this.#deps;
     if (certificate.identity.kind === 'user') {
       throw new RegistryRequestError('invalid', 'user certificates cannot be renewed', 'log in again: xylem login');
     }
@@ -188,13 +193,20 @@ export class EnrolmentService {
       };
       const isUnknown = (identity.record?.generation ?? 0) === 0;
       const cutoffMs = isUnknown ? await readPruningCutoff(store, now()) : 0;
-      const decision = decideRenewal(
-        renewal,
-        identity,
-        revocation.record,
-        now(),
-        Math.min(absenceMs, now() - cutoffMs),
-      );
+      const decide = (gracePeriodMs: number): CertificateGrant | EnrolmentRejection =>
+        decideRenewal(renewal, identity, revocation.record, now(), gracePeriodMs);
+      const decision = decide(Math.min(absenceMs, now() - cutoffMs));
+      // Without a record, nothing shows that the key was not revoked or superseded, so there is nothing to approve.
+      const late = decision.kind === 'refused' && decision.code === 'absent' && !isUnknown && decide(Infinity);
+      if (late !== false && late.kind === 'granted' && identity.record !== undefined) {
+        const approval = await returns.admit(identity.record, { presented: certificate, key, address });
+        if (approval === undefined) return undefined;
+        const buildPlan = (issued: IssuanceDetails): TransactionPlan =>
+          mergeTransactions(planRenewal(late, identity, certificate.key, issued), approval.plan);
+        // A restore replays the key of a join, so the old key cannot come back with a backup.
+        const line = { kind: 'identity.joined', actor: address, details: approval.details } as const;
+        return this.#issue(late, request, address, buildPlan, line);
+      }
       if (decision.kind === 'refused') {
         if (decision.code === 'replaced') this.#reportDuplicate(identity.record, address);
         return this.#refuse(decision, name, name);

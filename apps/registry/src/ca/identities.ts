@@ -5,7 +5,8 @@ import { runAudited } from '../store/audited-change.ts';
 import { RegistryRequestError } from '../errors.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { Collection } from '../store/collection.ts';
-import { retryOnConflict } from '../store/transaction.ts';
+import { mergeTransactions, planDeletion, retryOnConflict } from '../store/transaction.ts';
+import { returnKey } from './return-records.ts';
 
 export interface IdentityStoreDeps {
   readonly domain: string;
@@ -50,7 +51,8 @@ export class IdentityStore {
     await runAudited(audit, line, () =>
       retryOnConflict(async () => {
         const read = await store.read(identityKey(identity), decodeIdentity);
-        return (await store.commit(planRevocation(identity, read, reason, now(), longestTtlMs))) || undefined;
+        const revocation = planRevocation(identity, read, reason, now(), longestTtlMs);
+        return (await store.commit(mergeTransactions(revocation, planDeletion(returnKey(identity))))) || undefined;
       }),
     );
   }

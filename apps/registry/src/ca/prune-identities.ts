@@ -1,4 +1,11 @@
-import { AUTHORITY_PREFIX, IDENTITIES_PREFIX, compareUnchanged, decodeIdentity, getLatestExpiry } from '@xylem/pki';
+import {
+  AUTHORITY_PREFIX,
+  IDENTITIES_PREFIX,
+  WORKLOAD_KEY_PREFIX,
+  compareUnchanged,
+  decodeIdentity,
+  getLatestExpiry,
+} from '@xylem/pki';
 import type { IdentityRecord, VersionedRecord } from '@xylem/pki';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { planWrite, retryOnConflict } from '../store/transaction.ts';
@@ -7,6 +14,8 @@ import { planWrite, retryOnConflict } from '../store/transaction.ts';
 const CUTOFF_KEY = `${AUTHORITY_PREFIX}pruned-before`;
 /** Every release keeps a record for at least this long after its certificate expires. */
 const DAY_MS = 24 * 60 * 60_000;
+/** How long after the end of `absenceMs` a machine can still ask for approval. */
+const RETURN_WINDOW_MS = 730 * DAY_MS;
 const BATCH = 64;
 
 /**
@@ -18,14 +27,16 @@ export async function readPruningCutoff(store: RegistryStore, nowMs: number): Pr
 }
 
 /**
- * Deletes the identities that expired too long ago to be renewed, and returns how many were deleted. Rejects with a
+ * Deletes the identities that can no longer be renewed, even with approval, and returns how many were deleted. Rejects with a
  * StoreDownError, or as `retryOnConflict` does.
  *
  * @param absenceMs How long after expiry a certificate can still be renewed.
  */
 export async function pruneExpiredIdentities(store: RegistryStore, nowMs: number, absenceMs: number): Promise<number> {
   const isGone = (record: IdentityRecord): boolean =>
-    Math.max(record.notAfterMs + absenceMs, getLatestExpiry(record)) + DAY_MS < nowMs;
+    Math.max(record.notAfterMs + absenceMs + (canReturn(record) ? RETURN_WINDOW_MS : 0), getLatestExpiry(record)) +
+      DAY_MS <
+    nowMs;
   const all = await store.list(IDENTITIES_PREFIX, decodeIdentity);
   const gone = all.filter(({ record }) => record !== undefined && isGone(record));
   // Earlier releases delete records without moving the cutoff.
@@ -46,6 +57,12 @@ export async function pruneExpiredIdentities(store: RegistryStore, nowMs: number
     if (await store.commit({ compares: batch.map(compareUnchanged), steps })) deleted += batch.length;
   }
   return deleted;
+}
+
+/** Reports whether the record is of an agent or root proxy whose key an administrator could approve. */
+function canReturn({ identity, generation, key, revoked }: IdentityRecord): boolean {
+  const isMachine = identity.startsWith('leaf/') || identity.startsWith('proxy/');
+  return isMachine && revoked === undefined && generation > 0 && !key.startsWith(WORKLOAD_KEY_PREFIX);
 }
 
 function readCutoff(store: RegistryStore): Promise<VersionedRecord<number>> {

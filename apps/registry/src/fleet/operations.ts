@@ -1,9 +1,11 @@
 import { decodeIdentity, identityKey } from '@xylem/pki';
-import { AdminService, admin } from '@xylem/wire/admin';
+import { AdminService, admin, selectPage } from '@xylem/wire/admin';
 import { operation } from '../api/operation.ts';
 import type { Operation } from '../api/operation.ts';
 import { readPage } from '../api/paging.ts';
 import type { RegistryServices } from '../api/services.ts';
+import { PROXY_ID_PREFIX } from '../ca/return-records.ts';
+import type { ReturningMachine } from '../ca/returns.ts';
 import { RegistryRequestError } from '../errors.ts';
 import { decideFleetDevice } from './approvals.ts';
 import type { FleetDecision } from './approvals.ts';
@@ -16,7 +18,10 @@ const DECISIONS: ReadonlyMap<admin.DeviceDecision, FleetDecision> = new Map([
   [admin.DeviceDecision.DEVICE_DECISION_DENY, 'deny'],
 ]);
 
-/** Fleet tokens, and the devices that present them. */
+/** Starts the page tokens of returning machines, which are listed after the devices of fleet tokens. */
+const RETURNS_PAGE = '~returns-';
+
+/** Fleet tokens, the devices that present them, and the machines that return after a long absence. */
 export const FLEET_OPERATIONS: readonly Operation[] = [
   // A compromised root proxy must not obtain a long-lived token.
   operation(AdminService.addFleetToken, {
@@ -36,32 +41,80 @@ export const FLEET_OPERATIONS: readonly Operation[] = [
     caller: 'auditor',
     viaRootProxy: 'any-login',
     needsBuiltInCa: true,
-    handle: async (request, context) => {
-      const { store, fleet } = context;
-      const usable = new Set((await fleet.tokens.list()).map(({ hash }) => hash));
-      const filter = ({ state, token }: FleetDeviceRecord): boolean =>
-        (!request.pendingOnly || state === 'pending') && (state === 'joined' || usable.has(token));
-      const page = await readPage({ store, prefix: FLEET_DEVICES_PREFIX, decode: decodeFleetDevice, filter }, request);
-      const devices: admin.Device[] = [];
-      for (const record of page.records) devices.push(await deviceToWire(context, record));
-      return { devices, nextPageToken: page.nextPageToken };
-    },
+    handle: listDevices,
   }),
   operation(AdminService.decideDevice, {
     route: 'POST /v1/devices/{id}/decide',
     caller: 'admin',
     viaRootProxy: 'recent-login',
     needsBuiltInCa: true,
+    // A compromised root proxy must not be able to admit more root proxies.
+    except: {
+      what: 'decide on the return of a root proxy',
+      when: ({ id }) => id.startsWith(PROXY_ID_PREFIX),
+      viaRootProxy: 'never',
+    },
     handle: async (request, context) => {
       const decision = DECISIONS.get(request.decision);
       if (decision === undefined)
         throw new RegistryRequestError('invalid', 'invalid decision', 'specify approve, replace or deny');
+      const state = decision === 'deny' ? 'denied' : 'approved';
+      const returning = await context.caService.returns.decide(request.id, state, context.actor);
+      if (returning !== undefined) return { device: returningToWire(returning) };
       return {
         device: await deviceToWire(context, await decideFleetDevice(context, request.id, decision, context.actor)),
       };
     },
   }),
 ];
+
+async function listDevices(
+  { pendingOnly, pageSize, pageToken }: admin.ListDevicesRequest,
+  context: RegistryServices,
+): Promise<admin.ListDevicesResponse> {
+  const { store, fleet, caService } = context;
+  const devices: admin.Device[] = [];
+  const isReturnsPage = pageToken.startsWith(RETURNS_PAGE);
+  if (!isReturnsPage) {
+    const usable = new Set((await fleet.tokens.list()).map(({ hash }) => hash));
+    const filter = ({ state, token }: FleetDeviceRecord): boolean =>
+      (!pendingOnly || state === 'pending') && (state === 'joined' || usable.has(token));
+    const source = { store, prefix: FLEET_DEVICES_PREFIX, decode: decodeFleetDevice, filter };
+    const { records, nextPageToken } = await readPage(source, { pageSize, pageToken });
+    for (const record of records) devices.push(await deviceToWire(context, record));
+    if (nextPageToken !== '') return { devices, nextPageToken };
+  }
+  const returning = (await caService.returns.list()).filter(({ state }) => !pendingOnly || state === 'pending');
+  if (pageSize > 0 && devices.length >= pageSize)
+    return { devices, nextPageToken: returning.length > 0 ? RETURNS_PAGE : '' };
+  const page = selectPage(returning, ({ id }) => id, {
+    pageSize: Math.max(0, pageSize - devices.length),
+    pageToken: isReturnsPage ? pageToken.slice(RETURNS_PAGE.length) : '',
+  });
+  return {
+    devices: [...devices, ...page.records.map(returningToWire)],
+    nextPageToken: page.nextPageToken && `${RETURNS_PAGE}${page.nextPageToken}`,
+  };
+}
+
+function returningToWire(machine: ReturningMachine): admin.Device {
+  const { id, state, address, identity } = machine;
+  const [, first = '', , agent] = identity.split('/');
+  return {
+    id,
+    state,
+    leaf: agent === undefined ? '' : first,
+    agent: agent ?? first,
+    address,
+    token: '',
+    requestedAtMs: BigInt(machine.requestedAtMs),
+    shared: false,
+    ephemeral: false,
+    reflashed: false,
+    nameTaken: false,
+    returning: { identity, awayMs: BigInt(machine.awayMs), keyCopied: machine.isKeyCopied },
+  };
+}
 
 export function fleetTokenToWire(record: FleetTokenRecord): admin.Token {
   const { leaf, createdBy, sources, labels, uses, maxUses } = record;

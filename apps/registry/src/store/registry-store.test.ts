@@ -93,23 +93,26 @@ for (const kind of STORES) {
       );
     });
 
-    it('are deleted only once the identity has been expired too long to renew', async (t) => {
+    it('are deleted only once the identity has been expired too long to renew, even with approval', async (t) => {
       const store = openRegistryStore(await kind.open(t), () => undefined);
       t.after(() => store.close());
       const revoked = { atMs: NOW, reason: '' };
       for (const each of [
-        record('proxy/gone', { notAfterMs: NOW - 40 * DAY_MS, latestExpiryMs: NOW - 40 * DAY_MS }),
+        record('proxy/away', { notAfterMs: NOW - 760 * DAY_MS, latestExpiryMs: NOW - 760 * DAY_MS }),
+        record('proxy/gone', { notAfterMs: NOW - 762 * DAY_MS, latestExpiryMs: NOW - 762 * DAY_MS }),
+        record('proxy/removed', { notAfterMs: NOW - 40 * DAY_MS, latestExpiryMs: NOW - 40 * DAY_MS, revoked }),
+        record('user/alice', { notAfterMs: NOW - 40 * DAY_MS, latestExpiryMs: NOW - 40 * DAY_MS }),
         record('proxy/revoked', { notAfterMs: NOW - 29 * DAY_MS, latestExpiryMs: NOW - 29 * DAY_MS, revoked }),
-        record('proxy/superseded', { notAfterMs: NOW - 40 * DAY_MS, latestExpiryMs: NOW }),
+        record('proxy/superseded', { notAfterMs: NOW - 40 * DAY_MS, latestExpiryMs: NOW, revoked }),
         record('proxy/here'),
       ]) {
         await write(store, await read(store, each.identity), each);
       }
-      assert.equal(await pruneExpiredIdentities(store, NOW, 30 * DAY_MS), 1);
+      assert.equal(await pruneExpiredIdentities(store, NOW, 30 * DAY_MS), 3);
       const left = await store.list(IDENTITIES_PREFIX, decodeIdentity);
       assert.deepEqual(
         left.map((each) => each.record?.identity),
-        ['proxy/here', 'proxy/revoked', 'proxy/superseded'],
+        ['proxy/away', 'proxy/here', 'proxy/revoked', 'proxy/superseded'],
       );
     });
   });

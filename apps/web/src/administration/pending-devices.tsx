@@ -17,7 +17,7 @@ const pending = new Query(async () => {
   return pages.flatMap((page) => page.devices).toSorted((a, b) => Number(a.requestedAtMs - b.requestedAtMs));
 });
 
-/** Lists the devices that have presented a fleet token and wait for a decision. Renders nothing if there are none. */
+/** Lists the devices that wait for a decision, whether new or returning. Renders nothing if there are none. */
 export function PendingDevices() {
   useEffect(() => {
     void pending.refresh();
@@ -50,12 +50,15 @@ export function PendingDevices() {
 }
 
 function PendingDevice({ device }: { readonly device: admin.Device }) {
-  const { id, leaf, agent, shared, address, reflashed, nameTaken, requestedAtMs } = device;
+  const { id, leaf, agent, shared, address, reflashed, nameTaken, requestedAtMs, returning } = device;
   const { DEVICE_DECISION_APPROVE, DEVICE_DECISION_DENY, DEVICE_DECISION_REPLACE } = admin.DeviceDecision;
   const decide = (decision: admin.DeviceDecision): Promise<void> =>
     pending.change(() => call(AdminService.decideDevice, { id, decision }));
-  const name = shared ? `${leaf}/${agent}` : leaf;
+  const isProxy = leaf === '';
+  const name = isProxy ? `root proxy ${agent}` : shared || returning !== undefined ? `${leaf}/${agent}` : leaf;
+  const away = returning && formatApproximateDuration(Number(returning.awayMs));
   const conflict = nameTaken ? ` (${reflashed ? 're-flashed' : 'name taken'})` : '';
+  const note = away === undefined ? conflict : ` (returning after ${away})`;
   const age = formatApproximateDuration(Math.max(0, Date.now() - Number(requestedAtMs)));
   const replacement: Confirmation = {
     title: `Replace ${name} with device ${id}?`,
@@ -66,16 +69,22 @@ function PendingDevice({ device }: { readonly device: admin.Device }) {
   const denial: Confirmation = {
     title: `Deny device ${id}?`,
     verb: 'Deny',
-    consequences: ['The device is refused and stops trying to join. Its token stays valid for other devices.'],
+    consequences: [
+      returning === undefined
+        ? 'The device is refused and stops trying to join. Its token stays valid for other devices.'
+        : `The machine is refused and stops asking. It stays listed as offline until you remove ${name}.`,
+    ],
   };
   return (
     <li>
       <b>{id}</b>
       <span>
         {name}
-        <span class="dim">{`${conflict}, from ${address}, ${age} ago`}</span>
+        <span class="dim">{`${note}, from ${address}, ${age} ago`}</span>
+        {returning?.keyCopied && <span class="bad"> Another machine has a copy of its key.</span>}
+        {isProxy && <span class="dim">. To approve it, run xylem machines approve on a registry.</span>}
       </span>
-      {session.value?.isAdmin && (
+      {session.value?.isAdmin && !isProxy && (
         <span class="decision">
           {nameTaken && (
             <ConfirmButton confirmation={replacement} name={id} act={() => decide(DEVICE_DECISION_REPLACE)} />

@@ -12,6 +12,8 @@ export type IdentityEvent =
   /** Another process installed a new version in the directory, for example by rejoining. */
   | { readonly kind: 'replaced'; readonly facts: IdentityMetadata }
   | { readonly kind: 'renewal-failed'; readonly detail: string }
+  /** The certificate expired too long ago. The renewal is repeated until an administrator approves it. */
+  | { readonly kind: 'approval-pending'; readonly detail: string }
   /** The identity was revoked or replaced, and stops working when its certificate expires. */
   | { readonly kind: 'renewal-refused'; readonly detail: string }
   /** The renewal is overdue or was refused. Reported once per certificate. */
@@ -254,12 +256,14 @@ export class AutoRenewingIdentity implements TlsSource {
     const { onEvent } = this.#options;
     const text = errorMessage(error);
     const detail = error instanceof EnrolmentError && error.remedy !== '' ? `${text}; ${error.remedy}` : text;
+    const isRepeated = this.#state.failure === detail;
     this.#state.failure = detail;
     if (error instanceof EnrolmentError && error.final) {
       onEvent({ kind: 'renewal-refused', detail });
       this.#raiseAlarm();
     } else {
-      onEvent({ kind: 'renewal-failed', detail });
+      const isPending = error instanceof EnrolmentError && error.code === 'approval-pending';
+      if (!isPending || !isRepeated) onEvent({ kind: isPending ? 'approval-pending' : 'renewal-failed', detail });
       const ceilingMs = backoffMs(this.#failures, { ...RETRY, maxMs: this.#capDelay(RETRY.maxMs) });
       // Wait at least half the ceiling, so that immediate failures cannot cause a busy loop.
       const pauseMs = ceilingMs * (0.5 + 0.5 * Math.random());

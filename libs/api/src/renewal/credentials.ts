@@ -3,6 +3,7 @@ import { backoffMs } from '@xylem/base';
 import { joinByToken } from '../joining/enrolment.ts';
 import type { JoinIdentity } from '../joining/enrolment.ts';
 import { EnrolmentError } from '../joining/enrolment-error.ts';
+import { isFleetSecret } from '../joining/fleet-join.ts';
 import {
   hasIdentity,
   readIdentityDirectory,
@@ -133,7 +134,9 @@ async function joinIfNeeded(options: CredentialOptions, renewer: Renewer): Promi
 }
 
 /** Renews an identity that expired while the service was down, with retries. Returns false on permanent rejection. */
-async function renewExpired({ onEvent, folder }: CredentialOptions, renewer: Renewer): Promise<boolean> {
+async function renewExpired(options: CredentialOptions, renewer: Renewer): Promise<boolean> {
+  const { onEvent, folder } = options;
+  let awaited: string | undefined;
   for (let failures = 0; ; failures += 1) {
     try {
       const { facts } = await renewer.renew(folder.addresses());
@@ -144,10 +147,41 @@ async function renewExpired({ onEvent, folder }: CredentialOptions, renewer: Ren
       const detail = error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`;
       const isFormat1 = !error.final && isFormat1Certificate(readIdentityDirectory(folder.directory).material.cert);
       const hint = isFormat1 ? '; this identity is from release 0.1: upgrade the registry first' : '';
-      onEvent({ kind: error.final ? 'renewal-refused' : 'renewal-failed', detail: `${detail}${hint}` });
+      const isPending = error.code === 'approval-pending';
+      if (!isPending) onEvent({ kind: error.final ? 'renewal-refused' : 'renewal-failed', detail: `${detail}${hint}` });
+      else if (detail !== awaited) {
+        if (await tryJoinToken(options)) return true;
+        onEvent({ kind: 'approval-pending', detail });
+      }
+      awaited = isPending ? detail : undefined;
       if (error.final) return false;
     }
     await backOff(failures);
+  }
+}
+
+/** Joins with the configured token, which needs no approval. Returns false if there is none or it is refused. */
+async function tryJoinToken({ folder, domain, identity, onEvent }: CredentialOptions): Promise<boolean> {
+  const { directory, tokenFile } = folder;
+  // Reading standard input could block for ever.
+  if (tokenFile === undefined || tokenFile === '-' || !existsSync(tokenFile)) return false;
+  try {
+    const token = parseJoinToken((await readSecret(tokenFile, 'join token')).reveal());
+    // A fleet token would register a new device under another name.
+    if (token === undefined || isFleetSecret(token.secret.reveal())) return false;
+    const { facts } = await joinByToken({
+      directory,
+      domain,
+      token,
+      as: joinAs(identity),
+      addresses: folder.addresses(),
+    });
+    onEvent({ kind: 'joined', facts });
+    return true;
+  } catch (error) {
+    // The file usually holds the spent token of the first join.
+    if (error instanceof EnrolmentError || error instanceof KeyFileError) return false;
+    throw error;
   }
 }
 

@@ -38,7 +38,7 @@ export function formatTokenCommand(identity: string): string {
 /**
  * Decides whether a certificate may be renewed. Renewal is allowed for the key in the identity's record, and for a
  * newer key, which a client may hold after the store is restored from a backup. An older key is rejected as `replaced`,
- * without affecting the newer key.
+ * without affecting the newer key. `absent` means that nothing but the time since expiry prevents the renewal.
  *
  * @param gracePeriodMs How long after expiry a certificate can still be renewed.
  */
@@ -62,8 +62,9 @@ export function decideRenewal(
   if (request.key === presented.key) {
     return rejectEnrolment('invalid', 'the renewal request reuses the key of the current certificate', 'use a new key');
   }
+  const absent = rejectEnrolment('absent', 'the certificate expired too long ago to be renewed', rejoin);
   if (record !== undefined && presented.key === record.previousKey && request.key === record.key) {
-    return granted(request, record.generation, true);
+    return nowMs > record.notAfterMs + gracePeriodMs ? absent : granted(request, record.generation, true);
   }
   if (request.isFormat1 === true && presented.key !== record?.key) {
     return rejectEnrolment(
@@ -77,9 +78,7 @@ export function decideRenewal(
     const detail = 'another machine has a newer certificate of this identity';
     return rejectEnrolment('replaced', detail, `stop one of the two; to keep using this machine, ${rejoin}`);
   }
-  if (nowMs > presented.notAfterMs + gracePeriodMs) {
-    return rejectEnrolment('absent', 'the certificate expired too long ago to be renewed', rejoin);
-  }
+  if (nowMs > presented.notAfterMs + gracePeriodMs) return absent;
   if (presented.key === record?.key) return granted(request, record.generation + 1, false);
   const known = Math.max(record?.generation ?? 0, Math.min(request.generation, MAX_CLAIMED_GENERATION));
   return granted(request, known + 1, false);

@@ -28,6 +28,7 @@ const LINES = {
   renewed: ['info', EVENT.identityRenewed],
   replaced: ['info', EVENT.identityReplaced],
   'renewal-failed': ['warn', EVENT.identityRenewalFailed],
+  'approval-pending': ['warn', EVENT.identityApprovalPending],
   'renewal-refused': ['error', EVENT.identityRenewalRefused],
   'alarm-raised': ['error', EVENT.identityAlarmRaised],
   'alarm-cleared': ['info', EVENT.identityAlarmCleared],

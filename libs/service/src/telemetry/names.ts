@@ -432,7 +432,7 @@ export const EVENT = {
   identityJoined: 'identity.joined',
   /** An attempt to join the cluster failed. */
   identityJoinFailed: 'identity.join_failed',
-  /** The agent presented a fleet token and is waiting for an administrator to approve it. */
+  /** The service presented a fleet token, or returned after a long absence, and is waiting for an administrator's approval. */
   identityApprovalPending: 'identity.approval_pending',
   /** The agent's identity was obtained on other hardware, so the agent joins again as a new device. */
   identityCloned: 'identity.cloned',

@@ -18,11 +18,12 @@ interface DeviceListFlags {
 
 interface DeviceApprovalFlags extends JsonFlag {
   readonly all?: boolean;
+  readonly returning?: boolean;
   readonly replace?: boolean;
   readonly yes?: boolean;
 }
 
-const ID_PREFIX = /^[0-9a-f]{4,11}$/;
+const ID_PREFIX = /^(?:proxy-)?[0-9a-f]{4,11}$/;
 
 /** Returns the devices, oldest request first. */
 export async function fetchDevices({ channel, deadlineMs }: Registry, pendingOnly: boolean): Promise<admin.Device[]> {
@@ -41,26 +42,42 @@ async function listDevices(registry: Registry, flags: DeviceListFlags): Promise<
   return formatDeviceTable(devices);
 }
 
-export function deviceJson({ requestedAtMs, ...device }: admin.Device): object {
-  return { ...device, requestedAt: new Date(Number(requestedAtMs)).toISOString() };
+export function deviceJson({ requestedAtMs, returning, ...device }: admin.Device): object {
+  return {
+    ...device,
+    requestedAt: new Date(Number(requestedAtMs)).toISOString(),
+    returning: returning === undefined ? null : { ...returning, awayMs: Number(returning.awayMs) },
+  };
 }
 
 export function formatDeviceTable(devices: readonly admin.Device[]): string {
   const rows = devices.map((device) => {
     const { id, state, leaf, agent, address, token, requestedAtMs } = device;
     const age = formatApproximateDuration(Math.max(0, Date.now() - Number(requestedAtMs)));
-    return [id, state, leaf, agent, address, token, age, describeNotes(device)].map(escapeUnprintable);
+    return [id, state, leaf || '-', agent, address, token || '-', age, describeNotes(device)].map(escapeUnprintable);
   });
   return `${formatColumns([['DEVICE', 'STATE', 'SITE', 'AGENT', 'ADDRESS', 'TOKEN', 'AGE', 'NOTES'], ...rows]).join('\n')}\n`;
 }
 
-function describeNotes({ reflashed, nameTaken, ephemeral }: admin.Device): string {
-  const notes = [reflashed && 're-flashed', nameTaken && 'name taken', ephemeral && 'ephemeral'];
+function describeNotes({ leaf, reflashed, nameTaken, ephemeral, returning }: admin.Device): string {
+  const notes = [
+    reflashed && 're-flashed',
+    nameTaken && 'name taken',
+    ephemeral && 'ephemeral',
+    leaf === '' && 'root proxy',
+    returning !== undefined && `returning after ${formatApproximateDuration(Number(returning.awayMs))}`,
+    returning?.keyCopied === true && 'KEY COPIED',
+  ];
   return notes.filter((note) => note !== false).join(', ') || '-';
 }
 
-function describeDecision({ leaf, agent, shared, nameTaken }: admin.Device, decision: admin.DeviceDecision): string {
+function describeDecision(
+  { leaf, agent, shared, nameTaken, returning }: admin.Device,
+  decision: admin.DeviceDecision,
+): string {
   if (decision === admin.DeviceDecision.DEVICE_DECISION_DENY) return 'denied';
+  if (returning !== undefined)
+    return `approved; it returns as ${leaf === '' ? `root proxy ${agent}` : `machine ${leaf}/${agent}`}`;
   const name = shared ? `agent ${agent} of site ${leaf}` : `site ${leaf}`;
   // Approval does not reserve the name, so of two approved devices with one host name, only the first to join gets it.
   if (!nameTaken) return `approved; it joins as ${name}, with a suffix if another device takes that name first`;
@@ -85,19 +102,26 @@ async function expandIds(registry: Registry, ids: readonly string[]): Promise<re
   return ids.map((id) => (ID_PREFIX.test(id) ? expandDeviceIdPrefix(id, known) : id));
 }
 
-/**
- * Lists the waiting devices, and returns their IDs once the user confirms. Re-flashed devices are skipped, because each
- * needs a decision on whether it gets its site back.
- */
+/** Returns why `--all` leaves a device out. A script that approves new devices must not let old keys back in. */
+function explainSkip({ id, reflashed, returning }: admin.Device): string | undefined {
+  if (reflashed) return `re-flashed device ${id}; approve it by ID, with --replace to give it its site back`;
+  if (returning?.keyCopied === true) return `device ${id}, whose key was copied; approve the right one by ID`;
+  return undefined;
+}
+
+/** Lists the waiting devices, either the new or the returning ones, and returns their IDs once the user confirms. */
 async function confirmPendingDevices(command: Command, terminal: Terminal): Promise<readonly string[]> {
-  const pending = await withRegistry(adminFlags(command), (registry) => fetchDevices(registry, true));
-  const { yes, json } = command.opts<DeviceApprovalFlags>();
-  if (pending.length === 0 && json !== true) terminal.out('no devices are waiting for approval\n');
-  for (const { id } of pending.filter(({ reflashed }) => reflashed))
-    terminal.note(
-      `xylem: skipping re-flashed device ${escapeUnprintable(id)}; approve it by ID, with --replace to give it its site back\n`,
-    );
-  const devices = pending.filter(({ reflashed }) => !reflashed);
+  const all = await withRegistry(adminFlags(command), (registry) => fetchDevices(registry, true));
+  const { yes, json, returning: isReturning = false } = command.opts<DeviceApprovalFlags>();
+  if (all.length === 0 && json !== true) terminal.out('no devices are waiting for approval\n');
+  const pending = all.filter(({ returning }) => (returning !== undefined) === isReturning);
+  if (pending.length < all.length) {
+    const [others, flags] = isReturning ? ['new', '--all'] : ['returning', '--all --returning'];
+    terminal.note(`xylem: skipping ${others} devices (${all.length - pending.length}); approve them with ${flags}\n`);
+  }
+  for (const why of pending.flatMap((device) => explainSkip(device) ?? []))
+    terminal.note(`xylem: skipping ${escapeUnprintable(why)}\n`);
+  const devices = pending.filter((device) => explainSkip(device) === undefined);
   if (devices.length === 0) return [];
   if (yes !== true) terminal.note(formatDeviceTable(devices));
   await confirmOrCancel(`approve ${devices.length} ${devices.length === 1 ? 'device' : 'devices'}?`, yes, terminal);
@@ -130,9 +154,13 @@ async function decide(
 
 /** Registers `xylem devices`. */
 export function addDevicesCommand(program: Command, terminal: Terminal): void {
-  const devices = addCommandGroup(program, 'devices', 'list and approve devices that join with a fleet token');
+  const devices = addCommandGroup(
+    program,
+    'devices',
+    'list and approve devices that join with a fleet token or return',
+  );
   withAdminOptions(devices.command('ls'))
-    .description('list the devices that have presented a fleet token')
+    .description('list the devices that have presented a fleet token, or that return after a long absence')
     .option('--pending', 'list only the devices that are waiting for approval')
     .option('--json', 'print as JSON')
     .action(async (flags: DeviceListFlags, self: Command) => {
@@ -145,25 +173,33 @@ export function addDevicesCommand(program: Command, terminal: Terminal): void {
 export function addDecisionCommands(parent: Command, terminal: Terminal): void {
   withAdminOptions(parent.command('approve [device...]'))
     .description('let waiting devices join; give each ID, or a unique prefix of at least 4 characters')
-    .option('--all', 'approve every waiting device, except re-flashed ones')
+    .option('--all', 'approve every new device that is waiting, except re-flashed ones')
+    .option('--returning', 'with --all, approve the machines that return after a long absence instead')
     .option('--yes', 'with --all, do not ask for confirmation')
     .option('--replace', 'give the device the site that it asked for, and revoke the machine that has that site')
     .option(...JSON_OPTION)
-    .action(async (given: readonly string[], { all = false, replace }: DeviceApprovalFlags, self: Command) => {
-      if (all === given.length > 0)
-        throw new CommandError(
-          STATUS.usage,
-          'select the devices either by ID or with --all; see: xylem machines ls --pending',
-        );
-      if (all && replace === true)
-        throw new CommandError(
-          STATUS.usage,
-          '--replace revokes machines, so it cannot be used with --all; give the device IDs',
-        );
-      const ids = all ? await confirmPendingDevices(self, terminal) : given;
-      const { DEVICE_DECISION_APPROVE, DEVICE_DECISION_REPLACE } = admin.DeviceDecision;
-      await decide(ids, replace === true ? DEVICE_DECISION_REPLACE : DEVICE_DECISION_APPROVE, self, terminal);
-    });
+    .action(
+      async (given: readonly string[], { all = false, replace, returning }: DeviceApprovalFlags, self: Command) => {
+        if (all === given.length > 0)
+          throw new CommandError(
+            STATUS.usage,
+            'select the devices either by ID or with --all; see: xylem machines ls --pending',
+          );
+        if (returning === true && !all)
+          throw new CommandError(
+            STATUS.usage,
+            '--returning needs --all; to approve single machines, give only their IDs',
+          );
+        if (all && replace === true)
+          throw new CommandError(
+            STATUS.usage,
+            '--replace revokes machines, so it cannot be used with --all; give the device IDs',
+          );
+        const ids = all ? await confirmPendingDevices(self, terminal) : given;
+        const { DEVICE_DECISION_APPROVE, DEVICE_DECISION_REPLACE } = admin.DeviceDecision;
+        await decide(ids, replace === true ? DEVICE_DECISION_REPLACE : DEVICE_DECISION_APPROVE, self, terminal);
+      },
+    );
   withAdminOptions(parent.command('deny <device...>'))
     .description('refuse waiting devices; give each ID, or a unique prefix of at least 4 characters')
     .option(...JSON_OPTION)

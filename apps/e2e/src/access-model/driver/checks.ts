@@ -14,7 +14,7 @@ import type { Check, Checks } from '../oracle/steps.ts';
 import { ALLOWED, DEADLINE_MS, refused } from './channel.ts';
 import type { Observation } from './channel.ts';
 import type { ModelDeployment } from './deployment.ts';
-import { renewLate } from './late-renewal.ts';
+import { renewLate, returnLate } from './late-renewal.ts';
 import { recordingMark } from './paths/terminals.ts';
 import { toEnrolmentAddresses, withChannel } from './registry.ts';
 
@@ -88,6 +88,7 @@ const CHECKERS: Checkers = {
     return status === 200 && searchResult.parse(JSON.parse(text)).recordings.length > 0 ? ALLOWED : refused(text);
   },
   lateRenewal: (deployment, { isRevoked }) => renewLate(deployment, isRevoked),
+  lateReturn: (deployment, { decisions }) => returnLate(deployment, decisions),
 };
 
 export function observeCheck<Kind extends keyof Checks>(

@@ -6,7 +6,9 @@ import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { xylemCommand } from '@xylem/harness';
 import { AdminService, admin } from '@xylem/wire/admin';
+import type { Checks } from '../oracle/steps.ts';
 import { ALLOWED, refused } from './channel.ts';
 import type { Observation } from './channel.ts';
 import type { ModelDeployment } from './deployment.ts';
@@ -16,6 +18,7 @@ const DAYS = 3;
 const DAYS_LATER = ['faketime', '--exclude-monotonic', '-f', `+${DAYS}d`];
 /** Time for a registry to drop expired leases and records. If it needs longer, the check is only less sensitive. */
 const PRUNING_MS = 2_000;
+const BRIEF = { authority: { absenceMs: 0 } };
 const RENEW_PROGRAM = join(import.meta.dirname, '..', '..', 'processes', 'renew-identity.ts');
 
 export async function renewLate(
@@ -24,27 +27,68 @@ export async function renewLate(
 ): Promise<Observation> {
   const directory = mkdtempSync(join(parent, 'later-'));
   const registry = await Registry.create({ directory, environment: programs.environment });
-  const brief = { authority: { absenceMs: 0 } };
   try {
-    await registry.start(brief);
+    await registry.start(BRIEF);
     await registry.enrol({ role: 'agent', leaf: 'oslo', name: 'a1' }, join(directory, 'agent'));
     if (isRevoked) {
       await registry.call(AdminService.revoke, admin.RevokeRequest.fromPartial({ identity: 'leaf/oslo/agent/a1' }));
       await registry.stop();
       ageLeases(join(directory, 'registry', 'store.db'));
-      await registry.start(brief, DAYS_LATER);
+      await registry.start(BRIEF, DAYS_LATER);
       await sleep(PRUNING_MS);
     }
     await registry.start({}, DAYS_LATER);
-    const [faketime = '', ...flags] = DAYS_LATER;
-    const command = [process.execPath, RENEW_PROGRAM, join(directory, 'agent'), registry.addresses.enrol];
-    const { transcript } = programs.start(faketime, [...flags, ...command]);
-    const [, outcome, cause = ''] = (await transcript.find(/^(renewed|refused)(.*)\n/)) ?? [];
-    if (outcome === undefined) throw new Error(`the renewal ended with ${transcript.ending}`);
-    return outcome === 'renewed' ? ALLOWED : refused(cause);
+    return await renew(programs, registry, directory);
   } finally {
     await registry.stop();
   }
+}
+
+export async function returnLate(
+  { directory: parent, programs }: ModelDeployment,
+  decisions: Checks['lateReturn']['decisions'],
+): Promise<Observation> {
+  const directory = mkdtempSync(join(parent, 'later-'));
+  const registry = await Registry.create({ directory, environment: programs.environment });
+  try {
+    await registry.start(BRIEF);
+    await registry.enrol({ role: 'agent', leaf: 'oslo', name: 'a1' }, join(directory, 'agent'));
+    await registry.start(BRIEF, DAYS_LATER);
+    await renew(programs, registry, directory);
+    // The administrator's certificate is not valid yet at the real time, so the decisions are made at the later one.
+    const [faketime = '', ...flags] = DAYS_LATER;
+    const administer = async (...args: readonly string[]): Promise<string> => {
+      const { transcript } = programs.start(faketime, [
+        ...flags,
+        ...xylemCommand(),
+        'machines',
+        ...args,
+        '--json',
+        ...registry.adminFlags,
+      ]);
+      return (await transcript.find(/"id": "(\w+)"|\n}/))?.[1] ?? '';
+    };
+    const id = await administer('ls', '--pending');
+    if (id === '') throw new Error('the returning agent is not listed for approval');
+    for (const decision of decisions)
+      await administer(...(decision === 'remove' ? ['rm', 'oslo/a1', '--yes'] : [decision, id]));
+    return await renew(programs, registry, directory);
+  } finally {
+    await registry.stop();
+  }
+}
+
+async function renew(
+  programs: ModelDeployment['programs'],
+  registry: Registry,
+  directory: string,
+): Promise<Observation> {
+  const [faketime = '', ...flags] = DAYS_LATER;
+  const command = [process.execPath, RENEW_PROGRAM, join(directory, 'agent'), registry.addresses.enrol];
+  const { transcript } = programs.start(faketime, [...flags, ...command]);
+  const [, outcome, cause = ''] = (await transcript.find(/^(renewed|refused)(.*)\n/)) ?? [];
+  if (outcome === undefined) throw new Error(`the renewal ended with ${transcript.ending}`);
+  return outcome === 'renewed' ? ALLOWED : refused(cause);
 }
 
 /** The embedded store starts each lease again when it is opened, so a later clock alone expires none. */

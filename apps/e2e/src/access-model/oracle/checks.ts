@@ -30,6 +30,7 @@ const CHECKS: { readonly [Kind in keyof Checks]: (state: State, check: Checks[Ki
     return all(isLoginValid(state, login), user && (user.id === owner || mayAudit(state, user)));
   },
   lateRenewal: (_, { isRevoked }) => !isRevoked,
+  lateReturn: (_, { decisions }) => decisions.at(-1) === 'approve' && !decisions.includes('remove'),
 };
 
 export function expectCheck<Kind extends keyof Checks>(state: State, check: Check<Kind>): Verdict {

@@ -95,6 +95,8 @@ export interface Checks {
   recording: OfLogin & { readonly of: string };
   /** Renews the certificate of a spare agent days after it has expired, and after `authority.absenceMs` was raised. */
   lateRenewal: { readonly isRevoked: boolean };
+  /** Lets a spare agent return after more than `authority.absenceMs`, and renews after the administrator's decisions. */
+  lateReturn: { readonly decisions: readonly ('approve' | 'deny' | 'remove')[] };
 }
 
 export type Action<Kind extends keyof Actions = keyof Actions> = {

@@ -440,6 +440,10 @@ const WAITING_OPENINGS = {
     { check: 'lateRenewal', isRevoked: true },
     { check: 'lateRenewal', isRevoked: false },
   ],
+  'long-absence': [
+    { check: 'lateReturn', decisions: ['deny', 'approve'] },
+    { check: 'lateReturn', decisions: ['approve', 'remove'] },
+  ],
 } satisfies Record<string, readonly Step[]>;
 
 function toSequences(openings: Readonly<Record<string, readonly Step[]>>): readonly Sequence[] {

@@ -155,6 +155,12 @@ const CHECKS: { readonly [Kind in keyof Checks]: Proposer<Checks[Kind]> } = {
   invitation: [1, ofUser],
   recording: [1, (source) => ({ ...ofLogin(source), of: source.random.pick(NAMES) })],
   lateRenewal: [slow(0.005), ({ random }) => ({ isRevoked: random.chance(0.5) })],
+  lateReturn: [
+    slow(0.005),
+    ({ random }) => ({
+      decisions: (['approve', 'deny', 'remove', 'approve'] as const).filter(() => random.chance(0.5)),
+    }),
+  ],
 };
 
 function propose<Kind extends string>(source: Source, table: Readonly<Record<Kind, Proposer<object>>>): [Kind, object] {

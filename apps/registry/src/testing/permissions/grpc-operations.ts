@@ -89,10 +89,11 @@ const REQUESTS: Readonly<Record<string, GrpcRequest | readonly GrpcRequest[]>> =
   ],
   RemoveToken: { fields: () => ({ fingerprint: '0'.repeat(8) }) },
   AddFleetToken: { fields: () => ({ leaf: 'oslo', shared: true, maxUses: 2, ttlSeconds: 60 }) },
-  DecideDevice: {
-    fields: () => ({ id: 'none', decision: admin.DeviceDecision.DEVICE_DECISION_DENY }),
+  DecideDevice: Object.entries({ agent: 'none', 'root proxy': 'proxy-none' }).map(([variant, id]) => ({
+    variant,
+    fields: () => ({ id, decision: admin.DeviceDecision.DEVICE_DECISION_DENY }),
     allowedAs: ABSENT,
-  },
+  })),
   PutUser: { fields: named },
   UpdateUser: { fields: () => ({ name: 'user', addGroups: [newName()] }) },
   GetUser: { fields: () => ({ name: 'user' }) },

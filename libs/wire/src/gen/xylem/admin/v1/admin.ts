@@ -173,7 +173,10 @@ export interface AddFleetTokenResponse {
 
 /** A machine that has presented a fleet token. */
 export interface Device {
-  /** 12 hex digits, derived from the token and the device's key. The device prints its ID while it waits. */
+  /**
+   * 12 hex digits, derived from the device's key. The device prints its ID while it waits. The ID of a returning root
+   * proxy starts with `proxy-`.
+   */
   id: string;
   /** One of `pending`, `approved`, `denied`, `joined` or `revoked`. */
   state: string;
@@ -192,6 +195,21 @@ export interface Device {
   reflashed: boolean;
   /** The requested name is in use or reserved, so the device gets another one unless it is approved as a replacement. */
   nameTaken: boolean;
+  /**
+   * Set if this is an agent or root proxy that returns after more than `authority.absenceMs`, and has proven that it
+   * holds the newest key of its identity. Approval gives it back its name. It has no token, and a root proxy has no leaf.
+   */
+  returning?: DeviceReturn | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface DeviceReturn {
+  /** Such as `leaf/berlin/agent/a1` or `proxy/p1`. */
+  identity: string;
+  /** The time from the last renewal of its certificate to its request. */
+  awayMs: bigint;
+  /** Another request was signed with the same key. Only the first approved one to renew gets the identity. */
+  keyCopied: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1647,6 +1665,7 @@ function createBaseDevice(): Device {
     ephemeral: false,
     reflashed: false,
     nameTaken: false,
+    returning: undefined,
     _unknownFields: {},
   };
 }
@@ -1688,6 +1707,9 @@ export const Device: MessageFns<Device> = {
     }
     if (message.nameTaken !== false) {
       writer.uint32(88).bool(message.nameTaken);
+    }
+    if (message.returning !== undefined) {
+      DeviceReturn.encode(message.returning, writer.uint32(98).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1801,6 +1823,14 @@ export const Device: MessageFns<Device> = {
             message.nameTaken = reader.bool();
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.returning = DeviceReturn.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1839,6 +1869,107 @@ export const Device: MessageFns<Device> = {
     message.ephemeral = object.ephemeral ?? false;
     message.reflashed = object.reflashed ?? false;
     message.nameTaken = object.nameTaken ?? false;
+    message.returning = (object.returning !== undefined && object.returning !== null)
+      ? DeviceReturn.fromPartial(object.returning)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseDeviceReturn(): DeviceReturn {
+  return { identity: "", awayMs: 0n, keyCopied: false, _unknownFields: {} };
+}
+
+export const DeviceReturn: MessageFns<DeviceReturn> = {
+  encode(message: DeviceReturn, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.identity !== "") {
+      writer.uint32(10).string(message.identity);
+    }
+    if (message.awayMs !== 0n) {
+      if (BigInt.asUintN(64, message.awayMs) !== message.awayMs) {
+        throw new globalThis.Error("value provided for field message.awayMs of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.awayMs);
+    }
+    if (message.keyCopied !== false) {
+      writer.uint32(24).bool(message.keyCopied);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DeviceReturn {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDeviceReturn();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.identity = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.awayMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.keyCopied = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<DeviceReturn>, I>>(base?: I): DeviceReturn {
+    return DeviceReturn.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<DeviceReturn>, I>>(object: I): DeviceReturn {
+    const message = createBaseDeviceReturn();
+    message.identity = object.identity ?? "";
+    message.awayMs = (object.awayMs !== undefined && object.awayMs !== null) ? BigInt(object.awayMs) : 0n;
+    message.keyCopied = object.keyCopied ?? false;
     return message;
   },
 };

@@ -1,0 +1,53 @@
+/**
+ * The stored requests of agents and root proxies that return after more than `authority.absenceMs`. They have a key
+ * prefix of their own, because earlier releases delete a device record that has no fleet token.
+ */
+import { AUTHORITY_PREFIX } from '@xylem/pki';
+import type { IdentityRecord } from '@xylem/pki';
+import * as z from 'zod';
+import { jsonDecoder } from '../store/collection.ts';
+
+export const RETURNS_PREFIX = `${AUTHORITY_PREFIX}returns/`;
+/** Starts the device ID of a root proxy, so that authorization can tell from the ID alone what an approval admits. */
+export const PROXY_ID_PREFIX = 'proxy-';
+/** How long a request or a decision lasts. A machine that is still waiting then asks again. */
+export const RETURN_TTL_MS = 7 * 24 * 3_600_000;
+
+const returnRequest = z.object({
+  id: z.string(),
+  /** The fingerprint of the new key, which is the only one that an approval admits. */
+  key: z.string(),
+  state: z.enum(['pending', 'approved', 'denied']),
+  address: z.string(),
+  requestedAtMs: z.int(),
+  expiresAtMs: z.int(),
+});
+
+const returnRecord = z.object({
+  identity: z.string(),
+  /** The key on the identity's record when the requests were made. They are void once the record has another. */
+  recordedKey: z.string(),
+  /** When the machine last renewed its certificate. */
+  renewedAtMs: z.int(),
+  /** More than one request means that the old key was copied. */
+  requests: z.array(returnRequest),
+});
+
+export type ReturnRequest = Readonly<z.output<typeof returnRequest>>;
+export type ReturnRecord = Readonly<z.output<typeof returnRecord>>;
+
+export const decodeReturn = jsonDecoder<ReturnRecord>(returnRecord);
+
+export function returnKey(identity: string): string {
+  return `${RETURNS_PREFIX}${identity}`;
+}
+
+/** Returns the requests that have not expired, or none if the identity has been revoked, replaced or renewed since. */
+export function listValidRequests(
+  record: ReturnRecord | undefined,
+  identity: IdentityRecord | undefined,
+  nowMs: number,
+): readonly ReturnRequest[] {
+  if (record === undefined || identity?.key !== record.recordedKey || identity.revoked !== undefined) return [];
+  return record.requests.filter(({ expiresAtMs }) => nowMs < expiresAtMs);
+}
