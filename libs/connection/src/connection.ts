@@ -62,6 +62,12 @@ export class Connection {
     return this.#node.bytes;
   }
 
+  /** Forwards what has been read in this tick now, so that the connection itself holds no data. */
+  flush(): void {
+    this.#user.forward();
+    this.#node.forward();
+  }
+
   /** Aborts the connection, sending a reset to both peers. */
   abort(reason: ResetReason, detail: string): void {
     if (this.#finished) return;

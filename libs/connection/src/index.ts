@@ -3,6 +3,7 @@
  * a lane (`lane.ts`), a gRPC stream or a UDP flow (`datagrams/`). This package also owns resuming a connection on a new
  * lane (`resumable/`), mutual TLS, and fair scheduling of reads across connections.
  */
+export type { PooledBuffer } from './buffer-pool.ts';
 export { Connection } from './connection.ts';
 export type { ConnectionResult } from './connection.ts';
 export { DatagramPort, createUdpSocket } from './datagrams/datagram-port.ts';
@@ -15,7 +16,8 @@ export { IdleLanePool } from './idle-lanes.ts';
 export { HttpConnectionPool } from './http-pool.ts';
 export { Lane, PeerTimeoutError } from './lane.ts';
 export type { LaneMessage, DialTransport } from './lane.ts';
-export { ALREADY_CLOSED, ResumableConnections } from './resumable/resumable-connections.ts';
+export { ALREADY_CLOSED, RESUME_TIMEOUT_MS, ResumableConnections } from './resumable/resumable-connections.ts';
+export type { ResumableSnapshot } from './resumable/resumable-connections.ts';
 export { ResumableEndpoint } from './resumable/resumable-endpoint.ts';
 export type { ResumeRequest } from './resumable/resumable-endpoint.ts';
 export { ResumableClientEndpoint } from './resumable/client-endpoint.ts';

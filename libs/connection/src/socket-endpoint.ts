@@ -36,6 +36,11 @@ export class SocketEndpoint implements Endpoint {
     this.#tcp = tcp ?? (socket instanceof Socket && !(socket instanceof TLSSocket) ? socket : undefined);
   }
 
+  /** Whether the socket has reported an error. The kernel reports each error only once. */
+  protected get hasFailed(): boolean {
+    return this.#writeFailure !== undefined || this.#socket.errored !== null;
+  }
+
   start(listener: EndpointListener): void {
     this.#listener = listener;
     const socket = this.#socket;

@@ -24,6 +24,17 @@ interface SentChunk {
   pooled: PooledBuffer | undefined;
 }
 
+/** The state of a replay buffer, from which another process can continue. */
+export interface ReplaySnapshot {
+  /** The last bytes that were sent, which the peer has not acknowledged. They end at `sentBytes`. */
+  readonly unacked: readonly Buffer[];
+  readonly sentBytes: number;
+  readonly hasSentEnd: boolean;
+  readonly receivedBytes: number;
+  readonly hasReceivedEnd: boolean;
+  readonly attempt: number;
+}
+
 /** Total bytes buffered by all connections in this process. */
 let totalBufferedBytes = 0;
 
@@ -55,6 +66,35 @@ export class ReplayBuffer {
 
   get hasSentEnd(): boolean {
     return this.#hasSentEnd;
+  }
+
+  get hasReceivedEnd(): boolean {
+    return this.#hasReceivedEnd;
+  }
+
+  /** Returns the state without copying the data, which stays valid whatever happens to this buffer. */
+  snapshot(): ReplaySnapshot {
+    for (const chunk of this.#unacked) chunk.pooled = undefined;
+    return {
+      unacked: this.#unacked.map((chunk) => chunk.bytes),
+      sentBytes: this.#sentBytes,
+      hasSentEnd: this.#hasSentEnd,
+      receivedBytes: this.#receivedBytes,
+      hasReceivedEnd: this.#hasReceivedEnd,
+      attempt: this.#attempt,
+    };
+  }
+
+  /** Continues from a snapshot. The buffer must be unused. */
+  restore({ unacked, sentBytes, hasSentEnd, receivedBytes, hasReceivedEnd, attempt }: ReplaySnapshot): void {
+    const bytes = unacked.reduce((sum, piece) => sum + piece.length, 0);
+    this.#unackedFrom = this.#sentBytes = sentBytes - bytes;
+    this.send(unacked, bytes);
+    this.#hasSentEnd = hasSentEnd;
+    // The answer to a resume acknowledges everything that was received.
+    this.#confirmedBytes = this.#receivedBytes = receivedBytes;
+    this.#hasReceivedEnd = hasReceivedEnd;
+    this.#attempt = attempt;
   }
 
   /** Whether sending must wait for an acknowledgement. */

@@ -3,7 +3,7 @@ import type { Instant } from '@xylem/base';
 import type { carry } from '@xylem/wire';
 import type { ResetReason } from '../outcome.ts';
 import { ResumableEndpoint } from './resumable-endpoint.ts';
-import type { ResetCause } from './resumable-endpoint.ts';
+import type { EndpointSnapshot, ResetCause } from './resumable-endpoint.ts';
 import type { ReplayBuffer } from './replay-buffer.ts';
 
 /** How long a connection that has lost its lane can be resumed. */
@@ -49,6 +49,14 @@ export interface TakeOverResult {
   readonly receivedBytes: number;
 }
 
+/** One connection of the table, for the agent's next process. */
+export interface ResumableSnapshot extends EndpointSnapshot {
+  readonly id: string;
+  readonly owner: string;
+  /** How much longer the connection can be resumed. */
+  readonly leftMs: number;
+}
+
 export interface ResumableConnectionsOptions {
   /** Monotonic clock. Defaults to performance.now. */
   readonly now?: () => Instant;
@@ -81,11 +89,37 @@ export class ResumableConnections {
 
   /** Registers a new connection. `id` must not be in use. */
   begin(id: string, owner: string, lane: Endpoint): ResumableEndpoint {
+    return this.#add(id, owner, lane).side;
+  }
+
+  /** Returns the state of every connection. It is out of date as soon as one of them forwards or acknowledges data. */
+  snapshot(): ResumableSnapshot[] {
+    const now = this.#now();
+    return [...this.#all].map(([id, { owner, side, until }]) => {
+      const leftMs = Math.min(RESUME_TIMEOUT_MS, this.#waiting.has(id) ? until - now : Infinity);
+      return { ...side.snapshot(), id, owner, leftMs };
+    });
+  }
+
+  /**
+   * Registers a connection from a snapshot, without a lane. Unless it was reset, the caller joins it to its node, writes
+   * what the node has yet to receive, and then calls `repeatEnds`.
+   */
+  restore(snapshot: ResumableSnapshot): ResumableEndpoint {
+    const { id, owner, leftMs } = snapshot;
+    const entry = this.#add(id, owner, undefined);
+    entry.side.restore(snapshot);
+    if (entry.side.isReset) this.#retainedResets.add(id);
+    this.#wait(id, entry, leftMs);
+    return entry.side;
+  }
+
+  #add(id: string, owner: string, lane: Endpoint | undefined): ResumableEntry {
     const events = { detached: () => this.#wait(id, entry, RESUME_TIMEOUT_MS), active: () => this.#report(id, entry) };
     const side = new ResumableEndpoint(lane, events, this.#ledger?.());
     const entry: ResumableEntry = { owner, side, until: 0, kept: undefined };
     this.#all.set(id, entry);
-    return side;
+    return entry;
   }
 
   /** Detaches a connection from its lane so that its owner can resume it. Returns `old` for a superseded attempt. */

@@ -2,6 +2,7 @@ import type { PooledBuffer } from '../buffer-pool.ts';
 import type { ResetReason } from '../outcome.ts';
 import type { Endpoint, EndpointListener } from '../endpoint.ts';
 import { ReplayBuffer } from './replay-buffer.ts';
+import type { ReplaySnapshot } from './replay-buffer.ts';
 
 /** Maximum delay before received bytes are acknowledged. */
 const CONFIRM_MS = 1_000;
@@ -26,6 +27,13 @@ export interface ResumeRequest {
 export interface ResetCause {
   readonly reason: ResetReason;
   readonly detail: string;
+}
+
+/** The state of an endpoint apart from its lane. */
+export interface EndpointSnapshot extends ReplaySnapshot {
+  /** Whether the peer has acknowledged the end of the stream. */
+  readonly isFlushed: boolean;
+  readonly reset?: ResetCause | undefined;
 }
 
 /** Receives the events of an endpoint that has no lane. */
@@ -57,6 +65,8 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
   #hasPeerEnd = false;
   #needsEndAck = false;
   #isEndAcked = false;
+  /** Whether the local `end` was acknowledged on any lane. */
+  #isFlushed = false;
   #listener: EndpointListener | undefined;
   #isPaused = false;
   #isLaneFull = false;
@@ -66,7 +76,7 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
   #reset: ResetCause | undefined;
 
   /** @param events Without it, the connection is aborted when it loses its lane. */
-  constructor(lane: Endpoint, events?: DetachListener, ledger = new ReplayBuffer()) {
+  constructor(lane: Endpoint | undefined, events?: DetachListener, ledger = new ReplayBuffer()) {
     this.#lane = lane;
     this.#events = events;
     this.#buffer = ledger;
@@ -92,6 +102,23 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
     return this.#buffer.hasSentEnd || this.#buffer.sentBytes !== receivedBytes;
   }
 
+  snapshot(): EndpointSnapshot {
+    return { ...this.#buffer.snapshot(), isFlushed: this.#isFlushed, reset: this.#reset };
+  }
+
+  /** Continues from a snapshot. The endpoint must be new and have no lane. */
+  restore(snapshot: EndpointSnapshot): void {
+    this.#buffer.restore(snapshot);
+    this.#isFlushed = snapshot.isFlushed;
+    this.#reset = snapshot.reset;
+  }
+
+  /** Tells the listener of a restored endpoint which directions had ended before the snapshot. */
+  repeatEnds(): void {
+    if (this.#buffer.hasReceivedEnd) this.#listener?.ended();
+    if (this.#isFlushed) this.#listener?.flushed();
+  }
+
   start(listener: EndpointListener): void {
     this.#listener = listener;
     if (this.#lane !== undefined) this.#readFrom(this.#lane);
@@ -109,6 +136,8 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
   }
 
   end(): void {
+    // The socket of a restored connection reports its end again.
+    if (this.#buffer.hasSentEnd) return;
     this.#buffer.sendEnd();
     if (this.#needsEndAck) this.#confirm();
     if (this.#lane === undefined) this.#events?.active();
@@ -219,6 +248,7 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
     if (!this.#buffer.confirm(bytes, hasEnd)) {
       return this.abort('protocol-error', `invalid acknowledgement of ${bytes} bytes: it does not match the data sent`);
     }
+    this.#isFlushed ||= hasEnd;
     if (hasEnd) this.#listener?.flushed();
     else this.#notifyIfDrained();
   }
