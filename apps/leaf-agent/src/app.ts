@@ -39,6 +39,8 @@ import { DiscoveryAgent } from './discovery/agent.ts';
 import { resolveFleetIdentity } from './fleet-identity.ts';
 import { GrantIssuer } from './grants/issuer.ts';
 import { OpenGrants } from './grants/open-grants.ts';
+import { AgentHandover } from './handover/handover.ts';
+import type { HandoverSocket } from './handover/socket.ts';
 import { KubectlGateway } from './kubectl/gateway.ts';
 import { NetworkGate } from './networks/gate.ts';
 import type { Resolver } from './nodes/resolve.ts';
@@ -51,6 +53,7 @@ import { DialTelemetry } from './telemetry/dial-telemetry.ts';
 import { DialAuthenticator } from './trust/dial-admission.ts';
 import { LeafPolicyCache } from './trust/leaf-policy.ts';
 import { SpareLanePool } from './tunnel/lanes.ts';
+import { OpenConnections } from './tunnel/open-connections.ts';
 import type { AgentUpgrader, UpgraderDeps } from './upgrade/upgrader.ts';
 
 /** Dependencies and settings that tests can override. */
@@ -61,6 +64,8 @@ export interface AgentOverrides {
   readonly resolve?: Resolver;
   /** Set if a supervisor runs this agent, which then accepts remote upgrades. */
   readonly supervision?: Pick<UpgraderDeps, 'isTrial' | 'restart'>;
+  /** Set if the agent inherited a socket through which connections outlive its restart. */
+  readonly handoverSocket?: HandoverSocket | undefined;
   /** Returns the hashes of the machine's hardware IDs. */
   readonly readHardware?: () => readonly string[];
 }
@@ -69,6 +74,8 @@ export interface RunningAgent extends RunningService {
   /** Port that serves /metrics. */
   readonly opsPort: number;
   status(): LeafStatus;
+  /** Parks the connections for the next process, or drains like `stop` if it cannot. The process must then exit. */
+  handOver(): Promise<void>;
   /** Applies the nodes and networks of a reloaded configuration. An invalid configuration is logged and ignored. */
   reconfigure(outcome: ConfigResult<AgentConfig>): void;
 }
@@ -108,7 +115,7 @@ async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): 
   const proxy = await openHttpProxy(config);
   const transport = createTransportSelector(config, telemetry);
   const tls = await openAgentCredentials(config, { via: proxy, transport }, telemetry);
-  const agent = createAgent(config, overrides, { telemetry, audit, proxy, transport }, tls);
+  const { agent, handover } = createAgent(config, overrides, { telemetry, audit, proxy, transport }, tls);
   tls.renewThrough((body) => agent.renew(body));
   const ops = await serveOps({
     listen: config.ops.listen,
@@ -125,13 +132,11 @@ async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): 
     root: config.root,
     nodes: config.nodes.map(({ name }) => name),
   });
-  const leave = async (): Promise<void> => {
+  const leave = async (closeConnections: () => Promise<void>): Promise<void> => {
     telemetry.log.info(EVENT.serviceStopping);
     services?.stop();
     upgrader?.stop();
-    const deadline = performance.now() + config.drain.deadlineMs;
-    await agent.leave(config.drain.deadlineMs);
-    await waitForSocketDelivery(deadline - performance.now());
+    await closeConnections();
     tls.close();
     await audit.close();
     await ops.close();
@@ -149,8 +154,23 @@ async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): 
       agent.offer(nodes, outcome.config.networks);
       telemetry.log.info(EVENT.nodesOffered, { nodes: nodes.map(({ name }) => name) });
     },
-    stop: () => (stopped ??= leave()),
+    stop: () => (stopped ??= leave(() => drain(agent, handover, config.drain.deadlineMs))),
+    handOver: () => (stopped ??= leave(() => handOver(agent, handover, config.drain.deadlineMs))),
   };
+}
+
+async function drain(agent: DiscoveryAgent, handover: AgentHandover | undefined, deadlineMs: number): Promise<void> {
+  const deadline = performance.now() + deadlineMs;
+  await handover?.discard();
+  await agent.leave(deadlineMs);
+  await waitForSocketDelivery(deadline - performance.now());
+}
+
+async function handOver(agent: DiscoveryAgent, handover: AgentHandover | undefined, deadlineMs: number): Promise<void> {
+  const deadline = performance.now() + deadlineMs;
+  let closed: Promise<void> | undefined;
+  if (await handover?.park(deadlineMs, () => void (closed = agent.closeForHandover()))) return closed;
+  return drain(agent, handover, Math.max(0, Math.round(deadline - performance.now())));
 }
 
 /** Starts following Kubernetes Services and Docker containers, if the configuration asks for it. */
@@ -216,7 +236,7 @@ function createAgent(
     readonly transport: TransportSelector;
   },
   tls: ServiceCredentials,
-): DiscoveryAgent {
+): { readonly agent: DiscoveryAgent; readonly handover: AgentHandover | undefined } {
   const { leaf, agent } = config;
   if (!isLeafId(leaf) || !isAgentId(agent)) throw new Error('assertion failed: configuration was not validated');
   const instance = randomUUID();
@@ -229,7 +249,14 @@ function createAgent(
   const opsPort = parseHostPort(config.ops.listen)?.port ?? 0;
   const networks = new NetworkGate(config.networks, { nodes, resolve: overrides.resolve, opsPort });
   const authenticator = new DialAuthenticator({ domain, leaf, trust, verifier, policy });
-  return new DiscoveryAgent(
+  const grants = new OpenGrants({ policy, networks });
+  const resumable = new ResumableConnections({ maxDetachedPerOwner: config.maxConnectionsPerTunnel });
+  const connections = new OpenConnections(grants, resumable);
+  const tables = { grants, resumable, connections, telemetry: new DialTelemetry(telemetry, audit) };
+  const own = { agent: `${leaf}/${agent}`, identityDirectory: config.identity.dir, dials: authenticator.seen };
+  const socket = overrides.handoverSocket;
+  const handover = socket && AgentHandover.open({ ...own, socket, tables, policy, telemetry });
+  const discovery = new DiscoveryAgent(
     { ...defaultLeafConfig(leaf, agent), ...overrides.discovery },
     {
       root: config.root,
@@ -249,10 +276,9 @@ function createAgent(
         nodes,
         networks,
         issuer: new GrantIssuer({ leaf, authenticator, policy, networks, nodes }),
-        grants: new OpenGrants({ policy, networks }),
-        telemetry: new DialTelemetry(telemetry, audit),
+        ...tables,
+        admitsDials: handover && (() => handover.admitsDials()),
         lanes: new SpareLanePool({ root, proxy, transport, domain, tls, refusal: (peer) => policy.refusal(peer) }),
-        resumable: new ResumableConnections({ maxDetachedPerOwner: config.maxConnectionsPerTunnel }),
         hostKeys,
         sshAccounts: new SshAccountGuard(config.sshAccounts, audit),
         kubectl: new KubectlGateway(config.kubernetes, { policy, audit }),
@@ -262,6 +288,7 @@ function createAgent(
       },
     },
   );
+  return { agent: discovery, handover };
 }
 
 function readinessProblems(status: LeafStatus): string[] {

@@ -8,6 +8,9 @@ import { start } from './app.ts';
 import type { RunningAgent } from './app.ts';
 import { loadAgentConfig, loadSupervisorConfig } from './config.ts';
 import type { AgentConfig, SupervisorConfig } from './config.ts';
+import { discardParked } from './handover/handover.ts';
+import { ParkedMarker } from './handover/parked-marker.ts';
+import { HANDOVER_SIGNAL, HANDOVER_VARIABLE, announceHandover, findHandoverSocket } from './handover/socket.ts';
 import { SUPERVISED_VARIABLE } from './upgrade/state.ts';
 
 /** Time allowed after the drain deadline for sending GOODBYE and flushing telemetry. */
@@ -16,6 +19,8 @@ const POLL_INTERVAL_MS = 1_000;
 
 const input = { argv: process.argv.slice(2), env: process.env };
 const role = process.env[SUPERVISED_VARIABLE];
+const handoverSocket = findHandoverSocket(process.env);
+const isDiscarding = process.env[HANDOVER_VARIABLE] === 'discard';
 const load = (): ConfigResult<AgentConfig> => loadAgentConfig(input);
 
 /** Reloads `nodes` whenever the configuration file changes. All other keys require a restart. */
@@ -48,28 +53,47 @@ async function supervise(config: SupervisorConfig): Promise<RunningService> {
   return supervisor;
 }
 
-/** Drains the agent and exits, so that its supervisor starts another build. */
+/** Hands over or drains, and exits, so that the agent's supervisor starts another build. */
 function restart(agent: RunningAgent, config: AgentConfig): void {
   setTimeout(() => process.exit(1), config.drain.deadlineMs + STOP_MARGIN_MS);
-  void agent.stop().finally(() => process.exit(0));
+  void agent.handOver().finally(() => process.exit(0));
 }
 
 async function startAgent(config: AgentConfig): Promise<RunningService> {
   // With the `tls` keys of 0.1, only the whole configuration supplies `identity.dir`.
+  if (isDiscarding) return discard(config).then(() => process.exit(0));
   if (config.upgrade.enabled && role === undefined) return supervise(config);
   const supervision = { isTrial: role === 'trial', restart: (): void => restart(agent, config) };
-  const agent: RunningAgent = await start(config, config.upgrade.enabled ? { supervision } : {});
+  const overrides = { handoverSocket, ...(config.upgrade.enabled && { supervision }) };
+  const agent: RunningAgent = await start(config, overrides).catch(async (error: unknown) => {
+    if (new ParkedMarker(config.identity.dir).leftMs === 0) await discard(config);
+    throw error;
+  });
   watchNodes(agent);
   return agent;
+}
+
+/** Resets the connections that an earlier process parked, because no agent has collected them in time. */
+async function discard({ identity }: SupervisorConfig): Promise<void> {
+  if (handoverSocket !== undefined) await discardParked(handoverSocket, identity.dir);
+}
+
+function trapHandover(): Promise<void> {
+  const { promise, resolve } = Promise.withResolvers<void>();
+  if (process.platform !== 'win32') process.on(HANDOVER_SIGNAL, () => resolve());
+  announceHandover(process.env);
+  return promise;
 }
 
 const service = {
   name: 'xylem leaf-agent',
   isConfiguration: isCredentialProblem,
+  handOverWanted: trapHandover(),
   stopDeadlineMs: (config: SupervisorConfig): number => config.drain.deadlineMs + STOP_MARGIN_MS,
 };
 // The supervisor leaves validation to the version that it runs.
 const partial = role === undefined ? loadSupervisorConfig(input) : undefined;
-if (partial?.kind === 'loaded' && partial.config.upgrade.enabled)
+if (partial?.kind === 'loaded' && isDiscarding) void discard(partial.config);
+else if (partial?.kind === 'loaded' && partial.config.upgrade.enabled)
   void runService({ ...service, load: () => partial, start: supervise });
 else void runService<AgentConfig>({ ...service, load, start: startAgent });

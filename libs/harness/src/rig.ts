@@ -47,6 +47,9 @@ export interface RigAgentOptions {
   readonly echo?: string;
   /** The agent's `transport` key. */
   readonly transport?: 'websocket' | undefined;
+  readonly handoverSocket?: ServiceSpec['handoverSocket'];
+  /** Additional configuration. */
+  readonly config?: object;
 }
 
 interface PreparedRegistry {
@@ -139,7 +142,8 @@ export class Rig {
 
   /** Starts an agent without waiting for it to become ready. */
   async startAgent(leaf: string, agent: string, options: RigAgentOptions): Promise<Service> {
-    return this.#start(`${leaf}/${agent}`, 'leaf-agent', await this.#prepareAgent(leaf, agent, options));
+    const component = await this.#prepareAgent(leaf, agent, options);
+    return this.#start(`${leaf}/${agent}`, 'leaf-agent', component, options.handoverSocket);
   }
 
   /** Writes an agent's certificate and configuration. */
@@ -156,6 +160,7 @@ export class Rig {
       ...(transport !== undefined && { transport }),
       nodes: [{ name: 'echo', ports: [{ port: ECHO_PORT, address: echo ?? `127.0.0.1:${port}` }] }],
       ops: { listen: await this.freeAddress() },
+      ...options.config,
     });
     return component;
   }
@@ -302,9 +307,14 @@ export class Rig {
     this.#files.writeConfig(component, { domain: DOMAIN, ...telemetry, ...log, ...config });
   }
 
-  #start(name: string, app: string, component: ComponentFiles): Service {
+  #start(
+    name: string,
+    app: string,
+    component: ComponentFiles,
+    handoverSocket?: ServiceSpec['handoverSocket'],
+  ): Service {
     const [command, ...args] = serviceCommand(app, component.config);
-    return this.#run({ name, command, args, logFile: component.log });
+    return this.#run({ name, command, args, logFile: component.log, handoverSocket });
   }
 
   #run(spec: Omit<ServiceSpec, 'env'>): Service {

@@ -20,6 +20,8 @@ export class OperatingError extends Error {
 export interface RunningService {
   /** Shuts down gracefully: announces the drain, waits for open work and releases resources. Called once. */
   stop(): Promise<void>;
+  /** Leaves open work to the next process instead of waiting for it. Called once, in place of `stop`. */
+  handOver?(): Promise<void>;
 }
 
 export interface ServiceOptions<Config> {
@@ -35,6 +37,8 @@ export interface ServiceOptions<Config> {
   readonly isConfiguration?: (error: unknown) => boolean;
   /** Time allowed for `stop` before the process exits with status 1. Default 40 s, above the default drain deadline. */
   readonly stopDeadlineMs?: (config: Config) => number;
+  /** Resolves when the service should hand over. One that has no `handOver` stops as usual. */
+  readonly handOverWanted?: Promise<void>;
 }
 
 const STOP_DEADLINE_MS = 40_000;
@@ -52,7 +56,8 @@ export async function runService<Config>(options: ServiceOptions<Config>): Promi
   if (outcome.kind === 'invalid') return exitWithMessage(EXIT.configuration, 2, outcome.text);
   for (const warning of outcome.warnings ?? [])
     process.stderr.write(`${options.name}: warning: ${escapeUnprintable(warning)}\n`);
-  const stopWanted = trapStop(outcome.exitOnStdinEnd);
+  const handOverWanted = options.handOverWanted?.then(() => 'hand-over' as const) ?? [];
+  const stopWanted = Promise.race([trapStop(outcome.exitOnStdinEnd), handOverWanted].flat());
   let service: RunningService;
   try {
     service = await Promise.race([options.start(outcome.config), stopWanted.then(() => undefined)]).then((started) => {
@@ -62,15 +67,16 @@ export async function runService<Config>(options: ServiceOptions<Config>): Promi
   } catch (error) {
     return failed(options.name, error, options.isConfiguration?.(error) === true ? EXIT.configuration : EXIT.operating);
   }
-  await stopWanted;
-  return stop(options.name, service, options.stopDeadlineMs?.(outcome.config) ?? STOP_DEADLINE_MS);
+  const isHandover = (await stopWanted) === 'hand-over';
+  const end = (): Promise<void> => (isHandover ? service.handOver?.() : undefined) ?? service.stop();
+  return stop(options.name, end, options.stopDeadlineMs?.(outcome.config) ?? STOP_DEADLINE_MS);
 }
 
-async function stop(name: string, service: RunningService, deadlineMs: number): Promise<never> {
+async function stop(name: string, end: () => Promise<void>, deadlineMs: number): Promise<never> {
   const text = `${name}: waiting up to ${Math.ceil(deadlineMs / 1_000)} s for open connections to close; press Ctrl-C again to exit now\n`;
   setTimeout(() => process.stderr.write(text), STOP_NOTICE_MS).unref();
   try {
-    const result = await withDeadline(service.stop(), deadlineMs, () => 'late');
+    const result = await withDeadline(end(), deadlineMs, () => 'late');
     if (result === 'late') return exitWithMessage(EXIT.operating, 2, `${name}: did not stop within ${deadlineMs} ms\n`);
   } catch (error) {
     return failed(name, error);

@@ -1,3 +1,4 @@
+import { withDeadline } from '@xylem/net';
 import type { HttpProxy, TransportSelector } from '@xylem/net';
 import { AgentRunner, DialFence, LeafDiscovery } from '@xylem/control';
 import type { AgentHost, LeafConfig, LeafEffect, LeafEvent, LeafStatus } from '@xylem/control';
@@ -66,6 +67,8 @@ type DialEffect = Extract<LeafEffect, { type: 'dial' }>;
 
 /** Extra time that shutdown waits after the drain deadline, so that tunnels can send GOODBYE. */
 const LEAVE_MARGIN_MS = 2_000;
+/** How long a handover waits for its GOODBYE messages. Closing the sockets frees the claims too. */
+const HANDOVER_GOODBYE_MS = 200;
 /** Timeout for a renewal call. It exceeds the 6 s that a root proxy waits for its registry. */
 const RENEWAL_MS = 7_000;
 
@@ -81,6 +84,7 @@ export class DiscoveryAgent implements AgentHost {
   readonly #dials = new Map<DialId, AbortController>();
   readonly #tunnels = new Map<TunnelId, AgentTunnel>();
   #serial = 0;
+  #isHandingOver = false;
   #left: (() => void) | undefined;
 
   constructor(config: LeafConfig, deps: DiscoveryAgentDeps) {
@@ -140,6 +144,19 @@ export class DiscoveryAgent implements AgentHost {
     this.#reporter.stop();
     span.end();
     this.#deps.telemetry.log.info(EVENT.drainFinished);
+  }
+
+  /** Closes all tunnels without resetting their connections. Resolves once the root proxies have answered, or soon after. */
+  async closeForHandover(): Promise<void> {
+    const left = Promise.withResolvers<void>();
+    this.#left = left.resolve;
+    this.#isHandingOver = true;
+    this.runner.stop();
+    this.#reporter.stop();
+    for (const dial of this.#dials.values()) dial.abort();
+    for (const tunnel of this.#tunnels.values()) tunnel.closeForHandover();
+    this.#resolveIfDrained();
+    await withDeadline(left.promise, HANDOVER_GOODBYE_MS);
   }
 
   /** Sends a JSON renewal request to a registry, trying each tunnel in turn. Rejects if all of them fail. */
@@ -246,6 +263,7 @@ export class DiscoveryAgent implements AgentHost {
       return this.runner.feed(event);
     }
     const { attached } = result;
+    if (this.#isHandingOver) return attached.channel.close();
     const { proxy, incarnation, via } = attached;
     if (!isTunnelId(id)) throw new Error(`assertion failed: ${id} is not a valid tunnel ID`);
     const tunnel = new AgentTunnel(id, attached, this.#deps.dialDeps, this);

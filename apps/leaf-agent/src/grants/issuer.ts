@@ -29,7 +29,7 @@ export interface OfferedDial {
   readonly proxy: string;
   readonly isOnSealedLane: boolean;
   /** The grant of the open connection that the dial resumes. */
-  readonly resumed: IssuedGrant | undefined;
+  readonly resumed: Pick<IssuedGrant, 'requester' | 'host' | 'issuedAtMs'> | undefined;
   readonly signal: AbortSignal;
   readonly timeoutMs: number;
 }
@@ -48,7 +48,7 @@ export interface IssuedGrant {
 }
 
 const POLICY_WAIT_MS = 1_000;
-const NO_POLICY =
+export const NO_POLICY =
   'the agent has no policy signed by a registry in the last 15 minutes; try again when a registry is reachable';
 
 export class GrantIssuer {

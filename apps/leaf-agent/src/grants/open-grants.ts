@@ -1,4 +1,4 @@
-import { formatTarget } from '@xylem/base';
+import { assert, formatTarget } from '@xylem/base';
 import { evaluateGrant, findPrivilegeExpiry, formatExpiry } from '@xylem/policy';
 import type { Policy, Privilege } from '@xylem/policy';
 import type { NetworkGate } from '../networks/gate.ts';
@@ -21,10 +21,19 @@ export interface GrantHolder {
   readonly cut: (detail: string) => void;
 }
 
+/** The part of a grant that later decisions about its connection depend on. */
+export type HeldGrant = Pick<IssuedGrant, 'requester' | 'request' | 'host' | 'issuedAtMs'>;
+
+/** An open grant, for the agent's next process. */
+export interface GrantSnapshot extends HeldGrant {
+  readonly untilMs: number;
+  readonly privileges: readonly (readonly [Privilege, untilMs: number])[];
+}
+
 interface OpenGrant {
   readonly id: string;
   readonly holder: GrantHolder;
-  issued: IssuedGrant;
+  issued: HeldGrant;
   /** When the access expires according to the last policy that granted it, or Infinity. */
   untilMs: number;
   /** Likewise for each privilege that has not been withdrawn. */
@@ -56,7 +65,7 @@ export class OpenGrants {
     deps.policy.onUpdate(() => this.#policyChanged([...this.#open.values()]));
   }
 
-  get(id: string): IssuedGrant | undefined {
+  get(id: string): HeldGrant | undefined {
     return this.#open.get(id)?.issued;
   }
 
@@ -73,10 +82,25 @@ export class OpenGrants {
     else this.#policyChanged([open]);
   }
 
-  /** Records the login and route by which a connection was resumed. It gains no privilege by that. */
-  resume(id: string, { requester, request, policy }: IssuedGrant): void {
+  snapshot(id: string): GrantSnapshot | undefined {
     const open = this.#open.get(id);
-    if (open !== undefined) open.issued = { ...open.issued, requester, request, policy };
+    if (open === undefined) return undefined;
+    const { requester, request, host, issuedAtMs } = open.issued;
+    return { requester, request, host, issuedAtMs, untilMs: open.untilMs, privileges: [...open.privileges] };
+  }
+
+  /** Like `hold`, for a grant of the agent's previous process. The current policy decides it again at once. */
+  restore(id: string, { untilMs, privileges, ...issued }: GrantSnapshot, holder: GrantHolder): void {
+    assert(this.#deps.policy.latest() !== undefined, 'a grant was restored before the first policy');
+    const open = { id, holder, issued, untilMs, privileges: new Map(privileges) };
+    this.#open.set(id, open);
+    this.#policyChanged([open]);
+  }
+
+  /** Records the login and route by which a connection was resumed. It gains no privilege by that. */
+  resume(id: string, { requester, request }: IssuedGrant): void {
+    const open = this.#open.get(id);
+    if (open !== undefined) open.issued = { ...open.issued, requester, request };
   }
 
   release(id: string): void {
@@ -98,7 +122,7 @@ export class OpenGrants {
       const query = { policy, request, nowMs: cache.currentTimeMs(), isOpen: true };
       const found = await networks.resolve(host, query, new AbortController().signal, RESOLVE_TIMEOUT_MS);
       if (found.kind === 'failed' || this.#open.get(open.id) !== open || cache.latest()?.policy !== policy) return;
-      open.issued = { ...open.issued, policy, request: { ...open.issued.request, aliases: found.aliases } };
+      open.issued = { ...open.issued, request: { ...open.issued.request, aliases: found.aliases } };
       this.#reevaluate(open);
     };
     for (let start = 0; start < due.length && cache.latest()?.policy === policy; start += CONCURRENT_REFRESHES)

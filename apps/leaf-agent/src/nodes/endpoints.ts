@@ -1,13 +1,73 @@
+import type { Socket } from 'node:net';
 import { SocketEndpoint } from '@xylem/connection';
-import type { Endpoint, EndpointListener } from '@xylem/connection';
+import type { Endpoint, EndpointListener, PooledBuffer } from '@xylem/connection';
+import type { SocketParker } from '@xylem/net/node-internals';
 
 const SSH_GREETING = Buffer.from('SSH-');
 
-/** A node's socket. It notes whether the node greets like an SSH server (RFC 4253, 4.2). */
+/** A node's socket. It notes whether the node greets like an SSH server (RFC 4253, 4.2), and can be parked. */
 export class NodeEndpoint extends SocketEndpoint {
   isSsh = false;
+  readonly #socket: Socket;
+  readonly #hasGreeted: boolean;
+  /** The latest writes, which cover those that the socket has not completed. Only the length of the others is valid. */
+  readonly #writes: { readonly bytes: Buffer; readonly length: number }[] = [];
+  #writesBytes = 0;
+
+  /** @param hasGreeted Whether a previous process has read the node's first bytes. */
+  constructor(socket: Socket, hasGreeted = false) {
+    super(socket);
+    this.#socket = socket;
+    this.#hasGreeted = hasGreeted;
+  }
+
+  /** Whether both directions have ended cleanly. */
+  get isFinished(): boolean {
+    return this.#socket.readableEnded && this.#socket.writableFinished && !this.hasFailed;
+  }
+
+  override write(pieces: readonly Buffer[], bytes: number, pooled?: PooledBuffer): boolean {
+    const hasRoom = super.write(pieces, bytes, pooled);
+    const pendingBytes = this.#socket.writableLength;
+    if (pendingBytes === 0) {
+      this.#writes.length = this.#writesBytes = 0;
+      return hasRoom;
+    }
+    for (const piece of pieces) this.#writes.push({ bytes: piece, length: piece.length });
+    this.#writesBytes += bytes;
+    this.#forgetCompleted();
+    return hasRoom;
+  }
+
+  /** Passes on what Node has read from the socket but held back, because reading is paused. */
+  deliverBuffered(): void {
+    while (this.#socket.readableLength > 0 && this.#socket.read() !== null);
+  }
+
+  /** Parks the socket, and returns its key and the bytes that the kernel has not taken. Returns undefined if it cannot. */
+  park(parker: SocketParker): { readonly key: number; readonly unwritten: readonly Buffer[] } | undefined {
+    if (this.hasFailed || this.#socket.readableLength > 0) return undefined;
+    this.#forgetCompleted();
+    const pending = Buffer.concat(this.#writes.map(({ bytes }) => bytes));
+    const parked = parker.park(this.#socket);
+    if (parked === undefined || parked.unwrittenBytes > pending.length) return undefined;
+    return { key: parked.key, unwritten: [pending.subarray(pending.length - parked.unwrittenBytes)] };
+  }
+
+  #forgetCompleted(): void {
+    const pendingBytes = this.#socket.writableLength;
+    for (
+      let [first] = this.#writes;
+      first && this.#writesBytes - first.length >= pendingBytes;
+      [first] = this.#writes
+    ) {
+      this.#writesBytes -= first.length;
+      this.#writes.shift();
+    }
+  }
 
   override start(listener: EndpointListener): void {
+    if (this.#hasGreeted) return super.start(listener);
     const observing: EndpointListener = {
       ...listener,
       read: (piece) => {

@@ -1,7 +1,7 @@
 import { describeGrant } from '@xylem/audit';
 import type { AuditLog } from '@xylem/audit';
 import { ATTRIBUTE, EVENT, METRIC, SPAN } from '@xylem/service';
-import type { CounterBy, Metrics, SpanHandle, Telemetry, LogFields } from '@xylem/service';
+import type { CounterBy, Metrics, SpanHandle, Telemetry } from '@xylem/service';
 import { DIAL_OUTCOMES, RESET_REASONS, USER_ERROR_OUTCOMES, isStandbyRequest } from '@xylem/connection';
 import type { Connection, ConnectionResult, DialOutcome } from '@xylem/connection';
 import { formatTarget, portNumber, formatPort } from '@xylem/base';
@@ -9,16 +9,28 @@ import type { carry } from '@xylem/wire';
 import { DIAL_DENIAL_CAUSES } from '../trust/dial-admission.ts';
 import type { DialDenialCause, DialRefusal, DialRequester } from '../trust/dial-admission.ts';
 
+/** What the logs say about a connection, for the agent's next process. */
+export interface ConnectionIdentity {
+  readonly fields: Readonly<Record<string, string | number>>;
+  readonly upBytes: number;
+  readonly downBytes: number;
+}
+
+/** Records telemetry for one connection. */
+export interface ConnectionObserver {
+  opened(carried: Connection): void;
+  closed(carried: Connection, end: ConnectionResult): void;
+  identify(carried: Connection): ConnectionIdentity;
+}
+
 /** Records telemetry for one dial. The span ends with the outcome; logs and counters also cover the connection. */
-export interface DialObserver {
+export interface DialObserver extends ConnectionObserver {
   /** Trace context of the dial's span. */
   readonly traceparent: string;
   /** Records the authorization result. Called before `outcome`, and only if the dial reached authorization. */
   judged(verdict: DialRequester | DialRefusal): void;
   /** Records the outcome. `cancelled` means that the dial was aborted before it completed. */
   outcome(outcome: DialOutcome | 'cancelled', detail: string, grant?: carry.Grant): void;
-  opened(carried: Connection): void;
-  closed(carried: Connection, end: ConnectionResult): void;
 }
 
 type AuditFields = Readonly<Record<string, string | boolean>>;
@@ -57,13 +69,9 @@ export class DialTelemetry {
         [ATTRIBUTE.proxy]: proxy,
       },
     });
-    let log = this.#telemetry.log.child({
-      connection,
-      proxy,
-      node,
-      port: formatPort(target?.port ?? 0),
-      ...traceFields(span.traceparent),
-    });
+    const port = formatPort(target?.port ?? 0);
+    const fields: Record<string, string | number> = { connection, proxy, node, port, ...traceFields(span.traceparent) };
+    let log = this.#telemetry.log.child(fields);
     // Attribute the dial to the root proxy until the user has been authenticated.
     let actor = `proxy/${proxy}`;
     let by = 'nobody';
@@ -81,6 +89,7 @@ export class DialTelemetry {
         if (verdict.kind === 'requester') by = verdict.by;
         span.setAttribute(ATTRIBUTE.user, user);
         log = log.child({ user });
+        fields['user'] = user;
       },
       outcome: (outcome, detail, grant) => {
         if (outcome === 'cancelled' || USER_ERROR_OUTCOMES.has(outcome))
@@ -100,22 +109,36 @@ export class DialTelemetry {
           ...describeGrant(grant),
         });
       },
-      opened: (carried) => {
-        this.#open.add(carried);
-        log.debug(EVENT.connectionOpened);
-      },
-      closed: (carried, end) => {
-        this.#open.delete(carried);
-        this.#recordEnd(log, end);
-      },
+      ...this.#observe({ fields, upBytes: 0, downBytes: 0 }, () => log),
     };
   }
 
-  #recordEnd(log: Telemetry['log'], { kind, reason, detail, upBytes, downBytes }: ConnectionResult): void {
-    this.#counters.ends.add(reason ?? 'clean');
-    this.#endedUpBytes += upBytes;
-    this.#endedDownBytes += downBytes;
-    log.debug(EVENT.connectionClosed, { reason: reason ?? kind, detail, upBytes, downBytes });
+  /** Continues the record of a connection that the agent's previous process opened. */
+  restore(identity: ConnectionIdentity): ConnectionObserver {
+    const log = this.#telemetry.log.child(identity.fields);
+    return { ...this.#observe(identity, () => log), opened: (carried) => void this.#open.add(carried) };
+  }
+
+  /** @param before The bytes in it were forwarded by previous processes, so they appear in logs but not in metrics. */
+  #observe(before: ConnectionIdentity, log: () => Telemetry['log']): ConnectionObserver {
+    const total = ({ upBytes, downBytes }: Pick<Connection, 'upBytes' | 'downBytes'>) => ({
+      upBytes: before.upBytes + upBytes,
+      downBytes: before.downBytes + downBytes,
+    });
+    return {
+      opened: (carried) => {
+        this.#open.add(carried);
+        log().debug(EVENT.connectionOpened);
+      },
+      closed: (carried, end) => {
+        this.#open.delete(carried);
+        this.#counters.ends.add(end.reason ?? 'clean');
+        this.#endedUpBytes += end.upBytes;
+        this.#endedDownBytes += end.downBytes;
+        log().debug(EVENT.connectionClosed, { reason: end.reason ?? end.kind, detail: end.detail, ...total(end) });
+      },
+      identify: (carried) => ({ fields: before.fields, ...total(carried) }),
+    };
   }
 
   #refused(
@@ -200,7 +223,7 @@ function getConnectionId({ claim }: carry.Open): string {
 const TRACEPARENT = /^[0-9a-f]{2}-([0-9a-f]{32})-([0-9a-f]{16})-[0-9a-f]{2}$/;
 
 /** Converts a W3C traceparent to log fields, for lines logged outside the span. Returns no fields if it is invalid. */
-export function traceFields(traceparent: string): LogFields {
+export function traceFields(traceparent: string): Readonly<Record<string, string>> {
   const [, traceId, spanId] = TRACEPARENT.exec(traceparent) ?? [];
-  return traceId === undefined ? {} : { trace_id: traceId, span_id: spanId };
+  return traceId === undefined || spanId === undefined ? {} : { trace_id: traceId, span_id: spanId };
 }

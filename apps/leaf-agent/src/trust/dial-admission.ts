@@ -108,14 +108,14 @@ const RECHECK_MS = 60_000;
  * proxies. A root proxy can sign only for users who have a session with it.
  */
 export class DialAuthenticator {
+  readonly seen: DialReplayCache;
   readonly #options: DialAuthenticatorOptions;
-  readonly #seen: DialReplayCache;
   readonly #certificates: VerifiedCertificateCache;
   readonly #sessions = new BoundedMap<string, KnownSession>(MAX_USERS);
 
   constructor(options: DialAuthenticatorOptions) {
     this.#options = options;
-    this.#seen = new DialReplayCache({ now: () => performance.now(), wallNow: () => Date.now() });
+    this.seen = new DialReplayCache({ now: () => performance.now(), wallNow: () => Date.now() });
     this.#certificates = new VerifiedCertificateCache({ domain: options.domain, eku: 'client' }, MAX_USERS);
   }
 
@@ -222,7 +222,7 @@ export class DialAuthenticator {
       return refused('invalid', "the user's signature does not match this dial");
     // Clients of a published port have a separate replay cache quota from the user who published the port.
     const sender = `${requester.user} ${requester.only ?? ''}`;
-    switch (this.#seen.take(signature.nonce.toString('latin1'), Number(signature.signedAtMs), sender)) {
+    switch (this.seen.take(signature.nonce.toString('latin1'), Number(signature.signedAtMs), sender)) {
       case 'new':
         return undefined;
       case 'stale':
@@ -267,6 +267,12 @@ interface Seen {
   readonly sender: string;
 }
 
+/** The used nonces, for the agent's next process. */
+export interface ReplayCacheSnapshot {
+  readonly floorMs: number;
+  readonly seen: readonly (readonly [nonce: string, signedAtMs: number, sender: string])[];
+}
+
 /** How long a nonce is stored: the signature's lifetime plus the clock tolerance in both directions. */
 const KEEP_MS = DIAL_SIGNATURE_TTL_MS + 2 * CLOCK_TOLERANCE_MS;
 /** Cache size, enough for the 3,000 dials per second that a root proxy allows a leaf cluster by default. */
@@ -306,6 +312,25 @@ export class DialReplayCache {
     if (this.#seen.size >= this.#limit || this.#shares.acquire(sender).kind === 'refused') return 'full';
     this.#seen.set(nonce, { at, signedAtMs, sender });
     return 'new';
+  }
+
+  snapshot(): ReplayCacheSnapshot {
+    this.#forget(this.#clocks.now());
+    const seen = Array.from(this.#seen, ([nonce, { signedAtMs, sender }]) => [nonce, signedAtMs, sender] as const);
+    return { floorMs: this.#floorMs, seen };
+  }
+
+  /** Adds the nonces of a snapshot, before any dial is checked. */
+  restore({ floorMs, seen }: ReplayCacheSnapshot): void {
+    const at = this.#clocks.now();
+    const oldestMs = this.#clocks.wallNow() - KEEP_MS;
+    this.#floorMs = floorMs;
+    for (const [nonce, signedAtMs, sender] of seen) {
+      // Each restart renews a nonce's time in the cache, so old ones must leave it here.
+      if (signedAtMs < oldestMs || this.#shares.acquire(sender).kind === 'refused')
+        this.#floorMs = Math.max(this.#floorMs, signedAtMs);
+      else this.#seen.set(nonce, { at, signedAtMs, sender });
+    }
   }
 
   #forget(now: number): void {

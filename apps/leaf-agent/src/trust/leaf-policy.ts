@@ -67,6 +67,11 @@ export class LeafPolicyCache {
     return this.#known !== undefined && this.#now() < this.#known.endsAt ? this.#known.signed.content : undefined;
   }
 
+  /** The signed form of the last policy received. */
+  get statement(): string | undefined {
+    return this.#known?.text;
+  }
+
   /** Returns the last policy received, even if it has expired. */
   latest(): LeafPolicy | undefined {
     return this.#known?.signed.content;

@@ -152,6 +152,16 @@ export class AgentTunnel implements PingHost {
     setTimeout(() => this.#end({ graceful: true, reason }), GOODBYE_GRACE_MS).unref();
   }
 
+  /** Closes the tunnel at once, so that its claim is free for the agent's next process. Its connections stay resumable. */
+  closeForHandover(): void {
+    if (this.#ended) return;
+    const reason = 'the leaf agent is restarting';
+    this.connections.abortAll('tunnel-lost', reason);
+    this.#goodbye ??= { graceful: true, reason };
+    this.#send({ $case: 'goodbye', value: { reason: Reason.REASON_SHUTDOWN, detail: reason } });
+    this.attached.stream.end();
+  }
+
   /** Closes the tunnel without draining, because the root proxy's certificate was revoked. */
   closeRevoked(detail: string): void {
     if (this.#ended) return;

@@ -2,7 +2,6 @@ import { randomUUID } from 'node:crypto';
 import {
   ALREADY_CLOSED,
   AgentStandbyChannel,
-  Connection,
   RESUME_HEADROOM,
   ResumableEndpoint,
   isStandbyRequest,
@@ -15,6 +14,7 @@ import type { TlsMaterial } from '@xylem/pki';
 import type { DenialReason } from '@xylem/policy';
 import { assert, formatAddressLabel, isPort, isUdp, parseAddressLabel } from '@xylem/base';
 import type { carry } from '@xylem/wire';
+import { NO_POLICY } from '../grants/issuer.ts';
 import type { GrantIssuer, IssuedGrant } from '../grants/issuer.ts';
 import type { OpenGrants } from '../grants/open-grants.ts';
 import { grantToWire } from '../grants/wire.ts';
@@ -29,6 +29,7 @@ import type { Resolver } from '../nodes/resolve.ts';
 import type { SshAccountGuard } from '../nodes/ssh-accounts.ts';
 import type { DialObserver, DialTelemetry } from '../telemetry/dial-telemetry.ts';
 import type { SpareLanePool } from './lanes.ts';
+import type { OpenConnections } from './open-connections.ts';
 import { SealedLaneSet } from './sealed-lane-set.ts';
 import { AgentSealedLane } from './sealed-lane.ts';
 import type { SealedDialListener } from './sealed-lane.ts';
@@ -46,6 +47,9 @@ export interface DialHandlerDeps {
   readonly lanes: SpareLanePool;
   /** Resumable connections, which outlive any one tunnel. */
   readonly resumable: ResumableConnections;
+  readonly connections: OpenConnections;
+  /** Resolves with false while the agent has yet to take over from its previous process. */
+  readonly admitsDials?: (() => Promise<boolean>) | undefined;
   readonly hostKeys: HostKeyStore;
   readonly sshAccounts: SshAccountGuard;
   readonly kubectl: KubectlGateway;
@@ -263,10 +267,11 @@ export class TunnelDialHandler {
     signal: AbortSignal,
   ): Promise<DialSuccess | DialFailure> {
     const { userRequest, resume } = open;
-    const { networks, issuer, grants, kubectl } = this.#deps;
+    const { networks, issuer, grants, kubectl, admitsDials } = this.#deps;
     const node = open.target?.node ?? '';
     const target = networks.find(node, open.target?.port ?? 0);
     if (target.kind !== 'listed') return nodeDialFailure(target.kind, target.detail);
+    if (admitsDials !== undefined && !(await admitsDials())) return nodeDialFailure('overloaded', NO_POLICY);
     // The ID includes the node name, so that access to one node cannot be used to resume a connection to another.
     const idOf = (nonce: Buffer | undefined): string => `${nonce?.toString('hex')} ${node}:${target.port}`;
     const id = idOf(resume?.connection ?? userRequest?.signature?.nonce);
@@ -367,23 +372,14 @@ export class TunnelDialHandler {
     // Send the outcome before any bookkeeping, because the user is waiting for it.
     this.#answer(lane, 'connected', { grant });
     record.outcome('connected', '', grant);
-    const { resumable, grants } = this.#deps;
+    const { resumable, grants, connections } = this.#deps;
     const { owner } = issued.requester;
-    const side = node instanceof AgentStandbyChannel ? new ResumableEndpoint(lane) : resumable.begin(id, owner, lane);
+    const isStandby = node instanceof AgentStandbyChannel;
+    const user = isStandby ? new ResumableEndpoint(lane) : resumable.begin(id, owner, lane);
     this.#occupy(lane);
-    const carried = new Connection(side, node);
-    carried.owner = owner;
-    record.opened(carried);
     const isKnownSsh = issued.request.port === SSH_PORT || userRequest?.wantsHostKey === true;
-    grants.hold(id, issued, {
-      isSsh: () => node instanceof NodeEndpoint && (isKnownSsh || node.isSsh),
-      cut: (detail) => carried.abort('denied', detail),
-    });
-    void carried.closed.then((end) => {
-      grants.release(id);
-      resumable.finish(id);
-      record.closed(carried, end);
-    });
+    const endsInAgent = issued.request.isCluster === true && !isStandby && !(node instanceof GrantOnlyEndpoint);
+    grants.hold(id, issued, connections.start({ id, owner, user, node, isKnownSsh, endsInAgent, record }));
   }
 
   /** Counts the lane as in use by this tunnel until it becomes idle or closes. */

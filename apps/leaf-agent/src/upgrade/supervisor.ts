@@ -2,7 +2,6 @@
  * Runs an agent that accepts remote upgrades as a child process. The rollback is decided here, in the installed
  * executable, so it does not depend on any code of the new build.
  */
-import { spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { createReadStream, existsSync, mkdirSync, statSync } from 'node:fs';
@@ -11,6 +10,7 @@ import { errorMessage } from '@xylem/base';
 import { EXIT, OperatingError } from '@xylem/service';
 import type { RunningService } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
+import { SupervisorSocket } from '../handover/supervisor-socket.ts';
 import { markRunning, recordCrash, startProbation } from './probation.ts';
 import { SUPERVISED_VARIABLE, UpgradeDirectory } from './state.ts';
 import type { StoredBuild, UpgradeState } from './state.ts';
@@ -35,10 +35,13 @@ interface AgentExit {
 
 /** The agent drains when its standard input closes. Unlike a signal, this also works if the supervisor is killed. */
 const STOP_FLAG = '--exit-on-stdin-end';
+/** Time allowed for a build that has failed its trial to hand its connections over, before it is killed. */
+const TRIAL_HANDOVER_MS = 5_000;
 
 export class AgentSupervisor implements RunningService {
   readonly #options: AgentSupervisorOptions;
   readonly #directory: UpgradeDirectory;
+  readonly #socket: SupervisorSocket;
   readonly #finished: Promise<void>;
   #child: ChildProcess | undefined;
   #isStopping = false;
@@ -49,6 +52,7 @@ export class AgentSupervisor implements RunningService {
     this.#directory = new UpgradeDirectory(options.identityDirectory);
     for (const path of [dirname(this.#directory.path), this.#directory.path]) assertOwned(path);
     mkdirSync(this.#directory.path, { recursive: true, mode: 0o700 });
+    this.#socket = new SupervisorSocket(options);
     this.#finished = this.#supervise().catch((error: unknown) => {
       options.warn(`cannot supervise the agent: ${errorMessage(error)}`);
       options.onExit(1);
@@ -58,6 +62,13 @@ export class AgentSupervisor implements RunningService {
   stop(): Promise<void> {
     this.#isStopping = true;
     this.#child?.stdin?.end();
+    return this.#finished;
+  }
+
+  /** Has the agent park its connections for the next supervisor. Without a socket that outlives this one, it drains. */
+  handOver(): Promise<void> {
+    if (!this.#socket.isInherited || !this.#socket.askToHandOver(this.#child)) return this.stop();
+    this.#isStopping = true;
     return this.#finished;
   }
 
@@ -142,10 +153,11 @@ export class AgentSupervisor implements RunningService {
   async #runTrial({ build, nonce, reconnectTimeoutMs }: NonNullable<UpgradeState['trial']>): Promise<AgentExit> {
     if (!(await this.#isIntact(build))) return { status: 1, cause: 'is missing or damaged' };
     let late: string | undefined;
-    const timer = setTimeout(() => {
+    let timer = setTimeout(() => {
       if (this.#directory.read().trial?.nonce !== nonce) return;
       late = `did not connect within ${reconnectTimeoutMs / 1_000} s`;
-      this.kill();
+      if (this.#socket.askToHandOver(this.#child)) timer = setTimeout(() => this.kill(), TRIAL_HANDOVER_MS);
+      else this.kill();
     }, reconnectTimeoutMs);
     const exit = await this.#run([this.#directory.executable(build), 'leaf-agent'], 'trial');
     clearTimeout(timer);
@@ -167,11 +179,7 @@ export class AgentSupervisor implements RunningService {
     const failed = (error: unknown): void => resolve({ status: 1, cause: `could not start: ${errorMessage(error)}` });
     try {
       const env = { ...this.#options.env, [SUPERVISED_VARIABLE]: role };
-      this.#child = spawn(program, [...args, ...flags], {
-        stdio: ['pipe', 'inherit', 'inherit'],
-        env,
-        windowsHide: true,
-      });
+      this.#child = this.#socket.spawn(program, [...args, ...flags], env);
       this.#child.stdin?.on('error', () => undefined);
       this.#child.on('error', failed);
       this.#child.once('exit', (status, signal) => {

@@ -29,7 +29,7 @@ export interface UpgraderDeps {
   /** Reports whether the agent has a tunnel and a verified policy, which it needs to serve users. */
   readonly isServing: () => boolean;
   readonly report: (status: tunnel.UpgradeStatus) => void;
-  /** Drains the agent and exits, after which the supervisor starts the new build. */
+  /** Hands the connections over and exits, after which the supervisor starts the new build. */
   readonly restart: () => void;
 }
 

@@ -1,5 +1,5 @@
 import { spawn } from 'node:child_process';
-import type { ChildProcess } from 'node:child_process';
+import type { ChildProcess, ChildProcessWithoutNullStreams, StdioOptions } from 'node:child_process';
 import { createWriteStream } from 'node:fs';
 import type { WriteStream } from 'node:fs';
 import { createInterface } from 'node:readline';
@@ -21,6 +21,8 @@ export interface ServiceSpec {
   readonly env: NodeJS.ProcessEnv;
   /** File that receives a copy of the process's output. */
   readonly logFile: string;
+  /** A Unix socket to pass as the agent's systemd socket unit does. */
+  readonly handoverSocket?: { readonly fd: number } | undefined;
 }
 
 export interface Exit {
@@ -53,7 +55,7 @@ export class Service {
   constructor(spec: ServiceSpec, onLine: (line: LogLine) => void) {
     this.name = spec.name;
     this.#log = createWriteStream(spec.logFile, { flags: 'a', mode: 0o600 });
-    const child = spawn(spec.command, spec.args, { stdio: ['pipe', 'pipe', 'pipe'], env: spec.env, detached: true });
+    const child = spawnService(spec);
     this.#child = child;
     this.pid = child.pid ?? 0;
     // Writes fail if the child has already exited.
@@ -133,6 +135,15 @@ export class Service {
       onLine(line);
     });
   }
+}
+
+function spawnService({ command, args, env, handoverSocket }: ServiceSpec): ChildProcessWithoutNullStreams {
+  if (handoverSocket === undefined) return spawn(command, args, { env, detached: true });
+  const script = 'export LISTEN_PID=$$ LISTEN_FDS=1 LISTEN_FDNAMES=handover; exec "$@"';
+  const stdio: StdioOptions = ['pipe', 'pipe', 'pipe', handoverSocket.fd];
+  const child = spawn('/bin/sh', ['-c', script, 'sh', command, ...args], { stdio, env, detached: true });
+  // The first three streams are pipes.
+  return child as ChildProcessWithoutNullStreams;
 }
 
 function pushBounded(lines: string[], line: string, limit: number): void {

@@ -10,6 +10,16 @@ export interface TcpHandle {
   getpeername(address: object): number;
 }
 
+/** The handle of a TCP or Unix socket. Only the former can be reset. */
+export interface SocketHandle {
+  readonly fd: number;
+  /** Bytes passed to libuv, and how many of them the kernel has not taken. */
+  readonly bytesWritten: number;
+  readonly writeQueueSize: number;
+  close(closed?: () => void): void;
+  reset?(closed: () => void): number;
+}
+
 /** The handle of any socket. */
 interface StreamHandle {
   reading: boolean;
@@ -28,17 +38,23 @@ interface TlsHandle {
 export interface IpcPipe {
   readonly writeQueueSize: number;
   pendingHandle?: TcpHandle | undefined;
-  onread: () => void;
+  readonly fd: number;
+  /** Called without data at the end of the stream or after an error. */
+  onread: (data?: ArrayBuffer) => void;
   open(fd: number): number;
+  bind(path: string): number;
+  connect(request: object, path: string): number | undefined;
+  close(): void;
   readStart(): number;
   unref(): void;
-  writeUtf8String(request: object, text: string, handle: TcpHandle): number;
+  writeUtf8String(request: object, text: string, handle: Pick<SocketHandle, 'fd'>): number;
 }
 
 /** The native classes behind `child_process` IPC. */
 export interface IpcBindings {
   readonly Pipe: new (type: number) => IpcPipe;
   readonly constants: { readonly IPC: number };
+  readonly PipeConnectWrap: new () => { oncomplete: (status: number) => void };
   readonly WriteWrap: new () => { oncomplete: (status: number) => void };
 }
 
@@ -59,6 +75,11 @@ function withMethods<Type>(value: unknown, ...methods: readonly (keyof Type & st
 
 export function getTcpHandle(socket: Socket): TcpHandle | undefined {
   return withMethods<TcpHandle>(inner(socket, '_handle'), 'close', 'reset', 'readStop', 'getpeername');
+}
+
+export function getSocketHandle(socket: Socket): SocketHandle | undefined {
+  const handle = withMethods<SocketHandle>(inner(socket, '_handle'), 'close');
+  return Number.isInteger(handle?.bytesWritten) && Number.isInteger(handle?.writeQueueSize) ? handle : undefined;
 }
 
 export function getStreamHandle(socket: Socket): StreamHandle | undefined {
@@ -84,7 +105,15 @@ export function findOnreadFields(socket: Socket): OnreadFields | undefined {
 /** Throws if Node no longer gives access to its bindings. */
 export function loadIpcBindings(): IpcBindings | undefined {
   const binding = inner(process, 'binding') as (name: string) => Partial<IpcBindings>;
-  const [{ Pipe, constants }, { WriteWrap }] = [binding('pipe_wrap'), binding('stream_wrap')];
-  const pipe = withMethods<IpcPipe>(Pipe?.prototype, 'open', 'readStart', 'unref', 'writeUtf8String');
-  return pipe && Pipe && constants && WriteWrap && { Pipe, constants, WriteWrap };
+  const [{ Pipe, PipeConnectWrap, constants }, { WriteWrap }] = [binding('pipe_wrap'), binding('stream_wrap')];
+  const pipe = withMethods<IpcPipe>(
+    Pipe?.prototype,
+    'open',
+    'bind',
+    'connect',
+    'readStart',
+    'unref',
+    'writeUtf8String',
+  );
+  return pipe && Pipe && PipeConnectWrap && constants && WriteWrap && { Pipe, PipeConnectWrap, constants, WriteWrap };
 }

@@ -2,6 +2,8 @@
  * The only place that uses private interfaces of Node. docs/internals/private-interfaces.md says what each use gains
  * and what happens without it.
  */
+export { ParkedSocket, SocketParker, bindWithoutAccepting, collectParked } from './parked-sockets.ts';
+export type { Parked } from './parked-sockets.ts';
 export { resetOnExit, waitForSocketDelivery } from './reset-on-exit.ts';
 export { readIntoSharedBuffer } from './shared-reader.ts';
 export type { StreamReader } from './shared-reader.ts';

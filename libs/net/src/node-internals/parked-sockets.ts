@@ -47,8 +47,8 @@ export class ParkedSocket {
 
   /** Returns the socket, which allows half-close and has not started reading. */
   adopt(): Socket {
-    const options = { handle: this.#handle, allowHalfOpen: true, readable: true, writable: true, pauseOnCreate: true };
-    const socket = new Socket(options);
+    const undocumented: object = { handle: this.#handle, pauseOnCreate: true };
+    const socket = new Socket({ ...undocumented, allowHalfOpen: true, readable: true, writable: true });
     // SO_LINGER is already zero.
     const tcp = getTcpHandle(socket);
     if (tcp !== undefined) deliverBeforeClose(tcp, socket);
@@ -73,9 +73,9 @@ export class SocketParker {
     this.#carriers = carriers;
   }
 
-  /** Makes room for `count` open sockets and for those that are closing. Rejects if the queue cannot be reached. */
+  /** Makes room for `count` open sockets, those that are closing, and 100 more. Rejects if the queue cannot be reached. */
   static async open(path: string, count: number): Promise<SocketParker> {
-    const length = Math.floor((count + listClosingSockets().length) / SOCKETS_PER_CARRIER) + 1;
+    const length = Math.ceil((count + listClosingSockets().length) / SOCKETS_PER_CARRIER) + 1;
     return new SocketParker(path, await Promise.all(Array.from({ length }, () => openCarrier(path, 'H'))));
   }
 
@@ -103,12 +103,12 @@ export class SocketParker {
   }
 
   /** Parks the bytes. Rejects if the queue is full, in which case the collector gets those that fitted. */
-  async finish(pieces: readonly Buffer[]): Promise<void> {
+  async finish(pieces: Iterable<Buffer>): Promise<void> {
     for (const carrier of this.#carriers) carrier.close();
     let carrier = await openCarrier(this.#path, 'S');
     try {
       for (const piece of pieces) {
-        for (let at = 0; at < piece.length; ) {
+        for (let at = 0; at < piece.length;) {
           const written = unlessBlocked(() => writeSync(carrier.fd, piece, at));
           at += written ?? 0;
           if (written !== undefined) continue;

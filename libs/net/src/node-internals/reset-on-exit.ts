@@ -25,15 +25,24 @@ const closing = new Map<TcpHandle, () => void>();
 export function resetOnExit(tcp: Socket, stream: Duplex): void {
   // Unix sockets have no local address and cannot be reset.
   if (tcp.localAddress === undefined) return;
-  setZeroLinger(tcp, (handle) => {
-    const close = handle.close.bind(handle);
-    handle.close = (closed) => {
-      if (!stream.writableFinished || !stream.readableEnded || isDelivered(handle)) return close(closed);
-      handle.readStop();
-      closeWhenDelivered(handle, close);
-      if (closed !== undefined) setImmediate(closed);
-    };
-  });
+  setZeroLinger(tcp, (handle) => deliverBeforeClose(handle, stream));
+}
+
+/** Keeps the descriptor of a socket whose SO_LINGER is zero open after a clean close, until its data is delivered. */
+export function deliverBeforeClose(handle: TcpHandle, stream: Duplex): void {
+  if (Object.hasOwn(handle, 'close')) return;
+  const close = handle.close.bind(handle);
+  handle.close = (closed) => {
+    if (!stream.writableFinished || !stream.readableEnded || isDelivered(handle)) return close(closed);
+    handle.readStop();
+    closeWhenDelivered(handle, close);
+    if (closed !== undefined) setImmediate(closed);
+  };
+}
+
+/** Returns the sockets that wait for delivery, each with the function that closes its descriptor. */
+export function listClosingSockets(): (readonly [TcpHandle, () => void])[] {
+  return [...closing];
 }
 
 /**

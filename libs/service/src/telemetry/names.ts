@@ -260,6 +260,12 @@ export const METRIC = {
     'Total dials that the agent rejected because it could not verify that a user requested them, by cause.',
     ['cause'],
   ),
+  handoverConnections: metric(
+    'counter',
+    'xylem.handover.connections',
+    'Total connections that the previous process of the agent left to this one, by whether they were restored or reset.',
+    ['outcome'],
+  ),
   grantsRefused: metric(
     'counter',
     'xylem.grants.refused',
@@ -404,6 +410,12 @@ export const EVENT = {
   serviceReady: 'service.ready',
   /** A leaf agent reloaded its configuration or discovered a change, and now offers the listed nodes. */
   nodesOffered: 'nodes.offered',
+  /** A leaf agent left `connections` to its next process, and closed the `closed` ones that cannot be handed over. */
+  handoverParked: 'handover.parked',
+  /** A leaf agent took over `connections` from its previous process, which parked them `parkedMs` ago, and `reset` others. */
+  handoverCollected: 'handover.collected',
+  /** A leaf agent cannot hand over or take over connections; `detail` gives the cause. */
+  handoverFailed: 'handover.failed',
   /** A remote upgrade of a leaf agent entered the next `phase`. */
   upgradeProgress: 'upgrade.progress',
   /** A leaf agent refused an upgrade order or could not install the release file; `detail` gives the cause. */

@@ -1,0 +1,215 @@
+/** With real processes: connections outlive the agent's restart. This process holds the socket, as systemd would. */
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { createHash, randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { chmodSync, utimesSync } from 'node:fs';
+import type { Socket } from 'node:net';
+import { join } from 'node:path';
+import { afterEach, beforeEach, test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
+import { ConnectionCrowd, ECHO_PORT, Rig, USER, childEnvironment, xylemCommand } from '@xylem/harness';
+import type { CrowdMember, ProxyInstance, RecordedLine, Service } from '@xylem/harness';
+import { bindWithoutAccepting } from '@xylem/net/node-internals';
+import { EVENT } from '@xylem/service';
+
+const LIMIT = { timeout: 170_000 };
+const DEADLINE_MS = 60_000;
+const TARGET = `echo.berlin:${ECHO_PORT}`;
+const AGENT = 'berlin/a1';
+const [XYLEM, ...XYLEM_ARGS] = xylemCommand();
+
+let rig: Rig;
+let proxy: ProxyInstance;
+let crowd: ConnectionCrowd;
+let socket: ReturnType<typeof bindWithoutAccepting>;
+let agent: Service;
+
+beforeEach(async () => {
+  rig = await Rig.create({
+    policy: `{ rules: [{ name: all, allow: [everyone], sites: ["*"], nodes: ["*"], publish: [1024-65535] }] }`,
+  });
+  await rig.startRegistry();
+  proxy = await rig.startProxy('p1');
+  crowd = await ConnectionCrowd.create();
+  socket = bindWithoutAccepting(join(rig.directory, 'handover'));
+}, LIMIT);
+afterEach(async () => {
+  crowd.close();
+  socket.close();
+  await rig.close();
+});
+
+/** Resolves with the next event of this kind that the agent logs. */
+function next(event: string, service = AGENT): Promise<RecordedLine> {
+  const { length } = rig.recorder.events(event, service);
+  return rig.recorder.until(event, () => rig.recorder.events(event, service)[length], DEADLINE_MS);
+}
+
+async function start(config: object = {}): Promise<void> {
+  const root = proxy.addresses.public;
+  agent = await rig.startAgent('berlin', 'a1', { root, echo: crowd.address, handoverSocket: socket, config });
+}
+
+async function startFirst(config?: object): Promise<void> {
+  await Promise.all([next(EVENT.claimRecorded), start(config)]);
+}
+
+async function handOver(): Promise<void> {
+  agent.kill('SIGUSR2');
+  assert.deepEqual(await agent.exited, { code: 0, signal: null }, agent.tail());
+}
+
+async function collect(config?: object): Promise<{ connections: unknown; reset: unknown }> {
+  const [{ fields }] = await Promise.all([next(EVENT.handoverCollected), start(config)]);
+  return { connections: fields['connections'], reset: fields['reset'] };
+}
+
+async function forward(): Promise<number> {
+  const port = Number((await rig.freeAddress()).split(':')[1]);
+  const user = ['--root', proxy.addresses.public, '--identity-dir', rig.user.path];
+  const child = rig.run('forward', XYLEM, [...XYLEM_ARGS, 'forward', ...user, `${port}:${TARGET}`]);
+  while (child.exit === undefined && !child.tail().includes(`:${port}`)) await delay(20);
+  return port;
+}
+
+async function worksBothWays(members: readonly CrowdMember[]): Promise<void> {
+  await Promise.all(members.map((member) => crowd.send(member, 'node').then(() => crowd.send(member, 'user'))));
+}
+
+async function areReset(sockets: readonly Socket[]): Promise<void> {
+  for (const [error] of await Promise.all(sockets.map((one) => once(one.resume(), 'error'))))
+    assert.equal(error.code, 'ECONNRESET');
+}
+
+/** Sends random data until `stop` is aborted, and then ends. Rejects unless the same data and a clean end arrive. */
+async function transfer(from: Socket, to: Socket, stop: AbortSignal, readPauseMs: number): Promise<void> {
+  const [sent, received] = [createHash('sha256'), createHash('sha256')];
+  const send = async (): Promise<void> => {
+    while (!stop.aborted) {
+      const chunk = randomBytes(1 + Math.floor(Math.random() * 200_000));
+      sent.update(chunk);
+      await (from.write(chunk) ? delay(5) : once(from, 'drain'));
+    }
+    from.end();
+  };
+  to.on('data', (chunk: Buffer) => {
+    received.update(chunk);
+    if (readPauseMs === 0 || stop.aborted) return;
+    to.pause();
+    setTimeout(() => to.resume(), readPauseMs);
+  });
+  await Promise.all([send(), once(to.resume(), 'end')]);
+  assert.equal(received.digest('hex'), sent.digest('hex'));
+}
+
+for (const [kind, listen] of [
+  ['xylem forward', forward],
+  ['a published port', () => rig.publish(TARGET)],
+] as const) {
+  test(`busy, half-closed and idle connections of ${kind} outlive three restarts`, LIMIT, async () => {
+    await startFirst();
+    const members = await crowd.open(await listen(), 45);
+    const [both, slowNode, slowUser, upOnly, downOnly, ...idle] = members;
+    const [stop, ended] = [new AbortController(), AbortSignal.abort()];
+    const up = ({ user, node }: CrowdMember, pauseMs = 0, signal = stop.signal) =>
+      transfer(user, node, signal, pauseMs);
+    const down = ({ user, node }: CrowdMember, pauseMs = 0, signal = stop.signal) =>
+      transfer(node, user, signal, pauseMs);
+    await Promise.all([down(upOnly, 0, ended), up(downOnly, 0, ended)]);
+    const busy = Promise.all([up(both), down(both), up(slowNode, 50), down(slowUser, 50), up(upOnly), down(downOnly)]);
+    const restart = async (): Promise<void> => {
+      for (let round = 0; round < 3; round += 1) {
+        await delay(1_000);
+        await handOver();
+        assert.deepEqual(await collect(), { connections: members.length, reset: 0 });
+        await worksBothWays(idle.slice(round, round + 1));
+      }
+      stop.abort();
+    };
+    await Promise.all([busy, restart()]).finally(() => stop.abort());
+    await worksBothWays(idle);
+    assert.deepEqual(rig.recorder.events(EVENT.handoverFailed), []);
+  });
+}
+
+test('an upload that has ended reaches a node that reads it only after the restart', LIMIT, async () => {
+  await startFirst();
+  const members = await crowd.open(await forward(), 3);
+  // The sizes leave the rest of the upload in the kernel alone, or also in the agent.
+  const uploads = [300_000, 1_500_000, 4_000_000].map((size) => randomBytes(size));
+  for (const [index, { user, node }] of members.entries()) {
+    node.end();
+    user.resume().end(uploads[index]);
+  }
+  await once(members[0].user, 'close');
+  await delay(1_500);
+  await handOver();
+  await collect();
+  for (const [index, { node }] of members.entries())
+    assert.ok(Buffer.concat(await node.toArray()).equals(uploads[index]), `upload ${index}`);
+});
+
+test(
+  'connections outlive successors that cannot start, cannot connect or are killed before they do',
+  LIMIT,
+  async () => {
+    await startFirst();
+    const members = await crowd.open(await forward(), 3);
+    await handOver();
+    await start({ ops: { listen: proxy.addresses.ops } });
+    assert.equal((await agent.exited).code, 1);
+    const root = await rig.freeAddress();
+    for (const signal of ['SIGKILL', 'SIGUSR2'] as const) {
+      await Promise.all([next(EVENT.serviceReady), start({ root })]);
+      agent.kill(signal);
+      await agent.exited;
+    }
+    assert.deepEqual(await collect(), { connections: 3, reset: 0 });
+    await worksBothWays(members);
+    agent.kill('SIGKILL');
+    await areReset(members.map(({ node }) => node));
+  },
+);
+
+test(
+  'a supervised agent hands over, and its connections resume although another agent has the claim',
+  LIMIT,
+  async () => {
+    const supervised = { upgrade: { enabled: true } };
+    await startFirst(supervised);
+    const members = await crowd.open(await forward(), 3);
+    const other = { root: proxy.addresses.public, echo: crowd.address };
+    await Promise.all([next(EVENT.claimHeld, 'berlin/a2'), rig.startAgent('berlin', 'a2', other)]);
+    await Promise.all([next(EVENT.claimRecorded, 'berlin/a2'), handOver()]);
+    assert.deepEqual(await collect(supervised), { connections: 3, reset: 0 });
+    await worksBothWays(members);
+  },
+);
+
+test('A150: the connections of a user who was removed during the restart are reset at both ends', LIMIT, async () => {
+  await startFirst();
+  const members = await crowd.open(await forward(), 3);
+  await handOver();
+  const reset = areReset(members.flatMap(({ user, node }) => [user, node]));
+  const admin = ['--admin-dir', join(rig.directory, 'registry', 'admin'), '--registry', rig.registryAddress];
+  execFileSync(XYLEM, [...XYLEM_ARGS, 'users', 'rm', USER, ...admin], { env: childEnvironment() });
+  await Promise.all([collect(), reset]);
+});
+
+test('A153: an agent drains instead of parking in a socket that other accounts can reach', LIMIT, async () => {
+  chmodSync(rig.directory, 0o755);
+  chmodSync(join(rig.directory, 'handover'), 0o666);
+  const [{ fields }] = await Promise.all([next(EVENT.handoverFailed), startFirst({ drain: { deadlineMs: 100 } })]);
+  assert.match(String(fields['detail']), /other accounts can write to/);
+  const members = await crowd.open(await forward(), 1);
+  await Promise.all([handOver(), areReset([members[0].user, members[0].node])]);
+});
+
+test('A154: connections that no agent collects in time are reset, also if the agent never starts', LIMIT, async () => {
+  await startFirst();
+  const members = await crowd.open(await forward(), 2);
+  await handOver();
+  utimesSync(join(rig.directory, 'berlin-a1', 'parked'), 1, 1);
+  await Promise.all([start({ ops: { listen: proxy.addresses.ops } }), areReset(members.map(({ node }) => node))]);
+});

@@ -1,0 +1,96 @@
+/** Turns the agent's connections into parked sockets and their state, and back. */
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
+import { AgentStandbyChannel, SocketEndpoint } from '@xylem/connection';
+import type { Endpoint, ResumableSnapshot } from '@xylem/connection';
+import type { ParkedSocket, SocketParker } from '@xylem/net/node-internals';
+import { GrantOnlyEndpoint, NodeEndpoint } from '../nodes/endpoints.ts';
+import type { DialHandlerDeps } from '../tunnel/dial-handler.ts';
+import type { OpenConnection } from '../tunnel/open-connections.ts';
+import type { HandoverState, ParkedConnection } from './state.ts';
+
+export type ConnectionTables = Pick<DialHandlerDeps, 'connections' | 'grants' | 'resumable' | 'telemetry'>;
+
+const NOT_HANDED_OVER = 'the leaf agent is restarting, and cannot hand this connection over';
+
+/**
+ * Resets UDP flows and the sessions that end in the agent, while their lanes can still say so. Returns their number.
+ * Standby channels end with their lanes, and clients open them again.
+ */
+export function closeUnparkable({ connections }: ConnectionTables): number {
+  const kinds = [NodeEndpoint, GrantOnlyEndpoint, AgentStandbyChannel];
+  const others = [...connections].filter(({ node }) => !kinds.some((kind) => node instanceof kind));
+  for (const { carried } of others) carried.abort('shutdown', NOT_HANDED_OVER);
+  return others.length;
+}
+
+/** Parks the connections, which must have no lanes. Any that is not returned is reset when this process exits. */
+export async function parkConnections(
+  tables: ConnectionTables,
+  parker: SocketParker,
+): Promise<Pick<HandoverState, 'connections' | 'closing'>> {
+  // Let connections that have just ended leave the tables. From then on, no byte may move until all are parked.
+  await yieldToEventLoop();
+  const open = new Map([...tables.connections].map((one) => [one.id, one]));
+  for (const { node, carried } of open.values()) {
+    if (node instanceof NodeEndpoint) node.deliverBuffered();
+    carried.flush();
+  }
+  const connections = tables.resumable.snapshot().flatMap((resumable) => {
+    if (resumable.reset !== undefined) return { resumable, unwritten: [] };
+    const connection = open.get(resumable.id);
+    return (connection && parkConnection(tables, parker, connection, resumable)) ?? [];
+  });
+  return { connections, closing: parker.parkClosing() };
+}
+
+function parkConnection(
+  { grants }: ConnectionTables,
+  parker: SocketParker,
+  { id, node, record, carried, isSsh }: OpenConnection,
+  resumable: ResumableSnapshot,
+): ParkedConnection | undefined {
+  const grant = grants.snapshot(id);
+  if (grant === undefined) return undefined;
+  const open = { isSsh: isSsh(), grant, identity: record.identify(carried) };
+  if (node instanceof GrantOnlyEndpoint) return { resumable, unwritten: [], open };
+  if (!(node instanceof NodeEndpoint)) return undefined;
+  if (node.isFinished) return { resumable, unwritten: [], open };
+  const parked = node.park(parker);
+  return parked && { resumable, unwritten: parked.unwritten, open: { ...open, socket: parked.key } };
+}
+
+/**
+ * Restores a connection without a lane, and removes its socket from `sockets`. Returns false if that socket is missing or
+ * the current policy ends the connection, in which case nothing more is written to the node.
+ */
+export function restoreConnection(
+  { connections, grants, resumable, telemetry }: ConnectionTables,
+  { resumable: snapshot, unwritten, open }: ParkedConnection,
+  sockets: Map<number, ParkedSocket>,
+): boolean {
+  if (open === undefined) return resumable.restore(snapshot).isReset;
+  let node: Endpoint = new GrantOnlyEndpoint();
+  if (open.socket !== undefined) {
+    const socket = sockets.get(open.socket);
+    if (socket === undefined) return false;
+    sockets.delete(open.socket);
+    node = new NodeEndpoint(socket.adopt(), snapshot.sentBytes > 0);
+  }
+  const { id, owner } = snapshot;
+  const user = resumable.restore(snapshot);
+  const record = telemetry.restore(open.identity);
+  const holder = connections.start({ id, owner, user, node, record, isKnownSsh: open.isSsh, endsInAgent: false });
+  grants.restore(id, open.grant, holder);
+  if (user.isReset) return false;
+  for (const piece of unwritten) node.write([piece], piece.length);
+  user.repeatEnds();
+  return true;
+}
+
+/** Lets a socket that has ended in both directions deliver its last bytes, and then closes it. */
+export function finishClosing(socket: ParkedSocket): void {
+  const endpoint = new SocketEndpoint(socket.adopt());
+  const ignore = (): void => undefined;
+  endpoint.start({ read: ignore, ended: ignore, drained: ignore, flushed: ignore, confirmed: ignore, lost: ignore });
+  endpoint.end();
+}

@@ -1,0 +1,191 @@
+/**
+ * Hands an agent's connections to its next process. docs/internals/decisions/handover.md explains the design.
+ *
+ * A process collects when it has its first signed policy, and serves no dial before that. One that cannot start or
+ * connect therefore never touches the connections, and one that does judges them by a policy of its own time.
+ */
+import { setTimeout as delay } from 'node:timers/promises';
+import { errorMessage } from '@xylem/base';
+import { RESUME_TIMEOUT_MS } from '@xylem/connection';
+import { SocketParker, collectParked } from '@xylem/net/node-internals';
+import type { Parked } from '@xylem/net/node-internals';
+import { EVENT, METRIC } from '@xylem/service';
+import type { CounterBy, Telemetry } from '@xylem/service';
+import type { DialReplayCache } from '../trust/dial-admission.ts';
+import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
+import { closeUnparkable, finishClosing, parkConnections, restoreConnection } from './connections.ts';
+import type { ConnectionTables } from './connections.ts';
+import { ParkedMarker } from './parked-marker.ts';
+import { findPrivatePath } from './socket.ts';
+import type { HandoverSocket } from './socket.ts';
+import { decodeState, encodeState } from './state.ts';
+
+export interface AgentHandoverDeps {
+  readonly socket: HandoverSocket;
+  readonly identityDirectory: string;
+  /** The agent, as `site/name`. */
+  readonly agent: string;
+  readonly tables: ConnectionTables;
+  readonly policy: LeafPolicyCache;
+  readonly dials: DialReplayCache;
+  readonly telemetry: Pick<Telemetry, 'log' | 'metrics'>;
+}
+
+/** How long a dial waits for the first policy. It matches the wait of a dial that the current policy refuses. */
+const POLICY_WAIT_MS = 1_000;
+const POLL_MS = 50;
+
+/** Resets the parked connections. Never rejects: nothing can be parked in a socket that the agent refuses to use. */
+export async function discardParked(socket: HandoverSocket, identityDirectory: string): Promise<void> {
+  try {
+    const { sockets } = await collectParked(socket.fd, findPrivatePath(socket));
+    for (const parked of sockets.values()) parked.reset();
+  } catch {
+    // The agent logs the cause when it starts.
+  }
+  new ParkedMarker(identityDirectory).clear();
+}
+
+export class AgentHandover {
+  readonly #deps: AgentHandoverDeps;
+  readonly #path: string;
+  readonly #marker: ParkedMarker;
+  readonly #outcomes: CounterBy<'restored' | 'reset'>;
+  readonly #expiry: NodeJS.Timeout;
+  #collection: Promise<void> | undefined;
+  #isCollected = false;
+  #isLeaving = false;
+
+  private constructor(deps: AgentHandoverDeps, path: string) {
+    this.#deps = deps;
+    this.#path = path;
+    this.#marker = new ParkedMarker(deps.identityDirectory);
+    this.#outcomes = deps.telemetry.metrics.counterBy(METRIC.handoverConnections, ['restored', 'reset']);
+    const late = (): void => void this.#collect(`the agent did not connect within ${RESUME_TIMEOUT_MS / 1_000} s`);
+    this.#expiry = setTimeout(late, this.#marker.leftMs ?? RESUME_TIMEOUT_MS).unref();
+    deps.policy.onUpdate(() => void this.#collect());
+  }
+
+  /** Returns undefined, and logs why, if the socket cannot be used. The agent then drains when it is restarted. */
+  static open(deps: AgentHandoverDeps): AgentHandover | undefined {
+    try {
+      return new AgentHandover(deps, findPrivatePath(deps.socket));
+    } catch (error) {
+      const detail = `connections will not outlive a restart: ${errorMessage(error)}`;
+      deps.telemetry.log.warn(EVENT.handoverFailed, { detail });
+      return undefined;
+    }
+  }
+
+  /** Resolves with whether dials may be served, which needs the previous process's connections and used nonces. */
+  async admitsDials(): Promise<boolean> {
+    if (this.#collection === undefined) await this.#deps.policy.waitForUpdate(POLICY_WAIT_MS);
+    await this.#collection;
+    return this.#isCollected;
+  }
+
+  /** Resets whatever is still parked, because the agent is stopping. */
+  discard(): Promise<void> {
+    return this.#collect('the agent was stopped');
+  }
+
+  /**
+   * Parks all connections. Resolves with false, without having changed anything, if the socket cannot be reached.
+   *
+   * @param deadlineMs How long to keep serving while there are sessions that end in the agent, which cannot be parked.
+   * @param closeTunnels Drops every lane in a way that lets clients resume, and serves no more dials.
+   */
+  async park(deadlineMs: number, closeTunnels: () => void): Promise<boolean> {
+    const { tables, telemetry } = this.#deps;
+    this.#isLeaving = true;
+    clearTimeout(this.#expiry);
+    if (this.#collection === undefined) {
+      // This process has served nothing, and the connections of the previous one are still in the queue.
+      closeTunnels();
+      return true;
+    }
+    await this.#collection;
+    const deadline = performance.now() + deadlineMs;
+    while ([...tables.connections].some((one) => one.endsInAgent) && performance.now() < deadline) await delay(POLL_MS);
+    const startedAt = performance.now();
+    // Opening takes one turn of the event loop, and the parker leaves room for what arrives in it.
+    const parker = await SocketParker.open(this.#path, [...tables.connections].length).catch((error: unknown) =>
+      this.#warn('draining instead of handing over', error),
+    );
+    if (parker === undefined) return false;
+    const closed = closeUnparkable(tables);
+    closeTunnels();
+    const connections = await this.#write(parker);
+    telemetry.log.info(EVENT.handoverParked, {
+      connections,
+      closed,
+      tookMs: Math.round(performance.now() - startedAt),
+    });
+    return true;
+  }
+
+  /** Returns the number of parked connections. */
+  async #write(parker: SocketParker): Promise<number> {
+    const { agent, tables, policy, dials } = this.#deps;
+    this.#marker.set();
+    const { connections, closing } = await parkConnections(tables, parker);
+    const trust = { policy: policy.statement, dials: dials.snapshot() };
+    const state = encodeState({ agent, parkedAtMs: sharedClockMs(), ...trust, closing, connections });
+    await parker
+      .finish(state)
+      .catch((error: unknown) => this.#warn('the connections with the most data are lost', error));
+    return connections.length;
+  }
+
+  /** Empties the queue, once. With a `refusal`, the connections are reset instead of restored. Never rejects. */
+  #collect(refusal?: string): Promise<void> {
+    if (this.#isLeaving) return this.#collection ?? Promise.resolve();
+    clearTimeout(this.#expiry);
+    return (this.#collection ??= collectParked(this.#deps.socket.fd, this.#path)
+      .then((parked) => this.#take(parked, refusal))
+      .catch((error: unknown) => this.#warn('the connections of the previous process were reset', error))
+      .then(() => {
+        this.#marker.clear();
+        this.#isCollected = true;
+      }));
+  }
+
+  async #take({ sockets, bytes }: Parked, refusal: string | undefined): Promise<void> {
+    if (sockets.size === 0 && bytes.length === 0) return;
+    const { agent, tables, policy, dials, telemetry } = this.#deps;
+    let [total, restored] = [sockets.size, 0];
+    try {
+      const state = decodeState(bytes);
+      total = state.connections.length + state.lost;
+      if (state.agent !== agent) throw new Error(`they belong to agent ${state.agent}`);
+      dials.restore(state.dials);
+      if (refusal !== undefined && total + sockets.size > 0) throw new Error(refusal);
+      if (refusal !== undefined) return;
+      if (state.policy !== undefined) await policy.update(state.policy);
+      const parkedMs = Math.round(sharedClockMs() - state.parkedAtMs);
+      for (const one of state.connections) {
+        const resumable = { ...one.resumable, leftMs: one.resumable.leftMs - parkedMs };
+        if (resumable.leftMs > 0 && restoreConnection(tables, { ...one, resumable }, sockets)) restored += 1;
+      }
+      for (const key of state.closing) {
+        const socket = sockets.get(key);
+        if (socket !== undefined && sockets.delete(key)) finishClosing(socket);
+      }
+      telemetry.log.info(EVENT.handoverCollected, { connections: restored, reset: total - restored, parkedMs });
+    } finally {
+      for (const socket of sockets.values()) socket.reset();
+      this.#outcomes.add('restored', restored);
+      this.#outcomes.add('reset', total - restored);
+    }
+  }
+
+  #warn(consequence: string, error: unknown): undefined {
+    this.#deps.telemetry.log.warn(EVENT.handoverFailed, { detail: `${consequence}: ${errorMessage(error)}` });
+    return undefined;
+  }
+}
+
+/** Unlike `performance.now`, this does not start again in each process. */
+function sharedClockMs(): number {
+  return Number(process.hrtime.bigint() / 1_000_000n);
+}

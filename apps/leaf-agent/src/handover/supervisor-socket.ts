@@ -1,0 +1,90 @@
+/** The supervisor's part in a handover: it keeps the socket open between the agent's processes, and never accepts from it. */
+import { spawn } from 'node:child_process';
+import type { ChildProcess, StdioOptions } from 'node:child_process';
+import { mkdirSync, rmSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { errorMessage } from '@xylem/base';
+import { bindWithoutAccepting } from '@xylem/net/node-internals';
+import { ParkedMarker } from './parked-marker.ts';
+import { ANNOUNCEMENT_FD, HANDOVER_SIGNAL, HANDOVER_VARIABLE, SOCKET_NAME, findHandoverSocket } from './socket.ts';
+
+export interface SupervisorSocketOptions {
+  readonly identityDirectory: string;
+  /** The command that starts the installed agent, without its flags. */
+  readonly installed: readonly string[];
+  readonly flags: readonly string[];
+  readonly env: NodeJS.ProcessEnv;
+  readonly warn: (text: string) => void;
+}
+
+/** The size of `sun_path`, without its terminator. libuv would silently shorten a longer path. */
+const MAX_PATH_BYTES = 107;
+/** Time allowed for a build to start and announce itself. */
+const ANNOUNCEMENT_MS = 10_000;
+const DISCARD_TIMEOUT_MS = 30_000;
+
+export class SupervisorSocket {
+  /** Whether the socket outlives the supervisor, because systemd holds it too. */
+  readonly isInherited: boolean;
+  readonly #options: SupervisorSocketOptions;
+  readonly #fd: number | undefined;
+  /** The processes that have announced that they handle the signal. It would kill any other. */
+  readonly #able = new WeakSet<ChildProcess>();
+
+  constructor(options: SupervisorSocketOptions) {
+    this.#options = options;
+    const inherited = findHandoverSocket(options.env);
+    this.isInherited = inherited !== undefined;
+    this.#fd = inherited?.fd ?? this.#bind();
+  }
+
+  /** Starts an agent with the socket. Its standard input is a pipe. */
+  spawn(program: string, args: readonly string[], env: NodeJS.ProcessEnv): ChildProcess {
+    const stdio: StdioOptions = ['pipe', 'inherit', 'inherit'];
+    if (this.#fd === undefined) return spawn(program, args, { stdio, env, windowsHide: true });
+    const child = spawn(program, args, { stdio: [...stdio, this.#fd, 'pipe'], env: withSocket(env, 'agent') });
+    const announcement = child.stdio?.[ANNOUNCEMENT_FD];
+    announcement?.on('error', () => undefined).once('data', () => this.#able.add(child));
+    const { leftMs } = new ParkedMarker(this.#options.identityDirectory);
+    if (leftMs === undefined) return child;
+    // A build before 0.4 never collects.
+    const late = setTimeout(() => this.#able.has(child) || this.#discard(), Math.max(leftMs, ANNOUNCEMENT_MS)).unref();
+    child.once('exit', () => clearTimeout(late));
+    return child;
+  }
+
+  /** Asks an agent to hand over and exit. Returns false, and does nothing, if it cannot. */
+  askToHandOver(child: ChildProcess | undefined): boolean {
+    return child !== undefined && this.#able.has(child) && child.kill(HANDOVER_SIGNAL);
+  }
+
+  /** Resets what is parked. Another process has to do that, because one can stop accepting only by closing the socket. */
+  #discard(): void {
+    const { installed, flags, env, warn } = this.#options;
+    const [program = '', ...args] = [...installed, ...flags];
+    const stdio: StdioOptions = ['ignore', 'inherit', 'inherit', this.#fd];
+    const limit = { timeout: DISCARD_TIMEOUT_MS, killSignal: 'SIGKILL' } as const;
+    spawn(program, args, { stdio, env: withSocket(env, 'discard'), ...limit }).on('error', (error) =>
+      warn(`cannot reset the connections that no agent has collected: ${error.message}`),
+    );
+  }
+
+  #bind(): number | undefined {
+    if (process.platform !== 'linux') return undefined;
+    const directory = join(resolve(this.#options.identityDirectory), 'handover');
+    const path = join(directory, 'socket');
+    try {
+      if (Buffer.byteLength(path) > MAX_PATH_BYTES) throw new Error(`${path} is too long; shorten identity.dir`);
+      mkdirSync(directory, { recursive: true, mode: 0o700 });
+      rmSync(path, { force: true });
+      return bindWithoutAccepting(path).fd;
+    } catch (error) {
+      this.#options.warn(`connections will not outlive an upgrade: ${errorMessage(error)}`);
+      return undefined;
+    }
+  }
+}
+
+function withSocket(env: NodeJS.ProcessEnv, purpose: 'agent' | 'discard'): NodeJS.ProcessEnv {
+  return { ...env, LISTEN_PID: undefined, LISTEN_FDS: '1', LISTEN_FDNAMES: SOCKET_NAME, [HANDOVER_VARIABLE]: purpose };
+}

@@ -1,0 +1,59 @@
+import { Connection } from '@xylem/connection';
+import type { Endpoint, ResumableConnections, ResumableEndpoint } from '@xylem/connection';
+import type { GrantHolder, OpenGrants } from '../grants/open-grants.ts';
+import { NodeEndpoint } from '../nodes/endpoints.ts';
+import type { ConnectionObserver } from '../telemetry/dial-telemetry.ts';
+
+export interface ConnectionParts {
+  readonly id: string;
+  readonly owner: string;
+  readonly user: ResumableEndpoint;
+  readonly node: Endpoint;
+  /** Whether the node is known to be an SSH server, whatever its greeting. */
+  readonly isKnownSsh: boolean;
+  /** Whether the connection's protocol ends in the agent, as kubectl's does. */
+  readonly endsInAgent: boolean;
+  readonly record: ConnectionObserver;
+}
+
+export interface OpenConnection extends ConnectionParts, GrantHolder {
+  readonly carried: Connection;
+}
+
+/** The agent's open connections, whether they were dialled or taken over from its previous process. */
+export class OpenConnections implements Iterable<OpenConnection> {
+  readonly #open = new Set<OpenConnection>();
+  readonly #grants: OpenGrants;
+  readonly #resumable: ResumableConnections;
+
+  constructor(grants: OpenGrants, resumable: ResumableConnections) {
+    this.#grants = grants;
+    this.#resumable = resumable;
+  }
+
+  [Symbol.iterator](): Iterator<OpenConnection> {
+    return this.#open.values();
+  }
+
+  /** Starts forwarding. The caller must give the result a grant at once, which is released when the connection ends. */
+  start(parts: ConnectionParts): OpenConnection {
+    const { id, user, node, record } = parts;
+    const carried = new Connection(user, node);
+    carried.owner = parts.owner;
+    record.opened(carried);
+    const open: OpenConnection = {
+      ...parts,
+      carried,
+      isSsh: () => node instanceof NodeEndpoint && (parts.isKnownSsh || node.isSsh),
+      cut: (detail) => carried.abort('denied', detail),
+    };
+    this.#open.add(open);
+    void carried.closed.then((end) => {
+      this.#open.delete(open);
+      this.#grants.release(id);
+      this.#resumable.finish(id);
+      record.closed(carried, end);
+    });
+    return open;
+  }
+}
