@@ -9,6 +9,7 @@ export { ConnectError, serverClosedError, toConnectError, connectTimeoutError } 
 export type { ConnectReason, ConnectStage } from './connect-error.ts';
 export { withDeadline } from './deadline.ts';
 export { raceConnections } from './race-connections.ts';
+export { SilentEndpoints } from './silent-endpoints.ts';
 export { readBody } from './read-body.ts';
 export { formatHostPort, parseAddress, parseHostPort, quoteAddress, readHostPort } from './host-port.ts';
 export type { HostPort } from './host-port.ts';

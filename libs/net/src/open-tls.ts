@@ -5,6 +5,7 @@ import { connect as connectTls } from 'node:tls';
 import { errorMessage } from '@xylem/base';
 import { toConnectError, ConnectError, connectTimeoutError, serverClosedError } from './connect-error.ts';
 import { raceConnections } from './race-connections.ts';
+import { SilentEndpoints } from './silent-endpoints.ts';
 import { formatHostPort, readHostPort } from './host-port.ts';
 import type { HostPort } from './host-port.ts';
 import { ProxyRefusedError } from './http-proxy.ts';
@@ -15,7 +16,10 @@ import { dialWebSocket } from './websocket/dial.ts';
 import { WebSocketBlockedError } from './websocket/upgrade.ts';
 
 export interface TlsDialOptions {
-  /** One or more addresses (host:port), tried in order. An unresponsive address does not block the next one. */
+  /**
+   * One or more addresses (host:port), tried in order. An unresponsive address does not block the next one, and later
+   * dials of this process try it last.
+   */
   readonly address: string | readonly string[];
   /** HTTP proxy to connect through. The proxy then resolves the host names. */
   readonly proxy?: HttpProxy | undefined;
@@ -52,6 +56,10 @@ const NOT_REACHED: ReadonlySet<unknown> = new Set([
   'EAFNOSUPPORT',
 ]);
 
+const silentAddresses = new SilentEndpoints<HostPort>(formatHostPort);
+/** The same for the IP addresses of one host name. */
+const silentRoutes = new SilentEndpoints<Route>(({ at }) => formatHostPort(at));
+
 /**
  * Opens one TLS connection to the first address that answers. Rejects with a ConnectError.
  *
@@ -67,8 +75,10 @@ export async function openTls<Started extends Socket>(
   const done = new AbortController();
   const deadline = setTimeout(() => done.abort(), timeoutMs);
   const signal = options.signal === undefined ? done.signal : AbortSignal.any([done.signal, options.signal]);
+  // The endpoints of an HTTP proxy keep their order, because the later ones are less secure.
+  const routeMemory = proxy === undefined ? silentRoutes : undefined;
   try {
-    return await raceConnections(addresses, silentMs, async (named) => {
+    const dialAddress = async (named: HostPort): Promise<Started> => {
       const hosts = await resolveHost(proxy ?? named, options.resolve, signal);
       const routes = (proxy?.endpoints ?? [undefined]).flatMap((endpoint) =>
         hosts.map((host): Route => {
@@ -78,14 +88,15 @@ export async function openTls<Started extends Socket>(
       );
       const open: TransportDial<Started> = (transport, onUpgraded) => {
         const handshake = { startTls, verify, websocket: transport === 'websocket' ? { onUpgraded } : undefined };
-        return raceConnections(routes, silentMs, (route) => dialRoute(route, handshake, signal), progress);
+        return raceConnections(routes, silentMs, (route) => dialRoute(route, handshake, signal), progress, routeMemory);
       };
       const name = formatHostPort(named);
       const socket = await (options.transport?.open(name, open, options.isSingleUse) ??
         open('direct', () => undefined));
       options.onConnected?.(name);
       return socket;
-    });
+    };
+    return await raceConnections(addresses, silentMs, dialAddress, undefined, silentAddresses);
   } finally {
     clearTimeout(deadline);
     done.abort();

@@ -1,0 +1,37 @@
+/** How long an endpoint is tried last after it was silent. */
+const REMEMBER_MS = 60_000;
+const MAX_REMEMBERED = 256;
+
+/**
+ * Remembers which endpoints did not respond, so that only the first attempt waits for a frozen server. A silent endpoint
+ * is never excluded, because it may be the only one left.
+ */
+export class SilentEndpoints<Endpoint> {
+  readonly #keyOf: (endpoint: Endpoint) => string;
+  /** When each endpoint was last silent, oldest first. */
+  readonly #silentAt = new Map<string, number>();
+
+  constructor(keyOf: (endpoint: Endpoint) => string) {
+    this.#keyOf = keyOf;
+  }
+
+  /** Returns the endpoints in the same order, except that the recently silent ones come last. */
+  order(endpoints: readonly Endpoint[]): readonly Endpoint[] {
+    if (this.#silentAt.size === 0) return endpoints;
+    const since = performance.now() - REMEMBER_MS;
+    const rank = (endpoint: Endpoint): number => Number((this.#silentAt.get(this.#keyOf(endpoint)) ?? since) > since);
+    return endpoints.toSorted((a, b) => rank(a) - rank(b));
+  }
+
+  markSilent(endpoint: Endpoint): void {
+    const key = this.#keyOf(endpoint);
+    this.#silentAt.delete(key);
+    this.#silentAt.set(key, performance.now());
+    const [oldest] = this.#silentAt.keys();
+    if (oldest !== undefined && this.#silentAt.size > MAX_REMEMBERED) this.#silentAt.delete(oldest);
+  }
+
+  markResponsive(endpoint: Endpoint): void {
+    this.#silentAt.delete(this.#keyOf(endpoint));
+  }
+}
