@@ -2,7 +2,8 @@
 import 'reflect-metadata';
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { createServer as createTcpServer } from 'node:net';
+import { connect, createServer as createTcpServer } from 'node:net';
+import { pipeline } from 'node:stream';
 import type { AddressInfo } from 'node:net';
 import { createServer } from 'node:tls';
 import { after, before, describe, it } from 'node:test';
@@ -10,7 +11,7 @@ import { ExtendedKeyUsage } from '@peculiar/x509';
 import type { JsonGeneralName } from '@peculiar/x509';
 import type { CaSigner, EnrolmentAddress } from '@xylem/pki';
 import { connectVerified } from './enrolment-connection.ts';
-import { tryEachAddress } from './enrolment.ts';
+import { tryEachAddress, tryUntilSent } from './enrolment.ts';
 import { EnrolmentError } from './enrolment-error.ts';
 import { fetchUnverifiedRoot } from '../users/login.ts';
 import { derToPem } from '@xylem/pki';
@@ -74,6 +75,42 @@ describe('the server at an enrolment address', { timeout: 30_000 }, () => {
       (await connectVerified(tried.length > 2 ? healthy : address, DOMAIN, trust)).destroy();
     });
     assert.deepEqual(tried, ['frozen 1000', 'other full', 'frozen full']);
+  });
+
+  it('is tried last by later calls once it was silent', async () => {
+    const [frozen, healthy] = [await shows({}), await shows({})];
+    const tried: string[] = [];
+    const attempt = async ({ port }: EnrolmentAddress): Promise<void> => {
+      tried.push(port === frozen.port ? 'frozen' : 'healthy');
+      if (port === frozen.port) throw new EnrolmentError('no answer', { stage: 'deadline' });
+    };
+    await tryEachAddress([frozen, healthy], attempt);
+    await tryEachAddress([frozen, healthy], attempt);
+    assert.deepEqual(tried, ['frozen', 'healthy', 'healthy']);
+  });
+
+  it('is the only one to get a single-use request, even if it then falls silent', async () => {
+    const addresses = [await shows({}), await shows({}), await shows({})];
+    const stages = ['tcp', 'http', 'answer'] as const;
+    let attempts = 0;
+    const attempt = (): Promise<void> =>
+      Promise.reject(new EnrolmentError('failed', { stage: stages[attempts++] ?? 'answer' }));
+    await assert.rejects(tryUntilSent(addresses, attempt), { stage: 'http' });
+    assert.equal(attempts, 2);
+  });
+
+  it('is dialled again if its load balancer picks a frozen root proxy', async () => {
+    const healthy = await shows({});
+    let connections = 0;
+    const balancer = createTcpServer((socket) => {
+      socket.on('error', () => undefined);
+      if (connections++ === 0) return void socket.resume();
+      pipeline(socket, connect(healthy), socket, () => undefined);
+    });
+    await once(balancer.listen(0, '127.0.0.1'), 'listening');
+    closers.push(() => balancer.close());
+    const address = { host: '127.0.0.1', port: (balancer.address() as AddressInfo).port };
+    assert.equal(await fetchUnverifiedRoot([address], DOMAIN), trust);
   });
 
   for (const [who, wish, text] of REFUSED) {

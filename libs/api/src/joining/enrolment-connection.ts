@@ -8,6 +8,7 @@ import { describeIdentity, computeRootPin, readVerifiedCertificate } from '@xyle
 
 /** Combined timeout for DNS, TCP and TLS. */
 const TIMEOUT_MS = 10_000;
+const ATTEMPTS = 3;
 
 /** Error text for a pin mismatch, by the source of the pin. */
 const PIN_MISMATCH = {
@@ -97,7 +98,10 @@ async function connect(
     ...options,
   } as const;
   const { via: proxy, transport = clientTransport(), timeoutMs = TIMEOUT_MS } = target;
-  const route = { address: formatHostPort(target), proxy, transport, timeoutMs };
+  // A load balancer may route a further attempt around a frozen root proxy. An address with a shorter timeout has
+  // alternatives, which are tried instead.
+  const address = Array<string>(target.timeoutMs === undefined ? ATTEMPTS : 1).fill(formatHostPort(target));
+  const route = { address, proxy, transport, timeoutMs };
   try {
     return await openTls(route, (socket) => startTls({ ...tls, socket }), verify);
   } catch (error) {

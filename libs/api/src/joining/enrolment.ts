@@ -1,4 +1,4 @@
-import { formatHostPort } from '@xylem/net';
+import { formatHostPort, SilentEndpoints } from '@xylem/net';
 import type { HttpProxy } from '@xylem/net';
 import type * as z from 'zod';
 import {
@@ -33,6 +33,7 @@ export const RENEW_PATH = '/v1/renew';
 
 /** Time for which an address may be silent before the other addresses are tried. */
 const SILENT_MS = 1_000;
+const silentAddresses = new SilentEndpoints<EnrolmentAddress>(formatHostPort);
 
 /** The identity requested in a join. An agent's leaf cluster defaults to that of the token. */
 export type JoinIdentity =
@@ -133,16 +134,21 @@ export function assertSameIdentity(
 /** Returns the HTTP proxy to use for an address (host:port), if any. */
 export type HttpProxyResolver = (address: string) => HttpProxy | undefined;
 
-/** Sends `text`, signed by the identity, to the addresses where it enrolled. Rejects with an EnrolmentError. */
+/**
+ * Sends `text`, signed by the identity, to an address where it enrolled. Rejects with an EnrolmentError.
+ *
+ * @param tryAddresses `tryUntilSent` if the request is not safe to repeat.
+ */
 export function sendSignedRequest<Answer>(
   { facts: { domain, enrol }, material }: StoredIdentity,
   path: string,
   text: string,
   answer: z.ZodType<Answer>,
   proxyFor: HttpProxyResolver,
+  tryAddresses = tryEachAddress,
 ): Promise<Answer> {
   const addresses = enrol.map((address) => ({ ...address, via: proxyFor(formatHostPort(address)) }));
-  return tryEachAddress(addresses, async (address) => {
+  return tryAddresses(addresses, async (address) => {
     const socket = await connectVerified(address, domain, material.ca);
     return sendEnrolmentRequest(socket, path, `enrol.${domain}`, signRequest(path, material, text), answer);
   });
@@ -150,24 +156,44 @@ export function sendSignedRequest<Answer>(
 
 /**
  * Tries each address in order until one succeeds or fails permanently. An address whose handshake is slow, such as that
- * of a frozen root proxy, gets its full timeout only after the others have failed.
+ * of a frozen root proxy, gets its full timeout only after the others have failed, and later calls try it last.
+ *
+ * @param mayContinue Whether the next address may be tried after an error that is not permanent.
  */
 export async function tryEachAddress<T>(
   addresses: readonly EnrolmentAddress[],
   attempt: (address: EnrolmentAddress) => Promise<T>,
+  mayContinue: (error: EnrolmentError) => boolean = () => true,
 ): Promise<T> {
   let failure: unknown = new EnrolmentError('no enrolment address is configured', { stage: 'resolve' });
-  const queue = addresses.map((address, index) => ({ address, isPatient: index === addresses.length - 1 }));
+  const queue = silentAddresses
+    .order(addresses)
+    .map((address, index) => ({ address, isPatient: index === addresses.length - 1 }));
   for (const { address, isPatient } of queue) {
     try {
-      return await attempt(isPatient ? address : { ...address, timeoutMs: SILENT_MS });
+      const result = await attempt(isPatient ? address : { ...address, timeoutMs: SILENT_MS });
+      silentAddresses.markResponsive(address);
+      return result;
     } catch (error) {
       if (!(error instanceof EnrolmentError) || error.final) throw error;
+      if (error.stage === 'deadline' || error.stage === 'http') silentAddresses.markSilent(address);
+      if (!mayContinue(error)) throw error;
       if (!isPatient && error.stage === 'deadline') queue.push({ address, isPatient: true });
       failure = error;
     }
   }
   throw failure;
+}
+
+/**
+ * Like `tryEachAddress`, for a request that is not safe to repeat, such as one with a single-use code. If the request
+ * was sent and no response arrived, a registry may have executed it, so no other address is tried.
+ */
+export function tryUntilSent<T>(
+  addresses: readonly EnrolmentAddress[],
+  attempt: (address: EnrolmentAddress) => Promise<T>,
+): Promise<T> {
+  return tryEachAddress(addresses, attempt, ({ stage }) => stage !== 'http');
 }
 
 /** Requests a renewal over an existing connection. Returns undefined on a retryable failure. */

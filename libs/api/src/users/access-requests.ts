@@ -1,7 +1,7 @@
 /** The messages of the access request API, and its client for the CLI. */
 import * as z from 'zod';
 import { readIdentityDirectory } from '@xylem/pki';
-import { sendSignedRequest } from '../joining/enrolment.ts';
+import { sendSignedRequest, tryEachAddress, tryUntilSent } from '../joining/enrolment.ts';
 import type { HttpProxyResolver } from '../joining/enrolment.ts';
 
 /** HTTP path for requesting temporary access and deciding on requests. */
@@ -85,5 +85,13 @@ export async function sendAccessCommand(
   proxyFor: HttpProxyResolver = () => undefined,
 ): Promise<AccessRequestList> {
   const identity = readIdentityDirectory(directory);
-  return sendSignedRequest(identity, ACCESS_REQUESTS_PATH, JSON.stringify(command), responseSchema, proxyFor);
+  const tryAddresses = command.action === 'list' || command.action === 'show' ? tryEachAddress : tryUntilSent;
+  return sendSignedRequest(
+    identity,
+    ACCESS_REQUESTS_PATH,
+    JSON.stringify(command),
+    responseSchema,
+    proxyFor,
+    tryAddresses,
+  );
 }

@@ -5,7 +5,7 @@ import * as z from 'zod';
 import { readIdentityDirectory, KeyFileError, signRequest } from '@xylem/pki';
 import { connectVerified } from '../joining/enrolment-connection.ts';
 import { sendEnrolmentRequest } from '../joining/enrolment-exchange.ts';
-import { tryEachAddress } from '../joining/enrolment.ts';
+import { tryUntilSent } from '../joining/enrolment.ts';
 import type { HttpProxyResolver } from '../joining/enrolment.ts';
 import { ACCESS_TOKEN_FILE } from './login.ts';
 import { MFA_PATH, mfaAnswerSchema, mfaChallengeSchema, recoveryCodesSchema, storeMfaProof } from './mfa.ts';
@@ -93,7 +93,7 @@ async function send<Answer>(
 ): Promise<Answer> {
   const { facts, material } = readIdentityDirectory(directory);
   const addresses = facts.enrol.map((address) => ({ ...address, via: proxyFor(formatHostPort(address)) }));
-  return tryEachAddress(addresses, async (address) => {
+  return tryUntilSent(addresses, async (address) => {
     const socket = await connectVerified(address, facts.domain, material.ca);
     return sendEnrolmentRequest(socket, path, `enrol.${facts.domain}`, body, shape);
   });

@@ -24,6 +24,7 @@ import {
   sendSignedRequest,
   verifyIssuedCertificate,
   tryEachAddress,
+  tryUntilSent,
   storeIssuedCertificate,
 } from '../joining/enrolment.ts';
 import type { HttpProxyResolver } from '../joining/enrolment.ts';
@@ -179,7 +180,7 @@ async function presentFirstFactor(options: LoginOptions, request: string): Promi
   }
   if (proof.kind === 'exchange') {
     const send: LoginExchange['send'] = (path, body, shape) =>
-      tryEachAddress(addresses, async (address) => {
+      tryUntilSent(addresses, async (address) => {
         const socket = await connectVerified(address, domain, trust);
         return sendEnrolmentRequest(socket, path, `enrol.${domain}`, body, shape, SIGN_ON_TIMEOUT_MS);
       });

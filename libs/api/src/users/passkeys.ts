@@ -1,6 +1,6 @@
 import * as z from 'zod';
 import { readIdentityDirectory } from '@xylem/pki';
-import { sendSignedRequest } from '../joining/enrolment.ts';
+import { sendSignedRequest, tryUntilSent } from '../joining/enrolment.ts';
 import type { HttpProxyResolver } from '../joining/enrolment.ts';
 
 /** Activates a passkey that was registered in the web UI. Root proxies cannot relay this request. */
@@ -17,5 +17,12 @@ export async function approvePasskey(
   code: string,
   proxyFor: HttpProxyResolver = () => undefined,
 ): Promise<z.output<typeof responseSchema>> {
-  return sendSignedRequest(readIdentityDirectory(directory), APPROVE_PASSKEY_PATH, code, responseSchema, proxyFor);
+  return sendSignedRequest(
+    readIdentityDirectory(directory),
+    APPROVE_PASSKEY_PATH,
+    code,
+    responseSchema,
+    proxyFor,
+    tryUntilSent,
+  );
 }

@@ -1,5 +1,5 @@
 import * as z from 'zod';
-import { sendSignedRequest } from '../joining/enrolment.ts';
+import { sendSignedRequest, tryUntilSent } from '../joining/enrolment.ts';
 import type { HttpProxyResolver } from '../joining/enrolment.ts';
 import { readIdentityDirectory } from '@xylem/pki';
 
@@ -46,5 +46,6 @@ export async function sendPublishRequest(
     JSON.stringify(request),
     responseSchema,
     proxyFor,
+    tryUntilSent,
   );
 }
