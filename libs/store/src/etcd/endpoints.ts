@@ -107,6 +107,15 @@ export class EndpointRing {
     return endpoint;
   }
 
+  /** Returns the indexes of all endpoints, starting with the current one. */
+  indexes(): readonly number[] {
+    return this.#endpoints.map((_, offset) => (this.#index + offset) % this.#endpoints.length);
+  }
+
+  select(index: number): void {
+    this.#index = index;
+  }
+
   /** Records a failure at an endpoint. Only a failure at the current endpoint advances the ring. */
   failed(index: number): void {
     if (index === this.#index) this.#index = (this.#index + 1) % this.#endpoints.length;

@@ -3,6 +3,7 @@ import { createServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { startEtcd, startEtcdCluster } from '@xylem/testkit';
 import { parseEndpoints } from './endpoints.ts';
 import { classifyEtcdError } from './outcome.ts';
@@ -84,6 +85,23 @@ test('fails over to the next member when one is killed or frozen', { timeout: 60
   first?.resume();
   await second?.kill();
   t.diagnostic(`answered ${Math.round(await answered(8_000))} ms after a member was killed`);
+});
+
+test('the first write after a member froze succeeds at another member', { timeout: 60_000 }, async (t) => {
+  const cluster = await startEtcdCluster(3);
+  t.after(() => cluster.dispose());
+  const write = { type: 'txn', compares: [], success: [put(A, 'x')], failure: [] } as const;
+  const connected = recorder(t, cluster.endpoints).store;
+  expectDone(await connected.run(write, 5_000));
+  cluster.members[0]?.stop();
+  // The frozen member may have been the leader, so wait for the election.
+  const others = recorder(t, cluster.endpoints.slice(1)).store;
+  while ((await others.run(write, 1_000)).status !== 'done');
+  // The member counts as responsive for 100 ms after its last response.
+  await sleep(100);
+  expectDone(await connected.run(write, 5_000));
+  expectDone(await recorder(t, cluster.endpoints).store.run(write, 5_000));
+  cluster.members[0]?.resume();
 });
 
 test('an invalid endpoint is named in the error', () => {

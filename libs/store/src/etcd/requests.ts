@@ -1,4 +1,5 @@
 import { errorMessage } from '@xylem/base';
+import { raceConnections, withDeadline } from '@xylem/net';
 import type { Etcd3, IOptions } from 'etcd3';
 import type { StoreOperation, StoreOutcome, StoreResult, StoreHeader } from '../types.ts';
 import { clientOptions, EndpointRing, isSecure } from './endpoints.ts';
@@ -8,6 +9,13 @@ import { toStoreHeader, toKeyValue, toTxnRequest, toTxnResult } from './translat
 
 const FIRST_PAGE_KEYS = 100;
 const PAGE_BYTES = 1024 * 1024;
+/** A member that responded this recently needs no probe. */
+const FRESH_MS = 100;
+/** Delay before the next member is probed in parallel. */
+const SILENT_MS = 250;
+const PROBE_TIMEOUT_MS = 2_000;
+/** A read that a member answers by itself, without its leader. */
+const PROBE = { key: Buffer.from('/xylem/'), serializable: true, count_only: true } as const;
 
 /**
  * Makes unary calls through the etcd3 package, each with a deadline. etcd3's fault handling is disabled, because it
@@ -25,6 +33,8 @@ export class StoreRequests {
    */
   #pageKeys = FIRST_PAGE_KEYS;
   #closed = false;
+  #heardAt = -Infinity;
+  #probing: Promise<void> | undefined;
 
   constructor(endpoints: readonly EtcdEndpoint[], tls: EtcdTls | undefined) {
     this.endpointCount = endpoints.length;
@@ -32,8 +42,9 @@ export class StoreRequests {
     this.#clients = connect(endpoints, tls);
   }
 
-  /** Runs an operation on the current endpoint. Never rejects. */
+  /** Runs an operation on one endpoint. Never rejects. */
   async run(operation: StoreOperation, timeoutMs: number): Promise<StoreOutcome> {
+    const leftMs = await this.#selectResponsive(timeoutMs);
     const { index, current } = this.#ring;
     const client = (await this.#clients)[index];
     if (client === undefined || this.#closed)
@@ -43,7 +54,8 @@ export class StoreRequests {
         operation.type === 'range' && operation.limit > this.#pageKeys
           ? { ...operation, limit: this.#pageKeys }
           : operation;
-      const done = await execute(client, request, { deadline: Date.now() + timeoutMs });
+      const done = await execute(client, request, { deadline: Date.now() + leftMs });
+      this.#heardAt = performance.now();
       if (done.result.type === 'range') this.#pageKeys = nextPageKeys(done.result);
       return { status: 'done', ...done };
     } catch (error) {
@@ -64,6 +76,7 @@ export class StoreRequests {
     send: (client: Etcd3, call: { readonly deadline: number }) => Promise<T>,
     timeoutMs: number,
   ): Promise<T> {
+    await this.#selectResponsive(timeoutMs);
     for (let attempt = 1; ; attempt += 1) {
       const { index, current } = this.#ring;
       const client = (await this.#clients)[index];
@@ -77,6 +90,30 @@ export class StoreRequests {
         if (!wasNotSent || attempt >= this.endpointCount) throw new Error(failure.detail, { cause: error });
       }
     }
+  }
+
+  /**
+   * Moves to a member that responds, because a write that was sent to a frozen one cannot be repeated elsewhere. Uses at
+   * most half of the timeout, and returns the rest.
+   */
+  async #selectResponsive(timeoutMs: number): Promise<number> {
+    if (this.endpointCount === 1 || performance.now() - this.#heardAt < FRESH_MS) return timeoutMs;
+    const clients = await this.#clients;
+    if (this.#closed) return timeoutMs;
+    const startedAt = performance.now();
+    this.#probing ??= this.#probe(clients).finally(() => (this.#probing = undefined));
+    await withDeadline(this.#probing, timeoutMs / 2);
+    return Math.max(timeoutMs / 2, timeoutMs - (performance.now() - startedAt));
+  }
+
+  async #probe(clients: readonly Etcd3[]): Promise<void> {
+    const ask = async (index: number): Promise<{ index: number; destroy: () => void }> => {
+      if (!this.#closed) await clients[index]?.kv.range(PROBE, { deadline: Date.now() + PROBE_TIMEOUT_MS });
+      return { index, destroy: () => undefined };
+    };
+    // If no member responds, the operation itself reports why.
+    const first = await raceConnections(this.#ring.indexes(), SILENT_MS, ask).catch(() => undefined);
+    if (first !== undefined) this.#ring.select(first.index);
   }
 
   close(): void {
