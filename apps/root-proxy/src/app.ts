@@ -397,7 +397,7 @@ function buildCore(context: BuildContext) {
   const { domain } = config;
   const { liveness = LIVENESS, maxTunnels = MAX_TUNNELS, attachTimeoutMs = ATTACH_TIMEOUT_MS } = tuning;
   const runner = makeRunner(context);
-  const link = new RegistryChannel(runner);
+  const link = new RegistryChannel(runner, config.registries);
   const renew: RpcServiceDeps['renew'] = (request) => link.unary(RenewalService.renew, request);
   tls.renewThrough((body) => renew({ body, address: '' }));
   const security = new ProxyAuthState({ config, link, tls, audit, log: telemetry.log });

@@ -61,7 +61,7 @@ export class RegistryUpdateHandler implements SessionHost {
 
   openSession(number: number, registry: string, hello: RegistryHello): ProxySession {
     const { domain, tls, link, recorder } = this.#deps;
-    link.session = new RegistrySession({ address: registry, domain, tls, recorder });
+    link.session = new RegistrySession({ addresses: link.nextAddresses(registry), domain, tls, recorder });
     void this.#read(link.session, number, hello);
     return link.session;
   }

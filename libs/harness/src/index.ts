@@ -2,6 +2,7 @@
  * Runs Xylem deployments as real local processes for the demo, the benchmarks and the end-to-end tests. It also
  * provides the clients that send traffic through a deployment and the helpers that inspect its logs and status.
  */
+export { AdminClient } from './admin-client.ts';
 export { ConnectRefusedError, formatConnectRequest, openConnect } from './clients/connect.ts';
 export { ConnectionCrowd } from './clients/crowd.ts';
 export type { CrowdMember } from './clients/crowd.ts';

@@ -52,6 +52,11 @@ export interface RigAgentOptions {
   readonly config?: object;
 }
 
+interface RegistryAddresses {
+  readonly listen: string;
+  readonly enrol: string;
+}
+
 interface PreparedRegistry {
   readonly component: ComponentFiles;
   readonly ops: string;
@@ -83,6 +88,7 @@ export class Rig {
   readonly #proxies = new Map<string, { readonly component: ComponentFiles; readonly addresses: ProxyAddresses }>();
   readonly #registryAddress: string;
   #registry: PreparedRegistry | undefined;
+  readonly #replicas: RegistryAddresses[] = [];
 
   private constructor(directory: string, files: CredentialFiles, user: User, registry: string, options: RigOptions) {
     this.#directory = directory;
@@ -116,7 +122,7 @@ export class Rig {
   /** Starts the registry, or starts it again with the same addresses and data. */
   async startRegistry(): Promise<Service> {
     const isNew = this.#registry === undefined;
-    this.#registry ??= await this.#prepareRegistry();
+    this.#registry ??= await this.#prepareRegistry('r1', REGISTRY_DIRECTORY, this.#firstRegistry());
     const { component, ops } = this.#registry;
     const service = this.#start('registry', 'registry', component);
     await waitReady(service, ops);
@@ -125,6 +131,20 @@ export class Rig {
     const adminClient = new AdminClient(join(component.path, 'admin'), this.#registryAddress);
     await adminClient.addUser(USER, new Secret(randomUUID()), undefined).finally(() => adminClient.close());
     return service;
+  }
+
+  /** Starts a further registry on the same etcd cluster. Only root proxies that are first started later use it. */
+  async startReplica(id: string): Promise<Service> {
+    const addresses = { listen: await this.freeAddress(), enrol: await this.freeAddress() };
+    const { component, ops } = await this.#prepareRegistry(id, id, addresses);
+    const service = this.#start(id, 'registry', component);
+    await waitReady(service, ops);
+    this.#replicas.push(addresses);
+    return service;
+  }
+
+  #firstRegistry(): RegistryAddresses {
+    return { listen: this.#registryAddress, enrol: this.#files.enrol };
   }
 
   /**
@@ -256,14 +276,18 @@ export class Rig {
     rmSync(this.#directory, { recursive: true, force: true });
   }
 
-  async #prepareRegistry(): Promise<PreparedRegistry> {
-    const component = this.#files.component(REGISTRY_DIRECTORY);
+  async #prepareRegistry(
+    id: string,
+    directory: string,
+    { listen, enrol }: RegistryAddresses,
+  ): Promise<PreparedRegistry> {
+    const component = this.#files.component(directory);
     const ops = await this.#ports.address(0);
     const { etcd, leaseTtlMs, heartbeatIntervalMs } = this.#options;
     this.#write(component, {
-      id: 'r1',
-      listen: this.#registryAddress,
-      enrol: { listen: this.#files.enrol },
+      id,
+      listen,
+      enrol: { listen: enrol },
       dataDir: component.path,
       store:
         etcd === undefined
@@ -285,10 +309,11 @@ export class Rig {
     const [publicAddress = '', peer = '', ops = ''] = await Promise.all(
       [0, 0, 0].map((port) => this.#ports.address(port)),
     );
+    const registries = [this.#firstRegistry(), ...this.#replicas];
     this.#write(component, {
-      identity: { dir: component.path },
+      identity: { dir: component.path, ...(registries.length > 1 && { enrol: registries.map(({ enrol }) => enrol) }) },
       id,
-      registries: [this.#registryAddress],
+      registries: registries.map(({ listen }) => listen),
       listen: publicAddress,
       balancers: [`${BALANCER_SOURCE_IP}/32`],
       peer: { listen: peer, ...(advertise === undefined ? {} : { advertise }) },

@@ -167,8 +167,8 @@ export class SpareLanePool {
   /** Opens a lane and starts serving it. Returns the ID of the root proxy that it reached, or undefined on failure. */
   async #openOne(named: string | undefined, timeoutMs: number): Promise<string | undefined> {
     const { root, proxy: httpProxy, transport, domain, tls, refusal } = this.#options;
-    // List the address twice: if the load balancer picks an unresponsive root proxy, the second attempt may avoid it.
-    const address = [root, root];
+    // Repeat the address: if the load balancer picks an unresponsive root proxy, a later attempt may avoid it.
+    const address = [root, root, root, root];
     const serverName = named === undefined ? domain : `${named}.${domain}`;
     const resolve = systemResolver;
     const options = { address, proxy: httpProxy, tls, serverName, resolve, timeoutMs: Math.ceil(timeoutMs) };

@@ -1,35 +1,49 @@
+import { setMaxListeners } from 'node:events';
 import { connect, isIP } from 'node:net';
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { Connection, SocketEndpoint } from '@xylem/connection';
-import { parseHostPort } from '@xylem/net';
+import {
+  MAX_CLIENT_HELLO_BYTES,
+  parseHostPort,
+  peek,
+  raceConnections,
+  readHostPort,
+  SilentEndpoints,
+} from '@xylem/net';
 import { PreAuthLimiter } from '@xylem/base';
 import type { ProxyRecorder } from '../telemetry/recorder.ts';
 import { clientNetworkKey } from '../net/listen.ts';
 import type { EnrolmentRelayResult } from '../telemetry/events.ts';
 
-/** Connect timeout per address. Clients wait 5 s for the handshake, which leaves time to try a second registry. */
-const CONNECT_TIMEOUT_MS = 2_000;
+/** Delay before the next registry is tried in parallel. A client with several addresses waits only 1 s for each. */
+const SILENT_MS = 500;
+/** Limits on waiting for a registry's first bytes. Clients wait 10 s for the handshake. */
+const RESPONSE_LIMITS = { deadlineMs: 10_000, maxBytes: MAX_CLIENT_HELLO_BYTES } as const;
 /** Maximum concurrent enrolments. Each takes about a second. */
 const MAX_OPEN = 256;
 
 const UNREACHABLE: EnrolmentRelayResult = { kind: 'reset', detail: 'no registry can be reached', lostSide: 'node' };
+const ABANDONED: EnrolmentRelayResult = { kind: 'reset', detail: 'the client disconnected', lostSide: 'user' };
 
 /**
  * Relays enrolment connections to a registry, prefixed with a PROXY header. TLS runs end to end between the client and
  * the registry, so the root proxy never sees a join token. The connections are unauthenticated, and the registry
  * limits their duration and size.
+ *
+ * Only the ClientHello goes to more than one registry. A request follows the handshake, so it reaches just one.
  */
 export class EnrolmentRelay {
   readonly #recorder: Pick<ProxyRecorder, 'enrolmentRelayed'>;
   readonly #open = new Set<Duplex>();
   readonly #limiter = new PreAuthLimiter(MAX_OPEN);
+  readonly #silent = new SilentEndpoints<string>(String);
 
   constructor(recorder: Pick<ProxyRecorder, 'enrolmentRelayed'>) {
     this.#recorder = recorder;
   }
 
-  /** Takes ownership of an unread socket and resolves when the relay ends. Never rejects. */
+  /** Takes ownership of a socket whose buffer holds the ClientHello. Resolves when the relay ends, and never rejects. */
   async relay(socket: Duplex, addresses: readonly string[], source: string): Promise<void> {
     const leave = this.#limiter.acquire(clientNetworkKey(source), () => socket.destroy());
     this.#open.add(socket);
@@ -37,15 +51,36 @@ export class EnrolmentRelay {
       leave();
       this.#open.delete(socket);
     });
-    for (const address of addresses) {
-      const registry = await reach(address);
-      if (registry === undefined) continue;
-      registry.write(sourceLine(source));
-      const carried = new Connection(new SocketEndpoint(socket), new SocketEndpoint(registry));
-      return this.#recorder.enrolmentRelayed(source, address, await carried.closed);
+    const registry = await this.#reach(socket, addresses, source);
+    if (registry === undefined) {
+      this.#recorder.enrolmentRelayed(source, '', socket.destroyed ? ABANDONED : UNREACHABLE);
+      return void socket.destroy();
     }
-    socket.destroy();
-    this.#recorder.enrolmentRelayed(source, '', UNREACHABLE);
+    const carried = new Connection(new SocketEndpoint(socket), new SocketEndpoint(registry.socket));
+    this.#recorder.enrolmentRelayed(source, registry.address, await carried.closed);
+  }
+
+  /** Returns the connection to the first registry that responds to the client's hello, if any does. */
+  async #reach(
+    client: Duplex,
+    addresses: readonly string[],
+    source: string,
+  ): Promise<{ readonly address: string; readonly socket: Socket } | undefined> {
+    if (addresses.length === 0 || client.destroyed) return undefined;
+    const hello: unknown = client.read();
+    const greeting = Buffer.concat([Buffer.from(sourceLine(source)), ...(Buffer.isBuffer(hello) ? [hello] : [])]);
+    const done = new AbortController();
+    setMaxListeners(addresses.length, done.signal);
+    const cancel = (): void => done.abort();
+    client.once('close', cancel);
+    const open = async (address: string): Promise<{ address: string; socket: Socket; destroy: () => void }> => {
+      const socket = await greet(address, greeting, done.signal);
+      return { address, socket, destroy: () => void socket.destroy() };
+    };
+    const registry = await raceConnections(addresses, SILENT_MS, open, undefined, this.#silent).catch(() => undefined);
+    client.off('close', cancel);
+    cancel();
+    return registry;
   }
 
   abortAll(): void {
@@ -60,20 +95,19 @@ function sourceLine(source: string): string {
   return version === 0 ? '' : `PROXY TCP${version} ${host} ${host} ${port} ${port}\r\n`;
 }
 
-/** Connects to the address. Resolves to undefined on failure. */
-function reach(address: string): Promise<Socket | undefined> {
-  const target = parseHostPort(address);
-  if (target === undefined) return Promise.resolve(undefined);
-  return new Promise((resolve) => {
-    const socket = connect({ ...target, noDelay: true, allowHalfOpen: true, timeout: CONNECT_TIMEOUT_MS });
-    const fail = (): void => {
-      socket.destroy();
-      resolve(undefined);
-    };
-    socket.once('error', fail).once('timeout', fail);
-    socket.once('connect', () => {
-      socket.off('error', fail).off('timeout', fail).setTimeout(0);
-      resolve(socket);
-    });
-  });
+/**
+ * Connects to the address and sends the greeting. Resolves when the registry responds, and leaves the response unread.
+ * The kernel accepts connections for a frozen process, so an open connection proves nothing.
+ */
+async function greet(address: string, greeting: Buffer, cancel: AbortSignal): Promise<Socket> {
+  cancel.throwIfAborted();
+  const socket = connect({ ...readHostPort(address), noDelay: true, allowHalfOpen: true });
+  const destroy = (): void => void socket.destroy();
+  socket.on('error', destroy).write(greeting);
+  cancel.addEventListener('abort', destroy);
+  const first = await peek(socket, RESPONSE_LIMITS, () => ({ kind: 'seen', value: undefined }));
+  cancel.removeEventListener('abort', destroy);
+  if (first.kind === 'seen') return socket;
+  destroy();
+  throw new Error(`${address} did not respond`);
 }

@@ -60,6 +60,9 @@ export class Peer {
   #retry: NodeJS.Timeout | undefined;
   /** Set from a request on a lane until the stall check that follows it has finished. */
   #stallCheck: NodeJS.Timeout | undefined;
+  /** Callbacks of the dials that wait for a message which the peer relays. */
+  readonly #waiting = new Set<() => void>();
+  #isSilent = false;
   #failures = 0;
   #closed = false;
 
@@ -67,6 +70,18 @@ export class Peer {
     this.at = at;
     this.#deps = deps;
     this.#connect();
+  }
+
+  /** Whether the peer left its latest health check or handshake unanswered. Dials then prefer other routes. */
+  get isSilent(): boolean {
+    return this.#isSilent;
+  }
+
+  /** Calls `onSilent` if the peer turns out not to respond. Returns a function that ends the watch. */
+  watch(onSilent: () => void): () => void {
+    this.#waiting.add(onSilent);
+    this.#watchRequests();
+    return () => void this.#waiting.delete(onSilent);
   }
 
   /** Resolves to an idle lane, or to undefined if the peer cannot be reached in time. */
@@ -79,6 +94,7 @@ export class Peer {
     const options = { ...this.#to(), timeoutMs };
     // The dial that requested the lane reports the failure.
     const opened = await openLane(options).catch(() => undefined);
+    if (opened === undefined && timeoutMs >= STALL.afterMs) this.#isSilent = true;
     if (opened === undefined) return undefined;
     const { lane, peer } = opened;
     if (this.#deps.revoked.isRevoked(peer)) {
@@ -185,6 +201,7 @@ export class Peer {
       return this.#failed('its certificate was revoked');
     }
     this.#failures = 0;
+    this.#isSilent = false;
     this.#channel = channel;
     this.#deps.recorder.peerConnected(this.at.proxy);
     this.#checkLater(channel, 0);
@@ -204,6 +221,7 @@ export class Peer {
   async #probe(channel: GrpcChannel, failuresBefore: number): Promise<void> {
     const alive = await responds(channel, CHECK.deadlineMs);
     if (this.#channel !== channel) return;
+    this.#isSilent = !alive;
     const failures = alive ? 0 : failuresBefore + 1;
     if (failures >= CHECK.failures) this.cut('it stopped responding');
     else this.#checkLater(channel, failures);
@@ -215,9 +233,11 @@ export class Peer {
 
   /** Fails the unanswered dials and the idle lanes of a peer that does not respond. No payload is on those lanes. */
   async #checkStall(): Promise<void> {
-    const isWaiting = (): boolean => [...this.#lanes].some(({ use }) => use === 'requesting');
+    const isWaiting = (): boolean => this.#waiting.size > 0 || [...this.#lanes].some(({ use }) => use === 'requesting');
     const channel = this.#channel;
     if (channel !== undefined && isWaiting() && !(await responds(channel, STALL.deadlineMs))) {
+      this.#isSilent = true;
+      for (const onSilent of [...this.#waiting]) onSilent();
       const unused = [...this.#lanes].filter(({ use }) => use === 'requesting' || use === 'idle');
       for (const lane of unused) lane.fail('tunnel-lost', `root proxy ${this.at.proxy} does not respond`);
     }

@@ -2,11 +2,18 @@ import { status as Status } from '@grpc/grpc-js';
 import type { MethodDefinition } from '@grpc/grpc-js';
 import type { ProxyRunner, RegistryLinkStatus, RegistryRefusal, RegistryView } from '@xylem/control';
 import { StatusError } from '@xylem/grpc';
+import { withDeadline } from '@xylem/net';
 import { now } from '../clock.ts';
 import type { RegistrySession } from './session.ts';
 
 /** Default deadline of a call. Registries respond within 5 s. */
 const ANSWER_MS = 6_000;
+/** How long a registry may leave a health check unanswered before the session moves to another one. */
+const SILENT_MS = 1_000;
+/** Minimum interval between such moves, so that sessions do not circle among registries that are all overloaded. */
+const MOVE_INTERVAL_MS = 30_000;
+/** For this long after a session is lost, calls wait for the next one. */
+const FAILOVER_MS = 3_000;
 
 /** Why there is no registry session. */
 export type SilenceReason = RegistryRefusal | 'unreachable';
@@ -25,9 +32,26 @@ export class RegistryChannel {
   /** Set while there is no session. */
   #silent: Silence | undefined = { since: now(), why: '', reason: 'unreachable' };
   #lastMessageAt = now();
+  readonly #registries: readonly string[];
+  #nextSession = Promise.withResolvers<void>();
+  #movedAt = -Infinity;
+  #isFirstAttempt = true;
 
-  constructor(runner: ProxyRunner) {
+  /** @param registries The host:port of each registry. */
+  constructor(runner: ProxyRunner, registries: readonly string[]) {
     this.#runner = runner;
+    this.#registries = registries;
+  }
+
+  /**
+   * Returns the addresses for the next session. The first attempt falls back to the other registries if `chosen` is
+   * silent. Retries do not, because a registry that refuses sessions quickly would always overtake a slow one.
+   */
+  nextAddresses(chosen: string): readonly string[] {
+    const at = this.#registries.indexOf(chosen);
+    const others = this.#isFirstAttempt ? [...this.#registries.slice(at + 1), ...this.#registries.slice(0, at)] : [];
+    this.#isFirstAttempt = false;
+    return [chosen, ...others];
   }
 
   status(): RegistryLinkStatus {
@@ -47,15 +71,37 @@ export class RegistryChannel {
 
   /**
    * Calls a method on the current registry. Rejects with a StatusError, which is UNAVAILABLE if there is no session.
+   *
+   * A request may carry a single-use code, so it is sent only once. If there are several registries, it is held back
+   * until one is known to respond.
    */
   async unary<Request, Response>(
     method: MethodDefinition<Request, Response>,
     request: Request,
     deadlineMs = ANSWER_MS,
   ): Promise<Response> {
-    if (this.session?.isOpen === true && this.status().state === 'connected')
-      return this.session.unary(method, request, deadlineMs);
+    const startedAt = now();
+    if (this.#registries.length > 1) await withDeadline(this.#failOverIfSilent(), deadlineMs);
+    const session = this.#connected();
+    const leftMs = Math.round(deadlineMs - (now() - startedAt));
+    if (session !== undefined && leftMs > 0) return session.unary(method, request, leftMs);
     throw new StatusError(Status.UNAVAILABLE, 'there is no session with a registry');
+  }
+
+  #connected(): RegistrySession | undefined {
+    return this.session?.isOpen === true && this.status().state === 'connected' ? this.session : undefined;
+  }
+
+  /** Resolves when the current registry has responded, or when a failover has ended or is overdue. */
+  async #failOverIfSilent(): Promise<void> {
+    const session = this.#connected();
+    if (session !== undefined && now() - this.#movedAt > MOVE_INTERVAL_MS) {
+      if (await session.responds(SILENT_MS)) return;
+      if (session.isOpen) this.#movedAt = now();
+      session.abort(`no response to a health check within ${SILENT_MS} ms`);
+    }
+    const waitMs = FAILOVER_MS - this.silence().silentMs;
+    if (this.#connected() === undefined && waitMs > 0) await withDeadline(this.#nextSession.promise, waitMs);
   }
 
   /** Time since the last message from a registry, which bounds how stale the membership view can be. */
@@ -69,6 +115,9 @@ export class RegistryChannel {
 
   markReachable(): void {
     this.#silent = undefined;
+    this.#isFirstAttempt = true;
+    this.#nextSession.resolve();
+    this.#nextSession = Promise.withResolvers();
   }
 
   markUnreachable(why: string, reason: SilenceReason = 'unreachable'): void {

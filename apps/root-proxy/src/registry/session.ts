@@ -1,12 +1,16 @@
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import type { MethodDefinition } from '@grpc/grpc-js';
 import type { RegistryHello, ProxySession, SessionRequest } from '@xylem/control';
 import { errorMessage } from '@xylem/base';
 import { GrpcChannel } from '@xylem/grpc';
 import type { MessageStream } from '@xylem/grpc';
+import { withDeadline } from '@xylem/net';
 import type { TlsSource } from '@xylem/pki';
+import { health } from '@xylem/wire';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry as wire } from '@xylem/wire/registry';
 import { CAPABILITIES } from '@xylem/policy';
+import { now } from '../clock.ts';
 import type { ProxyRecorder } from '../telemetry/recorder.ts';
 
 /** Maximum message size, which must fit the full view of a large deployment. */
@@ -19,9 +23,12 @@ const CONNECT_TIMEOUT_MS = 4_000;
 const GATHER_MS = 50;
 /** Time allowed for the final messages to be sent on close. */
 const CLOSE_GRACE_MS = 500;
+/** A registry that sent a message this recently needs no health check. */
+const FRESH_MS = 100;
 
 interface RegistrySessionOptions {
-  readonly address: string;
+  /** Addresses as host:port. The session is with the first registry that responds. */
+  readonly addresses: readonly string[];
   readonly domain: string;
   readonly tls: TlsSource;
   readonly recorder: ProxyRecorder;
@@ -29,20 +36,25 @@ interface RegistrySessionOptions {
 
 /** A session with one registry replica, on a dedicated connection. */
 export class RegistrySession implements ProxySession {
-  /** Registry address as host:port. */
-  readonly registry: string;
+  readonly #addresses: readonly string[];
+  /** The addresses whose handshake succeeded. The first one carries the session. */
+  readonly #reached: string[] = [];
   readonly #channel: GrpcChannel;
   readonly #recorder: ProxyRecorder;
   #stream: MessageStream<wire.SessionRequest, wire.SessionResponse> | undefined;
   readonly #claims: NonNullable<wire.SessionRequest['kind']>[] = [];
   #gathering: NodeJS.Timeout | undefined;
   #over = false;
+  #heardAt = -Infinity;
+  #check: Promise<boolean> | undefined;
+  #abortedWith: string | undefined;
 
-  constructor({ address, domain, tls, recorder }: RegistrySessionOptions) {
-    this.registry = address;
+  constructor({ addresses, domain, tls, recorder }: RegistrySessionOptions) {
+    this.#addresses = addresses;
     this.#recorder = recorder;
     this.#channel = new GrpcChannel({
-      address,
+      address: addresses,
+      onConnected: (address) => void this.#reached.push(address),
       tls,
       serverName: `registry.${domain}`,
       timeoutMs: CONNECT_TIMEOUT_MS,
@@ -50,8 +62,13 @@ export class RegistrySession implements ProxySession {
     });
   }
 
+  /** Registry address as host:port. */
+  get registry(): string {
+    return this.#reached[0] ?? this.#addresses[0] ?? '';
+  }
+
   get isOpen(): boolean {
-    return !this.#over;
+    return !this.#over && this.#abortedWith === undefined;
   }
 
   /** Sends a message, or drops it if the session is down. The state machine resends it after the session ends. */
@@ -97,6 +114,32 @@ export class RegistrySession implements ProxySession {
     return this.#channel.unary(method, request, deadlineMs);
   }
 
+  /** Resolves to false if the registry sends nothing within the time, even when asked. Callers share one check. */
+  async responds(withinMs: number): Promise<boolean> {
+    if (now() - this.#heardAt < FRESH_MS) return true;
+    this.#check ??= this.#checkHealth(withinMs).finally(() => (this.#check = undefined));
+    return this.#check;
+  }
+
+  async #checkHealth(withinMs: number): Promise<boolean> {
+    const askedAt = now();
+    const heard = (): void => void (this.#heardAt = now());
+    const answered = this.#channel.unary(health.HealthService.check, { service: '' }, 2 * withinMs);
+    await withDeadline(
+      answered.then(heard, () => undefined),
+      withinMs,
+    );
+    // If this process was the one that stalled, the response is waiting to be read.
+    if (this.#heardAt < askedAt) await yieldToEventLoop();
+    return this.#heardAt >= askedAt;
+  }
+
+  /** Ends the session as if its connection had failed. */
+  abort(detail: string): void {
+    this.#abortedWith ??= detail;
+    this.#channel.close();
+  }
+
   /** Closes the session gracefully without reporting a failure. */
   close(): void {
     if (this.#over) return;
@@ -120,6 +163,7 @@ export class RegistrySession implements ProxySession {
     this.#stream = stream;
     stream.send({ kind: { $case: 'hello', value: { ...hello, capabilities: { names: [...CAPABILITIES] } } } });
     for await (const message of stream) {
+      this.#heardAt = now();
       if (!this.#over) received(message);
     }
     const end = await stream.closed;
@@ -130,6 +174,6 @@ export class RegistrySession implements ProxySession {
     if (this.#over) return undefined;
     this.#over = true;
     this.#channel.close();
-    return detail;
+    return this.#abortedWith ?? detail;
   }
 }

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AuditLog } from '@xylem/audit';
-import type { ProxyRunner } from '@xylem/control';
+import type { ClaimingProxy, ProxyRunner } from '@xylem/control';
 import { outcomeFromWire, FairScheduler, READ_BUDGET, ResumeScheduler, START_BUDGET } from '@xylem/connection';
 import type { ConnectionResult, DialOutcome, Lane, ReadThrottleFactory } from '@xylem/connection';
 import { toPrintableAscii, isName, assert } from '@xylem/base';
@@ -353,11 +353,15 @@ export class DialRouter implements ConnectionOwner {
     const tried: RouteAttempts = { peers: new Set(), unlisted: undefined };
     while (!pending.isOver) {
       const tunnels = [...(this.#deps.tunnels.get(leaf) ?? [])];
-      const holders = () => this.#deps.runner.link.view()?.holdersOf(leaf, this.#self) ?? [];
+      const holders = (): readonly ClaimingProxy[] => this.#holdersOf(leaf);
       const route = selectRoute(request, { tunnels, holders, isKnown: this.#knownLeaves.has(leaf) }, tried);
       pending.route = route;
       if (route.kind === 'none') return route;
-      if (route.kind === 'tunnel') return this.#dialThroughTunnel(pending, route.tunnel, route.port);
+      if (route.kind === 'tunnel') {
+        const result = await this.#dialThroughTunnel(pending, route.tunnel, route.port);
+        if (result !== undefined) return result;
+        continue;
+      }
       tried.peers.add(route.proxy);
       const open = { target: { leaf, node, port }, hops: request.hops + 1, user };
       const answer = await this.#sendOpenRequest(pending, route, open);
@@ -367,7 +371,16 @@ export class DialRouter implements ConnectionOwner {
     return CANCELLED;
   }
 
-  async #dialThroughTunnel(pending: PendingDial, tunnel: Tunnel, port: number): Promise<AttemptResult> {
+  /** Returns the peers with a claim. A silent peer counts as not ready, which makes it the last resort. */
+  #holdersOf(leaf: string): readonly ClaimingProxy[] {
+    const { runner, peers } = this.#deps;
+    return (runner.link.view()?.holdersOf(leaf, this.#self) ?? []).map((holder) =>
+      peers.get(holder.proxy)?.isSilent === true ? { ...holder, isReady: false } : holder,
+    );
+  }
+
+  /** Returns undefined if the tunnel became unresponsive before the request was sent, so that another route is tried. */
+  async #dialThroughTunnel(pending: PendingDial, tunnel: Tunnel, port: number): Promise<AttemptResult | undefined> {
     const { leaf, node } = pending.request;
     pending.port = port;
     tunnel.use(1);
@@ -378,7 +391,13 @@ export class DialRouter implements ConnectionOwner {
     const fence = this.#deps.runner.markOf(tunnel.id);
     const claim = { tunnelId: tunnel.ownName, connection: pending.id, ...fence };
     const open = { target: { leaf, node, port }, hops: 0, user: '', claim };
+    const wasResponsive = !tunnel.isUnresponsive;
     const answer = await this.#sendOpenRequest(pending, { kind: 'tunnel', tunnel }, open);
+    if (answer === undefined && !pending.isOver && wasResponsive && tunnel.isUnresponsive) {
+      tunnel.use(-1);
+      pending.route = { kind: 'none' };
+      return undefined;
+    }
     return answer ?? { outcome: 'tunnel-lost', detail: `leaf agent ${tunnel.hello.agent} did not open a lane in time` };
   }
 
@@ -586,9 +605,13 @@ export class DialRouter implements ConnectionOwner {
   }
 
   #acquireLane(route: LaneRoute, withinMs: number): Promise<Lane | undefined> {
+    const { lanePool, peers } = this.#deps;
+    if (route.kind === 'peer') return peers.takeLane(route.proxy, Math.min(withinMs, PEER_CONNECT_MS));
+    const { connection, isUnresponsive } = route.tunnel;
+    // An unresponsive tunnel is the last resort, so the dial waits for it even if its relay is silent.
+    const relay = connection.via === undefined || isUnresponsive ? undefined : peers.get(connection.via);
     // If the agent opens no lane, the dial times out just as if the agent had not responded.
-    if (route.kind === 'tunnel') return this.#deps.lanePool.take(route.tunnel, withinMs + ANSWER_MARGIN_MS);
-    return this.#deps.peers.takeLane(route.proxy, Math.min(withinMs, PEER_CONNECT_MS));
+    return lanePool.take(route.tunnel, withinMs + ANSWER_MARGIN_MS, relay);
   }
 
   /** Returns a lane to its pool for reuse. */

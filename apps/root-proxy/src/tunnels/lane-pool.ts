@@ -1,5 +1,6 @@
 import { IdleLanePool } from '@xylem/connection';
 import type { Lane } from '@xylem/connection';
+import type { Peer } from '../peers/peer.ts';
 import type { Tunnel } from './tunnel.ts';
 
 interface Agent {
@@ -36,8 +37,13 @@ export class AgentLanePool {
     agent.idle.close();
   }
 
-  /** Resolves to an idle lane of the tunnel's agent, or to undefined if the agent opens none in time. */
-  async take(tunnel: Tunnel, withinMs: number): Promise<Lane | undefined> {
+  /**
+   * Resolves to an idle lane of the tunnel's agent, or to undefined if the agent opens none in time.
+   *
+   * @param relay The root proxy that relays the tunnel. If it falls silent, the request for a lane cannot reach the
+   *   agent, so the wait ends and the tunnel is marked as unresponsive.
+   */
+  async take(tunnel: Tunnel, withinMs: number, relay?: Pick<Peer, 'watch'>): Promise<Lane | undefined> {
     const agent = this.#agents.get(agentOf(tunnel));
     if (agent === undefined) return undefined;
     for (let lane = agent.idle.take(); lane !== undefined; lane = agent.idle.take()) {
@@ -48,10 +54,15 @@ export class AgentLanePool {
     return new Promise((resolve) => {
       const settle = (opened: Lane | undefined): void => {
         clearTimeout(late);
+        unwatch?.();
         agent.waiting.delete(settle);
         resolve(opened);
       };
       const late = setTimeout(settle, withinMs, undefined);
+      const unwatch = relay?.watch(() => {
+        tunnel.recordDialResult(false);
+        settle(undefined);
+      });
       agent.waiting.add(settle);
     });
   }
