@@ -6,7 +6,7 @@ export type EnrolmentStage = ConnectStage | 'http' | 'answer';
 /** An enrolment request failed. The message is one line, includes the address and contains no secrets. */
 export class EnrolmentError extends Error {
   readonly stage: EnrolmentStage;
-  /** Why the connection could not be opened, if that is what failed. */
+  /** Why the connection could not be opened, if that is what failed, or `timeout` if no response arrived. */
   readonly reason: ConnectReason | undefined;
   /** The protocol error code (docs/reference/protocol.md, "Enrolment"), or empty if the registry did not respond. */
   readonly code: string;

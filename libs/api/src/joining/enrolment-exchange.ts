@@ -78,7 +78,8 @@ export async function sendEnrolmentRequest<Answer>(
   try {
     const sent = send(socket, path, host, body === undefined ? undefined : JSON.stringify(body));
     const response = await withDeadline(sent, timeoutMs);
-    if (response === undefined) throw new EnrolmentError(`no response within ${timeoutMs} ms`, { stage: 'http' });
+    if (response === undefined)
+      throw new EnrolmentError(`no response within ${timeoutMs} ms`, { stage: 'http', reason: 'timeout' });
     return parseEnrolmentResponse(response, shape);
   } finally {
     socket.destroy();

@@ -176,7 +176,7 @@ export async function tryEachAddress<T>(
       return result;
     } catch (error) {
       if (!(error instanceof EnrolmentError) || error.final) throw error;
-      if (error.stage === 'deadline' || error.stage === 'http') silentAddresses.markSilent(address);
+      if (error.stage === 'deadline' || error.reason === 'timeout') silentAddresses.markSilent(address);
       if (!mayContinue(error)) throw error;
       if (!isPatient && error.stage === 'deadline') queue.push({ address, isPatient: true });
       failure = error;
