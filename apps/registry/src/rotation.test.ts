@@ -64,7 +64,7 @@ for (const kind of STORES) {
       assert.deepEqual(await behind(), ['leaf/berlin/agent/a1']);
       await assert.rejects(
         step(),
-        /FAILED_PRECONDITION: 1 identities have not renewed their certificates in this phase of the CA rotation yet: leaf\/berlin\/agent\/a1; .*--force/,
+        /FAILED_PRECONDITION: 1 identities have not renewed their certificates in this phase of the CA rotation yet: leaf\/berlin\/agent\/a1 \(last seen .*--force/,
       );
       const both = await renewIdentity(agent.directory, getEnrolmentAddresses(second));
       assert.equal(pemToDer(both.material.ca).length, 2);

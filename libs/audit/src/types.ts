@@ -96,6 +96,8 @@ export type AuditKind =
   | 'app.pinned'
   /** A root CA rotation moved to another phase. */
   | 'authority.rotated'
+  /** The key of a root CA was declared compromised. */
+  | 'authority.distrusted'
   /** A backup was downloaded or written on schedule. */
   | 'backup.created'
   /** The store was restored from a backup. */

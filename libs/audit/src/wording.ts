@@ -81,6 +81,7 @@ const WORDING: Readonly<Partial<Record<string, Wording>>> = {
   'policy.set': { done: 'set the', failed: 'failed to set the' },
   'labels.changed': { done: 'changed the labels of', failed: 'failed to change the labels of' },
   'upgrade.signed': { done: 'ordered an upgrade of' },
+  'authority.distrusted': { done: 'distrusted the root CA', failed: 'failed to distrust the root CA' },
   'authority.rotated': { done: 'moved the CA rotation from', failed: 'failed to move the CA rotation from' },
   'backup.created': { done: 'created a backup at', failed: 'failed to create a backup at' },
   'backup.restored': { done: 'restored the backup' },

@@ -43,7 +43,9 @@ export {
   trustPem,
   trustedRoots,
 } from './authority/rotation.ts';
-export type { RotationBlockers, CertificateHolder, NewRoot } from './authority/rotation.ts';
+export type { CertificateHolder, NewRoot } from './authority/rotation.ts';
+export { MAX_CA_HANDOVERS, followHandovers, signHandover } from './certificates/handover.ts';
+export type { CaHandoverChain } from './certificates/handover.ts';
 export {
   AUTHORITY_PREFIX,
   AUTHORITY_PREFIX_END,
@@ -83,6 +85,7 @@ export {
   CsrError,
   keyFingerprint,
   generatePrivateKey,
+  announcesHandovers,
   createCsr,
   derivePublicKey,
   certificateFingerprint,

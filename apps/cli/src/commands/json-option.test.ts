@@ -16,6 +16,7 @@ const WITHOUT_JSON = {
   'always prints JSON': ['api'],
   'only confirms a change, or reports through its exit status': [
     'ca rollback',
+    'ca distrust',
     'ca rotate',
     'identities revoke',
     'join',

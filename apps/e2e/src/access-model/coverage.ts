@@ -17,6 +17,7 @@ type Coverage =
 const READS = { unmodelled: 'changes nothing' };
 const OUTCOME = { unmodelled: 'reports the outcome of a decision, and changes no access' };
 const ENROLS = { unmodelled: 'decides which machines may join, and changes nothing for those that have' };
+const DISTRUSTS = { unmodelled: 'needs a CA rotation, which the model lacks; rotation-absence.test.ts checks it' };
 const ROTATES = { unmodelled: 'a CA rotation must keep all access; certificate-renewal.test.ts checks that' };
 
 export const ACCESS_PATHS: Readonly<Record<AccessPath, readonly [Path, ...Path[]]>> = {
@@ -96,6 +97,7 @@ export const ADMIN_METHODS: Readonly<
   updateLabels: ['label'],
   getAuthority: READS,
   rotateAuthority: ROTATES,
+  distrustAuthority: DISTRUSTS,
   backup: ['backUp'],
   addServiceAccount: ['addUser'],
   listServiceAccounts: READS,
@@ -174,6 +176,7 @@ export const AUDIT_EVENTS: Readonly<Record<AuditEntry['kind'], Coverage>> = {
   'upgrade.signed': { unmodelled: 'changes the program of an agent, and no access' },
   'app.pinned': { unmodelled: 'concerns the certificate of an app, and no user' },
   'authority.rotated': ROTATES,
+  'authority.distrusted': DISTRUSTS,
   'backup.created': ['backUp'],
   'backup.restored': ['restore'],
   'claim.granted': ['restartAgent', 'restartProxy'],

@@ -52,7 +52,7 @@ export interface AttachOptions {
   readonly hello: Omit<tunnel.AgentHello, 'clockMs'>;
   /** Returns the reason to reject the root proxy's certificate, or undefined if it is acceptable. */
   readonly refusal: (peer: StreamPeer | undefined) => string | undefined;
-  /** Called when the root proxy rejects the agent's certificate, so that the agent can renew it. */
+  /** Called when either side rejects the other's certificate, as after a CA rotation, so that the agent can renew. */
   readonly denied: () => void;
   /** Timeout for the whole attempt, up to receiving the welcome. */
   readonly timeoutMs: number;
@@ -108,6 +108,7 @@ async function handshake(
   try {
     await channel.connect();
   } catch (error) {
+    if (error instanceof ConnectError && error.reason === 'untrusted-ca') denied();
     return connectFailure(error);
   }
   const revoked = refusal(channel.peer);

@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { AuditLog } from '@xylem/audit';
 import { formatLabels } from '@xylem/policy/labels';
 import {
+  announcesHandovers,
   decideJoin,
   decideRenewal,
   decodeIdentity,
@@ -170,7 +171,7 @@ export class EnrolmentService {
    * more than `absenceMs`, it rejects with `approval-pending` until an administrator has decided.
    */
   async renew(
-    certificate: PresentedCertificate & { readonly isFormat1?: boolean },
+    certificate: PresentedCertificate & { readonly isFormat1?: boolean; readonly isFromRetiredRoot?: boolean },
     generation: number,
     request: string,
     address: string,
@@ -190,6 +191,7 @@ export class EnrolmentService {
         key,
         generation,
         isFormat1: certificate.isFormat1 ?? false,
+        isFromRetiredRoot: certificate.isFromRetiredRoot ?? false,
       };
       const isUnknown = (identity.record?.generation ?? 0) === 0;
       const cutoffMs = isUnknown ? await readPruningCutoff(store, now()) : 0;
@@ -307,7 +309,9 @@ export class EnrolmentService {
     const trust = keyring.trust.generation;
     const certificate = await keyring.issuer.sign(identity, request, ttlMs, chosenAtMs);
     const { keyFingerprint: key, issuedAtMs, notAfterMs, root } = certificate;
-    if (!(await store.commit(buildPlan({ key, issuedAtMs, notAfterMs, root, trust, address })))) return undefined;
+    const follows = announcesHandovers(request) && { followsHandovers: true as const };
+    const plan = buildPlan({ key, issuedAtMs, notAfterMs, root, trust, address, ...follows });
+    if (!(await store.commit(plan))) return undefined;
     // A restore needs these to tell which key holds a name, and which key an ID token is bound to.
     const isKeyLogged = line.kind === 'identity.joined' || 'idToken' in line.details;
     const issued = isKeyLogged && { keyFingerprint: key, issuedAtMs, notAfterMs };

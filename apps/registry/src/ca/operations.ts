@@ -1,5 +1,5 @@
 import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
-import type { IdentityRecord, RotationBlockers } from '@xylem/pki';
+import type { IdentityRecord } from '@xylem/pki';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { operation } from '../api/operation.ts';
 import type { Operation } from '../api/operation.ts';
@@ -7,6 +7,8 @@ import { readPage } from '../api/paging.ts';
 import { RegistryRequestError } from '../errors.ts';
 import { isRemovedEphemeralDevice } from '../fleet/sweeper.ts';
 import { getUserState, isRevokedPredecessor } from '../users/identity-state.ts';
+import { isCompromised } from './retired-roots.ts';
+import type { LaggingService, LeftBehind } from './rotation-refusal.ts';
 
 /** The holders of certificates, and the CA itself. */
 export const CA_OPERATIONS: readonly Operation[] = [
@@ -46,12 +48,19 @@ export const CA_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'any-login',
     needsBuiltInCa: true,
     handle: async (_request, { rotation, domain, webCertificate }) => {
-      const { trust, behind } = await rotation.describe();
+      const { trust, retired, behind, lagging } = await rotation.describe();
       const roots = trust.roots.map(({ fingerprint, notAfterMs, state }) => ({
         fingerprint,
         notAfterMs: BigInt(notAfterMs),
         state,
       }));
+      const retiredRoots = retired
+        .toSorted((a, b) => a.retiredAtMs - b.retiredAtMs)
+        .map((root) => ({
+          fingerprint: root.fingerprint,
+          notAfterMs: BigInt(root.notAfterMs),
+          state: isCompromised(root) ? 'compromised' : 'retired',
+        }));
       const generation = BigInt(trust.generation);
       return {
         domain,
@@ -60,6 +69,8 @@ export const CA_OPERATIONS: readonly Operation[] = [
         roots,
         ...behindToWire(behind),
         webCertificate: webCertificate(),
+        lagging: lagging.map(laggingToWire),
+        retiredRoots,
       };
     },
   }),
@@ -69,8 +80,18 @@ export const CA_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'never',
     needsBuiltInCa: true,
     handle: async ({ step, force }, { rotation, actor }) => {
-      const { trust, behind } = await rotation.step(directionFromWire(step), force, actor);
-      return { phase: trust.phase, ...behindToWire(behind) };
+      const { trust, behind, leftBehind } = await rotation.step(directionFromWire(step), force, actor);
+      return { phase: trust.phase, ...behindToWire(behind), leftBehind: leftBehind.map(laggingToWire) };
+    },
+  }),
+  operation(AdminService.distrustAuthority, {
+    route: 'POST /v1/ca/distrust',
+    caller: 'local-admin',
+    viaRootProxy: 'never',
+    needsBuiltInCa: true,
+    handle: async ({ fingerprint, force }, { rotation, actor }) => {
+      const { trust, leftBehind } = await rotation.distrust(fingerprint, force, actor);
+      return { phase: trust.phase, leftBehind: leftBehind.map(laggingToWire) };
     },
   }),
 ];
@@ -87,12 +108,16 @@ function identityToWire(record: IdentityRecord): admin.IdentityRecord {
   };
 }
 
+function laggingToWire(service: LaggingService): admin.LaggingService {
+  return { ...service, lastSeenMs: BigInt(Math.max(0, service.lastSeenMs)) };
+}
+
 function behindToWire({
-  members,
+  services,
   users,
   usersUntilMs,
-}: RotationBlockers): Pick<admin.RotateAuthorityResponse, 'behind' | 'usersUntilMs'> {
-  return { behind: [...members, ...users], usersUntilMs: BigInt(usersUntilMs) };
+}: LeftBehind): Pick<admin.RotateAuthorityResponse, 'behind' | 'usersUntilMs'> {
+  return { behind: [...services.map(({ identity }) => identity).sort(), ...users], usersUntilMs: BigInt(usersUntilMs) };
 }
 
 function directionFromWire(step: admin.RotationStep): 'forward' | 'back' {

@@ -1,21 +1,28 @@
 import type { AuditLog } from '@xylem/audit';
 import {
   TRUST_KEY,
+  WORKLOAD_KEY_PREFIX,
   findRotationBlockers,
   decodeTrust,
-  encodeRecord,
   needsNewRoot,
   rollBackRotation,
   advanceRotation,
   compareUnchanged,
   createRootCa,
 } from '@xylem/pki';
-import type { RotationBlockers, TrustRecord } from '@xylem/pki';
-import { runAudited } from '../store/audited-change.ts';
+import type { IdentityRecord, TransactionPlan, TrustRecord, TrustRoot } from '@xylem/pki';
 import { LoginStore } from '../login/login-records.ts';
 import type { IdentityStore } from './identities.ts';
-import { RegistryRequestError } from '../errors.ts';
+import { RegistryRequestError, notFoundError } from '../errors.ts';
+import { describeKnownAgent } from '../membership/inventory.ts';
+import type { Collection, StoredRecord } from '../store/collection.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
+import { commitAudited, mergeTransactions, planWrite } from '../store/transaction.ts';
+import type { ChangeEntry } from '../store/transaction.ts';
+import { isCompromised, markCompromised, openRetiredRoots, predictReturns, retireRoot } from './retired-roots.ts';
+import type { RetiredRoot } from './retired-roots.ts';
+import { leftBehindError } from './rotation-refusal.ts';
+import type { LaggingService, LeftBehind } from './rotation-refusal.ts';
 
 export interface CaRotationDeps {
   readonly store: RegistryStore;
@@ -26,93 +33,188 @@ export interface CaRotationDeps {
   readonly now: () => number;
 }
 
-export interface RotationState {
+/** The trusted and the retired roots. */
+interface Roots {
   readonly trust: TrustRecord;
-  /** The identities that would lose access if the rotation advanced now. */
-  readonly behind: RotationBlockers;
+  readonly retired: readonly RetiredRoot[];
 }
 
-const MAX_LISTED = 5;
+export interface RotationState extends Roots {
+  /** The identities that hold up the next step. */
+  readonly behind: LeftBehind;
+  /** The services in `behind` or, between rotations, those that still have a certificate from a removed root. */
+  readonly lagging: readonly LaggingService[];
+}
+
+export interface RotationResult extends RotationState {
+  /** The services that the change left behind, because it was forced. */
+  readonly leftBehind: readonly LaggingService[];
+}
+
+type Direction = 'forward' | 'back';
+
+/** As much of a fingerprint as `xylem ca status` shows. */
+const FINGERPRINT = /^[0-9a-f]{16,64}$/;
 
 /** Steps through a root CA rotation. Methods reject with a RegistryRequestError, a StoreDownError or an AuditError. */
 export class CaRotation {
+  readonly retiredRoots: Collection<RetiredRoot>;
   readonly #deps: CaRotationDeps;
 
   constructor(deps: CaRotationDeps) {
     this.#deps = deps;
+    this.retiredRoots = openRetiredRoots(deps.store);
   }
 
   async describe(): Promise<RotationState> {
-    const { record } = await this.#read();
-    return { trust: record, behind: await this.#behind(record, 'forward') };
+    const { record: trust } = await this.#read();
+    return this.#describe({ trust, retired: await this.retiredRoots.list() });
   }
 
-  /** Moves one phase forward or back. Unless `force` is set, rejects if any identity would lose access. */
-  async step(direction: 'forward' | 'back', force: boolean, actor: string): Promise<RotationState> {
-    const { store, audit, domain } = this.#deps;
+  /** Moves one phase forward or back. Unless `force` is set, rejects if any identity would be left behind. */
+  async step(direction: Direction, force: boolean, actor: string): Promise<RotationResult> {
     const read = await this.#read();
-    const left = await this.#behind(read.record, direction);
-    const count = left.members.length + left.users.length;
-    if (count > 0 && !force) throw tooEarly(left);
-    const made = direction === 'forward' && needsNewRoot(read.record) ? await createRootCa(domain) : undefined;
-    const next = direction === 'forward' ? advanceRotation(read.record, made) : rollBackRotation(read.record);
-    if (next === undefined) throw new RegistryRequestError('invalid', 'no CA rotation is in progress', '');
-    const line = {
-      kind: 'authority.rotated',
-      actor,
-      subject: `${read.record.phase} to ${next.phase}`,
-      details: { generation: next.generation, forced: force && count > 0, behind: count },
-    } as const;
-    const put = { type: 'put' as const, key: TRUST_KEY, value: encodeRecord(next), lease: 0n };
-    const commit = (): Promise<boolean> => store.commit({ compares: [compareUnchanged(read)], steps: [put] });
-    if (!(await runAudited(audit, line, commit)))
+    const before = { trust: read.record, retired: await this.retiredRoots.list() };
+    const after = await this.#move(before, direction);
+    const left = await this.#findBehind(before.trust, direction, after);
+    const subject = `${before.trust.phase} to ${after.trust.phase}`;
+    return this.#change(read, before, after, left, force, { kind: 'authority.rotated', actor, subject });
+  }
+
+  /**
+   * Declares the key of a root compromised. A root that is still trusted is removed, which ends the rotation. Unless
+   * `force` is set, rejects if any identity would be left behind.
+   */
+  async distrust(fingerprint: string, force: boolean, actor: string): Promise<RotationResult> {
+    const read = await this.#read();
+    const before = { trust: read.record, retired: await this.retiredRoots.list() };
+    const root = findRoot(before, fingerprint);
+    const state = 'state' in root ? root.state : undefined;
+    if (state === 'active') {
+      const remedy = 'run xylem ca rotate until the phase is signing, then repeat this command';
+      throw new RegistryRequestError('invalid', `the root ${fingerprint} still signs all certificates`, remedy);
+    }
+    const direction = state === 'previous' ? 'forward' : 'back';
+    const { trust, retired } = state === undefined ? before : await this.#move(before, direction);
+    const mark = (each: RetiredRoot): RetiredRoot =>
+      each.fingerprint === root.fingerprint ? markCompromised(each) : each;
+    const after = { trust, retired: retired.map(mark) };
+    const left = await this.#findBehind(before.trust, direction, after);
+    const [was, is] = [this.#predict(before), this.#predict(after)];
+    const stranded = (await this.#listServices()).filter((each) => was(each) === 'follows' && is(each) !== 'follows');
+    const behind = state === undefined ? { services: [], users: [], usersUntilMs: 0 } : left;
+    const named = new Set(behind.services.map(({ identity }) => identity));
+    const others = stranded.filter(({ identity }) => !named.has(identity));
+    const services = [...this.#describeServices(others, after), ...behind.services];
+    const entry = { kind: 'authority.distrusted', actor, subject: root.fingerprint } as const;
+    return this.#change(read, before, after, { ...behind, services }, force, entry);
+  }
+
+  async #change(
+    read: StoredRecord<TrustRecord>,
+    before: Roots,
+    after: Roots,
+    left: LeftBehind,
+    force: boolean,
+    entry: Pick<ChangeEntry, 'kind' | 'actor' | 'subject'>,
+  ): Promise<RotationResult> {
+    const count = left.services.length + left.users.length;
+    if (count > 0 && !force) throw leftBehindError(left);
+    const stranded = left.services.filter(({ outcome }) => outcome !== 'follows').length;
+    const details = { generation: after.trust.generation, forced: count > 0, behind: count, stranded };
+    const writes = after.retired
+      .filter((root) => !before.retired.includes(root))
+      .map((root) => this.retiredRoots.planCreation(root.fingerprint, root));
+    // Only a step creates a retired root, and a later write only marks it, so comparing the trust record is enough.
+    const plan: TransactionPlan = {
+      ...mergeTransactions(...(after.trust === before.trust ? [] : [planWrite(read, after.trust)]), ...writes),
+      compares: [compareUnchanged(read)],
+    };
+    if (!(await commitAudited(this.#deps, plan, { ...entry, details })))
       throw new RegistryRequestError(
         'unavailable',
         'the CA rotation phase was changed concurrently',
         'check the current phase: xylem ca status',
       );
-    return { trust: next, behind: await this.#behind(next, 'forward') };
+    return { ...(await this.#describe(after)), leftBehind: left.services };
   }
 
-  async #read(): Promise<{
-    readonly key: string;
-    readonly record: TrustRecord;
-    readonly modRevision: bigint;
-    readonly lease: bigint;
-  }> {
+  /** Returns the roots after a step. A root that the step removes signs its hand-over, because its key is deleted. */
+  async #move({ trust, retired }: Roots, direction: Direction): Promise<Roots> {
+    const made = direction === 'forward' && needsNewRoot(trust) ? await createRootCa(this.#deps.domain) : undefined;
+    const next = direction === 'forward' ? advanceRotation(trust, made) : rollBackRotation(trust);
+    if (next === undefined) throw new RegistryRequestError('invalid', 'no CA rotation is in progress', '');
+    // A restore can bring back a root that is on record as compromised. It stays so.
+    const known = new Set([...next.roots, ...retired.filter(isCompromised)].map(({ fingerprint }) => fingerprint));
+    const removed = trust.roots.filter(({ fingerprint }) => !known.has(fingerprint));
+    return { trust: next, retired: [...retired, ...removed.map((root) => retireRoot(trust, root, this.#deps.now()))] };
+  }
+
+  async #read(): Promise<StoredRecord<TrustRecord>> {
     const { record, ...read } = await this.#deps.store.read(TRUST_KEY, decodeTrust);
     if (record === undefined)
       throw new RegistryRequestError('unavailable', 'the store has no CA record', 'restart a registry');
     return { ...read, record };
   }
 
-  async #behind(trust: TrustRecord, direction: 'forward' | 'back'): Promise<RotationBlockers> {
-    const { store, identities, now } = this.#deps;
-    const members = (await identities.list()).filter(({ identity }) => !identity.startsWith('user/'));
-    return findRotationBlockers(trust, [...members, ...(await new LoginStore(store).all())], direction, now());
+  async #describe(roots: Roots): Promise<RotationState> {
+    const { trust } = roots;
+    if (trust.phase !== 'steady') {
+      const behind = await this.#findBehind(trust, 'forward', await this.#move(roots, 'forward'));
+      return { ...roots, behind, lagging: behind.services };
+    }
+    const away = (await this.#listServices()).filter(
+      ({ root }) => root !== '' && !trust.roots.some(({ fingerprint }) => fingerprint === root),
+    );
+    const behind = { services: [], users: [], usersUntilMs: 0 };
+    return { ...roots, behind, lagging: this.#describeServices(away, roots) };
   }
-}
 
-function tooEarly({ members, users, usersUntilMs }: RotationBlockers): RegistryRequestError {
-  if (members.length === 0) {
-    const until = new Date(usersUntilMs).toISOString();
-    const remedy = `wait until ${until}, when their certificates have expired, or use --force, which requires them to log in again`;
-    return new RegistryRequestError(
-      'behind',
-      `${users.length} users logged in before this phase of the CA rotation: ${formatNames(users)}`,
-      remedy,
+  async #findBehind(trust: TrustRecord, direction: Direction, after: Roots): Promise<LeftBehind> {
+    const { store, now } = this.#deps;
+    const records = await this.#listServices();
+    const holders = [...records, ...(await new LoginStore(store).all())];
+    const { members, ...users } = findRotationBlockers(trust, holders, direction, now());
+    const names = new Set(members);
+    const behind = records.filter(({ identity }) => names.has(identity));
+    return { ...users, services: this.#describeServices(behind, after) };
+  }
+
+  /** Lists the agents and root proxies that may connect again. */
+  async #listServices(): Promise<readonly IdentityRecord[]> {
+    const { identities, now } = this.#deps;
+    // An agent that joins with ID tokens needs nothing from its expired certificate, and usually was a pod that is gone.
+    const rejoins = ({ key, notAfterMs, followsHandovers }: IdentityRecord): boolean =>
+      key.startsWith(WORKLOAD_KEY_PREFIX) && notAfterMs < now() && followsHandovers === true;
+    return (await identities.list()).filter(
+      (each) => !each.identity.startsWith('user/') && each.revoked === undefined && !rejoins(each),
     );
   }
-  const remedy = 'wait for them to renew, or use --force, which disconnects them until they join again';
-  const detail = `${members.length} identities have not renewed their certificates in this phase of the CA rotation yet: ${formatNames(members)}`;
-  return new RegistryRequestError(
-    'behind',
-    users.length === 0 ? detail : `${detail}, and neither have ${users.length} users`,
-    remedy,
-  );
+
+  #predict({ trust, retired }: Roots): ReturnType<typeof predictReturns> {
+    return predictReturns(trust, retired, this.#deps.now());
+  }
+
+  #describeServices(records: readonly IdentityRecord[], roots: Roots): readonly LaggingService[] {
+    const { store, now } = this.#deps;
+    const predict = this.#predict(roots);
+    const services = records.map((record) => {
+      const { identity, issuedAtMs } = record;
+      const agent = identity.startsWith('leaf/') ? describeKnownAgent(store.mirror, record) : undefined;
+      const lastSeenMs = agent === undefined ? issuedAtMs : now() - Number(agent.absentMs);
+      return { identity, lastSeenMs, outcome: predict(record) };
+    });
+    return services.toSorted((a, b) => Number(a.outcome === 'follows') - Number(b.outcome === 'follows'));
+  }
 }
 
-function formatNames(left: readonly string[]): string {
-  const more = left.length > MAX_LISTED ? ` and ${left.length - MAX_LISTED} more` : '';
-  return `${left.slice(0, MAX_LISTED).join(', ')}${more}`;
+function findRoot({ trust, retired }: Roots, text: string): TrustRoot | RetiredRoot {
+  const prefix = text.toLowerCase().replace(/^sha256:/, '');
+  const remedy = 'copy it from xylem ca status';
+  if (!FINGERPRINT.test(prefix))
+    throw new RegistryRequestError('invalid', 'invalid root fingerprint; expected 16 to 64 hex digits', remedy);
+  const root = [...trust.roots, ...retired].find(({ fingerprint }) => fingerprint.startsWith(prefix));
+  if (root !== undefined) return root;
+  const detail = `no trusted or retired root has the fingerprint ${prefix}, so nothing that it signed is accepted`;
+  throw notFoundError('invalid', detail, remedy);
 }

@@ -1,13 +1,15 @@
-import { RENEW_PATH, isFleetSecret } from '@xylem/api';
+import { CA_HANDOVERS_PATH, RENEW_PATH, isFleetSecret } from '@xylem/api';
 import { upgradeRequiredMessage } from '@xylem/base';
 import { parseHostPort } from '@xylem/net';
 import { findTrustedIntermediate, verifySignedRequest } from '@xylem/pki';
+import type { PresentedCertificate, SignedRequest } from '@xylem/pki';
 import { RenewalService } from '@xylem/wire';
 import * as z from 'zod';
 import { enrolmentOperation, operation } from '../api/operation.ts';
 import type { EnrolmentContext, Operation } from '../api/operation.ts';
 import { nameField, parseBody } from '../api/request-body.ts';
 import { buildEnrolmentResponse } from '../ca/enrolment-response.ts';
+import { buildHandoverChain, isCompromised } from '../ca/retired-roots.ts';
 import { RegistryRequestError } from '../errors.ts';
 import { fleetJoinBody, joinFleet } from '../fleet/join-operations.ts';
 
@@ -61,6 +63,15 @@ export const JOIN_OPERATIONS: readonly Operation[] = [
     { path: RENEW_PATH, body: z.unknown() },
     { caller: 'anyone', viaRootProxy: 'never', handle: renew },
   ),
+  enrolmentOperation(
+    { method: 'GET', path: CA_HANDOVERS_PATH, body: z.undefined() },
+    {
+      caller: 'anyone',
+      viaRootProxy: 'never',
+      handle: (_body, { caService, rotation }) =>
+        buildHandoverChain(caService.keyring.trust, rotation.retiredRoots.mirrored, Date.now()),
+    },
+  ),
   // Agents renew through their tunnels. The request is signed, so the root proxy cannot alter it.
   operation(RenewalService.renew, {
     caller: 'root-proxy',
@@ -74,18 +85,37 @@ export const JOIN_OPERATIONS: readonly Operation[] = [
   }),
 ];
 
-async function renew(
-  body: unknown,
-  { caService: { enrolments, keyring }, domain, address }: EnrolmentContext,
-): Promise<object> {
+async function renew(body: unknown, context: EnrolmentContext): Promise<object> {
+  const { caService, domain, address } = context;
+  const { enrolments, keyring } = caService;
   if (format1RenewBody.safeParse(body).success) {
     throw new RegistryRequestError('upgrade-required', upgradeRequiredMessage('service'));
   }
   const input = parseBody(renewBody, body);
   const intermediate = findTrustedIntermediate(input.certificate, keyring.issuer.ca);
-  const presented = verifySignedRequest(RENEW_PATH, input, intermediate ?? keyring.issuer.ca, domain);
+  const verified = verifySignedRequest(RENEW_PATH, input, intermediate ?? keyring.issuer.ca, domain);
+  const presented =
+    verified.kind === 'problem' ? ((await verifyWithRetiredRoot(input, context)) ?? verified) : verified;
   if (presented.kind === 'problem')
     throw new RegistryRequestError('certificate-refused', presented.detail, 'join again with a new token');
   const certificate = { ...presented, isFormat1: intermediate !== undefined };
   return buildEnrolmentResponse(await enrolments.renew(certificate, input.generation, input.request, address), domain);
+}
+
+/** Returns the request's certificate if a retired root signed it. Nothing but a renewal may accept such a certificate. */
+async function verifyWithRetiredRoot(
+  request: SignedRequest,
+  { rotation: { retiredRoots }, domain }: EnrolmentContext,
+): Promise<(PresentedCertificate & { readonly isFromRetiredRoot: true }) | undefined> {
+  for (const { fingerprint, pem } of retiredRoots.mirrored) {
+    const presented = verifySignedRequest(RENEW_PATH, request, pem, domain);
+    if (presented.kind === 'problem') continue;
+    // The mirror may not show yet that the key was declared compromised.
+    const { record } = await retiredRoots.read(fingerprint);
+    if (record === undefined) return undefined;
+    if (!isCompromised(record)) return { ...presented, isFromRetiredRoot: true };
+    const detail = 'the certificate is from a root CA whose key was declared compromised';
+    throw new RegistryRequestError('revoked', detail, 'join again with a new token');
+  }
+  return undefined;
 }

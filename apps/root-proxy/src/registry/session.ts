@@ -4,7 +4,7 @@ import type { RegistryHello, ProxySession, SessionRequest } from '@xylem/control
 import { errorMessage } from '@xylem/base';
 import { GrpcChannel } from '@xylem/grpc';
 import type { MessageStream } from '@xylem/grpc';
-import { withDeadline } from '@xylem/net';
+import { ConnectError, withDeadline } from '@xylem/net';
 import type { TlsSource } from '@xylem/pki';
 import { health } from '@xylem/wire';
 import { RegistryService } from '@xylem/wire/registry';
@@ -30,7 +30,7 @@ interface RegistrySessionOptions {
   /** Addresses as host:port. The session is with the first registry that responds. */
   readonly addresses: readonly string[];
   readonly domain: string;
-  readonly tls: TlsSource;
+  readonly tls: TlsSource & { trustChanged(generation: number): void };
   readonly recorder: ProxyRecorder;
 }
 
@@ -41,6 +41,7 @@ export class RegistrySession implements ProxySession {
   readonly #reached: string[] = [];
   readonly #channel: GrpcChannel;
   readonly #recorder: ProxyRecorder;
+  readonly #tls: RegistrySessionOptions['tls'];
   #stream: MessageStream<wire.SessionRequest, wire.SessionResponse> | undefined;
   readonly #claims: NonNullable<wire.SessionRequest['kind']>[] = [];
   #gathering: NodeJS.Timeout | undefined;
@@ -52,6 +53,7 @@ export class RegistrySession implements ProxySession {
   constructor({ addresses, domain, tls, recorder }: RegistrySessionOptions) {
     this.#addresses = addresses;
     this.#recorder = recorder;
+    this.#tls = tls;
     this.#channel = new GrpcChannel({
       address: addresses,
       onConnected: (address) => void this.#reached.push(address),
@@ -154,6 +156,8 @@ export class RegistrySession implements ProxySession {
     try {
       await this.#channel.connect();
     } catch (error) {
+      // The CA may have been rotated while this root proxy was away. A renewal follows the rotation.
+      if (error instanceof ConnectError && error.reason === 'untrusted-ca') this.#tls.trustChanged(Infinity);
       return this.#ended(errorMessage(error));
     }
     if (this.#over) return undefined;

@@ -1,10 +1,30 @@
+import type { X509Certificate } from 'node:crypto';
 import { connect as startTls } from 'node:tls';
 import type { ConnectionOptions, TLSSocket } from 'node:tls';
 import { clientTransport, ConnectError, formatHostPort, openTls, WebSocketConnectError } from '@xylem/net';
 import type { ConnectReason } from '@xylem/net';
 import { EnrolmentError } from './enrolment-error.ts';
+import { sendEnrolmentRequest } from './enrolment-exchange.ts';
 import type { EnrolmentAddress } from '@xylem/pki';
-import { describeIdentity, computeRootPin, readVerifiedCertificate } from '@xylem/pki';
+import {
+  MAX_CA_HANDOVERS,
+  describeIdentity,
+  computeRootPin,
+  followHandovers,
+  pemToDer,
+  readVerifiedCertificate,
+} from '@xylem/pki';
+import * as z from 'zod';
+
+/** HTTP path of the hand-overs that lead from earlier root CAs to the active one. */
+export const CA_HANDOVERS_PATH = '/v1/ca-handovers';
+
+const handoverChain = z.object({
+  root: z.string(),
+  handovers: z
+    .array(z.object({ root: z.string(), successor: z.string(), notAfterMs: z.int(), signature: z.string() }))
+    .max(MAX_CA_HANDOVERS),
+});
 
 /** Combined timeout for DNS, TCP and TLS. */
 const TIMEOUT_MS = 10_000;
@@ -18,11 +38,49 @@ const PIN_MISMATCH = {
 
 /**
  * Connects to a registry's enrolment listener, directly or through a relay. Rejects with an EnrolmentError unless the
- * server's certificate chains to a trusted root and identifies a registry of the domain.
+ * server's certificate identifies a registry of the domain, and chains to a trusted root or to a successor of one.
  *
  * @param ca The trusted roots, as PEM.
  */
-export function connectVerified(target: EnrolmentAddress, domain: string, ca: string): Promise<TLSSocket> {
+export async function connectVerified(target: EnrolmentAddress, domain: string, ca: string): Promise<TLSSocket> {
+  try {
+    return await connectToRoot(target, domain, ca);
+  } catch (error) {
+    if (!(error instanceof EnrolmentError) || error.reason !== 'untrusted-ca') throw error;
+    const successor = await fetchSuccessor(target, domain, pemToDer(ca).map(computeRootPin));
+    if (successor !== undefined) return connectToRoot(target, domain, successor);
+    const { message, stage, reason } = error;
+    const remedy =
+      'if the CA was rotated, it offers no hand-over from the root that this machine trusts, so join again with a new token or log in with the new --pin';
+    throw new EnrolmentError(message, { stage, reason, remedy, cause: error });
+  }
+}
+
+/**
+ * Returns the registry's root (PEM) if hand-overs lead to it from a pinned root. The request contains no secret, and the
+ * response proves itself, so the server need not be verified.
+ */
+async function fetchSuccessor(
+  target: EnrolmentAddress,
+  domain: string,
+  pins: readonly string[],
+): Promise<string | undefined> {
+  try {
+    const socket = await connect(target, domain, { rejectUnauthorized: false }, (each) => readRoot(each, domain));
+    const chain = await sendEnrolmentRequest(socket, CA_HANDOVERS_PATH, `enrol.${domain}`, undefined, handoverChain);
+    return followHandovers(
+      pins.map((pin) => Buffer.from(pin, 'base64url').toString('hex')),
+      chain,
+      Date.now(),
+    );
+  } catch (error) {
+    // An unverified server's refusal must not end the caller's retries or be shown as a registry's.
+    if (error instanceof EnrolmentError) return undefined;
+    throw error;
+  }
+}
+
+function connectToRoot(target: EnrolmentAddress, domain: string, ca: string): Promise<TLSSocket> {
   return connect(target, domain, {
     ca,
     rejectUnauthorized: true,
@@ -37,31 +95,49 @@ interface Pinned {
 }
 
 /**
- * Fetches the root certificate (PEM) that a registry presents, without sending any application data. Rejects with an
+ * Fetches the root certificate (PEM) that a registry presents, without sending any secret. Rejects with an
  * EnrolmentError.
  *
- * @param pinned The root must match one of these pins. If undefined, the root is unverified and the user must confirm
- * its pin.
+ * @param pinned The root must match one of these pins, or be the successor of a root that does. If undefined, the root
+ * is unverified and the user must confirm its pin.
  */
 export async function fetchRoot(target: EnrolmentAddress, domain: string, pinned: Pinned | undefined): Promise<string> {
   const roots = new Map<TLSSocket, string>();
+  const seen = { hasOtherRoot: false };
   // The check is part of the dial, so that a server which intercepts TLS triggers the fallback to a WebSocket.
-  const verify = (socket: TLSSocket): void => void roots.set(socket, readRoot(socket, domain, pinned));
-  const socket = await connect(target, domain, { rejectUnauthorized: false }, verify);
-  socket.destroy();
-  return roots.get(socket) ?? '';
+  const verify = (socket: TLSSocket): void => {
+    const root = readRoot(socket, domain);
+    if (pinned !== undefined && !pinned.pins.includes(computeRootPin(root.raw))) {
+      seen.hasOtherRoot = true;
+      throw pinMismatchError(pinned);
+    }
+    roots.set(socket, root.toString());
+  };
+  try {
+    const socket = await connect(target, domain, { rejectUnauthorized: false }, verify);
+    socket.destroy();
+    return roots.get(socket) ?? '';
+  } catch (error) {
+    // The error may be that of the fallback, so it does not tell whether a registry presented another root.
+    const successor = seen.hasOtherRoot ? await fetchSuccessor(target, domain, pinned?.pins ?? []) : undefined;
+    if (successor === undefined) throw error;
+    return successor;
+  }
 }
 
 /** Returns the root certificate that a registry presented. Throws an EnrolmentError if it is not acceptable. */
-function readRoot(socket: TLSSocket, domain: string, pinned: Pinned | undefined): string {
+function readRoot(socket: TLSSocket, domain: string): X509Certificate {
   const presented = socket.getPeerX509Certificate();
   const problem = checkRegistryIdentity(presented?.raw, domain);
   if (problem !== undefined) throw problem;
   const root = presented?.issuerCertificate;
   if (root === undefined) throw new EnrolmentError('the server presented no root certificate', { stage: 'tls' });
-  if (pinned === undefined || pinned.pins.includes(computeRootPin(root.raw))) return root.toString();
-  const { which, remedy } = PIN_MISMATCH[pinned.by];
-  throw new EnrolmentError(`the registry's root certificate does not match ${which}`, {
+  return root;
+}
+
+function pinMismatchError({ by }: Pinned): EnrolmentError {
+  const { which, remedy } = PIN_MISMATCH[by];
+  return new EnrolmentError(`the registry's root certificate does not match ${which}`, {
     stage: 'tls',
     remedy: `${remedy}; if that does not help, another server is intercepting connections to the registry`,
   });

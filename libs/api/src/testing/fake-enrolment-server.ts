@@ -2,6 +2,7 @@ import { createServer } from 'node:https';
 import type { IncomingMessage, Server } from 'node:http';
 import { text } from 'node:stream/consumers';
 import * as z from 'zod';
+import { CA_HANDOVERS_PATH } from '../joining/enrolment-connection.ts';
 import {
   CertificateIssuer,
   createRootCa,
@@ -106,6 +107,7 @@ export class FakeEnrolmentServer {
   }
 
   async #answer(request: IncomingMessage): Promise<Reply | 'destroy'> {
+    if (request.url === CA_HANDOVERS_PATH) return { status: 200, json: { root: this.authority.ca, handovers: [] } };
     const asked = body.parse(JSON.parse(await text(request)));
     const shown = this.#shown(request.url ?? '', asked);
     const client = shown === undefined ? '' : identityUri(shown.identity, DOMAIN);

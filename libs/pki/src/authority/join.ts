@@ -49,6 +49,7 @@ export interface IssuanceDetails {
   readonly root: string;
   /** Generation of the trust bundle sent with the certificate. */
   readonly trust: number;
+  readonly followsHandovers?: true;
   /** Address of the requesting client. */
   readonly address: string;
 }

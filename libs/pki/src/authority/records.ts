@@ -67,7 +67,20 @@ export function decodeIdentity(text: string): IdentityRecord | undefined {
   if (identity === undefined || key === undefined || previousKey === undefined || root === undefined) return undefined;
   if (generation === undefined || issuedAtMs === undefined || notAfterMs === undefined) return undefined;
   if (trust === undefined || revoked === 'malformed') return undefined;
-  const record = { identity, generation, key, previousKey, issuedAtMs, notAfterMs, root, trust, address, revoked };
+  const follows = fields?.['followsHandovers'] === true && { followsHandovers: true as const };
+  const record = {
+    identity,
+    generation,
+    key,
+    previousKey,
+    issuedAtMs,
+    notAfterMs,
+    root,
+    trust,
+    address,
+    revoked,
+    ...follows,
+  };
   const latestExpiryMs = asInteger(fields?.['latestExpiryMs']);
   return latestExpiryMs === undefined ? record : { ...record, latestExpiryMs };
 }

@@ -13,6 +13,8 @@ export interface CertificateRenewalRequest {
   readonly presented: { readonly key: string; readonly issuedAtMs: number; readonly notAfterMs: number };
   /** The certificate was signed by a 0.1 intermediate CA, which is trusted only for the key on record. */
   readonly isFormat1?: boolean;
+  /** The certificate was signed by a retired root, which is also trusted only for the key on record. */
+  readonly isFromRetiredRoot?: boolean;
   /** Fingerprint of the key to certify. */
   readonly key: string;
   /** The generation that the client reports for its certificate. Used only after a restore from backup. */
@@ -72,6 +74,12 @@ export function decideRenewal(
       'the certificate from release 0.1 is not the latest one issued to this identity',
       rejoin,
     );
+  }
+  // Whoever has a retired key can sign any certificate, so both the key and the expiry must agree with the record.
+  const isOnRecord = presented.key === record?.key && presented.notAfterMs <= getLatestExpiry(record);
+  if (request.isFromRetiredRoot === true && !isOnRecord) {
+    const detail = 'the certificate is from a retired root CA, and is not the latest one on record for this identity';
+    return rejectEnrolment('replaced', detail, rejoin);
   }
   const isNewest = record === undefined || presented.key === record.key || presented.issuedAtMs > record.issuedAtMs;
   if (!isNewest) {

@@ -100,11 +100,11 @@ test('lists the identities that a step would lock out, sorted', () => {
   assert.deepEqual(members(undone, moved, 'back', NOW), ['proxy/p1', 'registry/r1']);
 });
 
-test('expired and revoked certificates do not block a step', () => {
+test('a service that is switched off blocks a step, and a revoked one does not', () => {
   const trusted = advanceRotation(createInitialTrust(root('A')), root('B'));
   const revoked = { atMs: NOW, reason: '' };
   const gone = [record('proxy/p1', 'A', 1, { notAfterMs: NOW - HOUR_MS }), record('proxy/p2', 'A', 1, { revoked })];
-  assert.deepEqual(members(trusted, gone, 'forward', NOW), []);
+  assert.deepEqual(members(trusted, gone, 'forward', NOW), ['proxy/p1']);
 });
 
 test('lists users separately, with the latest expiry of their outdated certificates', () => {

@@ -1,6 +1,6 @@
 import type { IdentityRecord, RotationPhase, TrustRecord, TrustRoot } from './types.ts';
 
-/** Allowed clock skew when deciding that a certificate has expired and cannot block a rotation. */
+/** Allowed clock skew when deciding that a login has expired and cannot block a rotation. */
 const CLOCK_TOLERANCE_MS = 60_000;
 
 const USER_PREFIX = 'user/';
@@ -79,7 +79,8 @@ export interface RotationBlockers {
 
 /**
  * Finds the identities that a rotation step would lock out: those whose certificate predates the current trust bundle
- * or chains to a root that the step removes. Expired and revoked certificates are ignored.
+ * or chains to a root that the step removes. Revoked identities and expired logins are ignored. A service whose
+ * certificate has expired counts, because it may only be switched off.
  */
 export function findRotationBlockers(
   trust: TrustRecord,
@@ -88,21 +89,21 @@ export function findRotationBlockers(
   nowMs: number,
 ): RotationBlockers {
   const { fingerprint } = activeRoot(trust);
+  const isTrusted = (root: string): boolean => trust.roots.some((each) => each.fingerprint === root);
   const isBehind = ({ root, trust: knownGeneration }: CertificateHolder): boolean => {
     const foreign = root !== fingerprint;
     switch (trust.phase) {
       case 'steady':
         return false;
       case 'trusted':
-        return direction === 'forward' ? knownGeneration < trust.generation : foreign;
+        return direction === 'forward' ? knownGeneration < trust.generation : foreign && isTrusted(root);
       case 'signing':
         return direction === 'forward' && (foreign || knownGeneration < trust.generation);
     }
   };
-  const left = holders.filter(
-    (one) => one.revoked === undefined && one.notAfterMs > nowMs - CLOCK_TOLERANCE_MS && isBehind(one),
-  );
   const isUser = ({ identity }: CertificateHolder): boolean => identity.startsWith(USER_PREFIX);
+  const isOver = (one: CertificateHolder): boolean => isUser(one) && one.notAfterMs <= nowMs - CLOCK_TOLERANCE_MS;
+  const left = holders.filter((one) => one.revoked === undefined && !isOver(one) && isBehind(one));
   const users = left.filter(isUser);
   const names = (those: typeof left): readonly string[] => [...new Set(those.map(({ identity }) => identity))].sort();
   return {

@@ -62,6 +62,8 @@ export interface IdentityRecord {
   readonly root: string;
   /** Generation of the trust bundle sent with the newest certificate. */
   readonly trust: number;
+  /** Set if the holder of the newest certificate follows CA hand-overs. An older registry drops it. */
+  readonly followsHandovers?: true;
   /** Client address that requested the newest certificate, or empty if unknown. */
   readonly address: string;
   /** Set by an administrator, cleared by joining again. */

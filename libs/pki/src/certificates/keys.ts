@@ -7,7 +7,7 @@ import { pemBlock } from './pem.ts';
 export interface KeyWithCsr {
   /** PKCS #8 PEM. */
   readonly key: Secret<string>;
-  /** The CSR, as PKCS #10 PEM. It has no subject: the join token or current certificate determines the identity. */
+  /** The CSR, as PKCS #10 PEM. It names no identity: the join token or current certificate determines that. */
   readonly request: string;
 }
 
@@ -21,7 +21,11 @@ export class CsrError extends Error {
 
 /** DER encodings of the constant fields of a CSR (RFC 2986). */
 const VERSION = Buffer.from('020100', 'hex');
-const NO_SUBJECT = Buffer.from('3000', 'hex');
+/**
+ * The subject `OU=ca-handover`, which announces that the client follows CA hand-overs. Older registries ignore a CSR's
+ * subject, but reject unknown fields in a request.
+ */
+const SUBJECT = Buffer.concat([Buffer.from('301631143012060355040b0c0b', 'hex'), Buffer.from('ca-handover')]);
 const NO_ATTRIBUTES = Buffer.from('a000', 'hex');
 const ECDSA_WITH_SHA256 = Buffer.from('300a06082a8648ce3d040302', 'hex');
 const SEQUENCE = 0x30;
@@ -40,12 +44,17 @@ export function generatePrivateKey(): Secret<string> {
 export function createCsr(key: Secret<string>): KeyWithCsr {
   const publicKey = derivePublicKey(key);
   if (!isP256(publicKey)) throw new CsrError('needs an ECDSA P-256 key');
-  const signed = encodeDerElement(SEQUENCE, VERSION, NO_SUBJECT, exportSpki(publicKey), NO_ATTRIBUTES);
+  const signed = encodeDerElement(SEQUENCE, VERSION, SUBJECT, exportSpki(publicKey), NO_ATTRIBUTES);
   const signature = encodeDerElement(BIT_STRING, Buffer.of(0), sign('sha256', signed, key.reveal()));
   return {
     key,
     request: pemBlock('CERTIFICATE REQUEST', encodeDerElement(SEQUENCE, signed, ECDSA_WITH_SHA256, signature)),
   };
+}
+
+/** Whether the author of a CSR (PEM) follows CA hand-overs. */
+export function announcesHandovers(request: string): boolean {
+  return Buffer.from(request.replaceAll(/-----[A-Z ]+-----/g, ''), 'base64').includes(SUBJECT);
 }
 
 /** Encodes a DER element. The content must be shorter than 256 bytes. */

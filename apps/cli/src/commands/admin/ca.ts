@@ -20,6 +20,12 @@ const PHASES: Readonly<Record<string, readonly [string, string]>> = {
   ],
 };
 
+const OUTCOMES: Readonly<Record<string, string>> = {
+  follows: 'follows the rotation',
+  'old-release': 'stranded: its release cannot follow a rotation',
+  'no-handover': 'stranded: no hand-over leads from its root',
+};
+
 /** Returns the output of `xylem ca status`. */
 async function formatCaStatus({ channel, deadlineMs }: Registry, json: boolean, now: number): Promise<string> {
   const answer = await channel.unary(AdminService.getAuthority, {}, deadlineMs);
@@ -27,20 +33,26 @@ async function formatCaStatus({ channel, deadlineMs }: Registry, json: boolean, 
 }
 
 function authorityJson(answer: admin.GetAuthorityResponse): string {
-  const { domain, phase, generation, roots, behind, usersUntilMs } = answer;
-  const summaries = roots.map(({ fingerprint, notAfterMs, state }) => ({
+  const { domain, phase, generation, behind, usersUntilMs } = answer;
+  const summarize = ({ fingerprint, notAfterMs, state }: admin.AuthorityRoot): object => ({
     fingerprint,
     state,
     notAfter: new Date(Number(notAfterMs)).toISOString(),
+  });
+  const [roots, retiredRoots] = [answer.roots.map(summarize), answer.retiredRoots.map(summarize)];
+  const lagging = answer.lagging.map(({ identity, lastSeenMs, outcome }) => ({
+    identity,
+    lastSeen: new Date(Number(lastSeenMs)).toISOString(),
+    outcome,
   }));
   const usersUntil = usersUntilMs === 0n ? {} : { usersUntil: new Date(Number(usersUntilMs)).toISOString() };
-  const all = { domain, phase, generation: Number(generation), roots: summaries, behind, ...usersUntil };
+  const all = { domain, phase, generation: Number(generation), roots, behind, ...usersUntil, lagging, retiredRoots };
   return formatJsonOutput(all);
 }
 
 function authorityText(answer: admin.GetAuthorityResponse, now: number): string {
-  const { domain, phase, generation, roots } = answer;
-  const rows = roots.map(({ fingerprint, notAfterMs, state }) =>
+  const { domain, phase, generation, roots, retiredRoots, behind, lagging } = answer;
+  const rows = [...roots, ...retiredRoots].map(({ fingerprint, notAfterMs, state }) =>
     [fingerprint.slice(0, 16), state, formatApproximateDuration(Math.max(0, Number(notAfterMs) - now))].map(
       escapeUnprintable,
     ),
@@ -50,9 +62,30 @@ function authorityText(answer: admin.GetAuthorityResponse, now: number): string 
     '',
     ...formatColumns([['ROOT', 'STATE', 'EXPIRES IN'], ...rows]),
     '',
-    ...behindLines(answer, now),
+    ...(behind.length === 0 && lagging.length > 0
+      ? ['these services have been away since before the last rotation:']
+      : behindLines(answer, now)),
+    ...laggingTable(lagging, phase === 'steady' ? 'ON RETURN' : 'AFTER THE NEXT STEP', now),
   ];
   return `${lines.join('\n')}\n`;
+}
+
+function laggingTable(services: readonly admin.LaggingService[], heading: string, now: number): readonly string[] {
+  if (services.length === 0) return [];
+  const rows = services.map(({ identity, lastSeenMs, outcome }) =>
+    [
+      identity,
+      `${formatApproximateDuration(Math.max(0, now - Number(lastSeenMs)))} ago`,
+      OUTCOMES[outcome] ?? outcome,
+    ].map(escapeUnprintable),
+  );
+  const isAnyStranded = services.some(({ outcome }) => outcome !== 'follows');
+  const remedy = 'a stranded service must join again, with a token from: xylem tokens add --name NAME';
+  return ['', ...formatColumns([['SERVICE', 'LAST SEEN', heading], ...rows]), ...(isAnyStranded ? ['', remedy] : [])];
+}
+
+function leftBehindLines(services: readonly admin.LaggingService[]): readonly string[] {
+  return services.length === 0 ? [] : ['', 'left behind:', ...laggingTable(services, 'ON RETURN', Date.now()).slice(1)];
 }
 
 function phaseText(phase: string): string {
@@ -92,7 +125,24 @@ async function rotateAuthority(
     step === 'forward' && phase === 'steady'
       ? 'the rotation is complete'
       : `the next step ${next ?? 'is unknown to this version'}`;
-  return `${[`now ${phaseText(phase)}`, ...behindLines(answer, Date.now()), nextLine].join('\n')}\n`;
+  const isQuiet = answer.behind.length === 0 && answer.leftBehind.length > 0;
+  const behind = isQuiet ? [] : behindLines(answer, Date.now());
+  return `${[`now ${phaseText(phase)}`, ...behind, nextLine, ...leftBehindLines(answer.leftBehind)].join('\n')}\n`;
+}
+
+async function distrustAuthority(
+  { channel, deadlineMs }: Registry,
+  fingerprint: string,
+  force: boolean,
+): Promise<string> {
+  const { phase, leftBehind } = await channel.unary(AdminService.distrustAuthority, { fingerprint, force }, deadlineMs);
+  const lines = [
+    `the root ${escapeUnprintable(fingerprint)} is distrusted: its certificates are refused, and it offers no hand-over`,
+    `now ${phaseText(phase)}`,
+    'restart the registries and root proxies to end connections that are already open, and take a new backup',
+    ...leftBehindLines(leftBehind),
+  ];
+  return `${lines.join('\n')}\n`;
 }
 
 /** Registers `xylem ca`. */
@@ -108,7 +158,7 @@ export function addCaCommand(program: Command, terminal: Terminal): void {
     });
   withAdminOptions(ca.command('rotate'))
     .description('advance the CA rotation by one phase; a full rotation has three phases')
-    .option('--force', 'advance even if identities that have not renewed will lose access')
+    .option('--force', 'advance even if identities have not renewed, or are switched off')
     .action(async (options: { force?: boolean }, self: Command) => {
       await printFromRegistry(terminal, self, (registry) =>
         rotateAuthority(registry, 'forward', options.force === true),
@@ -116,7 +166,14 @@ export function addCaCommand(program: Command, terminal: Terminal): void {
     });
   withAdminOptions(ca.command('rollback'))
     .description('undo the last rotation phase; possible until the old root certificate is removed')
-    .action(async (_: unknown, self: Command) => {
-      await printFromRegistry(terminal, self, (registry) => rotateAuthority(registry, 'back', false));
+    .option('--force', 'roll back even if identities still have certificates from the new root')
+    .action(async (options: { force?: boolean }, self: Command) => {
+      await printFromRegistry(terminal, self, (registry) => rotateAuthority(registry, 'back', options.force === true));
+    });
+  withAdminOptions(ca.command('distrust <root>'))
+    .description('declare the key of an old root compromised, by its fingerprint in "ca status"; cannot be undone')
+    .option('--force', 'proceed even if identities will lose access')
+    .action(async (root: string, options: { force?: boolean }, self: Command) => {
+      await printFromRegistry(terminal, self, (registry) => distrustAuthority(registry, root, options.force === true));
     });
 }

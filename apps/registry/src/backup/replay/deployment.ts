@@ -4,6 +4,13 @@ import { POLICY_KEY } from '@xylem/pki';
 import type { TrustRecord } from '@xylem/pki';
 import { formatPolicyProblem, readNewPolicy, readPolicy } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
+import {
+  RETIRED_ROOTS_PREFIX,
+  decodeRetiredRoot,
+  isCompromised,
+  markCompromised,
+  retireRoot,
+} from '../../ca/retired-roots.ts';
 import { MAX_HISTORY, decodePolicyRecord, encodePolicyRecord, policyTextKey } from '../../policy/policy-record.ts';
 import { BackupError } from '../archive.ts';
 import { readInteger, readText } from './events.ts';
@@ -45,6 +52,9 @@ export function replayDeployment(
           command: xylem('policy', 'set', 'FILE'),
         });
         break;
+      case 'authority.distrusted':
+        replayDistrust(store, event, trust);
+        break;
       case 'authority.rotated':
         if (store.includes(event) && (readInteger(event, 'generation') ?? 0) <= trust.generation) break;
         store.undecided.push({
@@ -62,6 +72,23 @@ export function replayDeployment(
     comparePolicy(store, lastPolicy, yaml, replacement);
   const outcome = readPolicy(yaml);
   return outcome.ok ? outcome.policy : NO_POLICY;
+}
+
+/** Marks the root as compromised. If the backup still trusts it, the mark keeps a rotation from signing a hand-over. */
+function replayDistrust(store: RestoredStore, { subject, time }: DeploymentEvent, trust: TrustRecord): void {
+  const key = `${RETIRED_ROOTS_PREFIX}${subject}`;
+  const trusted = trust.roots.find(({ fingerprint }) => fingerprint === subject);
+  const root = store.get(key, decodeRetiredRoot) ?? (trusted && retireRoot(trust, trusted, store.nowMs));
+  if (root === undefined) return;
+  if (!isCompromised(root)) store.put(key, JSON.stringify(markCompromised(root)));
+  const name = subject.slice(0, 16);
+  if (trusted !== undefined) {
+    store.undecided.push({
+      text: `the backup trusts the root CA ${name}, whose key was declared compromised at ${time}; restore a newer backup, or remove that root`,
+      repeatWith: 'backup',
+      command: trusted.state === 'active' ? xylem('ca', 'rotate') : xylem('ca', 'distrust', name),
+    });
+  } else if (!isCompromised(root)) store.withdrawn.add(`root CA ${name}: declared compromised`);
 }
 
 function comparePolicy(store: RestoredStore, last: DeploymentEvent, yaml: string, replacement?: PolicyFile): void {

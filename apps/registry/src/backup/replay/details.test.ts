@@ -12,6 +12,7 @@ import { fleetDeviceKey } from '../../fleet/records.ts';
 import { factorKey } from '../../mfa/factor-record.ts';
 import { labelsKey } from '../../labels/label-record.ts';
 import { describeWithdrawals } from '../../users/user-withdrawals.ts';
+import { RETIRED_ROOTS_PREFIX } from '../../ca/retired-roots.ts';
 import { createTempDir } from '../../testing/world.ts';
 import { prepareBackup } from './replay.ts';
 
@@ -144,4 +145,18 @@ test('lists a CA rotation, a pinned certificate and an event without a valid sub
   );
   assert.match(undecided.map(({ text }) => text).join(), /CA rotation.*pin: sha256:00.*does not name a user/);
   assert.match(undecided[2].command, / --search 'user\/a'\\''; b'$/);
+});
+
+test('deletes the hand-over of a root that was distrusted, and lists one that the backup still trusts', async (t) => {
+  const [key, active] = [`${RETIRED_ROOTS_PREFIX}old`, trust.roots[0].fingerprint];
+  const old = { fingerprint: 'old', pem: '', notAfterMs: 1, retiredAtMs: 1, successor: active, successorSince: 0 };
+  const { read, withdrawn, undecided } = await replay(
+    t,
+    { [key]: { ...old, signature: 'signed' } },
+    { kind: 'authority.distrusted', subject: 'old' },
+    { kind: 'authority.distrusted', subject: active },
+  );
+  assert.deepEqual([read(key), withdrawn], [old, ['root CA old: declared compromised']]);
+  assert.equal(read(`${RETIRED_ROOTS_PREFIX}${active}`).signature, undefined);
+  assert.match(undecided.map(({ text }) => text).join(), /the backup trusts the root CA .* declared compromised/);
 });

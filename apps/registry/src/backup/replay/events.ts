@@ -44,6 +44,7 @@ const TOPICS = {
   'policy.set': ['deployment'],
   'app.pinned': ['deployment'],
   'authority.rotated': ['deployment'],
+  'authority.distrusted': ['deployment'],
 
   // These describe the log itself.
   'backup.created': ['log'],

@@ -108,6 +108,7 @@ const REQUESTS: Readonly<Record<string, GrpcRequest | readonly GrpcRequest[]>> =
   Unlock: { fields: () => ({ identity: 'leaf/lima/agent/none' }) },
   RemoveSite: { fields: () => ({ leaf: 'nowhere' }) },
   UpdateLabels: { fields: () => ({ leaf: 'berlin', set: ['env=prod'] }) },
+  DistrustAuthority: { fields: () => ({ fingerprint: '0'.repeat(64) }), allowedAs: ABSENT },
   RotateAuthority: { fields: () => ({ step: admin.RotationStep.ROTATION_STEP_BACK }), allowedAs: ABSENT },
   AddServiceAccount: { fields: named },
   RemoveServiceAccount: { fields: nobody },

@@ -82,6 +82,7 @@ export const JSON_REQUESTS: readonly JsonRequest[] = [
   { path: '/v1/join', variant: 'with a token', body: (_, { local }) => joinBody(createJoinSecret(local, 'agent')) },
   { path: '/v1/fleet-join', variant: 'with a token', body: (_, bench) => joinBody(createFleetSecret(bench)) },
   { path: '/v1/invitation', variant: 'with a link', body: (_, bench) => invite(bench) },
+  { path: '/v1/ca-handovers' },
   { path: '/v1/login' },
   { path: '/v1/login', body: ({ name }) => ({ user: name, password: PASSWORD, request: newCertificateRequest() }) },
   { path: '/v1/login/api-key', body: ({ apiKey }) => ({ key: apiKey, request: newCertificateRequest() }) },

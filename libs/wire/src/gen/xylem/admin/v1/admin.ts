@@ -724,13 +724,35 @@ export interface GetAuthorityResponse {
   /** Expiry of the last user certificate in `behind`, or 0 if it lists no user. */
   usersUntilMs: bigint;
   /** The ACME certificate, if this registry is configured to obtain one. */
-  webCertificate?: WebCertificateStatus | undefined;
+  webCertificate?:
+    | WebCertificateStatus
+    | undefined;
+  /**
+   * The services in `behind`, each with its outcome after the next step. In the phase `steady`, the services whose
+   * certificates are from a removed root.
+   */
+  lagging: LaggingService[];
+  /** The roots that rotations have removed, oldest first. Their state is `retired` or `compromised`. */
+  retiredRoots: AuthorityRoot[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** An agent or root proxy that has not caught up with a CA rotation. */
+export interface LaggingService {
+  identity: string;
+  /** When it was last connected or renewed its certificate. */
+  lastSeenMs: bigint;
+  /**
+   * `follows` if it can renew when it returns. Otherwise it is stranded and must join again: `old-release` if its
+   * release cannot follow a hand-over, or `no-handover` if none leads from its root.
+   */
+  outcome: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface RotateAuthorityRequest {
   step: RotationStep;
-  /** Proceeds even if identities with outdated certificates would lose access. */
+  /** Proceeds even if identities have outdated certificates, including services that are switched off. */
   force: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -740,6 +762,23 @@ export interface RotateAuthorityResponse {
   behind: string[];
   /** See the same field of GetAuthorityResponse. */
   usersUntilMs: bigint;
+  /** The services that this step left behind, because it was forced. */
+  leftBehind: LaggingService[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface DistrustAuthorityRequest {
+  /** The root's SHA-256 fingerprint in hex, or at least its first 16 digits. */
+  fingerprint: string;
+  /** Proceeds even if identities would lose access. */
+  force: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface DistrustAuthorityResponse {
+  phase: string;
+  /** The services that were left behind, because the request was forced. */
+  leftBehind: LaggingService[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -7363,6 +7402,8 @@ function createBaseGetAuthorityResponse(): GetAuthorityResponse {
     behind: [],
     usersUntilMs: 0n,
     webCertificate: undefined,
+    lagging: [],
+    retiredRoots: [],
     _unknownFields: {},
   };
 }
@@ -7395,6 +7436,12 @@ export const GetAuthorityResponse: MessageFns<GetAuthorityResponse> = {
     }
     if (message.webCertificate !== undefined) {
       WebCertificateStatus.encode(message.webCertificate, writer.uint32(58).fork()).join();
+    }
+    for (const v of message.lagging) {
+      LaggingService.encode(v!, writer.uint32(66).fork()).join();
+    }
+    for (const v of message.retiredRoots) {
+      AuthorityRoot.encode(v!, writer.uint32(74).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -7476,6 +7523,22 @@ export const GetAuthorityResponse: MessageFns<GetAuthorityResponse> = {
             message.webCertificate = WebCertificateStatus.decode(reader, reader.uint32());
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.lagging.push(LaggingService.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 9: {
+            if (tag !== 74) {
+              break;
+            }
+
+            message.retiredRoots.push(AuthorityRoot.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7514,6 +7577,108 @@ export const GetAuthorityResponse: MessageFns<GetAuthorityResponse> = {
     message.webCertificate = (object.webCertificate !== undefined && object.webCertificate !== null)
       ? WebCertificateStatus.fromPartial(object.webCertificate)
       : undefined;
+    message.lagging = object.lagging?.map((e) => LaggingService.fromPartial(e)) || [];
+    message.retiredRoots = object.retiredRoots?.map((e) => AuthorityRoot.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseLaggingService(): LaggingService {
+  return { identity: "", lastSeenMs: 0n, outcome: "", _unknownFields: {} };
+}
+
+export const LaggingService: MessageFns<LaggingService> = {
+  encode(message: LaggingService, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.identity !== "") {
+      writer.uint32(10).string(message.identity);
+    }
+    if (message.lastSeenMs !== 0n) {
+      if (BigInt.asUintN(64, message.lastSeenMs) !== message.lastSeenMs) {
+        throw new globalThis.Error("value provided for field message.lastSeenMs of type uint64 too large");
+      }
+      writer.uint32(16).uint64(message.lastSeenMs);
+    }
+    if (message.outcome !== "") {
+      writer.uint32(26).string(message.outcome);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): LaggingService {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseLaggingService();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.identity = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.lastSeenMs = reader.uint64() as bigint;
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.outcome = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<LaggingService>, I>>(base?: I): LaggingService {
+    return LaggingService.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<LaggingService>, I>>(object: I): LaggingService {
+    const message = createBaseLaggingService();
+    message.identity = object.identity ?? "";
+    message.lastSeenMs = (object.lastSeenMs !== undefined && object.lastSeenMs !== null)
+      ? BigInt(object.lastSeenMs)
+      : 0n;
+    message.outcome = object.outcome ?? "";
     return message;
   },
 };
@@ -7602,7 +7767,7 @@ export const RotateAuthorityRequest: MessageFns<RotateAuthorityRequest> = {
 };
 
 function createBaseRotateAuthorityResponse(): RotateAuthorityResponse {
-  return { phase: "", behind: [], usersUntilMs: 0n, _unknownFields: {} };
+  return { phase: "", behind: [], usersUntilMs: 0n, leftBehind: [], _unknownFields: {} };
 }
 
 export const RotateAuthorityResponse: MessageFns<RotateAuthorityResponse> = {
@@ -7618,6 +7783,9 @@ export const RotateAuthorityResponse: MessageFns<RotateAuthorityResponse> = {
         throw new globalThis.Error("value provided for field message.usersUntilMs of type uint64 too large");
       }
       writer.uint32(24).uint64(message.usersUntilMs);
+    }
+    for (const v of message.leftBehind) {
+      LaggingService.encode(v!, writer.uint32(34).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -7667,6 +7835,14 @@ export const RotateAuthorityResponse: MessageFns<RotateAuthorityResponse> = {
             message.usersUntilMs = reader.uint64() as bigint;
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.leftBehind.push(LaggingService.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7697,6 +7873,173 @@ export const RotateAuthorityResponse: MessageFns<RotateAuthorityResponse> = {
     message.usersUntilMs = (object.usersUntilMs !== undefined && object.usersUntilMs !== null)
       ? BigInt(object.usersUntilMs)
       : 0n;
+    message.leftBehind = object.leftBehind?.map((e) => LaggingService.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseDistrustAuthorityRequest(): DistrustAuthorityRequest {
+  return { fingerprint: "", force: false, _unknownFields: {} };
+}
+
+export const DistrustAuthorityRequest: MessageFns<DistrustAuthorityRequest> = {
+  encode(message: DistrustAuthorityRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.fingerprint !== "") {
+      writer.uint32(10).string(message.fingerprint);
+    }
+    if (message.force !== false) {
+      writer.uint32(16).bool(message.force);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DistrustAuthorityRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDistrustAuthorityRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.fingerprint = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.force = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<DistrustAuthorityRequest>, I>>(base?: I): DistrustAuthorityRequest {
+    return DistrustAuthorityRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<DistrustAuthorityRequest>, I>>(object: I): DistrustAuthorityRequest {
+    const message = createBaseDistrustAuthorityRequest();
+    message.fingerprint = object.fingerprint ?? "";
+    message.force = object.force ?? false;
+    return message;
+  },
+};
+
+function createBaseDistrustAuthorityResponse(): DistrustAuthorityResponse {
+  return { phase: "", leftBehind: [], _unknownFields: {} };
+}
+
+export const DistrustAuthorityResponse: MessageFns<DistrustAuthorityResponse> = {
+  encode(message: DistrustAuthorityResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.phase !== "") {
+      writer.uint32(10).string(message.phase);
+    }
+    for (const v of message.leftBehind) {
+      LaggingService.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): DistrustAuthorityResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseDistrustAuthorityResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.phase = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.leftBehind.push(LaggingService.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<DistrustAuthorityResponse>, I>>(base?: I): DistrustAuthorityResponse {
+    return DistrustAuthorityResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<DistrustAuthorityResponse>, I>>(object: I): DistrustAuthorityResponse {
+    const message = createBaseDistrustAuthorityResponse();
+    message.phase = object.phase ?? "";
+    message.leftBehind = object.leftBehind?.map((e) => LaggingService.fromPartial(e)) || [];
     return message;
   },
 };
@@ -8140,6 +8483,21 @@ export const AdminServiceService = {
     responseDeserialize: (value: Buffer): RotateAuthorityResponse => RotateAuthorityResponse.decode(value),
   },
   /**
+   * Declares the key of a root CA compromised. Its certificates can no longer be renewed, and its hand-over is deleted.
+   * If the root is still trusted, it is removed. The root that signs cannot be distrusted.
+   */
+  distrustAuthority: {
+    path: "/xylem.admin.v1.AdminService/DistrustAuthority" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: DistrustAuthorityRequest): Buffer =>
+      Buffer.from(DistrustAuthorityRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): DistrustAuthorityRequest => DistrustAuthorityRequest.decode(value),
+    responseSerialize: (value: DistrustAuthorityResponse): Buffer =>
+      Buffer.from(DistrustAuthorityResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): DistrustAuthorityResponse => DistrustAuthorityResponse.decode(value),
+  },
+  /**
    * Streams a consistent backup of the store. It contains the CA key, so only the registry's local
    * administrator may call this.
    */
@@ -8221,6 +8579,11 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
   getAuthority: handleUnaryCall<GetAuthorityRequest, GetAuthorityResponse>;
   /** Moves a CA rotation one step forward or back. */
   rotateAuthority: handleUnaryCall<RotateAuthorityRequest, RotateAuthorityResponse>;
+  /**
+   * Declares the key of a root CA compromised. Its certificates can no longer be renewed, and its hand-over is deleted.
+   * If the root is still trusted, it is removed. The root that signs cannot be distrusted.
+   */
+  distrustAuthority: handleUnaryCall<DistrustAuthorityRequest, DistrustAuthorityResponse>;
   /**
    * Streams a consistent backup of the store. It contains the CA key, so only the registry's local
    * administrator may call this.
@@ -8686,6 +9049,25 @@ export interface AdminServiceClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: RotateAuthorityResponse) => void,
+  ): ClientUnaryCall;
+  /**
+   * Declares the key of a root CA compromised. Its certificates can no longer be renewed, and its hand-over is deleted.
+   * If the root is still trusted, it is removed. The root that signs cannot be distrusted.
+   */
+  distrustAuthority(
+    request: DistrustAuthorityRequest,
+    callback: (error: ServiceError | null, response: DistrustAuthorityResponse) => void,
+  ): ClientUnaryCall;
+  distrustAuthority(
+    request: DistrustAuthorityRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: DistrustAuthorityResponse) => void,
+  ): ClientUnaryCall;
+  distrustAuthority(
+    request: DistrustAuthorityRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: DistrustAuthorityResponse) => void,
   ): ClientUnaryCall;
   /**
    * Streams a consistent backup of the store. It contains the CA key, so only the registry's local

@@ -1,0 +1,113 @@
+/** The roots that a rotation has removed, and the hand-overs that lead from them to the active root. */
+import { AUTHORITY_PREFIX, MAX_CA_HANDOVERS, activeRoot, signHandover } from '@xylem/pki';
+import type { CaHandoverChain, IdentityRecord, TrustRecord, TrustRoot } from '@xylem/pki';
+import * as z from 'zod';
+import { Collection, jsonDecoder } from '../store/collection.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
+
+/** These records are separate from the trust record, from which an older registry would drop them. */
+export const RETIRED_ROOTS_PREFIX = `${AUTHORITY_PREFIX}retired-roots/`;
+
+/** Lifetime of a hand-over that a rollback may still reverse. A client cannot learn that one was withdrawn. */
+const PROVISIONAL_HANDOVER_MS = 60 * 60_000;
+
+const retiredRoot = z.object({
+  fingerprint: z.string(),
+  pem: z.string(),
+  notAfterMs: z.int(),
+  retiredAtMs: z.int(),
+  /** Fingerprint of the root that was active when this one was removed. */
+  successor: z.string(),
+  /** A holder of this root's certificate also trusts the successor if its trust bundle has at least this generation. */
+  successorSince: z.int(),
+  /** The signature of the hand-over. It is deleted when the key is declared compromised. */
+  signature: z.string().optional(),
+});
+
+export type RetiredRoot = z.output<typeof retiredRoot>;
+
+export const decodeRetiredRoot = jsonDecoder(retiredRoot);
+
+/** What becomes of an absent service when it returns. Only with `follows` can it renew. */
+export type ReturnOutcome = 'follows' | 'old-release' | 'no-handover';
+
+export function openRetiredRoots(store: RegistryStore): Collection<RetiredRoot> {
+  return new Collection(store, RETIRED_ROOTS_PREFIX, decodeRetiredRoot);
+}
+
+export function isCompromised({ signature }: RetiredRoot): boolean {
+  return signature === undefined;
+}
+
+export function markCompromised({ signature: _signature, ...root }: RetiredRoot): RetiredRoot {
+  return root;
+}
+
+/** Returns the record of a root of `trust` that hands over to the active root. */
+export function retireRoot(
+  trust: TrustRecord,
+  root: TrustRoot,
+  nowMs: number,
+  notAfterMs = root.notAfterMs,
+): RetiredRoot {
+  const { successor, signature } = signHandover(root, activeRoot(trust).fingerprint, notAfterMs);
+  // The phase before `signing` distributed both roots. A rolled-back root was never distributed alone.
+  const successorSince = root.state === 'previous' ? trust.generation - 1 : 0;
+  const { fingerprint, pem } = root;
+  return { fingerprint, pem, notAfterMs, retiredAtMs: nowMs, successor, successorSince, signature };
+}
+
+/** Returns the hand-overs that lead to the active root, including that of the other root of a rotation in progress. */
+export function buildHandoverChain(
+  trust: TrustRecord,
+  retired: readonly RetiredRoot[],
+  nowMs: number,
+): CaHandoverChain {
+  const links = keepConnected(trust, listLinks(trust, retired, nowMs));
+  return {
+    root: activeRoot(trust).pem,
+    handovers: links.map(({ pem, successor, notAfterMs, signature = '' }) => ({
+      root: pem,
+      successor,
+      notAfterMs,
+      signature,
+    })),
+  };
+}
+
+/** Returns a function that tells whether a service could renew if it returned to a CA in this state. */
+export function predictReturns(
+  trust: TrustRecord,
+  retired: readonly RetiredRoot[],
+  nowMs: number,
+): (service: IdentityRecord) => ReturnOutcome {
+  const links = keepConnected(trust, listLinks(trust, retired, nowMs));
+  const active = activeRoot(trust).fingerprint;
+  return ({ root, trust: generation, followsHandovers }) => {
+    if (root === active) return 'follows';
+    const link = links.find(({ fingerprint }) => fingerprint === root);
+    if (link === undefined) return 'no-handover';
+    const trustsActive = link.successor === active && generation >= link.successorSince;
+    return trustsActive || followsHandovers === true ? 'follows' : 'old-release';
+  };
+}
+
+function listLinks(trust: TrustRecord, retired: readonly RetiredRoot[], nowMs: number): readonly RetiredRoot[] {
+  const provisional = trust.roots
+    .filter(({ state, fingerprint }) => state !== 'active' && !retired.some((each) => each.fingerprint === fingerprint))
+    .map((root) => retireRoot(trust, root, nowMs, nowMs + PROVISIONAL_HANDOVER_MS));
+  return [...provisional, ...retired].filter((root) => !isCompromised(root) && root.notAfterMs >= nowMs);
+}
+
+/** Keeps the links from which the active root can be reached, nearest first. */
+function keepConnected(trust: TrustRecord, links: readonly RetiredRoot[]): readonly RetiredRoot[] {
+  const reached = new Set([activeRoot(trust).fingerprint]);
+  const connected: RetiredRoot[] = [];
+  for (const successor of reached) {
+    for (const link of links.filter((each) => each.successor === successor && !reached.has(each.fingerprint))) {
+      reached.add(link.fingerprint);
+      connected.push(link);
+    }
+  }
+  return connected.slice(0, MAX_CA_HANDOVERS);
+}
