@@ -1,5 +1,7 @@
 import { formatTraceLine, PLANTED_BUGS, simulate } from '@xylem/simulator';
 import type { SimConfig } from './config.ts';
+import { PLANTED_RESUMPTION_BUGS } from './resumption/planted.ts';
+import { simulateResumption } from './resumption/run.ts';
 import { runInWorkers } from './workers.ts';
 
 /** Every injected bug must be detected within this many seeds. */
@@ -7,7 +9,21 @@ const PLANTED_SEEDS = 2_000;
 const SHOWN_SEEDS = 10;
 
 /** Runs one seed. Returns false if an invariant is violated. */
-export function runOne({ seed, trace: keepTrace }: SimConfig): boolean {
+export async function runOne(config: SimConfig): Promise<boolean> {
+  const hasConverged = runDiscovery(config);
+  return (await runResumption(config)) && hasConverged;
+}
+
+async function runResumption({ seed, trace: keepTrace }: SimConfig): Promise<boolean> {
+  const { summary, violation, trace } = await simulateResumption({ seed, keepTrace });
+  for (const line of trace) console.log(formatTraceLine(line));
+  console.log(`seed ${String(seed)}: ${summary}`);
+  if (violation === undefined) console.log('all connections survived');
+  else console.log(`VIOLATED ${violation.invariant} at ${formatSeconds(violation.at)}: ${violation.detail}`);
+  return violation === undefined;
+}
+
+function runDiscovery({ seed, trace: keepTrace }: SimConfig): boolean {
   const { balancer, faults, violation, convergedMs, trace } = simulate({ seed, keepTrace });
   for (const line of trace) console.log(formatTraceLine(line));
   console.log(`seed ${String(seed)}: ${balancer} balancer, ${String(faults.length)} faults`);
@@ -34,7 +50,7 @@ export async function runMany({ seed: first, seeds }: SimConfig): Promise<boolea
 
 /** Injects each known bug in turn. Returns false if the simulation fails to detect one. */
 export async function runPlantedBugs(): Promise<boolean> {
-  const names = Object.keys(PLANTED_BUGS);
+  const names = Object.keys({ ...PLANTED_BUGS, ...PLANTED_RESUMPTION_BUGS });
   const runs = await runInWorkers(names.map((planted) => ({ planted, seeds: PLANTED_SEEDS })));
   for (const [index, { seed, violation }] of runs.entries())
     console.log(`${(violation?.invariant ?? 'MISSED').padEnd(8)}seed ${String(seed).padEnd(6)}${names[index] ?? ''}`);

@@ -6,4 +6,7 @@
 export { detectPlantedBug, PLANTED_BUGS } from './planted.ts';
 export { simulate } from './run.ts';
 export type { RunReport } from './run.ts';
-export { formatTraceLine } from './trace.ts';
+export { KeyedRandom } from './random.ts';
+export { Scheduler } from './scheduler.ts';
+export { Trace, formatTraceLine } from './trace.ts';
+export type { TraceLine, Violation } from './trace.ts';
