@@ -157,7 +157,8 @@ export async function collectParked(fd: number, path: string): Promise<Parked> {
     if (kind === 'E') ended.resolve();
   });
   const collect = async (): Promise<boolean> => {
-    await once(server.listen({ fd, backlog: MAX_CARRIERS }), 'listening');
+    // With a descriptor, Node ignores the `backlog` option.
+    await once(server.listen({ fd }, MAX_CARRIERS), 'listening');
     await Promise.all([ended.promise, markEnd(path, () => server.listening)]);
     await Promise.all(receiving);
     return true;
