@@ -179,7 +179,7 @@ export const AUDIT_EVENTS: Readonly<Record<AuditEntry['kind'], Coverage>> = {
   'authority.distrusted': DISTRUSTS,
   'backup.created': ['backUp'],
   'backup.restored': ['restore'],
-  'claim.granted': ['restartAgent', 'restartProxy'],
+  'claim.granted': ['restartAgent', 'handOverAgent', 'restartProxy'],
   'claim.released': ['restartAgent'],
   'recording.opened': ['recording'],
   'recording.removed': { unmodelled: 'frees disk space, and changes no access' },

@@ -38,7 +38,9 @@ export async function parkConnections(
   const connections = tables.resumable.snapshot().flatMap((resumable) => {
     if (resumable.reset !== undefined) return { resumable, unwritten: [] };
     const connection = open.get(resumable.id);
-    return (connection && parkConnection(tables, parker, connection, resumable)) ?? [];
+    const parked = connection && parkConnection(tables, parker, connection, resumable);
+    if (connection !== undefined && parked !== undefined) tables.connections.forget(connection);
+    return parked ?? [];
   });
   return { connections, closing: parker.parkClosing() };
 }

@@ -35,6 +35,11 @@ export class OpenConnections implements Iterable<OpenConnection> {
     return this.#open.values();
   }
 
+  /** Stops following a connection that has been parked, so that closing its socket here is not recorded as its end. */
+  forget(connection: OpenConnection): void {
+    this.#open.delete(connection);
+  }
+
   /** Starts forwarding. The caller must give the result a grant at once, which is released when the connection ends. */
   start(parts: ConnectionParts): OpenConnection {
     const { id, user, node, record } = parts;
@@ -49,7 +54,7 @@ export class OpenConnections implements Iterable<OpenConnection> {
     };
     this.#open.add(open);
     void carried.closed.then((end) => {
-      this.#open.delete(open);
+      if (!this.#open.delete(open)) return;
       this.#grants.release(id);
       this.#resumable.finish(id);
       record.closed(carried, end);

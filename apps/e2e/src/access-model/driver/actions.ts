@@ -205,6 +205,7 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
   restartRegistry: (deployment, { isBrief }) => deployment.startRegistry(isBrief),
   restartProxy: (deployment) => deployment.startProxy(),
   restartAgent: (deployment) => deployment.startAgent('berlin'),
+  handOverAgent: (deployment) => deployment.handOverAgent(),
   /** The embedded store starts each lease again when it is opened, so the wait counts from the last restart. */
   lapse({ registry }, _, { isBrief }) {
     const since = isBrief ? performance.now() : registry.readyAt;

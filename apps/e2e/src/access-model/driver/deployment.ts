@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { DOMAIN } from '@xylem/harness';
 import type { Service } from '@xylem/harness';
 import { LocalOidcProvider, LocalWorkloadIssuer, freeAddress } from '@xylem/testkit';
+import { bindWithoutAccepting } from '@xylem/net/node-internals';
 import { Secret } from '@xylem/pki';
 import { requestSshCertificate, formatCaPin } from '@xylem/api';
 import { joinByIdToken } from '@xylem/api/workloads';
@@ -57,6 +58,8 @@ export class ModelDeployment {
   readonly requestIds = new Map<string, string>();
   readonly #parts: Parts;
   readonly #running = new Map<string, Service>();
+  /** The socket through which berlin's agent hands over. */
+  readonly #handoverSocket: ReturnType<typeof bindWithoutAccepting>;
   #idTokenTimer: NodeJS.Timeout | undefined;
   #changes = 0;
 
@@ -65,6 +68,7 @@ export class ModelDeployment {
     ({ programs: this.programs, nodes: this.nodes, registry: this.registry, root: this.root } = parts);
     this.places = parts.places;
     this.directory = parts.home.directory;
+    this.#handoverSocket = bindWithoutAccepting(join(this.directory, 'handover'));
     this.people = new People(this.directory, this.root, () => this.registry.trust);
   }
 
@@ -168,6 +172,8 @@ export class ModelDeployment {
         serviceAccountDir: nodes.directory,
       },
       sshAccounts: { onMissing: 'ignore' },
+      // An open kubectl session delays a handover for this long.
+      drain: { deadlineMs: 500 },
     };
     const tokyo = {
       identity: { dir, idTokenFile: this.#writeIdToken(), pin: formatCaPin(this.registry.trust) },
@@ -175,7 +181,15 @@ export class ModelDeployment {
     };
     const common = { leaf: site, agent: 'a1', root: this.root, ops: { listen: await freeAddress() } };
     const config = { ...common, ...{ berlin, tokyo }[site] };
-    await launch(this.#parts.home, this.#running, { name: site, app: 'leaf-agent', config });
+    const handoverSocket = site === 'berlin' ? this.#handoverSocket : undefined;
+    await launch(this.#parts.home, this.#running, { name: site, app: 'leaf-agent', config, handoverSocket });
+  }
+
+  async handOverAgent(): Promise<void> {
+    const agent = this.#running.get('berlin');
+    agent?.kill('SIGUSR2');
+    await agent?.exited;
+    await this.startAgent('berlin');
   }
 
   stopAgent(site: Site): Promise<void> {
@@ -268,6 +282,7 @@ export class ModelDeployment {
     for (const channel of this.channels.values()) channel.close();
     await this.programs.close();
     await Promise.all([this.registry.stop(), ...[...this.#running.keys()].map((name) => kill(this.#running, name))]);
+    this.#handoverSocket.close();
     await this.nodes.close();
     this.#parts.provider.close();
     this.#parts.issuer.close();

@@ -3,6 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { GrpcChannel } from '@xylem/grpc';
 import { DOMAIN, Service, serviceCommand, waitReady } from '@xylem/harness';
+import type { ServiceSpec } from '@xylem/harness';
 import { freeAddress } from '@xylem/testkit';
 import { fileTlsSource, parseFullJoinToken } from '@xylem/pki';
 import { joinByToken } from '@xylem/api';
@@ -24,19 +25,20 @@ export interface LaunchOptions {
   readonly config: { readonly ops: { readonly listen: string } };
   /** A command that runs the service, such as faketime. */
   readonly wrapper?: readonly string[];
+  readonly handoverSocket?: ServiceSpec['handoverSocket'];
 }
 
 /** Starts a service, and adds it to `running` before it waits for the service to be ready. */
 export async function launch(
   { directory, environment: env }: ServiceHome,
   running: Map<string, Service>,
-  { name, app, config, wrapper = [] }: LaunchOptions,
+  { name, app, config, wrapper = [], handoverSocket }: LaunchOptions,
 ): Promise<void> {
   const base = join(directory, name);
   const settings = { domain: DOMAIN, audit: { file: `${base}.audit` }, ...config };
   writeFileSync(`${base}.yaml`, stringify(settings), { mode: 0o600 });
   const [command = '', ...args] = [...wrapper, ...serviceCommand(app, `${base}.yaml`)];
-  const service = new Service({ name, command, args, env, logFile: `${base}.log` }, () => undefined);
+  const service = new Service({ name, command, args, env, logFile: `${base}.log`, handoverSocket }, () => undefined);
   running.set(name, service);
   await waitReady(service, config.ops.listen);
 }

@@ -400,6 +400,7 @@ const DEPLOYMENT_EFFECTS = {
     },
   },
   restartAgent: { succeeds: always, apply: nothing },
+  handOverAgent: { succeeds: always, apply: nothing },
   lapse: {
     succeeds: (state) => when(state.wasBrief),
     apply(state) {

@@ -173,10 +173,12 @@ function fateOfTransport(state: State, action: Action, name: string, connection:
   if (state.logins.get(login ?? '')?.isOrphaned) return 'unknown';
   if (action.do === 'restartAgent' && site === 'berlin') return 'unknown';
   if (action.do === 'renewTokyo' && site === 'tokyo') return 'unknown';
-  if (action.do !== 'restartProxy') return undefined;
-  // A sealed TCP connection resumes, if the policy still allows it.
+  const isHandover = action.do === 'handOverAgent' && site === 'berlin';
+  if (action.do !== 'restartProxy' && !isHandover) return undefined;
+  // A TCP connection resumes if both of its ends are left, and the policy still allows it.
   const user = findOwner(state, connection);
-  const resumes = PATHS[path].isSealed === true && serviceOf(target) !== 'udp';
+  const keepsEnds = isHandover ? path !== 'kubectl' : PATHS[path].isSealed === true;
+  const resumes = keepsEnds && serviceOf(target) !== 'udp';
   return resumes && user !== undefined && permits(state, user, connection, 'checked') === true ? undefined : 'unknown';
 }
 

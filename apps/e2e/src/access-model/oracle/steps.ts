@@ -75,6 +75,8 @@ export interface Actions {
   restartRegistry: { readonly isBrief: boolean };
   restartProxy: object;
   restartAgent: object;
+  /** Restarts berlin's agent as systemd does, so that it hands its connections to the next process. */
+  handOverAgent: object;
   /** Waits until everything that the registry issued with brief lifetimes has expired. */
   lapse: object;
   backUp: object;

@@ -66,15 +66,17 @@ function everyPath(isKept: boolean): readonly Attempt[] {
   });
 }
 
+const PUBLISH_ALL = PLACES.flatMap((place) =>
+  PATHS[place].targets.slice(0, 1).map((target) => ({ do: 'publish', login: ALICE, place, target }) as const),
+);
+
 const PATH_OPENINGS = {
   'every-path': [
     policy([EVERYTHING, CLUSTER]),
     ...join(ALICE, 'dev'),
     ...join(BOB, 'dev'),
     { do: 'addSshKey', user: 'alice', login: ALICE },
-    ...PLACES.flatMap((place) =>
-      PATHS[place].targets.slice(0, 1).map((target) => ({ do: 'publish', login: ALICE, place, target }) as const),
-    ),
+    ...PUBLISH_ALL,
     ...everyPath(true),
     watch(BOB, 'terminal', 'watcher'),
     policy([], { cutOpenConnections: false }),
@@ -332,6 +334,19 @@ const IDENTITY_OPENINGS = {
     echo(BOB),
     { check: 'changePasskeys', login: 'dave/laptop' },
     { check: 'administer', login: 'dave/laptop' },
+  ],
+  handover: [
+    policy([EVERYTHING, CLUSTER, DEPLOY]),
+    ...join(ALICE, 'dev'),
+    ...join(BOB),
+    { do: 'addSshKey', user: 'alice', login: ALICE },
+    ...PUBLISH_ALL,
+    ...everyPath(true),
+    shell('terminal', BOB, 'deploy', 'of-bob'),
+    { do: 'handOverAgent' },
+    policy([EVERYTHING, CLUSTER, ROOT]),
+    { do: 'handOverAgent' },
+    policy([ROOT]),
   ],
   restarts: [
     policy([EVERYTHING]),

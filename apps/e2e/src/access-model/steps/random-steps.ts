@@ -138,6 +138,7 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
   ],
   restartProxy: [0.5, none],
   restartAgent: [0.3, none],
+  handOverAgent: [0.5, none],
   lapse: [({ state }) => (state.isBrief ? 0 : 6), none],
   backUp: [0.5, none],
   restore: [2.5, ({ random }) => (random.chance(0.3) ? { noReplay: true } : {})],
