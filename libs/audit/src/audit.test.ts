@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import {
   appendFileSync,
+  existsSync,
   mkdirSync,
   mkdtempSync,
   readdirSync,
@@ -14,6 +15,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, test } from 'node:test';
 import fc from 'fast-check';
+import { AuditFile } from './file.ts';
 import { openAuditLog } from './log.ts';
 import type { AuditLogOptions } from './log.ts';
 import { formatAuditLine } from './line.ts';
@@ -90,13 +92,35 @@ test('a partial line left by a crash is terminated before the next write', async
   assert.equal(JSON.parse(lines()[4] ?? '').subject, 'web-0.berlin:80');
 });
 
-test('rotates a full file and retains only the newest rotated files', async () => {
+test('rotates a full file, retains the newest rotated files and records the deletion of the others', async () => {
   const log = await opened({ maxFileBytes: 1 });
   for (let index = 0; index < 70; index += 1) await log.commit(dial(`web-${index}.berlin:80`));
   await log.close();
+  const removed = subjects().filter((subject) => subject.startsWith(path));
   assert.deepEqual(
-    subjects(),
+    subjects().filter((subject) => !removed.includes(subject)),
     Array.from({ length: 64 }, (_, index) => `web-${index + 6}.berlin:80`),
+  );
+  assert.deepEqual([new Set(removed).size, removed.filter((file) => existsSync(file))], [6, []]);
+});
+
+test('keeps a rotated file until its deletion is on record', async (t) => {
+  const rotated = Array.from({ length: 64 }, (_, index) => `${path}.${1_000_000_000_000 + index}`);
+  await written(1);
+  for (const file of rotated) writeFileSync(file, '');
+  const alarmed = Promise.withResolvers<AuditError | undefined>();
+  const log = await opened({ maxFileBytes: 1, retryMs: 0, onAlarm: alarmed.resolve });
+  const append = t.mock.method(AuditFile.prototype, 'append');
+  append.mock.mockImplementationOnce(() => Promise.reject(new Error('no space left on device')), 1);
+  await log.commit(dial('one.berlin:1'));
+  assert.match((await alarmed.promise)?.message ?? '', /no space left/);
+  assert.ok(rotated.every((file) => existsSync(file)));
+  await log.commit(dial('two.berlin:1'));
+  await log.close();
+  assert.deepEqual(subjects().slice(-2), rotated.slice(0, 2));
+  assert.deepEqual(
+    rotated.filter((file) => !existsSync(file)),
+    rotated.slice(0, 2),
   );
 });
 

@@ -1,9 +1,11 @@
 import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
+import { gunzipSync, gzipSync } from 'node:zlib';
 import { Bucket } from '@xylem/net/s3';
 import { S3Mock } from '@xylem/testkit';
 import { access } from '@xylem/wire/access';
@@ -20,14 +22,18 @@ const STEP_MS = 600_000;
 const NEVER = new AbortController().signal;
 
 /** A root proxy's audit log and a bucket. The clock advances by ten minutes before each line. */
-async function setUp(t: TestContext, maxFileBytes = 1_000_000) {
+async function setUp(t: TestContext, maxFileBytes = 1_000_000, timeoutMs = 30_000) {
   t.mock.timers.enable({ apis: ['Date'], now: START_MS });
   const directory = mkdtempSync(join(tmpdir(), 'xylem-audit-bucket-'));
   const mock = await S3Mock.start();
-  const bucket = new Bucket(mock.options);
+  const bucket = new Bucket({ ...mock.options, timeoutMs });
   const writer = { path: join(directory, 'audit'), service: 'root-proxy', instance: 'p1' };
   let committedBytes = (): number => 0;
-  const onOpened = (read: () => number): void => void (committedBytes = read);
+  let uploader: AuditUploader | undefined;
+  const onOpened = (read: () => number) => {
+    committedBytes = read;
+    return { hasCopyOf: (path: string) => uploader?.hasCopyOf(path) === true };
+  };
   const log = await openAuditLog({ ...writer, maxFileBytes, onOpened, onAlarm: () => undefined });
   t.after(async () => {
     await log.close();
@@ -39,10 +45,12 @@ async function setUp(t: TestContext, maxFileBytes = 1_000_000) {
   return {
     ...writer,
     mock,
+    log,
     losses,
     /** Returns the subjects of all lines, newest first. */
     subjects,
-    newUploader: () => new AuditUploader({ ...writer, bucket, committedBytes, onLost: (text) => losses.push(text) }),
+    newUploader: () =>
+      (uploader = new AuditUploader({ ...writer, bucket, committedBytes, onLost: (text) => losses.push(text) })),
     async write(count: number) {
       for (let index = 0; index < count; index += 1) {
         t.mock.timers.tick(STEP_MS);
@@ -146,4 +154,65 @@ test('a damaged segment is reported and the others are still searched', async (t
   const { subjects, silent } = await world.search();
   assert.deepEqual(subjects, ['user/u5']);
   assert.match(silent.join(), /is damaged/);
+});
+
+test('a bucket that forbids overwriting receives the hours after one that had a single upload', async (t) => {
+  const world = await setUp(t);
+  world.mock.isWriteOnce = true;
+  for (let hour = 0; hour < 3; hour += 1) {
+    await world.write(1);
+    await world.newUploader().flush(NEVER);
+    t.mock.timers.tick(5 * STEP_MS);
+  }
+  assert.deepEqual([(await world.search()).subjects, await world.verify()], [world.subjects, [[3, 0]]]);
+});
+
+test('uploads that a crash left unconfirmed are accepted if the bucket holds the same lines, and only then', async (t) => {
+  const world = await setUp(t);
+  world.mock.isWriteOnce = true;
+  await world.write(1);
+  await world.newUploader().flush(NEVER);
+  const cursorPath = join(dirname(world.path), '.audit.upload');
+  const cursor = readFileSync(cursorPath);
+  await world.write(14);
+  await world.newUploader().flush(NEVER);
+  // Another release may have compressed the same lines differently.
+  for (const [key, content] of world.mock.objects)
+    world.mock.objects.set(key, gzipSync(gunzipSync(content), { level: 0 }));
+  writeFileSync(cursorPath, cursor);
+  await world.write(1);
+  await world.newUploader().flush(NEVER);
+  assert.deepEqual([(await world.search()).subjects, await world.verify()], [world.subjects, [[16, 0]]]);
+  for (const key of world.mock.objects.keys()) world.mock.objects.set(key, gzipSync('forged\n'));
+  writeFileSync(cursorPath, cursor);
+  await assert.rejects(world.newUploader().flush(NEVER), /already exists with other content/);
+});
+
+test('a backlog reaches a bucket that is too slow for a whole segment', async (t) => {
+  const world = await setUp(t, 10_000_000, 500);
+  world.mock.maxUploadBytes = 100_000;
+  const entry = { kind: 'user.put', actor: 'user/admin', outcome: 'done' } as const;
+  await Promise.all(
+    Array.from({ length: 2_000 }, () => world.log.commit({ ...entry, subject: randomBytes(40).toString('hex') })),
+  );
+  const uploader = world.newUploader();
+  await assert.rejects(uploader.flush(NEVER), /timed out/);
+  for (let attempt = 0; attempt < 10 && uploader.pendingBytes() > 0; attempt += 1)
+    await uploader.flush(NEVER).catch(() => undefined);
+  assert.deepEqual([uploader.pendingBytes(), await world.verify()], [0, [[2_000, 0]]]);
+});
+
+test('rotated files are kept beyond the retention until the bucket has them', async (t) => {
+  const world = await setUp(t, 1);
+  const uploader = world.newUploader();
+  world.mock.fault = { status: 403, code: 'QuotaExceeded' };
+  await world.write(70);
+  await assert.rejects(uploader.flush(NEVER));
+  await world.write(2);
+  world.mock.fault = undefined;
+  await uploader.flush(NEVER);
+  assert.deepEqual([(await world.search()).subjects, world.losses], [world.subjects, []]);
+  await world.write(1);
+  await world.log.close();
+  assert.equal((await listRotatedFiles(world.path)).length, 64);
 });

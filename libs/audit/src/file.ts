@@ -1,5 +1,5 @@
 import { constants } from 'node:fs';
-import { open, readdir, rename, rm, stat, truncate } from 'node:fs/promises';
+import { open, readdir, rename, stat, truncate } from 'node:fs/promises';
 import type { FileHandle } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { errorMessage } from '@xylem/base';
@@ -111,8 +111,11 @@ export class AuditFile {
     await this.#handle.close();
     this.#handle = next;
     this.#size = 0;
-    const tooMany = (await listFilesWithSuffix(this.path, ROTATED_SUFFIX)).slice(0, -MAX_ROTATED_FILES);
-    await Promise.all(tooMany.map((old) => rm(old, { force: true })));
+  }
+
+  /** Returns the paths of the rotated files that are beyond the retention, oldest first. */
+  async listExpired(): Promise<readonly string[]> {
+    return (await listFilesWithSuffix(this.path, ROTATED_SUFFIX)).slice(0, -MAX_ROTATED_FILES);
   }
 
   async close(): Promise<void> {

@@ -1,3 +1,4 @@
+import { rm } from 'node:fs/promises';
 import { errorMessage, RateQuota } from '@xylem/base';
 import { withFormat1Kinds } from './aliases.ts';
 import type { ChainHead } from './chain.ts';
@@ -5,6 +6,11 @@ import { AuditFile } from './file.ts';
 import { formatAuditLine } from './line.ts';
 import { AuditError } from './types.ts';
 import type { AuditEntry, AuditLog, AuditKind } from './types.ts';
+
+/** A place to which the audit files are copied. */
+export interface AuditCopies {
+  hasCopyOf(rotatedPath: string): boolean;
+}
 
 export interface AuditLogOptions {
   readonly path: string;
@@ -24,8 +30,11 @@ export interface AuditLogOptions {
    * the head that is stored elsewhere makes it possible to detect truncation of the log.
    */
   readonly onHead?: (head: ChainHead) => void;
-  /** Called once with a function that returns how many bytes of the current file are synced to disk. */
-  readonly onOpened?: ((committedBytes: () => number) => void) | undefined;
+  /**
+   * Called once with a function that returns how many bytes of the current file are synced to disk. No rotated file is
+   * deleted before the result has a copy of it.
+   */
+  readonly onOpened?: ((committedBytes: () => number) => AuditCopies) | undefined;
   /** Called with an error when writing or rotation starts to fail, and with undefined when it recovers. */
   readonly onAlarm: (problem: AuditError | undefined) => void;
 }
@@ -58,12 +67,13 @@ export async function openAuditLog(options: AuditLogOptions): Promise<AuditLog> 
   const file = await AuditFile.open(options.path);
   const log = new FileAuditLog(file, options);
   await log.closeGap();
-  options.onOpened?.(() => file.size);
+  log.copies = options.onOpened?.(() => file.size);
   return log;
 }
 
 /** Performs one write at a time. Lines that arrive during a write are batched into the next. */
 class FileAuditLog implements AuditLog {
+  copies: AuditCopies | undefined;
   readonly #file: AuditFile;
   readonly #options: AuditLogOptions;
   readonly #now: () => number;
@@ -79,6 +89,10 @@ class FileAuditLog implements AuditLog {
   #refused = 0;
   /** Monotonic time of the next rotation attempt, or 0 if the last one succeeded. */
   #rotateAgainAt = 0;
+  /** Whether to look for rotated files that are beyond the retention after the next write. */
+  #isRemovalDue = false;
+  /** Rotated files whose deletion is on record but has not succeeded yet. */
+  readonly #condemned = new Set<string>();
   #closed = false;
   readonly #headTimer: NodeJS.Timeout;
   #reportedSequence = -1;
@@ -205,10 +219,13 @@ class FileAuditLog implements AuditLog {
 
   /** Rotates the file if it is full. If rotation fails, raises the alarm and keeps appending to the same file. */
   async #rotateWhenFull(): Promise<void> {
-    if (this.#file.size < (this.#options.maxFileBytes ?? MAX_FILE_BYTES) || performance.now() < this.#rotateAgainAt)
-      return;
+    const isFull = this.#file.size >= (this.#options.maxFileBytes ?? MAX_FILE_BYTES);
+    if (!(isFull || this.#isRemovalDue) || performance.now() < this.#rotateAgainAt) return;
     try {
-      await this.#file.rotate();
+      if (isFull) await this.#file.rotate();
+      this.#isRemovalDue = true;
+      await this.#removeExpired();
+      this.#isRemovalDue = false;
       if (this.#rotateAgainAt > 0) this.#options.onAlarm(undefined);
       this.#rotateAgainAt = 0;
     } catch (error) {
@@ -218,14 +235,32 @@ class FileAuditLog implements AuditLog {
     }
   }
 
+  /** Deletes the rotated files that are beyond the retention, each after its deletion is on disk in the log. */
+  async #removeExpired(): Promise<void> {
+    for (const path of await this.#file.listExpired()) {
+      if (this.copies?.hasCopyOf(path) === false) continue;
+      const line = this.#createLogEntry('log.removed', { uploaded: this.copies !== undefined }, path);
+      try {
+        if (!this.#condemned.has(path)) await this.#append([line]);
+      } catch (error) {
+        await this.#file.repair();
+        throw error;
+      }
+      this.#condemned.add(path);
+      await rm(path, { force: true });
+      this.#condemned.delete(path);
+    }
+  }
+
   /** Creates an entry about the log itself. */
   #createLogEntry(
     kind: Extract<AuditKind, `log.${string}`>,
-    details: Readonly<Record<string, number | string>>,
+    details: Readonly<Record<string, number | string | boolean>>,
+    subject = this.#file.path,
   ): QueuedEntry {
     const outcome = kind === 'log.dropped' ? 'failed' : 'done';
     const { service } = this.#options;
-    return { atMs: this.#now(), entry: { kind, actor: service, subject: this.#file.path, outcome, details } };
+    return { atMs: this.#now(), entry: { kind, actor: service, subject, outcome, details } };
   }
 
   /** Handles a write failure. Recorded lines stay queued; pending commits are rejected and never written. */
@@ -253,6 +288,8 @@ class FileAuditLog implements AuditLog {
       return this.#failed(error);
     }
     this.#recovered();
+    // Files that waited for their upload may be what filled the disk.
+    this.#isRemovalDue = true;
     await this.#drain();
   }
 

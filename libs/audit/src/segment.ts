@@ -38,7 +38,11 @@ export function parseSegmentKey(key: string): (AuditSegment & { readonly key: st
   return log === undefined ? undefined : { key, log, file, start, end, oldestMs, newestMs };
 }
 
+export function decompressSegment(content: Buffer): Promise<Buffer> {
+  return promisify(gunzip)(content, { maxOutputLength: AUDIT_SEGMENT_BYTES });
+}
+
 /** Decompresses a segment into text with one character per byte. */
 export async function decodeSegment(content: Buffer): Promise<string> {
-  return (await promisify(gunzip)(content, { maxOutputLength: AUDIT_SEGMENT_BYTES })).toString('latin1');
+  return (await decompressSegment(content)).toString('latin1');
 }

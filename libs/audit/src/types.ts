@@ -140,6 +140,8 @@ export type AuditKind =
   | 'log.chained'
   /** Audit entries were dropped, for example while the file was unwritable. */
   | 'log.dropped'
+  /** A rotated file was deleted because it was beyond the retention. */
+  | 'log.removed'
   /** The log resumed after a write failure, or after a crash left a partial line. */
   | 'log.recovered';
 

@@ -4,11 +4,12 @@ import { open, readFile, rename, stat, writeFile } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { gzip } from 'node:zlib';
+import { BucketError } from '@xylem/net/s3';
 import type { Bucket } from '@xylem/net/s3';
 import * as z from 'zod';
 import { listRotatedFiles } from './file.ts';
 import { auditLineTime } from './filter.ts';
-import { AUDIT_SEGMENT_BYTES, formatSegmentKey, HOUR_MS } from './segment.ts';
+import { AUDIT_SEGMENT_BYTES, decompressSegment, formatSegmentKey, HOUR_MS } from './segment.ts';
 
 export interface AuditUploaderOptions {
   readonly bucket: Bucket;
@@ -46,6 +47,10 @@ interface SpoolFile {
 }
 
 const FINGERPRINT_BYTES = 4_096;
+/** The size down to which segments shrink on a slow bucket. It holds any line. */
+const MIN_SEGMENT_BYTES = 64 * 1024;
+/** Segments grow again while each upload takes less than this. */
+const FAST_UPLOAD_MS = 5_000;
 
 /**
  * Copies a service's audit files to a bucket, byte for byte, so that the hash chain stays verifiable. The audit files
@@ -61,7 +66,11 @@ export class AuditUploader {
   #cursor: Cursor | undefined;
   /** The rotated files by path. They never change. */
   #rotated = new Map<string, SpoolFile | undefined>();
+  /** Paths of the rotated files that are completely in the bucket. */
+  #copied: ReadonlySet<string> = new Set();
   #pendingBytes = 0;
+  #segmentBytes = AUDIT_SEGMENT_BYTES;
+  #lastKey = '';
 
   constructor(options: AuditUploaderOptions) {
     this.#options = options;
@@ -74,13 +83,20 @@ export class AuditUploader {
     return this.#pendingBytes;
   }
 
+  /** Whether a rotated file was completely in the bucket at the last flush. */
+  hasCopyOf(path: string): boolean {
+    return this.#copied.has(path);
+  }
+
   /** Uploads everything that has been written. Calls must not overlap. After a failure, the next call resumes. */
   async flush(signal: AbortSignal): Promise<void> {
     for (;;) {
       const files = await this.#listFiles();
       const cursor = await this.#locate(files);
-      const [file, ...newer] = files.slice(files.findIndex((each) => each.fingerprint === cursor?.fingerprint));
+      const position = files.findIndex((each) => each.fingerprint === cursor?.fingerprint);
+      const [file, ...newer] = files.slice(position);
       if (cursor === undefined || file === undefined) return;
+      this.#copied = new Set(files.slice(0, position).map(({ path }) => path));
       this.#pendingBytes = newer.reduce((sum, { size }) => sum + size, file.size - cursor.uploaded);
       if (cursor.sealed < file.size) {
         if (!(await this.#uploadSegment(cursor, file, signal))) return;
@@ -91,7 +107,7 @@ export class AuditUploader {
 
   /** Uploads the next segment. Returns whether it was final, in which case more may follow. */
   async #uploadSegment(cursor: Cursor, file: SpoolFile, signal: AbortSignal): Promise<boolean> {
-    const chunk = await readRange(file.path, cursor.sealed, Math.min(file.size - cursor.sealed, AUDIT_SEGMENT_BYTES));
+    const chunk = await readRange(file.path, cursor.sealed, Math.min(file.size - cursor.sealed, this.#segmentBytes));
     // The file may have been rotated since it was listed.
     if (chunk.length === 0 || (await describeFile(file.path, file.size))?.fingerprint !== file.fingerprint)
       return false;
@@ -104,10 +120,29 @@ export class AuditUploader {
     const content = chunk.subarray(start - cursor.sealed, whole.bytes);
     const { oldestMs, newestMs } = isFinal ? whole : firstHourOf(content);
     const key = formatSegmentKey({ log: cursor.log, file: cursor.file, start, end, oldestMs, newestMs });
-    await this.#options.bucket.put(key, await promisify(gzip)(content), signal);
+    // If an hour had only one upload, its final segment is that same object.
+    if (key !== this.#lastKey) await this.#put(cursor, key, content, signal);
     this.#pendingBytes -= Math.max(0, end - cursor.uploaded);
     await this.#save({ ...cursor, sealed: isFinal ? end : cursor.sealed, uploaded: Math.max(end, cursor.uploaded) });
     return isFinal;
+  }
+
+  /** Uploads a segment, and adapts the size of the next ones to the speed of the bucket. */
+  async #put(cursor: Cursor, key: string, content: Buffer, signal: AbortSignal): Promise<void> {
+    const startedAt = performance.now();
+    try {
+      await this.#options.bucket.putImmutable(key, await promisify(gzip)(content), signal, decompressSegment);
+    } catch (error) {
+      if (error instanceof BucketError && error.isTransient && content.length > MIN_SEGMENT_BYTES && !signal.aborted) {
+        this.#segmentBytes = Math.max(MIN_SEGMENT_BYTES, Math.floor(content.length / 4));
+        // The small segments become final, because new lines matter more than uploading these again.
+        await this.#save({ ...cursor, sealed: cursor.uploaded });
+      }
+      throw error;
+    }
+    this.#lastKey = key;
+    if (performance.now() - startedAt < FAST_UPLOAD_MS)
+      this.#segmentBytes = Math.min(AUDIT_SEGMENT_BYTES, Math.max(this.#segmentBytes, 2 * content.length));
   }
 
   /** Returns a cursor that points into one of the files, or undefined if nothing has been written yet. */

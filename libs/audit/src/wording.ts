@@ -104,6 +104,7 @@ const WORDING: Readonly<Partial<Record<string, Wording>>> = {
   'gossip.refused': { denied: 'sent an unverifiable list of root proxies' },
   'log.chained': { done: 'started the hash chain of' },
   'log.dropped': { failed: 'dropped audit lines of' },
+  'log.removed': { done: 'removed the old audit file' },
   'log.recovered': { done: 'resumed writing' },
 };
 

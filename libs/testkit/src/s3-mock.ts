@@ -20,6 +20,10 @@ export class S3Mock {
   fault: S3Fault | undefined;
   /** Faults to inject into the next requests, one per request, in order. */
   readonly nextFaults: S3Fault[] = [];
+  /** Whether to refuse the replacement of an object, as Google Cloud Storage does without the permission to delete. */
+  isWriteOnce = false;
+  /** Larger uploads never complete, as on a link that is too slow for them. */
+  maxUploadBytes = Infinity;
   credentials = { accessKeyId: 'test-key', secretAccessKey: 'test-secret' };
   readonly #server = createServer((request, response) => {
     this.#serve(request, response).catch(() => response.destroy());
@@ -63,6 +67,8 @@ export class S3Mock {
     if (!headers.authorization?.includes(`Credential=${this.credentials.accessKeyId}/`))
       return { status: 403, code: 'InvalidAccessKeyId' };
     if (!url.startsWith('/xylem/')) return { status: 404, code: 'NoSuchBucket' };
+    if (method === 'PUT' && this.isWriteOnce && this.objects.has(key)) return { status: 403, code: 'AccessDenied' };
+    if (body.length > this.maxUploadBytes) return 'hang';
     if (method === 'PUT') return headers['content-md5'] === md5(body) ? undefined : { status: 400, code: 'BadDigest' };
     return key === '' || this.objects.has(key) ? undefined : { status: 404, code: 'NoSuchKey' };
   }

@@ -199,4 +199,5 @@ export const AUDIT_EVENTS: Readonly<Record<AuditEntry['kind'], Coverage>> = {
   'log.chained': READS,
   'log.dropped': READS,
   'log.recovered': READS,
+  'log.removed': READS,
 };

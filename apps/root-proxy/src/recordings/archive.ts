@@ -12,6 +12,8 @@ import {
   manifestSchema,
   parseDataKey,
   RECORDING_ID,
+  revisionKey,
+  revisionPrefix,
 } from './bucket-layout.ts';
 import type { RecordingManifest } from './bucket-layout.ts';
 import { BLOCK_BYTES, decompressBlock } from './search-index.ts';
@@ -119,24 +121,35 @@ export class RecordingArchive implements SearchableRecordings {
   async #refresh(objects: readonly BucketObject[], signal: AbortSignal): Promise<void> {
     const listed = new Set(objects.map(({ key }) => key));
     for (const key of this.#manifests.keys()) if (!listed.has(key)) this.#manifests.delete(key);
-    const changed = objects.filter(({ key, etag }) => etag === '' || this.#manifests.get(key)?.etag !== etag);
-    const read = async ({ key, etag }: BucketObject) => ({
-      key,
-      etag,
-      manifest: await this.#readManifest(key, signal),
+    const isChanged = ({ key, etag }: BucketObject): boolean => etag === '' || this.#manifests.get(key)?.etag !== etag;
+    const known = ({ key }: BucketObject): RecordingManifest | undefined => this.#manifests.get(key)?.manifest;
+    const incomplete = objects.filter((object) => !isChanged(object) && known(object)?.indexBlocks === undefined);
+    const read = async (object: BucketObject) => ({
+      ...object,
+      manifest: await (isChanged(object)
+        ? this.#readManifest(object.key, signal)
+        : this.#revise(known(object), signal)),
     });
-    for await (const { key, ...entry } of mapConcurrently(changed, CATALOG_CONCURRENCY, read))
+    const outdated = [...objects.filter(isChanged), ...incomplete];
+    for await (const { key, ...entry } of mapConcurrently(outdated, CATALOG_CONCURRENCY, read))
       this.#manifests.set(key, entry);
   }
 
   async #readManifest(key: string, signal: AbortSignal): Promise<RecordingManifest | undefined> {
-    const content = await this.#bucket.get(key, signal);
-    try {
-      const manifest = manifestSchema.parse(JSON.parse(String(content)));
-      return manifestKey(manifest.id) === key ? manifest : undefined;
-    } catch {
-      return undefined;
-    }
+    const manifest = parseManifest(await this.#bucket.get(key, signal));
+    return manifest && manifestKey(manifest.id) === key ? this.#revise(manifest, signal) : undefined;
+  }
+
+  /** Returns the latest version of a manifest, which a bucket that forbids overwriting holds under another key. */
+  async #revise(manifest: RecordingManifest | undefined, signal: AbortSignal): Promise<RecordingManifest | undefined> {
+    if (manifest === undefined || manifest.indexBlocks !== undefined) return manifest;
+    const [latest] = await this.#bucket.list(revisionPrefix(manifest.id), 1, signal);
+    if (latest === undefined || latest.key >= revisionKey(manifest)) return manifest;
+    const revised = parseManifest(await this.#bucket.get(latest.key, signal));
+    if (revised === undefined || revisionKey(revised) !== latest.key) return manifest;
+    // A later version cannot change whose recording it is.
+    const { bytes, durationMs, isRunning, indexBlocks } = revised;
+    return { ...manifest, bytes, durationMs, isRunning, indexBlocks };
   }
 
   async #readFilters(key: string, signal: AbortSignal): Promise<Buffer> {
@@ -157,6 +170,14 @@ export class RecordingArchive implements SearchableRecordings {
     const content = await this.#bucket.get(key, signal);
     if (content === undefined) throw new BucketError(`${key} is missing from the bucket`);
     return content;
+  }
+}
+
+function parseManifest(content: Buffer | undefined): RecordingManifest | undefined {
+  try {
+    return manifestSchema.parse(JSON.parse(String(content)));
+  } catch {
+    return undefined;
   }
 }
 

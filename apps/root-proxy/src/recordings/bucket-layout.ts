@@ -2,6 +2,7 @@
  * The layout of recordings in a bucket:
  *
  *     recordings/catalog/<countdown>_<id>.json    the manifest, rewritten as the recording grows
+ *     recordings/revisions/<id>/<countdown>.json  its later versions, if the bucket forbids overwriting
  *     recordings/data/<id>/<start>-<end>.cast.gz  a byte range of the asciicast file
  *     recordings/index/<id>/text-<n>              the compressed text of index block n
  *     recordings/index/<id>/filters-<n>           the filters of FILTERS_PER_OBJECT blocks, each after its length
@@ -39,6 +40,16 @@ export type RecordingManifest = Readonly<z.output<typeof manifestSchema>>;
  */
 export function manifestKey(id: string): string {
   return `${CATALOG_PREFIX}${99_999_999_999_999 - Number(id.slice(0, 15).replace('T', ''))}_${id}.json`;
+}
+
+export function revisionPrefix(id: string): string {
+  return `recordings/revisions/${id}/`;
+}
+
+/** Returns the key of one version of a manifest. The key of a later version sorts before those of earlier ones. */
+export function revisionKey({ id, bytes, isRunning, indexBlocks }: RecordingManifest): string {
+  const stepsLeft = Number(isRunning) + Number(indexBlocks === undefined);
+  return `${revisionPrefix(id)}${stepsLeft}-${Number.MAX_SAFE_INTEGER - bytes}.json`;
 }
 
 export function dataPrefix(id: string): string {

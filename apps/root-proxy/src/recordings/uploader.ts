@@ -1,13 +1,13 @@
 import { promisify } from 'node:util';
-import { gzip } from 'node:zlib';
-import { BucketError, mapConcurrently } from '@xylem/net/s3';
+import { gunzip, gzip } from 'node:zlib';
+import { BucketError, mapConcurrently, ObjectConflictError } from '@xylem/net/s3';
 import type { Bucket } from '@xylem/net/s3';
 import type { Uploader } from '@xylem/service';
 import { now } from '../clock.ts';
-import { dataKey, FILTERS_PER_OBJECT, indexKey, manifestKey } from './bucket-layout.ts';
+import { dataKey, FILTERS_PER_OBJECT, indexKey, manifestKey, revisionKey } from './bucket-layout.ts';
 import type { RecordingManifest } from './bucket-layout.ts';
 import type { PendingRecording, RecordingStore } from './recordings.ts';
-import { BLOCK_BYTES, readFileRange, withLength } from './search-index.ts';
+import { BLOCK_BYTES, decompressBlock, readFileRange, withLength } from './search-index.ts';
 
 /** How much of a recording is in the bucket. After a restart, an unfinished upload starts again. */
 interface Progress {
@@ -21,6 +21,8 @@ interface Progress {
   indexBlocks: number;
   /** The Bloom filters that still have to be uploaded for index blocks whose text is already stored. */
   filters: Buffer[];
+  /** Whether the bucket has refused to replace the manifest. */
+  isManifestLocked: boolean;
 }
 
 const CONCURRENCY = 8;
@@ -38,6 +40,8 @@ export class RecordingUploader implements Uploader {
   readonly #proxy: string;
   #progress = new Map<string, Progress>();
   #pendingBytes = 0;
+  /** Whether the last pass failed. Parallel uploads may have shared a slow link until each of them timed out. */
+  #hasFailed = false;
 
   constructor(store: RecordingStore, bucket: Bucket, proxy: string) {
     this.#store = store;
@@ -63,19 +67,20 @@ export class RecordingUploader implements Uploader {
     this.#progress = new Map(pending.map(({ recording, progress }) => [recording.id, progress]));
     this.#pendingBytes = pending.reduce((sum, each) => sum + each.recording.extent.bytes - each.progress.uploaded, 0);
     const failures: unknown[] = [];
+    const concurrency = this.#hasFailed ? 1 : CONCURRENCY;
     let yieldAt: number | undefined;
     let isDone = true;
     const upload = async ({ recording, progress }: (typeof pending)[number]): Promise<boolean> => {
       if (failures.length >= CONCURRENCY) return true;
       const deadline = recording.extent.isClosed ? (yieldAt ??= now() + BACKLOG_MS) : Infinity;
-      return this.#upload(recording, progress, () => now() > deadline, signal).catch(async (error: unknown) => {
-        // Ignore the failure if the recording was deleted meanwhile, because the store has already reported the loss.
-        if (await this.#store.has(recording.id)) failures.push(error);
+      return this.#upload(recording, progress, () => now() > deadline, signal).catch((error: unknown) => {
+        failures.push(error);
         return true;
       });
     };
-    for await (const isUploaded of mapConcurrently(pending, CONCURRENCY, upload)) isDone &&= isUploaded;
-    if (failures.length > 0) throw failures[0];
+    for await (const isUploaded of mapConcurrently(pending, concurrency, upload)) isDone &&= isUploaded;
+    this.#hasFailed = failures.length > 0;
+    if (this.#hasFailed) throw failures[0];
     return isDone;
   }
 
@@ -93,7 +98,7 @@ export class RecordingUploader implements Uploader {
       const start = isFinal ? progress.sealed : progress.uploaded;
       if (start === end) break;
       const content = await promisify(gzip)(await readFileRange(path, start, end - start));
-      await this.#bucket.put(dataKey(id, { start, end }), content, signal);
+      await this.#bucket.putImmutable(dataKey(id, { start, end }), content, signal, decompressSegment);
       this.#pendingBytes -= end - progress.uploaded;
       progress.uploaded = end;
       if (isFinal) progress.sealed = end;
@@ -101,17 +106,17 @@ export class RecordingUploader implements Uploader {
     const manifest = { ...about, proxy: this.#proxy, bytes: extent.bytes, isRunning: !extent.isClosed };
     // Uploading a large index is slow, so publish the manifest first to make the recording playable sooner.
     if (progress.published < extent.bytes && (!extent.isClosed || extent.bytes > BLOCK_BYTES)) {
-      await this.#publish(manifest, signal);
+      await this.#publish(manifest, progress, signal);
       progress.published = extent.bytes;
     }
     if (!extent.isClosed) return true;
     try {
       if (!(await this.#uploadIndex({ id, extent, index }, progress, mustYield, signal))) return false;
-      await this.#publish({ ...manifest, indexBlocks: progress.indexBlocks }, signal);
+      await this.#publish({ ...manifest, indexBlocks: progress.indexBlocks }, progress, signal);
     } catch (error) {
-      if (error instanceof BucketError) throw error;
-      // The local index is unusable, for example on a full disk. Searches then read the recording itself.
-      await this.#publish(manifest, signal);
+      if (error instanceof BucketError && !(error instanceof ObjectConflictError)) throw error;
+      // The index is unusable, for example on a full disk. Searches then read the recording itself.
+      await this.#publish(manifest, progress, signal);
     }
     await this.#store.markUploaded(id);
     return true;
@@ -128,13 +133,13 @@ export class RecordingUploader implements Uploader {
     if (mustYield()) return false;
     const putFilters = async (): Promise<void> => {
       const key = indexKey(id, 'filters', Math.floor((progress.indexBlocks - 1) / FILTERS_PER_OBJECT));
-      await this.#bucket.put(key, Buffer.concat(progress.filters), signal);
+      await this.#bucket.putImmutable(key, Buffer.concat(progress.filters), signal);
       progress.filters = [];
     };
     for await (const { filter, compressed } of index.stored(progress.indexBlocks)) {
       if (mustYield()) return false;
       if (progress.filters.length === FILTERS_PER_OBJECT) await putFilters();
-      await this.#bucket.put(indexKey(id, 'text', progress.indexBlocks), compressed, signal);
+      await this.#bucket.putImmutable(indexKey(id, 'text', progress.indexBlocks), compressed, signal, decompressBlock);
       progress.filters.push(withLength(filter));
       progress.indexBlocks += 1;
     }
@@ -142,11 +147,19 @@ export class RecordingUploader implements Uploader {
     return true;
   }
 
-  #publish(manifest: RecordingManifest, signal: AbortSignal): Promise<void> {
-    return this.#bucket.put(manifestKey(manifest.id), Buffer.from(JSON.stringify(manifest)), signal);
+  async #publish(manifest: RecordingManifest, progress: Progress, signal: AbortSignal): Promise<void> {
+    const content = Buffer.from(JSON.stringify(manifest));
+    progress.isManifestLocked ||=
+      (await this.#bucket.putUnlessLocked(manifestKey(manifest.id), content, signal)) !== undefined;
+    // A revision from before a restart differs only in its duration.
+    if (progress.isManifestLocked) await this.#bucket.putUnlessLocked(revisionKey(manifest), content, signal);
   }
 }
 
+function decompressSegment(content: Buffer): Promise<Buffer> {
+  return promisify(gunzip)(content, { maxOutputLength: BLOCK_BYTES });
+}
+
 function noProgress(): Progress {
-  return { sealed: 0, uploaded: 0, published: 0, indexBlocks: 0, filters: [] };
+  return { sealed: 0, uploaded: 0, published: 0, indexBlocks: 0, filters: [], isManifestLocked: false };
 }

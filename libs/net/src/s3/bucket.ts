@@ -4,7 +4,7 @@ import { backoffMs } from '@xylem/base';
 import { AwsV4Signer } from 'aws4fetch';
 import { readBody } from '../read-body.ts';
 import { createProxiedFetch, proxiedFetch } from '../proxied-fetch.ts';
-import { BucketError, networkError, responseError } from './errors.ts';
+import { BucketError, networkError, ObjectConflictError, responseError } from './errors.ts';
 import { childElements, childText, parseXmlRoot } from './xml.ts';
 
 export interface BucketCredentials {
@@ -29,7 +29,7 @@ export interface BucketOptions {
   readonly credentials: () => BucketCredentials;
   /** CA certificates (PEM) to trust instead of Node's default ones. */
   readonly ca?: string | undefined;
-  /** Time limit for one request, including its retries. Defaults to 30,000. */
+  /** Time limit for one request, including its retries. An upload gets as much again per 256 KiB. Defaults to 30,000. */
   readonly timeoutMs?: number;
 }
 
@@ -47,6 +47,8 @@ interface BucketRequest {
 }
 
 const TIMEOUT_MS = 30_000;
+/** An upload's time limit grows by one timeout for this many bytes, so that a slow link still completes it. */
+const BYTES_PER_TIMEOUT = 256 * 1024;
 const ATTEMPTS = 3;
 const RETRY = { minMs: 200, maxMs: 400 } as const;
 /**
@@ -75,6 +77,40 @@ export class Bucket {
 
   async put(key: string, body: Buffer, signal?: AbortSignal): Promise<void> {
     await this.#request({ verb: 'write to', url: this.#urlOf(key), body }, signal);
+  }
+
+  /**
+   * Like `put`, but if the bucket refuses to replace an existing object, returns that object's content. Services report
+   * this refusal with different codes, some of which also mean a missing permission, so the object is looked up.
+   */
+  async putUnlessLocked(key: string, body: Buffer, signal?: AbortSignal): Promise<Buffer | undefined> {
+    try {
+      await this.put(key, body, signal);
+      return undefined;
+    } catch (error) {
+      if (!(error instanceof BucketError) || error.isTransient) throw error;
+      const existing = await this.get(key, signal).catch(() => undefined);
+      if (existing === undefined) throw error;
+      return existing;
+    }
+  }
+
+  /**
+   * Stores an object whose key determines its content. It can be repeated, even on a bucket that forbids overwriting.
+   * Rejects with an ObjectConflictError if that bucket holds other content.
+   *
+   * @param decode Undoes an encoding whose bytes may differ between releases, such as compression.
+   */
+  async putImmutable(
+    key: string,
+    body: Buffer,
+    signal?: AbortSignal,
+    decode?: (content: Buffer) => Promise<Buffer>,
+  ): Promise<void> {
+    const existing = await this.putUnlessLocked(key, body, signal);
+    if (existing === undefined || existing.equals(body)) return;
+    const [stored, wanted] = await Promise.all([decode?.(existing).catch(() => undefined), decode?.(body)]);
+    if (stored === undefined || wanted?.equals(stored) !== true) throw new ObjectConflictError(this.#urlOf(key).href);
   }
 
   /** Returns an object's content, or undefined if it does not exist. */
@@ -132,7 +168,8 @@ export class Bucket {
   async #request(request: BucketRequest, caller: AbortSignal | undefined): Promise<Buffer> {
     const action = `${request.verb} bucket ${this.location}`;
     const timeout = new AbortController();
-    const timer = setTimeout(() => timeout.abort(), this.#options.timeoutMs ?? TIMEOUT_MS);
+    const limitMs = (this.#options.timeoutMs ?? TIMEOUT_MS) * (1 + (request.body?.length ?? 0) / BYTES_PER_TIMEOUT);
+    const timer = setTimeout(() => timeout.abort(), limitMs);
     const signal = caller === undefined ? timeout.signal : AbortSignal.any([caller, timeout.signal]);
     try {
       for (let attempt = 1; ; attempt += 1) {

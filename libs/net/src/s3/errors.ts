@@ -48,3 +48,13 @@ export function networkError(action: string, error: unknown): BucketError {
   const detail = errorMessage(cause instanceof AggregateError ? cause.errors[0] : cause);
   return new BucketError(`cannot ${action}: ${detail}; check storage.endpoint and the network`, '', true);
 }
+
+/** The bucket refuses to replace an object that has other content than the upload. */
+export class ObjectConflictError extends BucketError {
+  constructor(url: string) {
+    super(
+      `cannot write ${url}: it already exists with other content and cannot be replaced; find out what wrote it, then remove it or change storage.prefix`,
+    );
+    this.name = 'ObjectConflictError';
+  }
+}

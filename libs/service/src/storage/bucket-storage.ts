@@ -88,9 +88,11 @@ export class BucketStorage {
   }
 
   /** Starts uploading the audit log. Pass this function as the audit log's `onOpened` callback. */
-  readonly uploadAudit = (committedBytes: () => number): void => {
+  readonly uploadAudit = (committedBytes: () => number): AuditUploader => {
     const onLost = (detail: string): void => this.reportLoss('audit', detail);
-    this.upload('audit', new AuditUploader({ ...this.#source, bucket: this.bucket, committedBytes, onLost }));
+    const uploader = new AuditUploader({ ...this.#source, bucket: this.bucket, committedBytes, onLost });
+    this.upload('audit', uploader);
+    return uploader;
   };
 
   upload(kind: DataKind, uploader: Uploader): void {
@@ -144,7 +146,10 @@ export class BucketStorage {
   async #probe(signal: AbortSignal): Promise<void> {
     if (performance.now() < this.#probeAt) return;
     const key = `health/${this.#source.service}_${this.#source.instance}`;
-    await this.bucket.put(key, Buffer.from(`${new Date().toISOString()}\n`), signal);
+    const content = Buffer.from(`${new Date().toISOString()}\n`);
+    // On a bucket that forbids overwriting, only a new key shows that writing works.
+    if ((await this.bucket.putUnlessLocked(key, content, signal)) !== undefined)
+      await this.bucket.putImmutable(`${key}_${Date.now()}`, content, signal);
     await this.bucket.get(key, signal);
     await this.bucket.list(key, 1, signal);
     this.#probeAt = performance.now() + PROBE_INTERVAL_MS;

@@ -86,3 +86,15 @@ for (const [name, fault, cause] of [
     assert.equal(String(mock.objects.get('data')), 'last');
   });
 }
+
+test('the health check passes after a restart on a bucket that forbids overwriting', async (t) => {
+  const mock = await S3Mock.start();
+  t.after(() => mock.close());
+  mock.isWriteOnce = true;
+  mock.objects.set('health/root-proxy_p1', Buffer.from('2026-03-01T00:00:00.000Z\n'));
+  const source = { service: 'root-proxy', instance: 'p1', path: '' };
+  const storage = new BucketStorage(new Bucket(mock.options), source, 10, recordTelemetry());
+  await until(() => mock.objects.size === 2 || storage.problems().length > 0);
+  await storage.close();
+  assert.deepEqual(storage.problems(), []);
+});

@@ -51,6 +51,7 @@ const TOPICS = {
   'log.dropped': ['log'],
   'log.chained': [],
   'log.recovered': [],
+  'log.removed': [],
 
   // These only grant, and the restore loses what they granted.
   'token.added': [],
