@@ -172,6 +172,11 @@ services:
   balancer:
     <<: *limits
     image: ${XYLEM_HAPROXY_IMAGE:-haproxy:3.2-alpine}
+    # Sized for `maxconn` in deploy/haproxy.cfg: each connection takes two files and up to 32 KiB of buffers.
+    mem_limit: 2g
+    ulimits:
+      core: 0
+      nofile: ${XYLEM_BALANCER_FILES:-131072}
     # The port for agents, users and browsers outside this machine.
     ports: ['${XYLEM_PORT:-7200}:7200']
     command: [haproxy, -f, /usr/local/etc/haproxy/haproxy.cfg]
