@@ -1,9 +1,15 @@
 /** Tests how a full store or disk is reported. Disks are small tmpfs mounts in a private mount namespace. */
 import assert from 'node:assert/strict';
-import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { execFile, execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { etcdctl, raiseNoSpaceAlarm, startEtcd } from '@xylem/testkit';
+import type { TestContext } from 'node:test';
+import { promisify } from 'node:util';
+import { etcdctl, raiseNoSpaceAlarm, startEtcd, startSshd } from '@xylem/testkit';
+import { parse } from 'yaml';
 import { etcdStoreConfig, pollUntilMatch, Machine, fetchOpsEndpoint } from './support/machine.ts';
 import type { XylemProcess } from './support/machine.ts';
 
@@ -11,7 +17,7 @@ const LIMIT = { timeout: 180_000 };
 
 /** Runs a command with a tmpfs over `directory`. */
 function onSmallDisk(directory: string): readonly string[] {
-  const script = `mount -t tmpfs -o size=4m,mode=700 tmpfs "$0" && exec "$@"`;
+  const script = `mkdir -p -m 700 "$0" && mount -t tmpfs -o size=4m,mode=700 tmpfs "$0" && exec "$@"`;
   return ['unshare', '--map-root-user', '--mount', 'sh', '-c', script, directory];
 }
 
@@ -102,3 +108,62 @@ test(
     await machine.waitUntilReachable('web');
   },
 );
+
+/** Adds the node shell.berlin, whose sessions are recorded. Returns the arguments of `ssh` that reach it. */
+async function addRecordedNode(t: TestContext, machine: Machine, dir: string): Promise<readonly string[]> {
+  const [sshd, { username }] = [await startSshd(), userInfo()];
+  t.after(() => sshd.dispose());
+  const policy = `admins: [alice]
+rules:
+  - { name: all, allow: [alice], sites: [berlin], nodes: ['*'], logins: [${username}] }
+  - { name: recorded, record: [alice], sites: [berlin], nodes: [shell] }
+`;
+  await machine.run(['policy', 'set', machine.secret('policy.yaml', policy), '--admin-dir', join(dir, 'admin')]);
+  await machine.agent(dir, 'web', ['--node', `shell:22=${sshd.address}`]);
+  await machine.waitUntilReachable('web');
+  writeFileSync(join(sshd.directory, 'authorities'), (await machine.run(['ssh-authority', 'shell.berlin'])).slice(2));
+  const key = join(machine.home, 'key');
+  execFileSync('ssh-keygen', ['-q', '-t', 'ed25519', '-N', '', '-f', key]);
+  await machine.run(['ssh-keys', 'add', `${key}.pub`, '--password-file', join(machine.home, 'password')]);
+  const { listen } = parse(readFileSync(join(dir, 'root-proxy.yaml'), 'utf8')) as { listen: string };
+  const options = ['StrictHostKeyChecking=no', 'UserKnownHostsFile=/dev/null', 'IdentitiesOnly=yes', 'BatchMode=yes'];
+  const own = ['-i', key, '-p', listen.split(':')[1] ?? '', `${username}@shell.berlin@127.0.0.1`];
+  return ['-F', 'none', '-tt', ...options.flatMap((option) => ['-o', option]), ...own];
+}
+
+test('a full disk deletes no recording, and refuses recorded sessions until there is room', LIMIT, async (t) => {
+  const machine = new Machine(t);
+  const dir = join(machine.home, 'server');
+  const [disk, config] = [join(dir, 'p1', 'recordings'), join(dir, 'root-proxy.yaml')];
+  const server = await machine.server(dir, {}, { wrapper: onSmallDisk(disk) });
+  const ssh = await addRecordedNode(t, machine, dir);
+  const run = (command: string) => promisify(execFile)('ssh', [...ssh, command]);
+  const listRecordings = () => readdirSync(`/proc/${server.pid}/root${disk}`).filter((name) => name.endsWith('.cast'));
+  for (const word of ['one', 'two', 'three']) await run(`echo ${word}`);
+  const shell = spawn('ssh', [...ssh, 'echo ready; read line; seq 200000']);
+  t.after(() => shell.kill());
+  let [printed, complaint] = ['', ''];
+  shell.stdout.on('data', (chunk: Buffer) => (printed += String(chunk)));
+  shell.stderr.on('data', (chunk: Buffer) => (complaint += String(chunk)));
+  await pollUntilMatch(() => printed, /ready/);
+  const before = listRecordings();
+
+  const free = fill(server, disk);
+  shell.stdin.write('\n');
+  await once(shell, 'close');
+  assert.deepEqual([listRecordings(), before.length], [before, 4]);
+  assert.match(complaint, /recording failed: .*no space left.*free space/);
+  const witness = join(machine.home, 'unrecorded');
+  await assert.rejects(run(`touch ${witness}`), /cannot record: .*no space left.*free space/);
+  assert.deepEqual([listRecordings(), existsSync(witness)], [before, false]);
+  assert.match(await machine.run(['doctor']), /^1 [^]*^fail {2}recordings: root proxy p1: .*no space left/m);
+  assert.match(await machine.run(['status']), /^fail {2}recordings: root proxy p1: /m);
+  assert.match(await fetchOpsEndpoint(config, '/metrics'), /^xylem_recordings_writable 0$/m);
+  assert.match(server.text(), /recording\.failed/);
+  await machine.waitUntilReachable('web');
+
+  free();
+  await pollUntilMatch(() => fetchOpsEndpoint(config, '/metrics'), /^xylem_recordings_writable 1$/m);
+  assert.match((await run('echo again')).stdout, /again/);
+  assert.equal(listRecordings().length, 5);
+});

@@ -392,7 +392,7 @@ async function openOwnCredentials(
 }
 
 /** Constructs the components that route connections: the registry channel, peers, the tunnel server and the router. */
-function buildCore(context: BuildContext) {
+function buildCore(context: BuildContext, recordings: RecordingStore) {
   const { proxy, config, tuning, telemetry, audit, recorder, tls } = context;
   const { domain } = config;
   const { liveness = LIVENESS, maxTunnels = MAX_TUNNELS, attachTimeoutMs = ATTACH_TIMEOUT_MS } = tuning;
@@ -424,6 +424,7 @@ function buildCore(context: BuildContext) {
     webValidity,
     audit,
     storage: context.storage,
+    recordings,
     proxy,
     tunnelServer,
     dials,
@@ -440,7 +441,8 @@ function buildCore(context: BuildContext) {
 function buildComponents(context: BuildContext): ProxyComponents {
   const { proxy, config, tuning, audit, storage, recorder, tls, enrolment } = context;
   const { attachTimeoutMs = ATTACH_TIMEOUT_MS, lifetime = {} } = tuning;
-  const { renew, lanePool, overview, leaves, catalog, ...core } = buildCore(context);
+  const recordings = openRecordings(config, storage, recorder, context.telemetry);
+  const { renew, lanePool, overview, leaves, catalog, ...core } = buildCore(context, recordings);
   const { link, security, peers, dials, tunnelServer } = core;
   const { authorizer, sessions, revoked } = security;
 
@@ -451,7 +453,6 @@ function buildComponents(context: BuildContext): ProxyComponents {
   const servers = makeServers(context, services, security);
   const { clientTimeoutMs } = config.limits;
   const lanes = new ProxyLaneServer({ guard, dials, lanePool, revoked, lifetime, clientTimeoutMs });
-  const recordings = openRecordings(config, storage, recorder, context.telemetry.log);
   const { ssh, ...web } = makeUserGateways(context, services, { link, peers, recordings, security });
   const frontDoor = makeHttpServer(context, dials, security, web);
   const published = makePublished(context, dials, security);

@@ -64,6 +64,13 @@ groups:
         annotations:
           summary: The audit file of {{ $labels.instance }} cannot be written. On a registry, logins, renewals and revocations fail.
 
+      - alert: XylemRecordingsUnwritable
+        expr: xylem_recordings_writable == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Root proxy {{ $labels.instance }} cannot write recordings, and refuses sessions that must be recorded.
+
       - alert: XylemStorageFails
         expr: xylem_storage_healthy == 0
         for: 5m

@@ -1,6 +1,6 @@
 import { join } from 'node:path';
-import { EVENT } from '@xylem/service';
-import type { BucketStorage, Log } from '@xylem/service';
+import { EVENT, METRIC } from '@xylem/service';
+import type { BucketStorage, Telemetry } from '@xylem/service';
 import type { ProxyConfig } from '../config.ts';
 import type { ProxyRecorder } from '../telemetry/recorder.ts';
 import { RecordingStore } from './recordings.ts';
@@ -11,18 +11,17 @@ export function openRecordings(
   { id: proxy, identity, recordings }: ProxyConfig,
   storage: BucketStorage | undefined,
   recorder: Pick<ProxyRecorder, 'recordingRemoved'>,
-  log: Log,
+  { log, metrics }: Pick<Telemetry, 'log' | 'metrics'>,
 ): RecordingStore {
   const store = new RecordingStore({
     directory: recordings.dir ?? join(identity.dir, 'recordings'),
     maxBytes: recordings.maxBytes,
     uploadsTo: storage?.bucket.location,
     onProblem: (detail) => log.error(EVENT.recordingFailed, { detail }),
-    onRemoved: (id, shell) => {
-      recorder.recordingRemoved(proxy, id, shell);
-      storage?.reportLoss('recordings', `recording ${id} was deleted to free space before it was fully uploaded`);
-    },
+    onRecovered: () => log.info(EVENT.recordingRecovered),
+    auditRemoval: (id, shell, isUploaded) => recorder.recordingRemoved(proxy, id, shell, isUploaded),
   });
+  metrics.observe(METRIC.recordingsWritable, () => (store.problem === undefined ? 1 : 0));
   store.indexInBackground();
   storage?.upload('recordings', new RecordingUploader(store, storage.bucket, proxy));
   return store;

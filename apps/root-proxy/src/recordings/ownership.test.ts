@@ -51,7 +51,7 @@ test("A105: a new user with a removed user's name cannot list, search or play th
   const bucket = new Bucket(mock.options);
   const stores: RecordingStore[] = [];
   const openStore = (name: string): RecordingStore => {
-    const hooks = { onProblem: (detail: string) => assert.fail(detail), onRemoved: () => undefined };
+    const hooks = { onProblem: (detail: string) => assert.fail(detail), auditRemoval: async () => undefined };
     stores.unshift(new RecordingStore({ directory: join(world.tempDir, name), maxBytes: 1e6, ...hooks }));
     return stores[0];
   };

@@ -2,24 +2,25 @@ import type { FileHandle } from 'node:fs/promises';
 import { StringDecoder } from 'node:string_decoder';
 import { errorMessage } from '@xylem/base';
 import { now } from '../clock.ts';
+import { onDisk } from './disk.ts';
 import type { RecordingExtent } from './search-index.ts';
 
 export interface RecordingDeps {
-  readonly file: Pick<FileHandle, 'appendFile' | 'truncate' | 'close'>;
+  readonly file: Pick<FileHandle, 'appendFile' | 'stat' | 'truncate' | 'close'>;
   /** Reserves storage for more bytes. Rejects if none is available. */
   readonly reserve: (bytes: number) => Promise<void>;
-  /** Deletes old recordings when the disk is full. Resolves to false if there are none left. */
-  readonly onDiskFull: () => Promise<boolean>;
+  /** Called when a write fails, with the number of reserved bytes that it did not use. */
+  readonly onWriteFailed: (detail: string, unusedBytes: number) => void;
   /** Called when the file is complete. */
   readonly onClosed?: () => void;
 }
 
-/** Maximum output that is buffered while the disk is slow. */
+/** The amount of output waiting for the disk at which the shell is paused. */
 const MAX_WAITING_CHARACTERS = 1_048_576;
 const MS_PER_SECOND = 1_000;
 const MICROSECONDS = 1e6;
 
-/** Writes one shell session to an asciicast v2 file. It never blocks the shell. */
+/** Writes one shell session to an asciicast v2 file. It omits nothing: on a slow disk the shell waits, and after a failure it is closed. */
 export class Recording {
   /** Resolves to a user-facing message if writing fails, after which the shell must be closed. */
   readonly failed: Promise<string>;
@@ -28,13 +29,12 @@ export class Recording {
   readonly #startedAt = now();
   readonly #decoder = new StringDecoder('utf8');
   #waiting = '';
-  /** Bytes of output dropped because the buffer was full. */
-  #missing = 0;
   /** Bytes written to the file, always ending at a line boundary. */
   #written = 0;
   #writing: Promise<void> | undefined;
   /** Set when the shell has ended or writing has failed. */
   #endedAt: number | undefined;
+  #failure: Error | undefined;
   #isClosed = false;
 
   /** @param header First line of the file. */
@@ -56,13 +56,19 @@ export class Recording {
     return { bytes: this.#written, isClosed: this.#isClosed };
   }
 
-  /** Records output of the shell. */
+  /** Whether the disk is behind, so that the caller must stop reading the shell's output until `drained` resolves. */
+  get needsDrain(): boolean {
+    return this.#waiting.length > MAX_WAITING_CHARACTERS;
+  }
+
+  /** Resolves when everything so far is written, or to the error if writing has failed. */
+  async drained(): Promise<Error | undefined> {
+    await this.#writing;
+    return this.#failure;
+  }
+
+  /** Records output of the shell. Check `needsDrain` afterwards. */
   output(bytes: Buffer): void {
-    if (this.#waiting.length > MAX_WAITING_CHARACTERS) {
-      this.#missing += bytes.length;
-      return;
-    }
-    this.#mark();
     const text = this.#decoder.write(bytes);
     if (text !== '') this.#event('o', text);
   }
@@ -73,25 +79,16 @@ export class Recording {
 
   /** Ends the recording and resolves when the file is complete. Never rejects. */
   async end(): Promise<void> {
-    this.#mark();
     const incomplete = this.#decoder.end();
     if (incomplete !== '') this.#event('o', incomplete);
     this.#endedAt ??= now();
     await this.#writing;
-    await this.#deps.file.close().catch(() => undefined);
+    await onDisk(this.#deps.file.close()).catch(() => undefined);
     this.#isClosed = true;
     this.#deps.onClosed?.();
   }
 
-  /** Adds a marker that shows players where output was dropped. */
-  #mark(): void {
-    if (this.#missing === 0) return;
-    const text = `${this.#missing} bytes are missing here: the disk was too slow`;
-    this.#missing = 0;
-    this.#event('m', text);
-  }
-
-  #event(kind: 'o' | 'r' | 'm', text: string): void {
+  #event(kind: 'o' | 'r', text: string): void {
     const seconds = Math.round((this.durationMs / MS_PER_SECOND) * MICROSECONDS) / MICROSECONDS;
     this.#add([seconds, kind, text]);
   }
@@ -101,7 +98,9 @@ export class Recording {
     this.#waiting += `${JSON.stringify(line)}\n`;
     this.#writing ??= this.#write().catch((error: unknown) => {
       this.#endedAt = now();
+      this.#waiting = '';
       const detail = errorMessage(error);
+      this.#failure = new Error(detail, { cause: error });
       this.#fail(`This session must be recorded, but recording failed: ${detail}.`);
     });
   }
@@ -113,22 +112,26 @@ export class Recording {
       const lines = Buffer.from(this.#waiting);
       this.#waiting = '';
       await this.#deps.reserve(lines.length);
-      await this.#append(lines);
-      this.#written += lines.length;
+      const end = this.#written + lines.length;
+      await onDisk(this.#append(lines)).catch((error: unknown) => {
+        this.#deps.onWriteFailed(errorMessage(error), end - this.#written);
+        throw error;
+      });
     }
     this.#writing = undefined;
   }
 
   async #append(lines: Buffer): Promise<void> {
-    const { file, onDiskFull } = this.#deps;
+    const { file } = this.#deps;
     try {
       await file.appendFile(lines);
+      this.#written += lines.length;
     } catch (error) {
-      const isFull = error instanceof Error && 'code' in error && (error.code === 'ENOSPC' || error.code === 'EDQUOT');
-      // Remove any partially written line.
+      // Keep the lines that fitted, and remove a partially written one.
+      const fitted = lines.subarray(0, Math.max(0, (await file.stat()).size - this.#written));
+      this.#written += fitted.lastIndexOf('\n') + 1;
       await file.truncate(this.#written);
-      if (!isFull || !(await onDiskFull())) throw error;
-      await this.#append(lines);
+      throw error;
     }
   }
 }

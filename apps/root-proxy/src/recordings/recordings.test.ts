@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
@@ -23,7 +23,12 @@ function makeTempDir(t: TestContext): string {
 }
 
 function makeRecordings(directory: string, maxBytes = 1_048_576): RecordingStore {
-  const store = new RecordingStore({ directory, maxBytes, onProblem: () => undefined, onRemoved: () => undefined });
+  const store = new RecordingStore({
+    directory,
+    maxBytes,
+    onProblem: () => undefined,
+    auditRemoval: async () => undefined,
+  });
   stores.push(store);
   return store;
 }
@@ -46,6 +51,24 @@ async function record(recordings: RecordingStore, user: string, bytes: number): 
   const recording = await recordings.start({ ...SHELL, user }, SIZE);
   recording.output(Buffer.alloc(bytes, 'x'));
   return Promise.race([recording.failed, recording.end().then(() => undefined)]);
+}
+
+/** Starts a recording on a disk with `room` bytes, whose writes wait for `ready`. */
+function recordOnFakeDisk(room: number, ready: Promise<void> = Promise.resolve()) {
+  const file = {
+    text: '',
+    async appendFile(data: Buffer) {
+      await ready;
+      const wanted = file.text + data.toString();
+      file.text = wanted.slice(0, room);
+      if (wanted.length > room) throw Object.assign(new Error('no space left'), { code: 'ENOSPC' });
+    },
+    stat: async () => ({ size: file.text.length }),
+    truncate: async (length = 0) => void (file.text = file.text.slice(0, length)),
+    close: async () => undefined,
+  };
+  const deps = { file, reserve: async () => undefined, onWriteFailed: () => undefined };
+  return { file, recording: new Recording(deps, {}) };
 }
 
 describe('recordings', () => {
@@ -126,33 +149,61 @@ describe('recordings', () => {
     assert.deepEqual(await found('[1m'), []);
   });
 
-  test('continue on a full disk by deleting old recordings, and mark output that a slow disk dropped', async () => {
-    let file = '';
-    let room = 0;
-    const disk = Promise.withResolvers<void>();
-    const recording = new Recording(
-      {
-        file: {
-          appendFile: async (data) => {
-            await disk.promise;
-            const text = Buffer.isBuffer(data) ? data.toString() : '';
-            file += text.slice(0, room);
-            if (text.length > room) throw Object.assign(new Error('no space left'), { code: 'ENOSPC' });
-          },
-          truncate: async (length = 0) => void (file = file.slice(0, length)),
-          close: async () => undefined,
-        },
-        reserve: async () => undefined,
-        onDiskFull: async () => (room = room === 0 ? 10 : 5_000_000) > 0,
+  test('are deleted only after the deletion is on record, and refused until it can be', async (t) => {
+    const audited: string[] = [];
+    let isAuditWritable = false;
+    const recordings = new RecordingStore({
+      directory: makeTempDir(t),
+      maxBytes: 100_000,
+      onProblem: () => undefined,
+      auditRemoval: async (id) => {
+        if (!isAuditWritable) throw new Error('no space left');
+        assert.ok(existsSync(recordings.pathOf(id)));
+        audited.push(id);
       },
-      {},
+    });
+    stores.push(recordings);
+    for (const user of ['a', 'b', 'c', 'd']) await record(recordings, user, 22_000);
+    const paths = (await recordings.list()).map(({ id }) => recordings.pathOf(id));
+    const missing = (): string[] => paths.filter((path) => !existsSync(path));
+    assert.match((await record(recordings, 'e', 22_000)) ?? '', /cannot be audited: no space left/);
+    await assert.rejects(recordings.start(SHELL, SIZE), /cannot record: .*cannot be audited/);
+    assert.match(recordings.problem ?? '', /cannot be audited/);
+    assert.deepEqual(missing(), []);
+    isAuditWritable = true;
+    const results = await Promise.all(['f', 'g'].map((user) => record(recordings, user, 22_000)));
+    assert.deepEqual([...results, recordings.problem], [undefined, undefined, undefined]);
+    assert.deepEqual(
+      [missing().toSorted(), audited.length],
+      [audited.map((id) => recordings.pathOf(id)).toSorted(), 2],
     );
+  });
+
+  test('make the shell wait for a slow disk, and omit nothing', async () => {
+    const disk = Promise.withResolvers<void>();
+    const { recording, file } = recordOnFakeDisk(Infinity, disk.promise);
     await new Promise(setImmediate);
     for (let piece = 0; piece < 20; piece += 1) recording.output(Buffer.alloc(100_000, 'x'));
+    assert.equal(recording.needsDrain, true);
     disk.resolve();
-    await recording.end();
-    const events = eventsOf(file);
-    assert.equal(events.filter(([kind]) => kind === 'o').length, 11);
-    assert.deepEqual(events.at(-1), ['m', '900000 bytes are missing here: the disk was too slow']);
+    assert.deepEqual(
+      [await recording.drained(), recording.needsDrain, eventsOf(file.text).length],
+      [undefined, false, 20],
+    );
+  });
+
+  test('fail on a disk that hangs', async (t) => {
+    t.mock.timers.enable({ apis: ['setTimeout'] });
+    const { recording } = recordOnFakeDisk(Infinity, new Promise(() => undefined));
+    await new Promise(setImmediate);
+    t.mock.timers.tick(30_000);
+    assert.match(await recording.failed, /timed out; check the disk/);
+  });
+
+  test('keep the complete lines that fitted on a full disk', async () => {
+    const { recording, file } = recordOnFakeDisk(250);
+    for (let piece = 0; piece < 3; piece += 1) recording.output(Buffer.alloc(100, 'x'));
+    assert.match(await recording.failed, /no space left; free space/);
+    assert.deepEqual([eventsOf(file.text).length, recording.extent.bytes], [2, file.text.length]);
   });
 });

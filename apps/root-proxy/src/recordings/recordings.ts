@@ -3,12 +3,16 @@ import { existsSync } from 'node:fs';
 import { mkdir, open, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { errorMessage } from '@xylem/base';
+import { withDeadline } from '@xylem/net';
 import type { RecordingMetadata } from '@xylem/web';
 import * as z from 'zod';
 import { RECORDING_ID } from './bucket-layout.ts';
+import { onDisk, probeDisk } from './disk.ts';
 import { isOwnedBy } from './ownership.ts';
 import type { RecordingOwner } from './ownership.ts';
 import { Recording } from './recording.ts';
+import { chargeOf, isRecent, MAX_RECORDINGS, selectExpired } from './retention.ts';
+import type { Excess, RetainedRecording } from './retention.ts';
 import { SearchIndex } from './search-index.ts';
 import type { RecordingExtent } from './search-index.ts';
 import type { SearchableRecordings } from './search.ts';
@@ -26,10 +30,12 @@ export interface RecordingStoreOptions {
   readonly maxBytes: number;
   /** The location of the bucket to which recordings are uploaded, if there is one. */
   readonly uploadsTo?: string | undefined;
-  /** Called when a shell is closed because it cannot be recorded. */
+  /** Called when a shell is refused or closed because it cannot be recorded. */
   readonly onProblem: (detail: string) => void;
-  /** Called when a recording is deleted to free space, unless the bucket has a complete copy. */
-  readonly onRemoved: (id: string, shell: RecordedShell) => void;
+  /** Called when `problem` has cleared. */
+  readonly onRecovered?: () => void;
+  /** Writes the deletion of a recording to the audit log. The recording is deleted only if this resolves. */
+  readonly auditRemoval: (id: string, shell: RecordedShell, isUploaded: boolean) => Promise<void>;
 }
 
 /** A recorded shell and the ID of its user. Recordings of earlier releases have no ID. */
@@ -37,8 +43,7 @@ interface OwnedShell extends RecordedShell {
   readonly userId?: string | undefined;
 }
 
-interface StoredRecording extends OwnedShell {
-  readonly startedAtMs: number;
+interface StoredRecording extends OwnedShell, RetainedRecording {
   /** File size, which grows while the shell is open. */
   bytes: number;
   /** The recording in progress, or the metadata read from a file that was written before the last restart. */
@@ -58,17 +63,17 @@ export interface PendingRecording extends OwnedShell {
   readonly index: SearchIndex;
 }
 
-/** Maximum number of recordings. Each takes a few hundred bytes of memory. */
-const MAX_RECORDINGS = 10_000;
-/**
- * Age below which a recording counts as recent, long enough to cover a long weekend. Users cannot evict their recent
- * recordings by producing more output.
- */
-const RECENT_MS = 3 * 86_400_000;
 /**
  * The fraction of storage that one user's recent recordings may use. Older recordings are deleted before recent ones.
  */
 const RECENT_SHARE = 0.25;
+/** Interval at which a store that cannot record checks whether it can again. */
+const RECHECK_MS = 5_000;
+const AUDIT_TIMEOUT_MS = 30_000;
+const FULL_OF_OPEN = 'the recording storage is full of open sessions; end some, or raise recordings.maxBytes';
+const FULL_OF_PENDING =
+  'the recording storage is full of recordings that are not in the bucket yet; fix the uploads, or raise recordings.maxBytes';
+const FULL_UNAUDITED = 'the recording storage is full, and the deletion of old recordings cannot be audited';
 const MAX_HEADER_BYTES = 4_096;
 const EXTENSION = '.cast';
 /** The subdirectory with each recording's search index and upload marker. Both can be deleted without loss. */
@@ -84,8 +89,9 @@ const header = z.object({
 });
 
 /**
- * Stores this root proxy's session recordings, one asciicast v2 file each. When storage is full, it first deletes
- * recordings that are already in the bucket, and then the oldest recording of the user who uses the most storage.
+ * Stores this root proxy's session recordings, one asciicast v2 file each. It deletes a recording only to stay within its
+ * own limits, after the deletion is in the audit log and, if there is a bucket, after the upload. Otherwise, and on a
+ * full disk, it refuses to record.
  */
 export class RecordingStore implements SearchableRecordings {
   readonly searchConcurrency = 4;
@@ -95,27 +101,70 @@ export class RecordingStore implements SearchableRecordings {
   #bytes = 0;
   /** Background indexing, which handles one recording at a time. */
   #indexing: Promise<void> = Promise.resolve();
+  /** The end of the queue of checks and deletions, which run one at a time. */
+  #turn: Promise<unknown> = Promise.resolve();
+  /** Why nothing can be recorded, and the room that was needed then. */
+  #alarm: { readonly detail: string; readonly neededBytes: number } | undefined;
+  #recheck: NodeJS.Timeout | undefined;
   #isClosed = false;
 
   constructor(options: RecordingStoreOptions) {
     this.#options = options;
   }
 
-  /** Starts recording a shell. Rejects with a user-facing message on failure. */
-  async start(
+  /** The cause and the remedy while no session can be recorded. */
+  get problem(): string | undefined {
+    return this.#alarm?.detail;
+  }
+
+  /** Starts recording a shell, and resolves once the file's header is written. Rejects with a user-facing message. */
+  async start(shell: OwnedShell, size: TerminalDimensions): Promise<Recording> {
+    const { onProblem } = this.#options;
+    const earlierAlarm = this.#alarm;
+    try {
+      const [id, recording] = await this.#inTurn(async () => {
+        // On a disk that hangs, waiting sessions share one timeout.
+        if (this.#alarm !== undefined && this.#alarm !== earlierAlarm) throw new Error(this.#alarm.detail);
+        const kept = await onDisk(this.#known()).catch((error: unknown) => this.#raiseAndThrow(error, 0));
+        // A user without quota must not cause a deletion.
+        this.#assertQuota(kept, shell, this.#options.maxBytes / MAX_RECORDINGS);
+        await this.#assertWritable();
+        return this.#create(kept, shell, size);
+      });
+      const failure = await recording.drained();
+      if (failure !== undefined) {
+        await recording.end();
+        // The session never started, so the file is empty.
+        if (recording.extent.bytes === 0) await onDisk(this.#remove(await this.#known(), id)).catch(() => undefined);
+        throw failure;
+      }
+      void recording.failed.then(onProblem);
+      return recording;
+    } catch (error) {
+      const detail = `Sessions on this node must be recorded, but this root proxy cannot record: ${errorMessage(error)}`;
+      onProblem(detail);
+      throw new Error(detail, { cause: error });
+    }
+  }
+
+  async #create(
+    kept: Map<string, StoredRecording>,
     { user, userId, login, address }: OwnedShell,
     { columns: width, rows: height }: TerminalDimensions,
-  ): Promise<Recording> {
-    const { directory } = this.#options;
-    const kept = await this.#known();
+  ): Promise<readonly [id: string, Recording]> {
     const startedAtMs = Date.now();
     const id = `${new Date(startedAtMs).toISOString().replace(/[-:]|\..*/g, '')}-${randomBytes(4).toString('hex')}`;
-    const file = await open(join(directory, id + EXTENSION), 'ax', 0o600).catch(unwritable);
+    const file = await onDisk(open(this.pathOf(id), 'ax', 0o600)).catch((error: unknown) =>
+      this.#raiseAndThrow(error, 0),
+    );
     const recording = new Recording(
       {
         file,
         reserve: (bytes) => this.#reserve(kept, id, bytes),
-        onDiskFull: () => this.#removeOldest(kept),
+        onWriteFailed: (detail, unusedBytes) => {
+          this.#account(kept.get(id), -unusedBytes);
+          this.#raise(detail, 0);
+        },
         onClosed: () => this.#queueIndexing(kept, id),
       },
       {
@@ -128,7 +177,6 @@ export class RecordingStore implements SearchableRecordings {
         xylem: { user, userId, login, address },
       },
     );
-    void recording.failed.then(this.#options.onProblem);
     kept.set(id, {
       user,
       userId,
@@ -140,8 +188,7 @@ export class RecordingStore implements SearchableRecordings {
       index: this.#indexOf(id),
       isUploaded: false,
     });
-    if (kept.size > MAX_RECORDINGS) await this.#removeOldest(kept);
-    return recording;
+    return [id, recording];
   }
 
   /** Lists the recordings of `owner`, or of all users if it is undefined, newest first. */
@@ -195,10 +242,6 @@ export class RecordingStore implements SearchableRecordings {
     );
   }
 
-  async has(id: string): Promise<boolean> {
-    return (await this.#known()).has(id);
-  }
-
   /** Path of a recording's file. */
   pathOf(id: string): string {
     return join(this.#options.directory, id + EXTENSION);
@@ -207,6 +250,8 @@ export class RecordingStore implements SearchableRecordings {
   /** Completes the files of shells that are being recorded. */
   async close(): Promise<void> {
     this.#isClosed = true;
+    clearTimeout(this.#recheck);
+    await this.#turn;
     if (this.#stored === undefined) return;
     const recordings = [...(await this.#stored.catch(() => new Map<string, StoredRecording>())).values()].map(
       ({ recording }) => recording,
@@ -253,7 +298,7 @@ export class RecordingStore implements SearchableRecordings {
   async #read(): Promise<Map<string, StoredRecording>> {
     const { directory, uploadsTo } = this.#options;
     const kept = new Map<string, StoredRecording>();
-    await mkdir(directory, { recursive: true, mode: 0o700 }).catch(unwritable);
+    await mkdir(directory, { recursive: true, mode: 0o700 });
     const ids = (await readdir(directory))
       .filter((name) => name.endsWith(EXTENSION))
       .map((name) => name.slice(0, -EXTENSION.length))
@@ -277,57 +322,98 @@ export class RecordingStore implements SearchableRecordings {
 
   async #reserve(kept: Map<string, StoredRecording>, id: string, bytes: number): Promise<void> {
     const entry = kept.get(id);
-    if (this.#recentOf(kept, entry) + bytes > this.#options.maxBytes * RECENT_SHARE)
-      throw new Error('your sessions of the last three days have used up your recording quota');
-    while (this.#bytes + bytes > this.#options.maxBytes) {
-      if (!(await this.#removeOldest(kept))) throw new Error('the recording storage is full');
-    }
+    if (entry !== undefined) this.#assertQuota(kept, entry, bytes);
+    if (this.#bytes + bytes <= this.#options.maxBytes) return this.#account(entry, bytes);
+    await this.#inTurn(async () => {
+      await this.#makeRoom(kept, bytes, 0).catch((error: unknown) => this.#raiseAndThrow(error, bytes));
+      this.#account(entry, bytes);
+    });
+  }
+
+  #account(entry: StoredRecording | undefined, bytes: number): void {
     if (entry !== undefined) entry.bytes += bytes;
     this.#bytes += bytes;
   }
 
-  /** Returns the storage charged for a recording. There is a minimum, because even a short one uses memory. */
-  #roomOf({ bytes }: StoredRecording): number {
-    return bytes + this.#options.maxBytes / MAX_RECORDINGS;
+  /** Throws if the recent recordings of a shell's user leave no room for `bytes` more. */
+  #assertQuota(kept: ReadonlyMap<string, StoredRecording>, { user, userId }: OwnedShell, bytes: number): void {
+    const { maxBytes } = this.#options;
+    const owner = { user, userId, userCreatedAtMs: 0 };
+    let charge = bytes;
+    for (const entry of kept.values())
+      if (isOwnedBy(entry, owner) && isRecent(entry)) charge += chargeOf(entry, maxBytes);
+    if (charge > maxBytes * RECENT_SHARE)
+      throw new Error('your sessions of the last three days have used up your recording quota');
   }
 
-  /** Returns the storage used by the recent recordings of a shell's user. */
-  #recentOf(kept: ReadonlyMap<string, StoredRecording>, shell: OwnedShell | undefined): number {
-    if (shell === undefined) return 0;
-    const owner = { user: shell.user, userId: shell.userId, userCreatedAtMs: 0 };
-    let room = 0;
-    for (const entry of kept.values()) if (isOwnedBy(entry, owner) && isRecent(entry)) room += this.#roomOf(entry);
-    return room;
+  #inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
+    const result = this.#turn.then(work);
+    this.#turn = result.catch(() => undefined);
+    return result;
   }
 
-  /**
-   * Deletes one finished recording, preferring uploaded ones, then those that are not recent, then those of the user
-   * who uses the most storage. Returns false if no recording is finished.
-   */
-  async #removeOldest(kept: Map<string, StoredRecording>): Promise<boolean> {
-    const room = new Map<string, number>();
-    for (const entry of kept.values()) room.set(entry.user, (room.get(entry.user) ?? 0) + this.#roomOf(entry));
-    const [oldest] = [...kept]
-      .filter(([, { recording }]) => !recording.isRunning)
-      .toSorted(
-        ([, a], [, b]) =>
-          Number(b.isUploaded) - Number(a.isUploaded) ||
-          Number(isRecent(a)) - Number(isRecent(b)) ||
-          (room.get(b.user) ?? 0) - (room.get(a.user) ?? 0),
-      );
-    if (oldest === undefined) return false;
-    const [id, shell] = oldest;
-    kept.delete(id);
-    this.#bytes -= shell.bytes;
+  /** Checks that the disk and the limits allow another recording, and raises or clears the alarm. Call it in turn. */
+  async #assertWritable(): Promise<void> {
+    const neededBytes = this.#alarm?.neededBytes ?? 0;
+    try {
+      const kept = await onDisk(this.#known());
+      await onDisk(probeDisk(this.#options.directory));
+      await this.#makeRoom(kept, neededBytes, 1);
+    } catch (error) {
+      this.#raiseAndThrow(error, neededBytes);
+    }
+    if (this.#alarm === undefined) return;
+    this.#alarm = undefined;
+    clearTimeout(this.#recheck);
+    this.#options.onRecovered?.();
+  }
+
+  #raise(detail: string, neededBytes: number): void {
+    this.#alarm = { detail, neededBytes };
+    clearTimeout(this.#recheck);
+    if (this.#isClosed) return;
+    const recheck = (): void => void this.#inTurn(() => this.#assertWritable()).catch(() => undefined);
+    this.#recheck = setTimeout(recheck, RECHECK_MS).unref();
+  }
+
+  #raiseAndThrow(error: unknown, neededBytes: number): never {
+    this.#raise(errorMessage(error), neededBytes);
+    throw error;
+  }
+
+  /** Deletes recordings until the limits allow `bytes` and `recordings` more. Call it in turn. */
+  async #makeRoom(kept: Map<string, StoredRecording>, bytes: number, recordings: number): Promise<void> {
+    const { maxBytes, uploadsTo, auditRemoval } = this.#options;
+    const mayDelete = ({ recording, isUploaded }: StoredRecording): boolean =>
+      recording.extent.isClosed && (uploadsTo === undefined || isUploaded);
+    // Other shells may use up the room meanwhile.
+    for (;;) {
+      const excess: Excess = {
+        bytes: this.#bytes + bytes - maxBytes,
+        recordings: kept.size + recordings - MAX_RECORDINGS,
+      };
+      if (excess.bytes <= 0 && excess.recordings <= 0) return;
+      const expired = selectExpired(kept, mayDelete, excess, maxBytes);
+      if (expired === undefined) throw new Error(uploadsTo === undefined ? FULL_OF_OPEN : FULL_OF_PENDING);
+      const removals = [...expired].map(async ([id, entry]) => {
+        await withDeadline(auditRemoval(id, entry, entry.isUploaded), AUDIT_TIMEOUT_MS, () => {
+          throw new Error('the audit log does not respond; check the disk that holds audit.file');
+        }).catch((cause: unknown) => {
+          throw new Error(`${FULL_UNAUDITED}: ${errorMessage(cause)}`, { cause });
+        });
+        await onDisk(this.#remove(kept, id));
+      });
+      const failed = (await Promise.allSettled(removals)).find((result) => result.status === 'rejected');
+      if (failed !== undefined) throw failed.reason;
+    }
+  }
+
+  async #remove(kept: Map<string, StoredRecording>, id: string): Promise<void> {
     await rm(this.pathOf(id), { force: true });
+    this.#bytes -= kept.get(id)?.bytes ?? 0;
+    kept.delete(id);
     await this.#removeSideFiles(id);
-    if (!shell.isUploaded) this.#options.onRemoved(id, shell);
-    return true;
   }
-}
-
-function isRecent({ startedAtMs }: StoredRecording): boolean {
-  return Date.now() - startedAtMs < RECENT_MS;
 }
 
 /** Reads a recording's metadata. Returns undefined if the file is not a recording or has no header yet. */
@@ -352,11 +438,4 @@ async function readEntry(path: string): Promise<Omit<StoredRecording, 'index' | 
   } finally {
     await file.close();
   }
-}
-
-function unwritable(error: unknown): never {
-  const detail = errorMessage(error);
-  throw new Error(`Sessions on this node must be recorded, but this root proxy cannot record: ${detail}`, {
-    cause: error,
-  });
 }

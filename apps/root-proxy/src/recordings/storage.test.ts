@@ -34,7 +34,7 @@ async function setUp(t: TestContext, maxBytes = 100_000_000) {
   });
   /** Opens the directory as a newly started root proxy would. */
   const restart = () => {
-    const hooks = { onProblem: (detail: string) => assert.fail(detail), onRemoved: (id: string) => removed.push(id) };
+    const hooks = { onProblem: () => undefined, auditRemoval: async (id: string) => removed.push(id) };
     const store = new RecordingStore({ directory, maxBytes, uploadsTo: bucket.location, ...hooks });
     stores.push(store);
     return { store, uploader: new RecordingUploader(store, bucket, 'p1') };
@@ -128,49 +128,74 @@ describe('recordings in a bucket', () => {
     assert.deepEqual(readdirSync(join(directory, 'index')), []);
   });
 
-  test('are uploaded while the shell is open', async (t) => {
-    const { restart, archive } = await setUp(t);
-    const { store, uploader } = restart();
-    const recording = await store.start(SHELL, SIZE);
-    const id = (await store.list())[0]?.id ?? '';
-    for (const output of ['first\r\n', 'second']) {
-      recording.output(Buffer.from(output));
-      const isWritten = (): boolean =>
-        readFileSync(store.pathOf(id), 'utf8').includes(output.trim()) &&
-        recording.extent.bytes === statSync(store.pathOf(id)).size;
-      while (!isWritten()) await delay(5);
+  for (const isWriteOnce of [false, true])
+    test(`are uploaded while the shell is open, ${isWriteOnce ? 'without' : 'with'} overwriting`, async (t) => {
+      const { mock, restart, archive } = await setUp(t);
+      mock.isWriteOnce = isWriteOnce;
+      const { store, uploader } = restart();
+      const recording = await store.start(SHELL, SIZE);
+      const id = (await store.list())[0]?.id ?? '';
+      for (const output of ['first\r\n', 'second']) {
+        recording.output(Buffer.from(output));
+        const isWritten = (): boolean =>
+          readFileSync(store.pathOf(id), 'utf8').includes(output.trim()) &&
+          recording.extent.bytes === statSync(store.pathOf(id)).size;
+        while (!isWritten()) await delay(5);
+        await uploader.flush(NEVER);
+        assert.equal(await download(archive, id), readFileSync(store.pathOf(id), 'utf8'));
+      }
+      assert.equal((await archive.catalog()).recordings[0]?.isRunning, true);
+      for (const source of [archive, store]) assert.match((await find(source, 'SECOND', id)).join(), / second$/);
+      await recording.end();
       await uploader.flush(NEVER);
+      assert.equal((await archive.catalog()).recordings[0]?.isRunning, false);
       assert.equal(await download(archive, id), readFileSync(store.pathOf(id), 'utf8'));
-    }
-    assert.equal((await archive.catalog()).recordings[0]?.isRunning, true);
-    for (const source of [archive, store]) assert.match((await find(source, 'SECOND', id)).join(), / second$/);
-    await recording.end();
-    await uploader.flush(NEVER);
-    assert.equal((await archive.catalog()).recordings[0]?.isRunning, false);
-    assert.equal(await download(archive, id), readFileSync(store.pathOf(id), 'utf8'));
-  });
+    });
 
-  test('wait in a bounded spool, from which uploaded ones are deleted first and any other loss is reported', async (t) => {
+  test('wait in a bounded spool, from which only uploaded ones are deleted', async (t) => {
     const { mock, removed, restart, archive } = await setUp(t, 100_000);
     const { store, uploader } = restart();
-    const record = async (user: string): Promise<void> => {
+    const record = async (user: string): Promise<Error | undefined> => {
       const recording = await store.start({ ...SHELL, user }, SIZE);
       recording.output(Buffer.alloc(user === 'uploaded' ? 20_000 : 22_000, 'x'));
       await recording.end();
+      return recording.drained();
     };
     await record('uploaded');
     await uploader.flush(NEVER);
     mock.fault = { status: 507, code: 'InsufficientStorage' };
     for (const user of ['a', 'b', 'c', 'd']) await record(user);
     await assert.rejects(uploader.flush(NEVER), /free space in the bucket/);
-    assert.deepEqual([(await store.list()).map(({ user }) => user), removed.length], [['d', 'c', 'b', 'a'], 0]);
+    assert.deepEqual([(await store.list()).map(({ user }) => user), removed.length], [['d', 'c', 'b', 'a'], 1]);
     assert.ok(uploader.pendingBytes() > 88_000 && uploader.pendingBytes() <= 100_000);
     assert.match((await archive.catalog()).problems.join(), /cannot list bucket/);
-    await record('e');
+    assert.match(String(await record('e')), /not in the bucket yet; fix the uploads/);
+    await assert.rejects(record('f'), /cannot record: .*not in the bucket yet/);
     assert.equal(removed.length, 1);
     mock.fault = undefined;
     await uploader.flush(NEVER);
-    assert.deepEqual([(await archive.catalog()).recordings.length, uploader.pendingBytes()], [5, 0]);
+    assert.deepEqual([(await archive.catalog()).recordings.length, uploader.pendingBytes()], [6, 0]);
+    assert.deepEqual([await record('f'), store.problem], [undefined, undefined]);
+  });
+
+  test('are completed after a crash at any upload to a bucket that forbids overwriting', async (t) => {
+    const { directory, mock, restart, archive } = await setUp(t);
+    mock.isWriteOnce = true;
+    const content = writeLargeRecording(directory);
+    await restart().uploader.flush(NEVER);
+    const uploads = [...mock.objects];
+    for (let done = 1; done <= uploads.length; done += 1) {
+      mock.objects.clear();
+      for (const [key, object] of uploads.slice(0, done)) mock.objects.set(key, object);
+      rmSync(join(directory, 'index', `${ID}.uploaded`));
+      await restart().uploader.flush(NEVER);
+      const { recordings, problems } = await archive.catalog();
+      assert.deepEqual([recordings.map(({ indexBlocks }) => indexBlocks), problems], [[3], []]);
+      assert.equal(await download(archive, ID), content);
+    }
+    await assertFindsEverything(archive);
+    // Release 0.3 reports any other object in the catalog as invalid.
+    assert.equal([...mock.objects.keys()].filter((key) => key.startsWith('recordings/catalog/')).length, 1);
   });
 
   test('report missing segments and invalid manifests', async (t) => {

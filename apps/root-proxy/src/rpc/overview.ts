@@ -35,6 +35,7 @@ export interface DeploymentOverviewDeps {
   readonly peers: PeerPool;
   readonly audit: Pick<AuditLog, 'healthy'>;
   readonly storage: Pick<BucketStorage, 'problems'> | undefined;
+  readonly recordings: { readonly problem: string | undefined };
   readonly tls: Pick<AutoRenewingIdentity, 'notAfterMs'>;
   /** Returns the validity period of the certificate in `web.cert`, if there is one. */
   readonly webValidity: () => { readonly notBeforeMs: number; readonly notAfterMs: number } | undefined;
@@ -72,9 +73,19 @@ export class DeploymentOverview {
       registryConnected: link.status().state === 'connected',
       clockMs: BigInt(Date.now()),
       notAfterMs: BigInt(Math.round(this.#ports.tls.notAfterMs())),
-      problems: [...(this.#ports.audit.healthy ? [] : [AUDIT_PROBLEM]), ...(this.#ports.storage?.problems() ?? [])],
+      problems: this.#problems(),
       webCertificate: web && { notBeforeMs: BigInt(web.notBeforeMs), notAfterMs: BigInt(web.notAfterMs), failures: [] },
     };
+  }
+
+  #problems(): access.ProxyStatus['problems'] {
+    const { audit, storage, recordings } = this.#ports;
+    const { problem } = recordings;
+    return [
+      ...(audit.healthy ? [] : [AUDIT_PROBLEM]),
+      ...(storage?.problems() ?? []),
+      ...(problem === undefined ? [] : [{ component: 'recordings', detail: `refuses recorded sessions: ${problem}` }]),
+    ];
   }
 
   async status(): Promise<access.GetStatusResponse> {

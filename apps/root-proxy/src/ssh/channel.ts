@@ -12,8 +12,11 @@ export interface ChannelHooks {
    * that peer are queued until the promise settles.
    */
   readonly filter?: (name: string, fields: SshMessageReader) => RequestVerdict | Promise<RequestVerdict>;
-  /** Called with the data that is sent to the peer that opened the channel. */
-  readonly onOutput?: (data: Buffer) => void;
+  /**
+   * Called with the data that is sent to the peer that opened the channel. If it returns a promise, later messages from
+   * the other peer are queued until the promise settles.
+   */
+  readonly onOutput?: (data: Buffer) => Promise<unknown> | undefined;
   /** Called when nothing more will be sent to the peer that opened the channel. */
   readonly onOutputEnd?: () => void;
   /** Called if the other peer refuses to open the channel. The callback must then reply to the opener itself. */
@@ -179,8 +182,9 @@ export class RelayedChannel {
     to.window -= data.length;
     if (to.window < -WINDOW_TOLERANCE_BYTES)
       throw new Error("the peer sent more data than the SSH channel's flow control window allows");
-    if (to === this.#opener) this.#deps.onOutput?.(data);
+    const backlog = to === this.#opener ? this.#deps.onOutput?.(data) : undefined;
     forward(to, payload);
+    if (backlog !== undefined) this.#acceptor.transport?.holdUntil(backlog);
   }
 
   #request(from: End, to: End, payload: Buffer, fields: SshMessageReader): void {

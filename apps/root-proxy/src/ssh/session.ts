@@ -77,8 +77,10 @@ class RecordedSession {
     return HARMLESS_REQUESTS.has(name) ? 'relay' : 'refuse';
   }
 
-  output(data: Buffer): void {
+  /** Returns a promise if the node's output must wait for the disk. */
+  output(data: Buffer): Promise<unknown> | undefined {
     this.#recording?.output(data);
+    return this.#recording?.needsDrain === true ? this.#recording.drained() : undefined;
   }
 
   end(): void {
@@ -98,9 +100,12 @@ class RecordedSession {
       fail(errorMessage(error));
       return 'refuse';
     }
-    if (command !== undefined) this.output(Buffer.concat([Buffer.from('$ '), command, Buffer.from('\r\n')]));
+    if (command !== undefined)
+      this.#recording?.output(Buffer.concat([Buffer.from('$ '), command, Buffer.from('\r\n')]));
+    // A command runs only after it is written.
+    const failure = await this.#recording?.drained();
     // The channel may have closed while the file was being created.
     if (this.#isEnded) this.end();
-    return 'relay';
+    return failure === undefined ? 'relay' : 'refuse';
   }
 }

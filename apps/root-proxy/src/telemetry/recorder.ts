@@ -253,9 +253,16 @@ export class ProxyRecorder {
     this.#audit.record({ kind: 'recording.opened', actor: `user/${user}`, subject: id, outcome: 'done', details });
   }
 
-  recordingRemoved(proxy: string, id: string, { user, address }: RecordedShell): void {
-    const details = { of: user, address };
-    this.#audit.record({ kind: 'recording.removed', actor: `proxy/${proxy}`, subject: id, outcome: 'done', details });
+  /** Resolves when the event is on disk. The recording must not be deleted before. */
+  recordingRemoved(proxy: string, id: string, { user, address }: RecordedShell, uploaded: boolean): Promise<void> {
+    const details = { of: user, address, uploaded };
+    return this.#audit.commit({
+      kind: 'recording.removed',
+      actor: `proxy/${proxy}`,
+      subject: id,
+      outcome: 'done',
+      details,
+    });
   }
 
   /**

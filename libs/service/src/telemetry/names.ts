@@ -366,6 +366,11 @@ export const METRIC = {
     ['result'],
   ),
   auditWritable: metric('gauge', 'xylem.audit.writable', 'Whether the audit log is writable (1) or not (0).'),
+  recordingsWritable: metric(
+    'gauge',
+    'xylem.recordings.writable',
+    'Whether a root proxy can record sessions (1) or refuses those that must be recorded (0).',
+  ),
   storageHealthy: metric('gauge', 'xylem.storage.healthy', 'Whether uploads to the bucket succeed (1) or fail (0).'),
   storagePendingBytes: metric(
     'gauge',
@@ -567,6 +572,8 @@ export const EVENT = {
   connectionClosed: 'connection.closed',
   /** An SSH session recording could not be written or maintained. */
   recordingFailed: 'recording.failed',
+  /** A root proxy that refused recorded sessions can record again. */
+  recordingRecovered: 'recording.recovered',
   /** A root proxy started listening on a published port. */
   publishOpened: 'publish.opened',
   /** A root proxy could not listen on a published port. */

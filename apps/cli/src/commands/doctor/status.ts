@@ -18,6 +18,7 @@ import { formatFinding } from './finding.ts';
 import { readRootProxyStatus } from '../../host/root-proxy-status.ts';
 import { diagnoseRootProxy } from './root-proxy.ts';
 import { describeTransport } from './transport.ts';
+import { findWriteFailures } from './writes.ts';
 import { LOCAL_DIR_OPTION, selectLocalServices } from '../host/local-services.ts';
 import type { LocalServices } from '../host/local-services.ts';
 import { formatNodeTable, summarizeNodes } from '../host/nodes.ts';
@@ -37,7 +38,9 @@ async function fetchClusterStatus(config: ClientConfig, color: boolean): Promise
   const response = await withRootProxy(config, (root) => root.unary(AccessService.getStatus, {}, config.timeoutMs));
   const matrix = buildMatrix(response);
   const connection = clientTransport()?.choice();
-  return { json: { ...withFormat1Fields(matrix, response), connection }, text: statusText(matrix, connection, color) };
+  const failures = findWriteFailures(response).map(formatFinding);
+  const text = [statusText(matrix, connection, color), ...(failures.length > 0 ? ['\n', ...failures] : [])].join('');
+  return { json: { ...withFormat1Fields(matrix, response), connection }, text };
 }
 
 async function describeAgent(directory: string): Promise<StatusReport> {

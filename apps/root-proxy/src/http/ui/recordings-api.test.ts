@@ -25,7 +25,7 @@ test("another root proxy's recording is served from the bucket to its owner and 
       directory: join(directory, name),
       maxBytes: 1e6,
       onProblem: (detail: string) => assert.fail(detail),
-      onRemoved: (id) => assert.fail(id),
+      auditRemoval: async (id) => assert.fail(id),
     });
   const [first, second] = [openStore('p1'), openStore('p2')];
   const opened: string[] = [];

@@ -14,7 +14,7 @@ import { claimedBy, eventually, World } from '../../../testing/world.ts';
 
 const POLICY = `rules:
   - { name: all, allow: [everyone], leaves: ['*'], nodes: ['*'] }
-  - { name: watched, record: [everyone], leaves: ['*'], nodes: ['*'] }
+  - { name: watched, record: [everyone], leaves: ['*'], nodes: ['*:80'] }
 `;
 const PIECE = Buffer.alloc(65_536, 'x');
 /** The kernel, SSH and the lane each buffer a few megabytes between the browser and the node. */
@@ -73,5 +73,5 @@ test('A34: a huge paste is held back in the browser while the node does not read
 
   const [recording] = (await (await ask('recordings')).json()) as readonly RecordingMetadata[];
   const resized = (await (await ask(`recordings/${recording?.id}.cast`)).text()).match(/"r","/g)?.length ?? 0;
-  assert.ok(resized < 50, `a node receive of ${resized} of 1,000 sizes`);
+  assert.ok(resized > 0 && resized < 50, `a node receive of ${resized} of 1,000 sizes`);
 });

@@ -38,6 +38,8 @@ export class Shell {
   #size: TerminalDimensions;
   #resizeTimer: NodeJS.Timeout | undefined;
   #viewer: Viewer | undefined;
+  /** The reasons for which the node's output is not being read. */
+  readonly #waitingFor = new Set<'browser' | 'disk'>();
   #detachTimer: NodeJS.Timeout | undefined;
   /** Why the shell exited. Undefined if the connection closed before the node reported an exit status. */
   #status: string | undefined;
@@ -134,13 +136,20 @@ export class Shell {
   #print(chunk: Buffer): void {
     this.#history.add(chunk);
     this.watchers.print(chunk);
-    this.#deps.recording?.output(chunk);
+    const { recording } = this.#deps;
+    recording?.output(chunk);
+    if (recording?.needsDrain === true && !this.#waitingFor.has('disk')) {
+      this.#setPaused(true, 'disk');
+      void recording.drained().then(() => this.#setPaused(false, 'disk'));
+    }
     if (this.#viewer?.print(chunk) === false) this.#setPaused(true);
   }
 
-  #setPaused(isPaused: boolean): void {
+  #setPaused(isPaused: boolean, reason: 'browser' | 'disk' = 'browser'): void {
+    if (isPaused) this.#waitingFor.add(reason);
+    else this.#waitingFor.delete(reason);
     for (const output of [this.#deps.channel, this.#deps.channel.stderr]) {
-      if (isPaused) output.pause();
+      if (this.#waitingFor.size > 0) output.pause();
       else output.resume();
     }
   }

@@ -155,8 +155,11 @@ export class Terminals {
     if (this.#isFull(user)) throw new Error(TOO_MANY);
     const node = await this.#ssh.connect(target, principal, { login: wanted, path: 'terminal' }, dialogue);
     try {
-      const channel = await openShell(node.client, size);
       const recording = await node.record(size);
+      const channel = await openShell(node.client, size).catch(async (error: unknown) => {
+        await recording?.end();
+        throw error;
+      });
       return new Shell({ node, channel, proxy: this.#proxy, user, size, recording, banner: dialogue.output });
     } catch (error) {
       node.client.destroy();
