@@ -11,6 +11,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { freeAddress } from '@xylem/testkit';
 import { parseDocument, stringify } from 'yaml';
 import { childEnvironment, xylemCommand } from '@xylem/harness';
+import type { Command } from '@xylem/harness';
 
 const DEADLINE_MS = 90_000;
 
@@ -47,6 +48,8 @@ export async function pollUntilMatch(read: () => Promise<string> | string, patte
  */
 export class Machine {
   readonly home = mkdtempSync(join(tmpdir(), 'xylem-machine-'));
+  /** The release that runs commands from now on. */
+  program: Command = xylemCommand();
   #login: readonly string[] = [];
   readonly #running = new Set<XylemProcess>();
   readonly #node = createServer((socket) => socket.on('error', () => undefined).end('hello')).listen(0, '127.0.0.1');
@@ -60,7 +63,7 @@ export class Machine {
   }
 
   start(args: readonly string[], { input = '', wrapper = [] }: RunOptions = {}): XylemProcess {
-    const [file = '', ...first] = [...wrapper, ...xylemCommand()];
+    const [file = '', ...first] = [...wrapper, ...this.program];
     const env = { ...childEnvironment(), HOME: this.home, XDG_CONFIG_HOME: join(this.home, '.config') };
     const child = spawn(file, [...first, ...args], { env, cwd: this.home });
     let text = '';
