@@ -138,6 +138,16 @@ test('a step names the services that are switched off, says when they were last 
   assert.deepEqual([behind, outcomes(lagging)], [[], ['proxy/p1 old-release', `${A1} follows`]]);
 });
 
+test('a refusal with many long names keeps its remedy', async (t) => {
+  const world = await startWorld(t);
+  for (let index = 10; index < 22; index += 1) await world.join(`${'a'.repeat(61)}${index}`);
+  await world.step(FORWARD);
+  await assert.rejects(
+    world.step(FORWARD, false),
+    / and 2 more \(see xylem ca status\); .*--force, which strands none/,
+  );
+});
+
 test('an older agent that already trusts the new root is not stranded until the next rotation', async (t) => {
   const world = await startWorld(t);
   const agent = await world.join();

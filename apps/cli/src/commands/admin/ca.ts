@@ -1,4 +1,5 @@
 import { escapeUnprintable } from '@xylem/base';
+import { formatTokenCommand } from '@xylem/pki';
 import { formatApproximateDuration, formatColumns } from '@xylem/status';
 import { AdminService, admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
@@ -79,9 +80,11 @@ function laggingTable(services: readonly admin.LaggingService[], heading: string
       OUTCOMES[outcome] ?? outcome,
     ].map(escapeUnprintable),
   );
-  const isAnyStranded = services.some(({ outcome }) => outcome !== 'follows');
-  const remedy = 'a stranded service must join again, with a token from: xylem tokens add --name NAME';
-  return ['', ...formatColumns([['SERVICE', 'LAST SEEN', heading], ...rows]), ...(isAnyStranded ? ['', remedy] : [])];
+  const table = ['', ...formatColumns([['SERVICE', 'LAST SEEN', heading], ...rows])];
+  const stranded = services.find(({ outcome }) => outcome !== 'follows');
+  if (stranded === undefined) return table;
+  const command = escapeUnprintable(formatTokenCommand(stranded.identity));
+  return [...table, '', `a stranded service must join again, with a token for its name, such as: ${command}`];
 }
 
 function leftBehindLines(services: readonly admin.LaggingService[]): readonly string[] {
