@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { createHash, randomBytes } from 'node:crypto';
+import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { chmodSync, utimesSync } from 'node:fs';
 import type { Socket } from 'node:net';
@@ -12,6 +13,7 @@ import { ConnectionCrowd, ECHO_PORT, Rig, USER, childEnvironment, xylemCommand }
 import type { CrowdMember, ProxyInstance, RecordedLine, Service } from '@xylem/harness';
 import { bindWithoutAccepting } from '@xylem/net/node-internals';
 import { EVENT } from '@xylem/service';
+import { readReleases, releaseCommand } from '@xylem/testkit';
 
 const LIMIT = { timeout: 170_000 };
 const DEADLINE_MS = 60_000;
@@ -65,10 +67,10 @@ async function collect(config?: object): Promise<{ connections: unknown; reset: 
   return { connections: fields['connections'], reset: fields['reset'] };
 }
 
-async function forward(): Promise<number> {
+async function forward([program, ...args] = xylemCommand(), target = TARGET): Promise<number> {
   const port = Number((await rig.freeAddress()).split(':')[1]);
   const user = ['--root', proxy.addresses.public, '--identity-dir', rig.user.path];
-  const child = rig.run('forward', XYLEM, [...XYLEM_ARGS, 'forward', ...user, `${port}:${TARGET}`]);
+  const child = rig.run(`forward-${port}`, program, [...args, 'forward', ...user, `${port}:${target}`]);
   while (child.exit === undefined && !child.tail().includes(`:${port}`)) await delay(20);
   return port;
 }
@@ -186,6 +188,30 @@ test(
     await worksBothWays(members);
   },
 );
+
+test('connections of clients of earlier releases outlive a restart', LIMIT, async () => {
+  await startFirst();
+  for (const release of readReleases().filter(({ format }) => format >= 2))
+    await crowd.open(await forward(await releaseCommand(release)), 2);
+  await handOver();
+  assert.deepEqual(await collect(), { connections: crowd.members.length, reset: 0 });
+  await worksBothWays(crowd.members);
+});
+
+test('a UDP flow is closed, and later datagrams open another', LIMIT, async (t) => {
+  const [node, user] = [createSocket('udp4'), createSocket('udp4')];
+  await once(node.bind(0, '127.0.0.1'), 'listening');
+  const config = { nodes: [{ name: 'dns', ports: [{ port: '53/udp', address: `127.0.0.1:${node.address().port}` }] }] };
+  await startFirst(config);
+  const port = await forward(xylemCommand(), 'dns.berlin:53/udp');
+  const sending = setInterval(() => user.send('query', port, '127.0.0.1'), 100);
+  t.after(() => [clearInterval(sending), node.close(), user.close()]);
+  await once(node, 'message');
+  const [{ fields }] = await Promise.all([next(EVENT.handoverParked), handOver()]);
+  assert.partialDeepStrictEqual(fields, { connections: 0, closed: 1 });
+  await collect(config);
+  await once(node, 'message');
+});
 
 test('A150: the connections of a user who was removed during the restart are reset at both ends', LIMIT, async () => {
   await startFirst();

@@ -62,15 +62,18 @@ function parkConnection(
 }
 
 /**
- * Restores a connection without a lane, and removes its socket from `sockets`. Returns false if that socket is missing or
- * the current policy ends the connection, in which case nothing more is written to the node.
+ * Restores a connection without a lane, and removes its socket from `sockets`. Returns whether it is open. It is not if
+ * it had been reset, its socket is missing or the current policy ends it, and nothing more is then written to the node.
  */
 export function restoreConnection(
   { connections, grants, resumable, telemetry }: ConnectionTables,
   { resumable: snapshot, unwritten, open }: ParkedConnection,
   sockets: Map<number, ParkedSocket>,
 ): boolean {
-  if (open === undefined) return resumable.restore(snapshot).isReset;
+  if (open === undefined) {
+    resumable.restore(snapshot);
+    return false;
+  }
   let node: Endpoint = new GrantOnlyEndpoint();
   if (open.socket !== undefined) {
     const socket = sockets.get(open.socket);

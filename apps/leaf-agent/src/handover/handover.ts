@@ -19,6 +19,7 @@ import { ParkedMarker } from './parked-marker.ts';
 import { findPrivatePath } from './socket.ts';
 import type { HandoverSocket } from './socket.ts';
 import { decodeState, encodeState } from './state.ts';
+import type { ParkedConnection } from './state.ts';
 
 export interface AgentHandoverDeps {
   readonly socket: HandoverSocket;
@@ -134,7 +135,7 @@ export class AgentHandover {
     await parker
       .finish(state)
       .catch((error: unknown) => this.#warn('the connections with the most data are lost', error));
-    return connections.length;
+    return countOpen(connections);
   }
 
   /** Empties the queue, once. With a `refusal`, the connections are reset instead of restored. Never rejects. */
@@ -156,7 +157,7 @@ export class AgentHandover {
     let [total, restored] = [sockets.size, 0];
     try {
       const state = decodeState(bytes);
-      total = state.connections.length + state.lost;
+      total = countOpen(state.connections) + state.lost;
       if (state.agent !== agent) throw new Error(`they belong to agent ${state.agent}`);
       dials.restore(state.dials);
       if (refusal !== undefined && total + sockets.size > 0) throw new Error(refusal);
@@ -183,6 +184,10 @@ export class AgentHandover {
     this.#deps.telemetry.log.warn(EVENT.handoverFailed, { detail: `${consequence}: ${errorMessage(error)}` });
     return undefined;
   }
+}
+
+function countOpen(connections: readonly ParkedConnection[]): number {
+  return connections.filter(({ open }) => open !== undefined).length;
 }
 
 /** Unlike `performance.now`, this does not start again in each process. */

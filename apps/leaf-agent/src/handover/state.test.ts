@@ -24,7 +24,7 @@ async function restoreGrant(rules: (bench: GrantBench) => readonly object[], lat
   await before.sign({ rules: rules(before) });
   const issued = await before.issue({ node: 'web', port: 22, requester: { proxy: 'p1', mfaAtMs: 5 } });
   assert.ok(issued.kind === 'granted');
-  before.grants.hold('c', issued, { isSsh: () => true, cut: assert.fail });
+  before.grants.hold('c', issued, { isSsh: () => true, cut: (detail) => assert.fail(detail) });
   const grant = before.grants.snapshot('c');
   const open = { socket: 1, isSsh: true, grant, identity: { fields: { port: 22 }, upBytes: 1, downBytes: 2 } };
   const [decoded] = decodeState(encode(parked('c', 'a', 'b', open))).connections;

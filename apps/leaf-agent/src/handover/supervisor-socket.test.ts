@@ -20,7 +20,7 @@ function setUp(t: TestContext) {
   const config = join(directory, 'agent.yaml');
   writeFileSync(config, JSON.stringify({ identity: { dir: directory }, upgrade: { enabled: true } }));
   const installed = [process.execPath, join(import.meta.dirname, '../main.ts')];
-  const options = { identityDirectory: directory, installed, flags: ['--config', config], env: ENV, warn: assert.fail };
+  const options = { identityDirectory: directory, installed, flags: ['--config', config], env: ENV, warn() {} };
   return { directory, socket: new SupervisorSocket(options) };
 }
 

@@ -1,0 +1,63 @@
+/** Sessions that end in the agent, such as kubectl's, cannot be parked. */
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { duplexPair } from 'node:stream';
+import { test } from 'node:test';
+import type { TestContext } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
+import { ResumableConnections, SocketEndpoint } from '@xylem/connection';
+import { bindWithoutAccepting } from '@xylem/net/node-internals';
+import { startTelemetry } from '@xylem/service';
+import { DialTelemetry } from '../telemetry/dial-telemetry.ts';
+import { GrantBench } from '../testing/grants.ts';
+import { DialReplayCache } from '../trust/dial-admission.ts';
+import { OpenConnections } from '../tunnel/open-connections.ts';
+import { AgentHandover } from './handover.ts';
+
+/** Returns an agent's handover after it has collected, and one open session. */
+async function setUp(t: TestContext) {
+  const identityDirectory = mkdtempSync(join(tmpdir(), 'xylem-handover-'));
+  const socket = bindWithoutAccepting(join(identityDirectory, 'socket'));
+  const holder = spawn('cat', { stdio: ['pipe', 'ignore', 'ignore', socket.fd] });
+  const settings = { service: 'leaf-agent', instance: 'a1', version: '1', logLevel: 'error' } as const;
+  const telemetry = await startTelemetry(settings);
+  t.after(async () => {
+    holder.stdin.end();
+    await Promise.all([once(holder, 'exit'), telemetry.shutdown()]);
+    rmSync(identityDirectory, { recursive: true });
+  });
+  const [bench, resumable] = [new GrantBench([]), new ResumableConnections()];
+  const { grants, policy } = bench;
+  const connections = new OpenConnections(grants, resumable);
+  const tables = { grants, resumable, connections, telemetry: new DialTelemetry(telemetry, { record() {} }) };
+  const dials = new DialReplayCache({ now: Date.now, wallNow: Date.now });
+  const handover = AgentHandover.open({ socket, identityDirectory, agent: 'a1', tables, policy, dials, telemetry });
+  await bench.sign({ rules: [] });
+  assert.ok(await handover.admitsDials());
+  const endpoint = (): SocketEndpoint => new SocketEndpoint(duplexPair()[0]);
+  const record = tables.telemetry.restore({ fields: {}, upBytes: 0, downBytes: 0 });
+  const ends = { user: resumable.begin('c', 'alice', endpoint()), node: endpoint() };
+  const { carried } = connections.start({ id: 'c', owner: 'alice', ...ends, record, endsInAgent: true });
+  return { handover, carried };
+}
+
+test('the agent keeps serving until the last session that ends in it has closed', async (t) => {
+  const { handover, carried } = await setUp(t);
+  const closeTunnels = t.mock.fn();
+  const parked = handover.park(3_600_000, closeTunnels);
+  await delay(200);
+  assert.equal(closeTunnels.mock.callCount(), 0);
+  carried.abort('cancelled', '');
+  assert.ok(await parked);
+  assert.equal(closeTunnels.mock.callCount(), 1);
+});
+
+test('a session that is still open at the deadline is reset', async (t) => {
+  const { handover, carried } = await setUp(t);
+  assert.ok(await handover.park(100, () => undefined));
+  assert.equal((await carried.closed).reason, 'shutdown');
+});
