@@ -18,6 +18,7 @@ export const LONG_TESTS: readonly string[] = [
   'apps/e2e/src/handover.test.ts',
   'apps/e2e/src/long-outage.test.ts',
   'apps/leaf-agent/src/handover/handover.test.ts',
+  'apps/e2e/src/suspension.test.ts',
   'apps/registry/src/backup/replay/replay.test.ts',
   'libs/api/src/renewal/renewal-crash.test.ts',
   // Floods, fuzzing and large amounts of data.

@@ -126,7 +126,7 @@ const keys = z.strictObject({
       absenceMs: durationMs({ min: 0, max: 365 * 24 * HOUR_MS })
         .default(30 * 24 * HOUR_MS)
         .describe(
-          'grace period during which a service can still renew an expired certificate, unless its identity was revoked',
+          'grace period during which a service can still renew an expired certificate, unless its identity was revoked; after it, an administrator must approve',
         ),
     })
     .prefault({}),

@@ -87,7 +87,8 @@ export function serverClosedError(): Error {
 }
 
 const CHECK_PORT = 'is the port right?';
-const CHECK_CLOCK = "is this machine's clock right?";
+const NOT_RENEWED = "the server has not renewed it, unless this machine's clock is ahead";
+const CLOCKS_DIFFER = "the server's clock is ahead, or this machine's is behind";
 
 /** The patterns match the messages of Node and OpenSSL. */
 const DIAGNOSES: readonly (readonly [RegExp, Diagnosis])[] = [
@@ -101,8 +102,8 @@ const DIAGNOSES: readonly (readonly [RegExp, Diagnosis])[] = [
     ['other-service', 'a different service is listening on this port', CHECK_PORT],
   ],
   [/wrong version number|packet length too long/, ['not-tls', 'the server does not support TLS', CHECK_PORT]],
-  [/certificate has expired/, ['bad-certificate', "the server's certificate has expired", CHECK_CLOCK]],
-  [/certificate is not yet valid/, ['bad-certificate', "the server's certificate is not valid yet", CHECK_CLOCK]],
+  [/certificate has expired/, ['bad-certificate', "the server's certificate has expired", NOT_RENEWED]],
+  [/certificate is not yet valid/, ['bad-certificate', "the server's certificate is not valid yet", CLOCKS_DIFFER]],
   [
     /unable to (?:verify|get)|self-signed certificate|certificate signature failure/,
     ['untrusted-ca', "the server's certificate is not signed by a trusted CA"],

@@ -30,4 +30,5 @@ export {
   terminalDevice,
   windowsCommandLine,
 } from './processes.ts';
+export { onClockJump } from './clock-jumps.ts';
 export { SYSTEM_CLOCK, SYSTEM_RANDOM } from './system-clock.ts';

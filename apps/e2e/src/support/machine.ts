@@ -50,6 +50,8 @@ export class Machine {
   readonly home = mkdtempSync(join(tmpdir(), 'xylem-machine-'));
   /** The release that runs commands from now on. */
   program: Command = xylemCommand();
+  /** The command that runs every `xylem` for which the caller names no other. */
+  wrapper: readonly string[] = [];
   #login: readonly string[] = [];
   readonly #running = new Set<XylemProcess>();
   readonly #node = createServer((socket) => socket.on('error', () => undefined).end('hello')).listen(0, '127.0.0.1');
@@ -62,7 +64,7 @@ export class Machine {
     });
   }
 
-  start(args: readonly string[], { input = '', wrapper = [] }: RunOptions = {}): XylemProcess {
+  start(args: readonly string[], { input = '', wrapper = this.wrapper }: RunOptions = {}): XylemProcess {
     const [file = '', ...first] = [...wrapper, ...this.program];
     const env = { ...childEnvironment(), HOME: this.home, XDG_CONFIG_HOME: join(this.home, '.config') };
     const child = spawn(file, [...first, ...args], { env, cwd: this.home });

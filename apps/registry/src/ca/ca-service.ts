@@ -3,6 +3,7 @@ import { errorMessage } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import { TRUST_KEY, decodeTrust, trustPem } from '@xylem/pki';
 import type { JoinRole, EnrolmentAddress, TlsSource } from '@xylem/pki';
+import { onClockJump } from '@xylem/platform';
 import { awaitTrust } from './bootstrap.ts';
 import { EnrolmentService } from './enrolments.ts';
 import type { DuplicateIdentity } from './enrolments.ts';
@@ -60,6 +61,7 @@ export class CaService {
   #timer: NodeJS.Timeout | undefined;
   #maintenance: Promise<void> = Promise.resolve();
   #sweepAt = 0;
+  #stopWatchingClock: (() => void) | undefined;
   #closed = false;
 
   private constructor(options: CaServiceOptions, keyring: Keyring, own: OwnIdentity) {
@@ -139,6 +141,10 @@ export class CaService {
     this.store.mirror.onChange(() => this.#storeChanged());
     this.#storeChanged();
     await this.#own.start(enrolPort);
+    this.#stopWatchingClock = onClockJump((forwardMs) => {
+      this.#sweepAt -= Math.max(0, forwardMs);
+      this.#scheduleMaintenance(false);
+    });
     this.#scheduleMaintenance(false);
   }
 
@@ -152,6 +158,7 @@ export class CaService {
   /** Stops renewals and closes the store client. Safe to call more than once. */
   async close(): Promise<void> {
     this.#closed = true;
+    this.#stopWatchingClock?.();
     clearTimeout(this.#timer);
     this.#revocations.close();
     // Close the store first, so that maintenance in progress does not wait for an unreachable store.
@@ -189,6 +196,8 @@ export class CaService {
       const detail = errorMessage(error);
       if (!this.#closed) this.#options.onEvent({ kind: 'tending-failed', detail });
     }
+    // A run that was queued during this one must not leave a second timer behind.
+    clearTimeout(this.#timer);
     if (!this.#closed) this.#timer = setTimeout(() => this.#scheduleMaintenance(false), nextMs);
   }
 

@@ -18,9 +18,16 @@ export interface IdentityStoreDeps {
   readonly now: () => number;
 }
 
+/** The code in a revocation that lists leave out. */
+const UNLISTED_CODE = 'unlisted';
 const MAX_REASON = 200;
 /** A reason may contain any Unicode text, but must fit on one line in logs and listings. */
 const REASON = /^[^\p{Cc}\p{Zl}\p{Zp}]*$/u;
+
+/** Reports whether an administrator has removed a revoked identity from the lists. */
+export function isUnlisted({ revoked }: Pick<IdentityRecord, 'revoked'>): boolean {
+  return revoked?.code === UNLISTED_CODE;
+}
 
 /** Lists and revokes enrolled identities. Methods reject with a RegistryRequestError, a StoreDownError or an AuditError. */
 export class IdentityStore {
@@ -35,9 +42,15 @@ export class IdentityStore {
     return new Collection(this.#deps.store, IDENTITIES_PREFIX, decodeIdentity).list();
   }
 
-  /** Revokes an identity's certificates. A user can log in again; a service needs a new join token for its name. */
-  async revoke(identity: string, reason: string, actor: string): Promise<void> {
+  /**
+   * Revokes an identity's certificates. A user can log in again; a service needs a new join token for its name.
+   *
+   * @param unlist Also leaves it out of lists. The record must stay, because it is what refuses a renewal.
+   */
+  async revoke(identity: string, reason: string, actor: string, unlist = false): Promise<void> {
     this.#check(identity);
+    if (unlist && identity.startsWith('user/'))
+      throw new RegistryRequestError('invalid', 'only agents and root proxies can be unlisted', 'see: xylem users rm');
     if (reason.length > MAX_REASON || !REASON.test(reason)) {
       throw new RegistryRequestError(
         'invalid',
@@ -51,7 +64,14 @@ export class IdentityStore {
     await runAudited(audit, line, () =>
       retryOnConflict(async () => {
         const read = await store.read(identityKey(identity), decodeIdentity);
-        const revocation = planRevocation(identity, read, reason, now(), longestTtlMs);
+        const revocation = planRevocation(
+          identity,
+          read,
+          reason,
+          now(),
+          longestTtlMs,
+          unlist ? UNLISTED_CODE : undefined,
+        );
         return (await store.commit(mergeTransactions(revocation, planDeletion(returnKey(identity))))) || undefined;
       }),
     );

@@ -6,6 +6,7 @@ import type { Operation } from '../api/operation.ts';
 import { readPage } from '../api/paging.ts';
 import { RegistryRequestError } from '../errors.ts';
 import { isRemovedEphemeralDevice } from '../fleet/sweeper.ts';
+import { isUnlisted } from './identities.ts';
 import { getUserState, isRevokedPredecessor } from '../users/identity-state.ts';
 import { isCompromised } from './retired-roots.ts';
 import type { LaggingService, LeftBehind } from './rotation-refusal.ts';
@@ -18,7 +19,7 @@ export const CA_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'any-login',
     handle: async (request, { store }) => {
       const filter = (record: IdentityRecord): boolean =>
-        !isRemovedEphemeralDevice(record) && !isRevokedPredecessor(store.mirror, record);
+        !isUnlisted(record) && !isRemovedEphemeralDevice(record) && !isRevokedPredecessor(store.mirror, record);
       const page = await readPage({ store, prefix: IDENTITIES_PREFIX, decode: decodeIdentity, filter }, request);
       const identities = page.records
         .map(identityToWire)
@@ -35,9 +36,9 @@ export const CA_OPERATIONS: readonly Operation[] = [
     route: 'POST /v1/identities/revoke',
     caller: 'admin',
     viaRootProxy: 'recent-login',
-    handle: async ({ identity, reason }, { identities, access, actor }) => {
+    handle: async ({ identity, reason, unlist }, { identities, access, actor }) => {
       // Revoke first, so that a stolen login cannot add again what is withdrawn.
-      await identities.revoke(identity, reason, actor);
+      await identities.revoke(identity, reason, actor, unlist);
       if (identity.startsWith('user/')) await access.users.withdraw(identity.slice('user/'.length), actor);
       return {};
     },

@@ -1,6 +1,8 @@
 import {
   AUTHORITY_PREFIX,
   IDENTITIES_PREFIX,
+  INVENTORY_PREFIX,
+  identityKey,
   WORKLOAD_KEY_PREFIX,
   compareUnchanged,
   decodeIdentity,
@@ -9,6 +11,7 @@ import {
 import type { IdentityRecord, VersionedRecord } from '@xylem/pki';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { planWrite, retryOnConflict } from '../store/transaction.ts';
+import { RETURNS_PREFIX } from './return-records.ts';
 
 /** Holds the result of `readPruningCutoff`, in decimal. */
 const CUTOFF_KEY = `${AUTHORITY_PREFIX}pruned-before`;
@@ -56,7 +59,24 @@ export async function pruneExpiredIdentities(store: RegistryStore, nowMs: number
     // If an identity renews concurrently, its whole batch is left for the next sweep.
     if (await store.commit({ compares: batch.map(compareUnchanged), steps })) deleted += batch.length;
   }
+  await deleteOrphans(store);
   return deleted;
+}
+
+/**
+ * Deletes the records that describe a machine whose identity is gone or revoked. Earlier releases left them behind. The
+ * fleet's own sweeper deletes devices.
+ */
+async function deleteOrphans(store: RegistryStore): Promise<void> {
+  const identities = new Map((await store.list(IDENTITIES_PREFIX, String)).map((read) => [read.key, read]));
+  for (const prefix of [INVENTORY_PREFIX, RETURNS_PREFIX]) {
+    for (const { key } of await store.list(prefix, String)) {
+      const ownerKey = identityKey(key.slice(prefix.length));
+      const { record: text, modRevision = 0n } = identities.get(ownerKey) ?? {};
+      if (text !== undefined && decodeIdentity(text)?.revoked === undefined) continue;
+      await store.commit({ compares: [{ key: ownerKey, modRevision }], steps: [{ type: 'delete', key }] });
+    }
+  }
 }
 
 /** Reports whether the record is of an agent or root proxy whose key an administrator could approve. */

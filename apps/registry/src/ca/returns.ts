@@ -99,8 +99,13 @@ export class ReturnQueue {
   }
 
   /** Records a decision, on which the machine acts at its next request. Resolves with undefined for an unknown ID. */
-  async decide(id: string, state: 'approved' | 'denied', actor: string): Promise<ReturningMachine | undefined> {
+  async decide(
+    id: string,
+    decision: 'approved' | 'denied' | 'removed',
+    actor: string,
+  ): Promise<ReturningMachine | undefined> {
     const { store, now } = this.#deps;
+    const state = decision === 'removed' ? 'denied' : decision;
     const name = (await this.list()).find((each) => each.id === id)?.identity;
     if (name === undefined) return undefined;
     const decided = await retryOnConflict(async () => {
@@ -112,9 +117,10 @@ export class ReturnQueue {
       const record = read.record && { ...read.record, requests };
       const machine = record && describeRequests(record).find((each) => each.id === id);
       if (machine === undefined) return { machine };
-      const write = planWrite(read, record, RETURN_TTL_MS);
+      const kept = requests.filter((each) => decision !== 'removed' || each.id !== id);
+      const write = planWrite(read, kept.length === 0 ? undefined : { ...record, requests: kept }, RETURN_TTL_MS);
       const plan = { ...write, compares: [...write.compares, compareUnchanged(identity)] };
-      const details = { identity: name, awayMs: machine.awayMs };
+      const details = { identity: name, awayMs: machine.awayMs, ...(decision === 'removed' && { removed: true }) };
       const entry = { kind: `device.${state}`, actor, subject: id, details } as const;
       return (await commitAudited(this.#deps, plan, entry)) ? { machine } : undefined;
     });

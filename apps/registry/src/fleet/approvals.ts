@@ -1,12 +1,14 @@
 import type { AuditLog } from '@xylem/audit';
+import { decodeIdentity, identityKey } from '@xylem/pki';
+import type { IdentityStore } from '../ca/identities.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { RegistryRequestError, notFoundError } from '../errors.ts';
-import { decodeFleetDevice, decodeFleetToken, fleetDeviceKey, fleetTokenKey } from './records.ts';
+import { decodeFleetDevice, decodeFleetToken, fleetDeviceKey, fleetTokenKey, formatDeviceIdentity } from './records.ts';
 import type { FleetDeviceRecord } from './records.ts';
 import { commitAudited, conflictError, planWrite } from '../store/transaction.ts';
 
 /** `replace` approves the device and gives it the requested name, even if another machine holds that name. */
-export type FleetDecision = 'approve' | 'replace' | 'deny';
+export type FleetDecision = 'approve' | 'replace' | 'deny' | 'remove';
 
 const DEVICE_ID = /^[0-9a-f]{12}$/;
 
@@ -15,7 +17,11 @@ const DEVICE_ID = /^[0-9a-f]{12}$/;
  * Rejects with a RegistryRequestError, a StoreDownError or an AuditError.
  */
 export async function decideFleetDevice(
-  { store, audit }: { readonly store: RegistryStore; readonly audit: AuditLog },
+  {
+    store,
+    audit,
+    identities,
+  }: { readonly store: RegistryStore; readonly audit: AuditLog; readonly identities: IdentityStore },
   id: string,
   decision: FleetDecision,
   actor: string,
@@ -28,6 +34,19 @@ export async function decideFleetDevice(
       'see: xylem machines ls --pending',
     );
   const { leaf, agent, state, token: hash } = read.record;
+  if (decision === 'remove' && state !== 'joined') {
+    const entry = { kind: 'device.denied', actor, subject: id, details: { leaf, agent, removed: true } } as const;
+    if (await commitAudited({ store, audit }, planWrite(read, undefined), entry))
+      return { ...read.record, state: 'denied' };
+    throw conflictError();
+  }
+  const identity = formatDeviceIdentity(read.record);
+  const revoked = decision === 'remove' && (await store.read(identityKey(identity), decodeIdentity)).record?.revoked;
+  if (revoked !== false && revoked !== undefined) {
+    // The device's record stays, so that its hardware still needs approval after a re-flash.
+    await identities.revoke(identity, revoked.reason, actor, true);
+    return read.record;
+  }
   if (state === 'joined')
     throw new RegistryRequestError(
       'conflict',

@@ -4,6 +4,7 @@ import { operation } from '../api/operation.ts';
 import type { Operation } from '../api/operation.ts';
 import { readPage } from '../api/paging.ts';
 import type { RegistryServices } from '../api/services.ts';
+import { isUnlisted } from '../ca/identities.ts';
 import { PROXY_ID_PREFIX } from '../ca/return-records.ts';
 import type { ReturningMachine } from '../ca/returns.ts';
 import { RegistryRequestError } from '../errors.ts';
@@ -16,7 +17,11 @@ const DECISIONS: ReadonlyMap<admin.DeviceDecision, FleetDecision> = new Map([
   [admin.DeviceDecision.DEVICE_DECISION_APPROVE, 'approve'],
   [admin.DeviceDecision.DEVICE_DECISION_REPLACE, 'replace'],
   [admin.DeviceDecision.DEVICE_DECISION_DENY, 'deny'],
+  [admin.DeviceDecision.DEVICE_DECISION_REMOVE, 'remove'],
 ]);
+
+/** A returning machine holds its name already, so there is nothing for it to replace. */
+const RETURN_DECISIONS = { approve: 'approved', replace: 'approved', deny: 'denied', remove: 'removed' } as const;
 
 /** Starts the page tokens of returning machines, which are listed after the devices of fleet tokens. */
 const RETURNS_PAGE = '~returns-';
@@ -57,9 +62,8 @@ export const FLEET_OPERATIONS: readonly Operation[] = [
     handle: async (request, context) => {
       const decision = DECISIONS.get(request.decision);
       if (decision === undefined)
-        throw new RegistryRequestError('invalid', 'invalid decision', 'specify approve, replace or deny');
-      const state = decision === 'deny' ? 'denied' : 'approved';
-      const returning = await context.caService.returns.decide(request.id, state, context.actor);
+        throw new RegistryRequestError('invalid', 'invalid decision', 'specify approve, replace, deny or remove');
+      const returning = await context.caService.returns.decide(request.id, RETURN_DECISIONS[decision], context.actor);
       if (returning !== undefined) return { device: returningToWire(returning) };
       return {
         device: await deviceToWire(context, await decideFleetDevice(context, request.id, decision, context.actor)),
@@ -77,8 +81,12 @@ async function listDevices(
   const isReturnsPage = pageToken.startsWith(RETURNS_PAGE);
   if (!isReturnsPage) {
     const usable = new Set((await fleet.tokens.list()).map(({ hash }) => hash));
-    const filter = ({ state, token }: FleetDeviceRecord): boolean =>
-      (!pendingOnly || state === 'pending') && (state === 'joined' || usable.has(token));
+    const filter = (device: FleetDeviceRecord): boolean => {
+      if (pendingOnly && device.state !== 'pending') return false;
+      if (device.state !== 'joined') return usable.has(device.token);
+      const identity = decodeIdentity(store.mirror.get(identityKey(formatDeviceIdentity(device))) ?? '');
+      return identity === undefined || !isUnlisted(identity);
+    };
     const source = { store, prefix: FLEET_DEVICES_PREFIX, decode: decodeFleetDevice, filter };
     const { records, nextPageToken } = await readPage(source, { pageSize, pageToken });
     for (const record of records) devices.push(await deviceToWire(context, record));

@@ -122,3 +122,11 @@ test('a leaf policy holds 10,000 group members, and an oversized one fails with 
     (error) => error instanceof StatementError && /groups and patterns/.test(error.message),
   );
 });
+
+test('a cached policy is signed again after the wall clock has jumped', async (t) => {
+  const { policies } = await signing(waitForRules({ rules: [rule('here', 'berlin')] }, new Map()));
+  const { statement } = policies.get('berlin');
+  assert.equal(policies.get('berlin').statement, statement);
+  t.mock.timers.enable({ apis: ['Date'], now: Date.now() + 20 * 60_000 });
+  assert.notEqual(policies.get('berlin').statement, statement);
+});

@@ -27,6 +27,8 @@ interface Signed {
   readonly labels: SiteLabels | undefined;
   /** Signing time on the monotonic clock. */
   readonly signedAt: number;
+  /** Signing time on the wall clock, by which agents judge the statement. */
+  readonly signedAtMs: number;
   readonly expiresAt: number;
 }
 
@@ -61,7 +63,8 @@ export class LeafPolicySigner {
     const known = this.#signed.get(key);
     const { siteLabels } = this.#deps.policy.rules.policy;
     const labels = siteLabels?.get(leaf);
-    if (known !== undefined && known.labels === labels && now - known.signedAt < CACHE_TTL_MS)
+    const ageMs = known && Math.max(now - known.signedAt, Math.abs(Date.now() - known.signedAtMs));
+    if (known !== undefined && known.labels === labels && (ageMs ?? 0) < CACHE_TTL_MS)
       return withRemainingValidity(known, now);
     const validMs = Math.floor(MAX_POLICY_LIFETIME_MS - mirror.behindMs);
     if (validMs < 1_000 || this.#rules === undefined) return { statement: '', validMs: 0 };
@@ -70,7 +73,7 @@ export class LeafPolicySigner {
     const policy = slicePolicyForLeaf({ ...this.#fullPolicy, siteLabels }, leaf);
     const content = { leaf, revision: mirror.revision, policyVersion, policy, revoked: this.#revoked };
     const statement = this.#sign(content, this.#rules.userLogins, validMs, form);
-    const signed = { statement, labels, signedAt: now, expiresAt: now + validMs };
+    const signed = { statement, labels, signedAt: now, signedAtMs: Date.now(), expiresAt: now + validMs };
     this.#signed.set(key, signed);
     return withRemainingValidity(signed, now);
   }

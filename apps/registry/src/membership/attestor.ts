@@ -4,6 +4,7 @@ import type { Member, RegistryRunner } from '@xylem/control';
 import { membershipDigest } from '@xylem/pki/statements';
 import type { StatementSigner } from '@xylem/pki/statements';
 import type { TlsSource } from '@xylem/pki';
+import { onClockJump } from '@xylem/platform';
 
 /** Signs member lists for agents. Each revision is signed once and shared by all root proxies. */
 export class MembershipSigner {
@@ -48,7 +49,7 @@ export class MembershipSigner {
  */
 const ATTEST_INTERVAL_MS = 300_000;
 
-/** Re-signs the member list after each certificate renewal and every five minutes. Returns a stop function. */
+/** Re-signs the member list after a renewal or a clock jump, and every five minutes. Returns a stop function. */
 export function startReattesting(
   attestor: MembershipSigner,
   replica: Pick<RegistryRunner, 'attestAgain'>,
@@ -59,9 +60,11 @@ export function startReattesting(
     replica.attestAgain();
   };
   const stop = tls.onChange(again);
+  const stopWatchingClock = onClockJump(again);
   const timer = setInterval(again, ATTEST_INTERVAL_MS).unref();
   return () => {
     stop();
+    stopWatchingClock();
     clearInterval(timer);
   };
 }

@@ -71,7 +71,7 @@ export class RegistryInventory {
     }
   }
 
-  /** Returns every agent that has joined or connected and is not revoked. */
+  /** Returns every agent that has joined and is not revoked. */
   list(): readonly access.KnownAgent[] {
     const known = this.#listed;
     if (known !== undefined && performance.now() - known.at < FRESH_MS) return known.agents;
@@ -83,10 +83,11 @@ export class RegistryInventory {
     }
     const agents = mirror.under(INVENTORY_PREFIX).flatMap((text) => {
       const entry = decode(text);
-      if (entry === undefined) return [];
-      const issuedAtMs = identities.get(formatAgentIdentity(entry))?.issuedAtMs ?? 0;
-      identities.delete(formatAgentIdentity(entry));
-      return toKnownAgent(entry, issuedAtMs);
+      const identity = entry && identities.get(formatAgentIdentity(entry));
+      // A late report can write the entry of an agent that was just removed.
+      if (entry === undefined || identity === undefined) return [];
+      identities.delete(identity.identity);
+      return toKnownAgent(entry, identity.issuedAtMs);
     });
     const neverConnected = [...identities.values()].map(neverAttached);
     this.#listed = { at: performance.now(), agents: [...agents, ...neverConnected] };

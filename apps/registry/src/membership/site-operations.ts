@@ -5,6 +5,7 @@ import type { IdentityRecord } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { ActivePolicy } from '../policy/active-policy.ts';
+import { labelsKey } from '../labels/label-record.ts';
 import { describeKnownAgent } from './inventory.ts';
 import { StoreDownError } from '../store/registry-store.ts';
 import { RegistryRequestError } from '../errors.ts';
@@ -76,6 +77,7 @@ async function removeSite(
     fingerprints.length === 0 &&
     (await store.read(identityKey(named), String)).record === undefined;
   if (isUnknown) await identities.revoke(named, reason, actor);
+  const hasLabels = (await store.read(labelsKey(leaf), String)).record !== undefined;
   if (!checkOnly && agent === '') await labels.removeSite(leaf, actor);
 
   const nodesOf = (agents: typeof all): string[] => agents.flatMap(({ nodes }) => nodes.map(({ name }) => name));
@@ -86,6 +88,7 @@ async function removeSite(
     agents: isUnknown ? [agent] : removed.map((each) => each.agent),
     tokens: [...fingerprints, ...fleetFingerprints],
     remainingAgents: remaining.length,
+    hasLabels,
     ...findReferences(activePolicy, leaf, lostNodes),
   };
 }

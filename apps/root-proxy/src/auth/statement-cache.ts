@@ -1,3 +1,4 @@
+import { onClockJump } from '@xylem/platform';
 import { now } from '../clock.ts';
 
 export interface StatementCacheDeps {
@@ -48,6 +49,7 @@ export class StatementCache {
   readonly #deps: StatementCacheDeps;
   readonly #entries = new Map<string, CacheEntry>();
   readonly #timer: NodeJS.Timeout;
+  readonly #stopWatchingClock = onClockJump((forwardMs) => this.#clockJumped(forwardMs));
   /** Keys that are due for renewal, oldest first. */
   readonly #queue = new Set<string>();
   #fetchesInFlight = 0;
@@ -115,8 +117,15 @@ export class StatementCache {
 
   close(): void {
     clearInterval(this.#timer);
+    this.#stopWatchingClock();
     clearTimeout(this.#gathering);
     this.#entries.clear();
+  }
+
+  /** Statements expire by the wall clock, so they have aged by the time that the timers missed. */
+  #clockJumped(forwardMs: number): void {
+    for (const held of this.#entries.values()) held.until -= Math.max(0, forwardMs);
+    this.renewAll();
   }
 
   #want(key: string, until: number): CacheEntry {

@@ -4,6 +4,7 @@ import type { RenewalTransport } from '../joining/enrolment.ts';
 import { EnrolmentError } from '../joining/enrolment-error.ts';
 import { readIdentityMetadata, readIdentityDirectory } from '@xylem/pki';
 import type { EnrolmentAddress, IdentityMetadata, StoredIdentity, TlsMaterial, TlsSource } from '@xylem/pki';
+import { onClockJump } from '@xylem/platform';
 import { Renewer } from './renewer.ts';
 
 /** Lifecycle events of an identity, for logs and metrics. `detail` is one line and contains no secrets. */
@@ -77,6 +78,7 @@ export class AutoRenewingIdentity implements TlsSource {
   readonly #options: AutoRenewingIdentityOptions;
   readonly #listeners = new Set<(material: TlsMaterial) => void>();
   readonly #renewer: Renewer;
+  readonly #stopWatchingClock: () => void;
   #stored: StoredIdentity;
   #state: CertificateState;
   /** Time of the next renewal. Undefined during a renewal and after a permanent rejection. */
@@ -97,6 +99,7 @@ export class AutoRenewingIdentity implements TlsSource {
     this.#stored = this.#renewer.unsaved?.current ?? readIdentityDirectory(options.directory);
     this.#reportUnsaved();
     this.#state = this.#begin();
+    this.#stopWatchingClock = onClockJump(() => this.#clockJumped());
     this.#poll();
   }
 
@@ -138,6 +141,7 @@ export class AutoRenewingIdentity implements TlsSource {
   /** Stops renewing. Idempotent. The next process to open the directory completes any pending renewal. */
   close(): void {
     this.#closed = true;
+    this.#stopWatchingClock();
     clearTimeout(this.#timer);
   }
 
@@ -194,6 +198,13 @@ export class AutoRenewingIdentity implements TlsSource {
     const remainingMs = Math.max(0, Math.round(state.expiresAt - performance.now()));
     const detail = state.failure ?? 'no response to the renewal request yet';
     this.#options.onEvent({ kind: 'alarm-raised', detail, remainingMs });
+  }
+
+  /** Ends the backoff, because the failures that caused it may be days old. */
+  #clockJumped(): void {
+    if (this.#failures > 0 && this.#renewAt !== undefined) this.#renewAt = performance.now();
+    this.#failures = 0;
+    this.#poll();
   }
 
   #followClock(): void {

@@ -1,6 +1,7 @@
 import { existsSync, readFileSync, readdirSync } from 'node:fs';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import type { DestinationStream } from 'pino';
+import { onClockJump } from '@xylem/platform';
 import { readTracingSettings } from './config.ts';
 import type { Log, LogLevel } from './log.ts';
 import { createMetrics } from './metrics.ts';
@@ -62,7 +63,12 @@ export async function startTelemetry(options: TelemetryOptions): Promise<Telemet
     service_version: options.version,
   });
   observeProcess(metrics);
-  return { log, tracing, metrics, shutdown: (deadlineMs = SHUTDOWN_MS) => tracing.shutdown(deadlineMs) };
+  const stopWatchingClock = onClockJump((forwardMs) => log.info(EVENT.clockJumped, { forwardMs }));
+  const shutdown: Telemetry['shutdown'] = (deadlineMs = SHUTDOWN_MS) => {
+    stopWatchingClock();
+    return tracing.shutdown(deadlineMs);
+  };
+  return { log, tracing, metrics, shutdown };
 }
 
 async function openTracing({ otlpEndpoint, service, instance, version }: TelemetryOptions, log: Log): Promise<Tracing> {

@@ -76,6 +76,7 @@ function describeDecision(
   decision: admin.DeviceDecision,
 ): string {
   if (decision === admin.DeviceDecision.DEVICE_DECISION_DENY) return 'denied';
+  if (decision === admin.DeviceDecision.DEVICE_DECISION_REMOVE) return 'removed from the list';
   if (returning !== undefined)
     return `approved; it returns as ${leaf === '' ? `root proxy ${agent}` : `machine ${leaf}/${agent}`}`;
   const name = shared ? `agent ${agent} of site ${leaf}` : `site ${leaf}`;
@@ -167,6 +168,12 @@ export function addDevicesCommand(program: Command, terminal: Terminal): void {
       await printFromRegistry(terminal, self, (registry) => listDevices(registry, flags));
     });
   addDecisionCommands(devices, terminal);
+  withAdminOptions(devices.command('rm <device...>'))
+    .description('remove devices that have not joined, or were revoked, from the list; one that still waits asks again')
+    .option(...JSON_OPTION)
+    .action(async (ids: readonly string[], _: unknown, self: Command) => {
+      await decide(ids, admin.DeviceDecision.DEVICE_DECISION_REMOVE, self, terminal);
+    });
 }
 
 /** Registers `approve` and `deny` under `parent`. */

@@ -10,7 +10,8 @@ import { CommandError, STATUS } from '../../terminal/exit.ts';
 import { formatSuggestion } from '../../client/name-cache.ts';
 import { addCommandGroup, printFromRegistry, withAdminOptions } from '../options.ts';
 import type { Terminal } from '../../terminal/terminal.ts';
-import { formatJsonOutput } from '../../terminal/json.ts';
+import { JSON_OPTION, formatJsonOutput } from '../../terminal/json.ts';
+import type { JsonFlag } from '../../terminal/json.ts';
 
 const IDENTITY = /^(?:leaf\/[a-z0-9-]{1,63}\/agent\/[a-z0-9-]{1,63}|proxy\/[a-z0-9-]{1,63})$/;
 
@@ -59,6 +60,22 @@ async function revokeIdentity(registry: Registry, identity: string, { reason, fo
   return `${identity} has been revoked and its connections closed; ${next}\n`;
 }
 
+/** Revokes an agent or root proxy, and removes it from the lists. */
+async function removeIdentity(registry: Registry, identity: string): Promise<void> {
+  const all = await fetchIdentities(registry);
+  const record = all.find((each) => each.identity === identity);
+  if (record === undefined) {
+    const suggestion = formatSuggestion(
+      identity,
+      all.map((each) => each.identity),
+      'xylem identities ls',
+    );
+    throw new CommandError(STATUS.noHost, `cannot remove ${identity}: no such identity${suggestion}`);
+  }
+  const request = { identity, reason: record.detail || 'the identity was removed', unlist: true };
+  await registry.channel.unary(AdminService.revoke, request, registry.deadlineMs);
+}
+
 async function describeFutureLogins(registry: Registry, name: string): Promise<string> {
   const user = await fetchUser(registry, name);
   if (user === undefined) return `the registry has no user ${name}, so there is no account to disable`;
@@ -105,5 +122,16 @@ export function addIdentitiesCommand(program: Command, terminal: Terminal): void
     .action(async (identity: string, flags: RevokeFlags, self: Command) => {
       const known = parseIdentityArgument(identity);
       await printFromRegistry(terminal, self, (registry) => revokeIdentity(registry, known, flags));
+    });
+  withAdminOptions(identities.command('rm <identity>'))
+    .description('revoke an agent or root proxy, and remove it from the lists and from xylem doctor')
+    .option(...JSON_OPTION)
+    .action(async (text: string, { json }: JsonFlag, self: Command) => {
+      const identity = parseIdentityArgument(text);
+      await printFromRegistry(terminal, self, async (registry) => {
+        await removeIdentity(registry, identity);
+        if (json === true) return formatJsonOutput({ identity });
+        return `${identity} is revoked and no longer listed; to let it join again: ${formatTokenCommand(identity)}\n`;
+      });
     });
 }

@@ -65,7 +65,7 @@ function sitesText(agents: readonly access.KnownAgent[]): string {
 async function previewRemoval(registry: Registry, leaf: string, agent: string): Promise<admin.RemoveSiteResponse> {
   const request = { leaf, agent, checkOnly: true };
   const preview = await registry.channel.unary(AdminService.removeSite, request, registry.deadlineMs);
-  if (preview.agents.length > 0 || preview.tokens.length > 0) return preview;
+  if (preview.agents.length > 0 || preview.tokens.length > 0 || (agent === '' && preview.hasLabels)) return preview;
   const all = await fetchAgents(registry);
   const [problem, known] =
     preview.remainingAgents === 0
@@ -133,6 +133,10 @@ export async function removeSite(
     channel.unary(AdminService.removeSite, request, deadlineMs),
   );
   terminal.out(json === true ? removalJson(leaf, result) : removalText(subject, result));
+  if (agent !== undefined && result.remainingAgents === 0 && result.hasLabels)
+    terminal.note(
+      `site ${leaf} has no machine left, but keeps its labels; to delete them: xylem machines rm ${leaf}\n`,
+    );
 }
 
 /** Registers `xylem sites`. */

@@ -52,13 +52,15 @@ function rotationFinding({ phase, behind }: admin.GetAuthorityResponse): Finding
 export function identityFinding(record: admin.IdentityRecord, now: number): Finding | undefined {
   const { identity, state, detail, generation } = record;
   const warn = (text: string): Finding => ({ state: 'warn', what: escapeUnprintable(identity), text });
-  if (state === 'revoked') return warn(detail === '' ? 'revoked' : `revoked: ${escapeUnprintable(detail)}`);
-  const [from, to] = [Number(record.issuedAtMs), Number(record.notAfterMs)];
   const isUser = identity.startsWith('user/');
+  const removal = `xylem identities rm ${escapeUnprintable(identity)}`;
+  const revoked = detail === '' ? 'revoked' : `revoked: ${escapeUnprintable(detail)}`;
+  if (state === 'revoked') return warn(isUser ? revoked : `${revoked}; to stop listing it: ${removal}`);
+  const [from, to] = [Number(record.issuedAtMs), Number(record.notAfterMs)];
   if (now > to) {
     const remedy = isUser
       ? 'the user must log in again'
-      : 'start the service, or revoke its identity if it was decommissioned';
+      : `start the service, or if it was decommissioned, run: ${removal}`;
     return warn(`its certificate expired ${formatApproximateDuration(now - to)} ago; ${remedy}`);
   }
   if (isUser || now <= from + (to - from) * OVERDUE_SHARE) return undefined;

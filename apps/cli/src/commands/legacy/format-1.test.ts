@@ -157,7 +157,7 @@ describe('the commands of 0.1', () => {
     const doctor = await administer('doctor');
     assert.equal(doctor.status, 0, doctor.err);
     assert.match(doctor.out, /^ok +authority: one root certificate is trusted and in use$/m);
-    assert.match(doctor.out, /^warn +leaf\/berlin\/agent\/lost: revoked: laptop lost$/m);
+    assert.match(doctor.out, /^warn +leaf\/berlin\/agent\/lost: revoked: laptop lost; to stop listing it: /m);
     const unlocked = await administer('identities', 'unlock', identity);
     assert.equal(unlocked.status, 0);
     assert.match(unlocked.err, /^warning: .* no longer needed/);

@@ -55,6 +55,7 @@ export async function startCluster(
     const proxy = await runOwnProxy({
       config: settings.proxy,
       findObstacle: () => findRenewalObstacle(settings, files),
+      isLongExpired: () => Date.now() > readProxyExpiry(files) + settings.registry.authority.absenceMs,
       enrol: () => joinProxy(settings, files),
       note,
     });
@@ -90,12 +91,20 @@ async function findRenewalObstacle(settings: ServerSettings, files: ServerFiles)
   const record = identities.find(({ identity }) => identity === `proxy/${settings.proxy.id}`);
   if (record?.state === 'revoked') return 'revoked';
   // The record is ahead of the directory while the disk is full, and behind it after a restore.
-  const storedMs = readIdentityMetadata(files.proxyIdentity)?.notAfterMs ?? 0;
-  const expiredMs = Date.now() - Math.max(storedMs, Number(record?.notAfterMs ?? 0));
+  const expiredMs = Date.now() - Math.max(readProxyExpiry(files), Number(record?.notAfterMs ?? 0));
   // The registry may refuse any expired certificate of which it has no record.
   const isRecorded = record !== undefined && record.generation > 0n;
   const graceMs = isRecorded ? Math.max(0, settings.registry.authority.absenceMs - RENEWAL_MARGIN_MS) : 0;
   return expiredMs > graceMs ? 'away' : undefined;
+}
+
+/** Returns Infinity if the directory is unreadable, which the root proxy reports itself. */
+function readProxyExpiry({ proxyIdentity }: ServerFiles): number {
+  try {
+    return readIdentityMetadata(proxyIdentity)?.notAfterMs ?? Infinity;
+  } catch {
+    return Infinity;
+  }
 }
 
 async function joinProxy(settings: ServerSettings, files: ServerFiles): Promise<void> {

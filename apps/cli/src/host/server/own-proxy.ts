@@ -10,6 +10,8 @@ export interface OwnProxyDeps {
   readonly config: ProxyConfig;
   /** Asks the registry whether the root proxy's identity can no longer be renewed without an administrator, and why. */
   readonly findObstacle: () => Promise<RenewalObstacle | undefined>;
+  /** Reports whether the certificate on disk expired too long ago to be renewed. */
+  readonly isLongExpired: () => boolean;
   /** Enrols the root proxy with a new key. */
   readonly enrol: () => Promise<void>;
   readonly note: (text: string) => void;
@@ -28,20 +30,23 @@ const RETRY_MS = 5_000;
  * Runs the root proxy of `xylem server`, and enrols it again whenever its identity is revoked or expired too long
  * ago. The old key stays invalid. Enrolling again grants no additional privileges, because this process already holds the CA key.
  */
-export async function runOwnProxy({ config, findObstacle, enrol, note }: OwnProxyDeps): Promise<RunningService> {
-  const enrolIfNeeded = async (): Promise<boolean> => {
+export async function runOwnProxy(deps: OwnProxyDeps): Promise<RunningService> {
+  const { config, findObstacle, isLongExpired, enrol, note } = deps;
+  const enrolIfNeeded = async (): Promise<RenewalObstacle | undefined> => {
     const obstacle = await findObstacle();
-    if (obstacle === undefined) return false;
+    if (obstacle === undefined) return undefined;
     await enrol();
     note(`root proxy ${config.id} ${OUTCOMES[obstacle]}\n`);
-    return true;
+    return obstacle;
   };
   await enrolIfNeeded();
   let proxy: Awaited<ReturnType<typeof startProxy>> | undefined = await startProxy(config);
 
   const recover = async (): Promise<boolean> => {
     if (proxy !== undefined) {
-      if (!(await enrolIfNeeded())) return false;
+      const obstacle = await enrolIfNeeded();
+      // The running root proxy finds the new certificate in its directory.
+      if (obstacle !== 'revoked') return obstacle !== undefined;
       // A restart drops the user sessions that were issued to the revoked identity.
       const revoked = proxy;
       proxy = undefined;
@@ -54,8 +59,8 @@ export async function runOwnProxy({ config, findObstacle, enrol, note }: OwnProx
   const pause = (ms: number): Promise<boolean> => sleep(ms, true, { signal: stopping.signal }).catch(() => false);
   const watch = async (): Promise<void> => {
     while (await pause(POLL_MS)) {
-      // The registry closes the session of a revoked root proxy.
-      if (proxy?.status().registry.state === 'connected') continue;
+      // The registry closes the session of a revoked root proxy, but a session outlasts a suspension.
+      if (proxy?.status().registry.state === 'connected' && !isLongExpired()) continue;
       const isRecovered = await recover().catch((error: unknown) => {
         note(`root proxy ${config.id} is not registered and could not be restored: ${errorMessage(error)}; retrying\n`);
         return false;

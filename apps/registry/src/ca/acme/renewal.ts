@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
 import type { SecureContext } from 'node:tls';
 import { errorMessage } from '@xylem/base';
+import { onClockJump } from '@xylem/platform';
 import { generatePrivateKey } from '@xylem/pki';
 import type { TransactionStep } from '@xylem/pki';
 import type { RegistryStore } from '../../store/registry-store.ts';
@@ -82,9 +83,16 @@ export class AcmeManager {
   readonly #closing = new AbortController();
   #timer: NodeJS.Timeout | undefined;
   #running: Promise<void> | undefined;
+  readonly #stopWatchingClock: () => void;
 
   constructor(options: AcmeManagerOptions) {
     this.#options = options;
+    this.#stopWatchingClock = onClockJump(() => {
+      // There is no timer before the start or during an order.
+      if (this.#timer === undefined) return;
+      clearTimeout(this.#timer);
+      this.start();
+    });
   }
 
   /** Starts managing the certificate. Orders wait for a root proxy, because no challenge can succeed without one. */
@@ -96,6 +104,7 @@ export class AcmeManager {
   /** Aborts an order in progress and releases its lock. Safe to call more than once. */
   async close(): Promise<void> {
     this.#closing.abort();
+    this.#stopWatchingClock();
     clearTimeout(this.#timer);
     await this.#running;
   }
@@ -139,6 +148,7 @@ export class AcmeManager {
   #schedule(delayMs: number): void {
     if (this.#closing.signal.aborted) return;
     this.#timer = setTimeout(() => {
+      this.#timer = undefined;
       if (this.#options.hasRootProxy()) this.#running = this.reconcile().then(() => this.#schedule(POLL_INTERVAL_MS));
       else this.start();
     }, delayMs);

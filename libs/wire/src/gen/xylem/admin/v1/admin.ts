@@ -43,6 +43,8 @@ export const DeviceDecision = {
   /** DEVICE_DECISION_REPLACE - Approves the device and gives it the requested name. The agents that hold the name are revoked when it joins. */
   DEVICE_DECISION_REPLACE: 2,
   DEVICE_DECISION_DENY: 3,
+  /** DEVICE_DECISION_REMOVE - Removes a device that has not joined, or that was revoked, from the list. One that still waits asks again. */
+  DEVICE_DECISION_REMOVE: 4,
 } as const;
 
 export type DeviceDecision = typeof DeviceDecision[keyof typeof DeviceDecision];
@@ -52,6 +54,7 @@ export namespace DeviceDecision {
   export type DEVICE_DECISION_APPROVE = typeof DeviceDecision.DEVICE_DECISION_APPROVE;
   export type DEVICE_DECISION_REPLACE = typeof DeviceDecision.DEVICE_DECISION_REPLACE;
   export type DEVICE_DECISION_DENY = typeof DeviceDecision.DEVICE_DECISION_DENY;
+  export type DEVICE_DECISION_REMOVE = typeof DeviceDecision.DEVICE_DECISION_REMOVE;
 }
 
 export const RotationStep = {
@@ -576,6 +579,8 @@ export interface RevokeRequest {
   /** The identity's SPIFFE path, such as `leaf/berlin/agent/a1`, `proxy/p1`, `registry/r1` or `user/alice`. */
   identity: string;
   reason: string;
+  /** Also leaves an agent or root proxy out of the lists of identities and devices. It stays revoked. */
+  unlist?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -662,6 +667,8 @@ export interface RemoveSiteResponse {
   apps: string[];
   /** Published ports and host names that point to it. */
   published: string[];
+  /** Whether the leaf cluster or its nodes had labels. They are deleted with the leaf cluster, but not with an agent. */
+  hasLabels: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5877,7 +5884,7 @@ export const CheckPolicyResponse: MessageFns<CheckPolicyResponse> = {
 };
 
 function createBaseRevokeRequest(): RevokeRequest {
-  return { identity: "", reason: "", _unknownFields: {} };
+  return { identity: "", reason: "", unlist: undefined, _unknownFields: {} };
 }
 
 export const RevokeRequest: MessageFns<RevokeRequest> = {
@@ -5887,6 +5894,9 @@ export const RevokeRequest: MessageFns<RevokeRequest> = {
     }
     if (message.reason !== "") {
       writer.uint32(18).string(message.reason);
+    }
+    if (message.unlist !== undefined) {
+      writer.uint32(24).bool(message.unlist);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -5928,6 +5938,14 @@ export const RevokeRequest: MessageFns<RevokeRequest> = {
             message.reason = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.unlist = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5955,6 +5973,7 @@ export const RevokeRequest: MessageFns<RevokeRequest> = {
     const message = createBaseRevokeRequest();
     message.identity = object.identity ?? "";
     message.reason = object.reason ?? "";
+    message.unlist = object.unlist ?? undefined;
     return message;
   },
 };
@@ -6734,7 +6753,16 @@ export const RemoveSiteRequest: MessageFns<RemoveSiteRequest> = {
 };
 
 function createBaseRemoveSiteResponse(): RemoveSiteResponse {
-  return { agents: [], tokens: [], remainingAgents: 0, rules: [], apps: [], published: [], _unknownFields: {} };
+  return {
+    agents: [],
+    tokens: [],
+    remainingAgents: 0,
+    rules: [],
+    apps: [],
+    published: [],
+    hasLabels: false,
+    _unknownFields: {},
+  };
 }
 
 export const RemoveSiteResponse: MessageFns<RemoveSiteResponse> = {
@@ -6756,6 +6784,9 @@ export const RemoveSiteResponse: MessageFns<RemoveSiteResponse> = {
     }
     for (const v of message.published) {
       writer.uint32(50).string(v!);
+    }
+    if (message.hasLabels !== false) {
+      writer.uint32(56).bool(message.hasLabels);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -6829,6 +6860,14 @@ export const RemoveSiteResponse: MessageFns<RemoveSiteResponse> = {
             message.published.push(reader.string());
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.hasLabels = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -6860,6 +6899,7 @@ export const RemoveSiteResponse: MessageFns<RemoveSiteResponse> = {
     message.rules = object.rules?.map((e) => e) || [];
     message.apps = object.apps?.map((e) => e) || [];
     message.published = object.published?.map((e) => e) || [];
+    message.hasLabels = object.hasLabels ?? false;
     return message;
   },
 };

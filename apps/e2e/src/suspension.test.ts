@@ -1,0 +1,84 @@
+/** Tests `xylem server` and an agent whose wall clock jumps, while they run and while they are off. */
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import type { TestContext } from 'node:test';
+import { Machine, pollUntilMatch } from './support/machine.ts';
+
+const LIMIT = { timeout: 280_000 };
+
+/** Starts a server and the agent berlin/a1. `setClock` moves the wall clock of every process, and no timer. */
+async function startSite(t: TestContext) {
+  const machine = new Machine(t);
+  const file = join(machine.home, 'clock');
+  const setClock = (offset: string): void => writeFileSync(file, `${offset}\n`);
+  setClock('+0');
+  const library = execFileSync('faketime', ['-f', '+0', 'printenv', 'LD_PRELOAD'], { encoding: 'utf8' }).trim();
+  const settings = ['FAKETIME_DONT_FAKE_MONOTONIC=1', `FAKETIME_TIMESTAMP_FILE=${file}`, 'FAKETIME_CACHE_DURATION=1'];
+  machine.wrapper = ['env', `LD_PRELOAD=${library}`, ...settings];
+  const directory = join(machine.home, 'server');
+  const server = await machine.server(directory, { log: { level: 'info' } });
+  const agent = await machine.agent(directory, 'a1');
+  await machine.waitUntilReachable('a1');
+  const administer = (...args: readonly string[]): Promise<string> =>
+    machine.run([...args, '--admin-dir', join(directory, 'admin')]);
+  await administer('machines', 'label', 'berlin', 'env=prod');
+  const reach = async (): Promise<void> => {
+    await pollUntilMatch(() => machine.logIn(), /^0 /);
+    await machine.waitUntilReachable('a1');
+  };
+  return { machine, directory, server, agent, setClock, administer, reach };
+}
+
+test(
+  'a suspended server renews what has expired, and after 40 days only the agent needs approval',
+  LIMIT,
+  async (t) => {
+    const { machine, server, agent, setClock, administer, reach } = await startSite(t);
+    for (const offset of ['+20m', '+3h']) {
+      const since = performance.now();
+      setClock(offset);
+      await reach();
+      t.diagnostic(`${offset}: reachable after ${((performance.now() - since) / 1_000).toFixed(1)} s`);
+    }
+    assert.match(server.text(), /clock\.jumped/);
+
+    setClock('+40d');
+    await server.until(/root proxy p1 was off for too long/);
+    await agent.until(/xylem machines approve [0-9a-f]{12}/);
+    assert.match(
+      await administer('machines', 'approve', '--all', '--returning', '--yes'),
+      /returns as machine berlin\/a1/,
+    );
+    await reach();
+    assert.match(await machine.run(['machines', 'ls']), /^berlin\/a1 +online .*env=prod$/m);
+  },
+);
+
+test('a server that was off for a year starts by itself, and forgets a machine that stays away', LIMIT, async (t) => {
+  const { machine, directory, server, agent, setClock, administer, reach } = await startSite(t);
+  await Promise.all([server.stop('SIGKILL'), agent.stop('SIGKILL')]);
+  setClock('+366d');
+  const restarted = machine.start(['server', '--dir', directory]);
+  await restarted.until(/more machines/);
+  const returning = machine.start(['leaf-agent', '--config', join(machine.home, 'a1', 'leaf-agent.yaml')]);
+  const [, id = ''] = /machines approve (\w+)/.exec(await returning.until(/machines approve \w{12}/)) ?? [];
+  assert.match(
+    await administer('machines', 'ls'),
+    new RegExp(`^${id} +pending +berlin +a1 .*returning after 366 d$`, 'm'),
+  );
+  assert.match(await administer('machines', 'approve', '--all', '--yes'), /skipping returning devices \(1\)/);
+  assert.match(await administer('machines', 'approve', id), /^0 /);
+  await reach();
+
+  await returning.stop();
+  await pollUntilMatch(() => machine.run(['status']), /berlin: OFFLINE/);
+  setClock('+1130d');
+  await pollUntilMatch(() => machine.logIn(), /^0 /);
+  for (const list of ['status', 'ls', 'machines ls', 'sites ls', 'identities ls', 'devices ls', 'agents ls'])
+    await pollUntilMatch(() => machine.run(list.split(' ')), /^(?![^]*berlin)\d/);
+  assert.match(await administer('machines', 'rm', 'berlin', '--yes'), /^0 site berlin removed/);
+  assert.match(await administer('labels', 'ls'), /no labels found/);
+});
