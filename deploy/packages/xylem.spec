@@ -18,6 +18,7 @@ The xylem CLI, registry, root proxy and leaf agent.
 /usr/share/doc/xylem/LICENSE
 /usr/share/doc/xylem/THIRD-PARTY-NOTICES
 /usr/lib/systemd/system/xylem-*.service
+/usr/lib/systemd/system/xylem-*.socket
 /usr/lib/sysusers.d/xylem.conf
 %dir /etc/xylem
 

@@ -17,6 +17,7 @@ const PROGRAM = '#!/bin/sh\necho 1.2.3\n';
 const SHIPPED = [
   '/usr/bin/xylem',
   '/usr/lib/systemd/system/xylem-leaf-agent.service',
+  '/usr/lib/systemd/system/xylem-leaf-agent.socket',
   '/usr/lib/systemd/system/xylem-registry.service',
   '/usr/lib/systemd/system/xylem-root-proxy.service',
   '/usr/lib/sysusers.d/xylem.conf',

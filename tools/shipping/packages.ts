@@ -57,7 +57,8 @@ function layOut(root: string, files: string, executable: string): void {
     mkdirSync(directory, { recursive: true, mode: 0o755 });
   copyFileSync(executable, join(files, 'usr/bin/xylem'));
   const systemd = join(root, 'deploy', 'systemd');
-  for (const unit of globSync('*.service', { cwd: systemd })) copyFileSync(join(systemd, unit), join(units, unit));
+  for (const unit of globSync('*.{service,socket}', { cwd: systemd }))
+    copyFileSync(join(systemd, unit), join(units, unit));
   copyFileSync(join(systemd, 'xylem.sysusers.conf'), join(files, 'usr/lib/sysusers.d/xylem.conf'));
   writeLicences(root, join(files, 'usr/share/doc/xylem'));
 }

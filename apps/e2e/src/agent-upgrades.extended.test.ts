@@ -15,9 +15,9 @@ import { openBrowser } from './screens/browser.ts';
 import { assertAccessible, openPage } from './support/browser.ts';
 import { JoinedDeployment } from './support/joined-deployment.ts';
 import { STAND_IN_VERSIONS, writeStandInReleases } from './support/stand-in-releases.ts';
-import { runUnderSystemd } from './support/systemd.ts';
+import { installSystemd257, runUnderSystemd } from './support/systemd.ts';
 
-const { good, crashing, hanging } = STAND_IN_VERSIONS;
+const { good, crashing, hanging, unstable } = STAND_IN_VERSIONS;
 const POLICY = "admins: [tester]\nrules: [{ name: all, allow: [tester], leaves: ['*'], nodes: ['*'] }]";
 const SITES = {
   berlin: { ring: 'canary', keys: { upgrade: { enabled: true }, transport: 'websocket' } },
@@ -156,7 +156,7 @@ set -o pipefail
 retry() { for _ in $(seq 200); do "$@" && return; sleep 0.5; done; return 1; }
 # An empty /tmp keeps its cleanup at boot short.
 mount -t tmpfs tmpfs /tmp
-cp /opt/xylem/deploy/systemd/xylem-leaf-agent.service /etc/systemd/system/
+cp /opt/xylem/deploy/systemd/xylem-leaf-agent.* /etc/systemd/system/
 systemd-sysusers /opt/xylem/deploy/systemd/xylem.sysusers.conf
 ln -sf /usr/local/bin/xylem /usr/bin/xylem
 mkdir -p /etc/xylem /usr/share/xylem
@@ -173,7 +173,7 @@ systemctl daemon-reload
 systemctl start xylem-leaf-agent
 retry curl -fs http://127.0.0.1:9102/readyz
 xylem machines upgrade --label ring=canary --to ${crashing} || echo "exit status $?"
-xylem machines upgrade --label ring=canary --to ${good}
+xylem machines upgrade --label ring=canary --to ${good} --soak 1s
 systemctl restart xylem-leaf-agent
 retry curl -fs http://127.0.0.1:9102/readyz
 xylem agents ls
@@ -182,15 +182,28 @@ systemctl stop xylem-leaf-agent
 xylem tokens add --site tokyo | xylem join --dir /var/lib/xylem/edge --name a1 --node web=127.0.0.1:80 --allow-upgrades --yes
 install -m 644 /out/leaf-agent /var/lib/xylem/edge/
 retry curl -fs http://127.0.0.1:9102/readyz
-xylem machines upgrade tokyo --to ${good}
+xylem machines upgrade tokyo --to ${good} --soak 1s
+xylem machines upgrade tokyo --to ${unstable} --reconnect-timeout 20s --soak 5m || echo "exit status $?"
+rolled_back() { sleep 2; xylem agents ls tokyo | grep rolled-back; }
+retry rolled_back
 `;
 
-test('agents upgrade under the packaged and generated systemd units', { timeout: 600_000 }, async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'xylem-releases-'));
-  t.after(() => rmSync(directory, { recursive: true }));
-  writeStandInReleases(directory, { node: '/usr/local/bin/test-node', repository: '/opt/xylem', directory: '' });
-  const output = await runUnderSystemd(directory, UNDER_SYSTEMD);
-  assert.match(output, /^berlin\/a1 +\S+ +rolled-back +version 91\.0\.0 exited with status 2$/m, output);
-  assert.match(output, /^berlin\/a1 +90\.0\.0 +enabled; last: upgraded/m, output);
-  assert.match(output, /^tokyo\/a1 +\S+ +upgraded +running 90\.0\.0$/m, output);
-});
+for (const [name, findTree] of [
+  ["this machine's systemd", () => Promise.resolve('/')],
+  ['systemd 257', installSystemd257],
+] as const) {
+  test(`agents upgrade and roll back under the packaged and generated units, on ${name}`, LONG, async (t) => {
+    const directory = mkdtempSync(join(tmpdir(), 'xylem-releases-'));
+    t.after(() => rmSync(directory, { recursive: true }));
+    writeStandInReleases(directory, { node: '/usr/local/bin/test-node', repository: '/opt/xylem', directory: '' });
+    const output = await runUnderSystemd(directory, UNDER_SYSTEMD, await findTree());
+    for (const expected of [
+      /^berlin\/a1 +\S+ +rolled-back +version 91\.0\.0 exited with status 2$/m,
+      /^berlin\/a1 +90\.0\.0 +enabled; last: upgraded/m,
+      /^tokyo\/a1 +\S+ +upgraded +running 90\.0\.0$/m,
+      /^tokyo\/a1 +\S+ +failed +restarted during the soak \(.*was killed by SIGKILL\)$/m,
+      /^tokyo\/a1 +90\.0\.0 +enabled; last: rolled-back, version 93\.0\.0 crashed 3 times/m,
+    ])
+      assert.ok(expected.test(output), `${expected} is missing from:\n${output}`);
+  });
+}

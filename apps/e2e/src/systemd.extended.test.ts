@@ -30,7 +30,7 @@ serve /run/engine.sock 4701
 `;
 
 const PACKAGED = `
-cp /opt/xylem/deploy/systemd/*.service /etc/systemd/system/
+cp /opt/xylem/deploy/systemd/*.{service,socket} /etc/systemd/system/
 systemd-sysusers /opt/xylem/deploy/systemd/xylem.sysusers.conf
 ln -sf /usr/local/bin/xylem /usr/bin/xylem
 mkdir -p /etc/xylem /etc/systemd/system/xylem-{root-proxy,leaf-agent}.service.d

@@ -1,15 +1,11 @@
 /** Runs Windows programs under Wine 10, for extended tests. Debian 12 ships Wine 8, in which V8 crashes. Needs root. */
-import { execFile, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { closeSync, existsSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
-import { cacheDirectory, installDebianPackages } from './external-programs.ts';
-
-const INSTALL_OPTIONS = { timeout: 15 * 60_000, maxBuffer: 2 ** 26 } as const;
-const run = promisify(execFile);
+import { installDebian13Tree } from './debian-tree.ts';
 
 /** Runs a command in the Debian tree `$1`, with the directory `$2` as its /tmp. The mounts are private to the command. */
 const ENTER_TREE = `
@@ -45,7 +41,7 @@ export class WinePrefix {
 
   /** Installs Wine unless it is cached, and creates a prefix. */
   static async create(): Promise<WinePrefix> {
-    const prefix = new WinePrefix(await installWine());
+    const prefix = new WinePrefix(await installDebian13Tree('wine-10', ['wine', 'wine64']));
     const boot = prefix.#spawn(['wineboot', '--init']);
     if ((await boot.exited) === 0) {
       // Wine's services, such as Task Scheduler, do not start in the session that created the prefix.
@@ -93,21 +89,4 @@ export class WinePrefix {
       kill: (signal) => void child.kill(signal),
     };
   }
-}
-
-/** Installs Wine in a Debian 13 tree, and returns the path of the tree. */
-async function installWine(): Promise<string> {
-  const tree = cacheDirectory('wine-10');
-  const marker = join(tree, '.complete');
-  if (existsSync(marker)) return tree;
-  await installDebianPackages('debootstrap');
-  rmSync(tree, { recursive: true, force: true });
-  // The mount namespace keeps an interrupted debootstrap from leaving /proc mounted in the tree.
-  const bootstrap = ['/usr/sbin/debootstrap', '--variant=minbase', 'trixie', tree, 'http://deb.debian.org/debian'];
-  await run('unshare', ['--mount', ...bootstrap], INSTALL_OPTIONS);
-  const install = ['apt-get', '-q', 'install', '-y', '--no-install-recommends', 'wine', 'wine64'];
-  const environment = ['env', 'DEBIAN_FRONTEND=noninteractive', 'TMPDIR=/tmp'];
-  await run('/usr/sbin/chroot', [tree, ...environment, ...install], INSTALL_OPTIONS);
-  writeFileSync(marker, '');
-  return tree;
 }

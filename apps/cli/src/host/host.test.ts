@@ -8,6 +8,7 @@ import { promisify } from 'node:util';
 import { portProblem, writeConfig } from './service-directory.ts';
 import { buildPortPrompt, readNodes, readPorts } from './nodes.ts';
 import { reloadSshd } from './ssh-server.ts';
+import { renderHandoverSocket } from './handover-unit.ts';
 import { renderUnitFile } from './systemd.ts';
 
 const run = promisify(execFile);
@@ -33,6 +34,31 @@ test('systemd understands each unit and rates it as well sandboxed', { skip: !ha
     assert.match(judged.stdout, /Overall exposure level for .*: [0-2]\.\d OK/);
   }
 });
+
+test(
+  'systemd understands each unit of an agent, which restarts as the packaged one does',
+  { skip: !hasSystemd },
+  async (t) => {
+    const directory = mkdtempSync(join(tmpdir(), 'xylem-unit-'));
+    t.after(() => rmSync(directory, { recursive: true, force: true }));
+    const unit = { args: ['leaf-agent'], description: 'Agent', directory: '/var/lib/xylem/leaf-agent', isAgent: true };
+    const shared = /^(?:Wants|After|RestartKillSignal|KillMode|ExecStop|StopWhenUnneeded|FileDescriptorName)=.*/gm;
+    const service = renderUnitFile(unit, [process.execPath]);
+    assert.match(service, /^ExecPaths=\/var\/lib\/xylem\/leaf-agent$/m);
+    const files = {
+      'xylem-leaf-agent.service': service,
+      'xylem-leaf-agent.socket': renderHandoverSocket(unit.directory),
+    };
+    for (const [name, text] of Object.entries(files)) {
+      writeFileSync(join(directory, name), text);
+      const packaged = readFileSync(join(import.meta.dirname, '../../../../deploy/systemd', name), 'utf8');
+      assert.deepEqual(text.match(shared), packaged.match(shared));
+    }
+    const paths = Object.keys(files).map((name) => join(directory, name));
+    const { stderr } = await run('systemd-analyze', ['verify', '--man=no', '--recursive-errors=no', ...paths]);
+    assert.equal(stderr, '');
+  },
+);
 
 test('parses --node values and reports invalid ones', () => {
   assert.deepEqual(readNodes(['web=127.0.0.1:22', 'web:80=10.0.0.5:8080']), [

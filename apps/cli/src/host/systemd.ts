@@ -16,6 +16,7 @@ import { promisify } from 'node:util';
 import { SYSTEM_STATE } from '../client/config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { systemdCommand } from '../terminal/quoting.ts';
+import { handoverSocketName, renderHandoverSettings, renderHandoverSocket } from './handover-unit.ts';
 
 /** A systemd service that runs `xylem`. */
 export interface Unit {
@@ -24,6 +25,8 @@ export interface Unit {
   readonly description: string;
   /** State directory under /var/lib/xylem. Its base name determines the unit name. */
   readonly directory: string;
+  /** Whether the service is an agent, which runs downloaded builds and hands its connections over when it restarts. */
+  readonly isAgent?: boolean;
   /** Whether the service listens on a port below 1024. */
   readonly needsLowPort?: boolean;
   /**
@@ -64,8 +67,17 @@ export function hasUnit(directory: string): boolean {
   return dirname(directory) === SYSTEM_STATE && existsSync(unitPath(directory));
 }
 
+/** Reports whether the installed unit runs an agent. It does not read the directory, which the service can write. */
+export function isAgentUnit(directory: string): boolean {
+  return /^ExecStart=.* "?leaf-agent"? "?--config\b/m.test(readFileSync(unitPath(directory), 'utf8'));
+}
+
 function unitPath(directory: string): string {
   return `${UNITS}/${unitName(directory)}`;
+}
+
+function handoverSocketPath(directory: string): string {
+  return `${UNITS}/${handoverSocketName(directory)}`;
 }
 
 /** Returns the command that shows the unit's log. */
@@ -104,6 +116,8 @@ export async function installUnit(unit: Unit): Promise<boolean> {
     const text = `${renderUnitFile(unit, selfCommand())}${versions}`;
     const isChanged = !existsSync(path) || readFileSync(path, 'utf8') !== text;
     if (isChanged) writeFileSync(path, text, { mode: 0o644 });
+    if (unit.isAgent === true)
+      writeFileSync(handoverSocketPath(directory), renderHandoverSocket(directory), { mode: 0o644 });
     if (socketDropIn !== undefined) writeDropIn(socketDropInPath(directory), socketDropIn);
     await systemctl('daemon-reload');
     return isChanged;
@@ -130,6 +144,7 @@ export async function removeUnit(directory: string): Promise<void> {
   try {
     await systemctl('disable', '--quiet', name);
     rmSync(unitPath(directory));
+    rmSync(handoverSocketPath(directory), { force: true });
     rmSync(socketDropInPath(directory), { force: true });
     const dropIns = dirname(socketDropInPath(directory));
     if (existsSync(dropIns) && readdirSync(dropIns).length === 0) rmdirSync(dropIns);
@@ -200,15 +215,19 @@ export function isLowPort(port: number): boolean {
 
 /** Renders the unit file. The service runs as a dynamic user, to which systemd assigns the state directory. */
 export function renderUnitFile(
-  { args, description, directory, needsLowPort = false }: Unit,
+  { args, description, directory, isAgent = false, needsLowPort = false }: Unit,
   command: readonly string[],
 ): string {
   const capabilities = needsLowPort ? 'CAP_NET_BIND_SERVICE' : '';
+  const handover = isAgent ? renderHandoverSettings(directory) : { unit: '', service: '' };
+  const upgrades = isAgent
+    ? `# Remote upgrades run from the state directory, which systemd 257 mounts noexec.\nExecPaths=${directory}\n`
+    : '';
   return `[Unit]
 Description=${description}
 Wants=network-online.target
 After=network-online.target
-
+${handover.unit}
 [Service]
 Type=exec
 ExecStart=${systemdCommand([...command, ...args])}
@@ -226,7 +245,7 @@ RestartPreventExitStatus=2
 TimeoutStopSec=45
 LimitNOFILE=65536
 LimitCORE=0
-
+${upgrades}${handover.service}
 # The service needs only the network and its own directory.
 CapabilityBoundingSet=${capabilities}
 AmbientCapabilities=${capabilities}

@@ -7,14 +7,20 @@ import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { ownExecutablePlatform } from '@xylem/service/executables';
 
-export const STAND_IN_VERSIONS = { good: '90.0.0', crashing: '91.0.0', hanging: '92.0.0' } as const;
+export const STAND_IN_VERSIONS = { good: '90.0.0', crashing: '91.0.0', hanging: '92.0.0', unstable: '93.0.0' } as const;
 
-/** Makes the agent's sources report the version of the good release. */
+/** Makes the agent's sources report the version of the release. The unstable one dies 5 s after its trial has ended. */
 const VERSION_HOOK = `import { registerHooks } from 'node:module';
+import { readFileSync } from 'node:fs';
+import { dirname } from 'node:path';
+const [, version] = /xylem-([\\d.]+)-\\w+$/.exec(process.env.STAND_IN);
+const isKept = () => JSON.parse(readFileSync(dirname(process.env.STAND_IN) + '/state.json')).trial === undefined;
+if (version === '${STAND_IN_VERSIONS.unstable}')
+  setInterval(() => isKept() && setTimeout(() => process.kill(process.pid, 'SIGKILL'), 5_000), 100);
 registerHooks({
   load: (url, context, next) =>
     url.endsWith('/service/src/version.ts')
-      ? { format: 'module', source: "export const VERSION = '${STAND_IN_VERSIONS.good}';", shortCircuit: true }
+      ? { format: 'module', source: "export const VERSION = '" + version + "';", shortCircuit: true }
       : next(url, context),
 });
 `;
@@ -39,7 +45,8 @@ export function writeStandInReleases(
     );
   }
   writeFileSync(join(directory, 'version-hook.mjs'), VERSION_HOOK);
-  const script = `case $(readlink /proc/$$/exe) in
+  const script = `export STAND_IN=$(readlink /proc/$$/exe)
+case $STAND_IN in
   *xylem-${STAND_IN_VERSIONS.crashing}-*) exit 2 ;;
   *xylem-${STAND_IN_VERSIONS.hanging}-*) trap '' TERM; exec sleep 600 ;;
 esac

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { childEnvironment, xylemCommand, REPOSITORY } from '@xylem/harness';
+import { installDebian13Tree } from '@xylem/testkit';
 
 const SYSTEMD = '/lib/systemd/systemd';
 const UNSHARE = ['--net', '--mount', '--pid', '--uts', '--ipc', '--fork', '--kill-child'];
@@ -26,7 +27,7 @@ const MASKED = ['systemd-sysctl', 'systemd-modules-load', 'systemd-tmpfiles-setu
 
 const BOOT = `
 set -eu
-mount -t overlay overlay -o lowerdir=/,upperdir=/mnt/changes,workdir=/mnt/work /mnt/root
+mount -t overlay overlay -o lowerdir=$TREE,upperdir=/mnt/changes,workdir=/mnt/work /mnt/root
 cd /mnt/root
 mount -t proc proc proc
 mount -t sysfs sysfs sys
@@ -34,6 +35,11 @@ mount -t cgroup2 none sys/fs/cgroup
 mount --rbind /dev dev
 mount -t tmpfs tmpfs run
 mkdir -p run/systemd/system out opt/xylem var/before
+if [ "$TREE" != / ]; then
+  # systemd 257 uses an ID-mapped mount for a state directory, which an overlay does not support.
+  mount -t tmpfs -o mode=755 tmpfs var/lib
+  cp -a "$TREE/var/lib/." var/lib
+fi
 for unit in ${MASKED.join(' ')}; do ln -s /dev/null "run/systemd/system/$unit.service"; done
 cp "$OUT/script.service" run/systemd/system/
 mount --bind "$OUT" out
@@ -73,11 +79,17 @@ export function systemdSkipReason(): string | false {
   }
 }
 
+/** Returns a Debian 13 tree for `runUnderSystemd`. It has systemd 257, OpenSSH and PostgreSQL. */
+export function installSystemd257(): Promise<string> {
+  const packages = ['systemd', 'dbus', 'curl', 'procps', 'openssh-server', 'openssh-client', 'postgresql'];
+  return installDebian13Tree('systemd-257', packages);
+}
+
 /**
- * Boots an overlay of this machine with its own systemd and network, and runs a script in it with `xylem` installed
- * system-wide. The host is not modified. Resolves with the script's output, including a trace of its commands.
+ * Boots an overlay of this machine, or of `tree`, with its own systemd and network, and runs a script in it with
+ * `xylem` installed system-wide. The host is not modified. Resolves with the script's output and a trace of its commands.
  */
-export async function runUnderSystemd(directory: string, script: string): Promise<string> {
+export async function runUnderSystemd(directory: string, script: string, tree = '/'): Promise<string> {
   writeFileSync(join(directory, 'script'), script);
   writeFileSync(join(directory, 'script.service'), SCRIPT_UNIT);
   const group = `xylem-test-${process.pid}`;
@@ -86,6 +98,7 @@ export async function runUnderSystemd(directory: string, script: string): Promis
   const env = {
     ...childEnvironment(),
     BOOT,
+    TREE: tree,
     OUT: directory,
     REPOSITORY,
     PROGRAM: program,

@@ -48,9 +48,8 @@ export async function downloadBuild(options: DownloadOptions): Promise<StoredBui
       throw new Error(`the download is truncated or altered: its SHA-256 is ${sha256}, not the signed ${order.sha256}`);
     const build = { version: order.version, sha256: await decompress(compressed, partial, signal) };
     await access(partial, constants.X_OK).catch((cause: unknown) => {
-      throw new Error(`cannot run programs in ${directory.path}; remove noexec from its mount, or add ExecPaths=`, {
-        cause,
-      });
+      const remedy = 'remove noexec from its mount, or run xylem join --update-service if that installed its unit';
+      throw new Error(`cannot run programs in ${directory.path}; ${remedy}`, { cause });
     });
     replaceFile(partial, directory.executable(build));
     return build;

@@ -37,6 +37,7 @@ import { shellCommand } from '../../terminal/quoting.ts';
 import { startService } from '../../host/services.ts';
 import type { Terminal } from '../../terminal/terminal.ts';
 import { readInputFile } from '../../terminal/text-file.ts';
+import { AGENT_DESCRIPTION, assertUpdateServiceAlone, updateAgentServices } from './update-service.ts';
 import { readIdTokenJoin, withWorkloadJoinOptions } from './workload-join.ts';
 import type { IdTokenJoin, WorkloadJoinFlags } from './workload-join.ts';
 
@@ -52,6 +53,7 @@ export interface JoinFlags extends NetworkFlags, WorkloadJoinFlags {
   readonly ssh?: boolean;
   readonly createAccounts?: boolean;
   readonly allowUpgrades?: boolean;
+  readonly updateService?: boolean;
   readonly start: boolean;
 }
 
@@ -72,7 +74,7 @@ const TOKEN_AS_ARGUMENT =
   'do not pass the join token as an argument, where other users of this machine can read it; run xylem join with only its options and paste the token at the prompt';
 
 const SERVICES = { agent: 'leaf-agent', proxy: 'root-proxy' } as const;
-const DESCRIPTIONS = { agent: 'Xylem leaf agent', proxy: 'Xylem root proxy' } as const;
+const DESCRIPTIONS = { agent: AGENT_DESCRIPTION, proxy: 'Xylem root proxy' } as const;
 const AGENT_OPS_PORT = 9_102;
 const PROXY_OPS_PORT = 9_101;
 const PEER_PORT = 7_201;
@@ -85,6 +87,7 @@ const READY = {
 /** Enrols this machine in a root cluster and starts its service. Rejects with a CommandError. */
 async function joinCluster(words: readonly string[], flags: JoinFlags, note: Note): Promise<void> {
   if (words.length > 0) throw new CommandError(STATUS.usage, TOKEN_AS_ARGUMENT);
+  if (flags.updateService === true) return updateAgentServices(flags.dir, note);
   if (flags.createAccounts === true && flags.ssh !== true)
     throw new CommandError(STATUS.usage, '--create-accounts requires --ssh');
   if (flags.createAccounts === true && process.platform !== 'linux')
@@ -340,7 +343,13 @@ async function start({ role, file, ops }: Member, plan: JoinPlan, flags: JoinFla
   // Grant socket access only for --node values. Nodes from an earlier join are not trusted, because they come from a
   // file that the agent can write.
   const sockets = flags.node === undefined || BOOT_SERVICES !== SYSTEMD_SERVICES ? undefined : planSocketAccess(nodes);
-  const unit = { args, description: DESCRIPTIONS[role], directory, socketDropIn: sockets?.dropIn };
+  const unit = {
+    args,
+    description: DESCRIPTIONS[role],
+    directory,
+    isAgent: role === 'agent',
+    socketDropIn: sockets?.dropIn,
+  };
   const noteSockets = (): void => sockets?.notes.forEach((line) => note(`${line}\n`));
   if (runner === 'none' && BOOT_SERVICES.has(directory)) {
     noteSockets();
@@ -410,7 +419,9 @@ export function addJoinCommand(program: Command, terminal: Terminal): void {
     .option('--create-accounts', 'with --ssh, create a missing Unix account when a permitted user first logs in')
     .option('--allow-upgrades', 'let administrators upgrade this agent with xylem machines upgrade')
     .option('--no-start', 'join and write the configuration, but do not start the service')
+    .option('--update-service', 'instead of joining, update and restart the systemd unit of an agent that has joined')
     .action(async (_: unknown, self: Command) => {
+      assertUpdateServiceAlone(self);
       await joinCluster(self.args, self.optsWithGlobals<JoinFlags>(), (text) => terminal.note(text));
     });
   withWorkloadJoinOptions(command);

@@ -1,0 +1,35 @@
+/** `xylem join --update-service`, which gives an agent that has already joined the systemd units of this release. */
+import { join, resolve } from 'node:path';
+import type { Command } from 'commander';
+import { findSystemdObstacle, findUnitDirectories, isAgentUnit, startUnit, unitName } from '../../host/systemd.ts';
+import { CommandError, STATUS } from '../../terminal/exit.ts';
+
+export const AGENT_DESCRIPTION = 'Xylem leaf agent';
+
+/** Throws a CommandError if `--update-service` comes with an option that it would ignore. */
+export function assertUpdateServiceAlone(command: Command): void {
+  const given = command.options.filter((option) => command.getOptionValueSource(option.attributeName()) === 'cli');
+  const names = given.map(({ long }) => long).filter((name) => name !== '--dir' && name !== '--yes');
+  const other = names.find((name) => name !== '--update-service');
+  if (names.includes('--update-service') && other !== undefined)
+    throw new CommandError(STATUS.usage, `--update-service changes no settings; remove ${other}, or join again`);
+}
+
+/** Rewrites and restarts the unit of the agent in `dir`, or of every agent. Drop-ins are kept. Rejects with a CommandError. */
+export async function updateAgentServices(dir: string | undefined, note: (text: string) => void): Promise<void> {
+  const directories = findUnitDirectories()
+    .filter((directory) => dir === undefined || directory === resolve(dir))
+    .filter(isAgentUnit);
+  if (directories.length === 0) {
+    const problem = `xylem join has installed no systemd unit for an agent${dir === undefined ? '' : ` in ${dir}`}`;
+    throw new CommandError(STATUS.usage, `${problem}; the units of a package are updated with the package`);
+  }
+  for (const directory of directories) {
+    const obstacle = findSystemdObstacle(directory);
+    if (obstacle !== undefined)
+      throw new CommandError(STATUS.usage, `cannot update ${unitName(directory)}: ${obstacle}`);
+    const args = ['leaf-agent', '--config', join(directory, 'leaf-agent.yaml')];
+    await startUnit({ args, description: AGENT_DESCRIPTION, directory, isAgent: true });
+    note(`${unitName(directory)} was updated and restarted\n`);
+  }
+}
