@@ -30,7 +30,7 @@ import { DeviceLoginService } from './login/device-logins.ts';
 import { openLogins } from './login/logins.ts';
 import { WorkloadLoginService } from './login/workload-logins.ts';
 import { MembershipSigner, startReattesting } from './membership/attestor.ts';
-import { RegistryInventory } from './membership/inventory.ts';
+import { RegistryInventory, describeKnownAgent } from './membership/inventory.ts';
 import type { ReplicaObserver } from './membership/observer.ts';
 import { startReplica } from './membership/replica.ts';
 import { SecurityBroadcaster } from './membership/security-broadcaster.ts';
@@ -191,7 +191,7 @@ async function openFeatures(
     ...shared,
     ...own,
     pin: () => formatCaPin(keyring.rootPem),
-    rotation: new CaRotation({ ...shared, identities }),
+    rotation: new CaRotation({ ...shared, identities, describeAgent: describeKnownAgent }),
     inventory: new RegistryInventory(store),
     labels: new LabelStore(store, audit),
     deviceLogins: new DeviceLoginService({

@@ -14,7 +14,6 @@ import type { IdentityRecord, TransactionPlan, TrustRecord, TrustRoot } from '@x
 import { LoginStore } from '../login/login-records.ts';
 import type { IdentityStore } from './identities.ts';
 import { RegistryRequestError, notFoundError } from '../errors.ts';
-import { describeKnownAgent } from '../membership/inventory.ts';
 import type { Collection, StoredRecord } from '../store/collection.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { commitAudited, mergeTransactions, planWrite } from '../store/transaction.ts';
@@ -29,6 +28,8 @@ export interface CaRotationDeps {
   readonly domain: string;
   readonly identities: IdentityStore;
   readonly audit: AuditLog;
+  /** Tells how long an agent has been offline. */
+  readonly describeAgent: (mirror: RegistryStore['mirror'], agent: IdentityRecord) => { readonly absentMs: bigint };
   /** Returns the wall-clock time in milliseconds. */
   readonly now: () => number;
 }
@@ -196,11 +197,11 @@ export class CaRotation {
   }
 
   #describeServices(records: readonly IdentityRecord[], roots: Roots): readonly LaggingService[] {
-    const { store, now } = this.#deps;
+    const { store, describeAgent, now } = this.#deps;
     const predict = this.#predict(roots);
     const services = records.map((record) => {
       const { identity, issuedAtMs } = record;
-      const agent = identity.startsWith('leaf/') ? describeKnownAgent(store.mirror, record) : undefined;
+      const agent = identity.startsWith('leaf/') ? describeAgent(store.mirror, record) : undefined;
       const lastSeenMs = agent === undefined ? issuedAtMs : now() - Number(agent.absentMs);
       return { identity, lastSeenMs, outcome: predict(record) };
     });
