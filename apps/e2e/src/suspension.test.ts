@@ -5,7 +5,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { Machine, pollUntilMatch } from './support/machine.ts';
+import { Machine, fetchOpsEndpoint, pollUntilMatch } from './support/machine.ts';
 
 const LIMIT = { timeout: 280_000 };
 
@@ -32,11 +32,16 @@ async function startSite(t: TestContext) {
   return { machine, directory, server, agent, setClock, administer, reach };
 }
 
+async function assertForgotten(machine: Machine): Promise<void> {
+  for (const list of ['status', 'ls', 'machines ls', 'sites ls', 'identities ls', 'devices ls', 'agents ls'])
+    await pollUntilMatch(() => machine.run(list.split(' ')), /^0 (?![^]*berlin)/);
+}
+
 test(
   'a suspended server renews what has expired, and after 40 days only the agent needs approval',
   LIMIT,
   async (t) => {
-    const { machine, server, agent, setClock, administer, reach } = await startSite(t);
+    const { machine, directory, server, agent, setClock, administer, reach } = await startSite(t);
     for (const offset of ['+20m', '+3h']) {
       const since = performance.now();
       setClock(offset);
@@ -54,6 +59,18 @@ test(
     );
     await reach();
     assert.match(await machine.run(['machines', 'ls']), /^berlin\/a1 +online .*env=prod$/m);
+
+    assert.match(
+      await administer('machines', 'rm', 'berlin/a1', '--yes'),
+      /keeps its labels; to delete them: xylem machines rm berlin/,
+    );
+    assert.match(await administer('identities', 'rm', 'leaf/berlin/agent/a1'), /^0 .* no longer listed/);
+    await assertForgotten(machine);
+    for (const service of ['registry', 'root-proxy'])
+      await pollUntilMatch(
+        () => fetchOpsEndpoint(join(directory, `${service}.yaml`), '/metrics'),
+        /^200(?![^]*berlin)/,
+      );
   },
 );
 
@@ -77,8 +94,7 @@ test('a server that was off for a year starts by itself, and forgets a machine t
   await pollUntilMatch(() => machine.run(['status']), /berlin: OFFLINE/);
   setClock('+1130d');
   await pollUntilMatch(() => machine.logIn(), /^0 /);
-  for (const list of ['status', 'ls', 'machines ls', 'sites ls', 'identities ls', 'devices ls', 'agents ls'])
-    await pollUntilMatch(() => machine.run(list.split(' ')), /^(?![^]*berlin)\d/);
+  await assertForgotten(machine);
   assert.match(await administer('machines', 'rm', 'berlin', '--yes'), /^0 site berlin removed/);
   assert.match(await administer('labels', 'ls'), /no labels found/);
 });

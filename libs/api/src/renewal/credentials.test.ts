@@ -216,6 +216,28 @@ describe('credentials of a service', { timeout: 60_000 }, () => {
     assert.deepEqual(new Set(registry.seen.map(({ path }) => path)), new Set(['/v1/renew']));
   });
 
+  for (const isTokenValid of [true, false]) {
+    it(`after a long absence, ${isTokenValid ? 'use a valid join token' : 'report the wait once and keep asking'}`, async () => {
+      const directory = await joined();
+      const { facts, material } = readIdentityDirectory(directory);
+      installIdentity(directory, { facts: { ...facts, notAfterMs: Date.now() - 1 }, material });
+      registry.seen.length = events.length = 0;
+      const renewals = () => registry.seen.filter(({ path }) => path === '/v1/renew');
+      registry.reply = (granted) => {
+        const isJoin = registry.seen.at(-1)?.path === '/v1/join';
+        if (isJoin ? isTokenValid : renewals().length > 2) return { status: 200, json: granted };
+        const [status, code] = isJoin ? [401, 'token-refused'] : [503, 'approval-pending'];
+        return { status, json: { code, error: code, remedy: '' } };
+      };
+      await open(directory, { tokenFile: tokenFile() });
+      assert.deepEqual(
+        events.map(({ kind }) => kind),
+        isTokenValid ? ['joined'] : ['approval-pending', 'renewed'],
+      );
+      assert.equal(new Set(renewals().map(({ requestedKey }) => requestedKey)).size, 1, 'an approval is for one key');
+    });
+  }
+
   it('renew over an existing connection, and fall back to the enrolment addresses', async () => {
     registry.ttlMs = 5_000;
     const credentials = await open(await joined());

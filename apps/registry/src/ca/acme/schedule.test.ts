@@ -30,6 +30,11 @@ test('after an outage, the first order includes the covered names that are still
   assert.deepEqual(planAcmeOrder({ wanted, certificate, failures }, 65 * HOUR_MS), wanted);
 });
 
+test('a certificate that expired while the server was off is ordered again, whatever failed before', () => {
+  const failures = [failure('root.test', 61 * HOUR_MS, 65 * HOUR_MS), failure('', 61 * HOUR_MS, 65 * HOUR_MS)];
+  assert.deepEqual(planAcmeOrder({ wanted, certificate, failures }, 365 * 24 * HOUR_MS), wanted);
+});
+
 test('a removed name is no longer reported, but keeps its delay', () => {
   const state = { wanted, certificate: undefined, failures: [failure('old.test', 0, HOUR_MS)] };
   assert.deepEqual(activeAcmeFailures(state, 0), []);
