@@ -125,6 +125,7 @@ for (const [kind, listen] of [
         await delay(1_000);
         await handOver();
         assert.deepEqual(await collect(), { connections: members.length, reset: 0 });
+        // The other idle connections still wait on a standby channel at the next restart.
         await worksBothWays(idle.slice(round, round + 1));
       }
       stop.abort();

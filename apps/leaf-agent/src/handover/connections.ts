@@ -13,14 +13,20 @@ export type ConnectionTables = Pick<DialHandlerDeps, 'connections' | 'grants' | 
 const NOT_HANDED_OVER = 'the leaf agent is restarting, and cannot hand this connection over';
 
 /**
- * Resets UDP flows and the sessions that end in the agent, while their lanes can still say so. Returns their number.
- * Standby channels end with their lanes, and clients open them again.
+ * Stops using all lanes, which clients then lose as with `tunnel-lost`. UDP flows and the sessions that end in the agent
+ * are reset first, while their lanes can still say so. Returns their number.
  */
-export function closeUnparkable({ connections }: ConnectionTables): number {
-  const kinds = [NodeEndpoint, GrantOnlyEndpoint, AgentStandbyChannel];
-  const others = [...connections].filter(({ node }) => !kinds.some((kind) => node instanceof kind));
-  for (const { carried } of others) carried.abort('shutdown', NOT_HANDED_OVER);
-  return others.length;
+export function detachConnections({ connections, resumable }: ConnectionTables): number {
+  let closed = 0;
+  for (const { node, carried } of connections) {
+    if (node instanceof NodeEndpoint || node instanceof GrantOnlyEndpoint) continue;
+    // A standby channel would report parked connections as gone. Clients open it again.
+    const isStandby = node instanceof AgentStandbyChannel;
+    carried.abort(isStandby ? 'tunnel-lost' : 'shutdown', NOT_HANDED_OVER);
+    if (!isStandby) closed += 1;
+  }
+  resumable.abandonLanes();
+  return closed;
 }
 
 /** Parks the connections, which must have no lanes. Any that is not returned is reset when this process exits. */

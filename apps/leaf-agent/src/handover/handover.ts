@@ -13,7 +13,7 @@ import { EVENT, METRIC } from '@xylem/service';
 import type { CounterBy, Telemetry } from '@xylem/service';
 import type { DialReplayCache } from '../trust/dial-admission.ts';
 import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
-import { closeUnparkable, finishClosing, parkConnections, restoreConnection } from './connections.ts';
+import { detachConnections, finishClosing, parkConnections, restoreConnection } from './connections.ts';
 import type { ConnectionTables } from './connections.ts';
 import { ParkedMarker } from './parked-marker.ts';
 import { findPrivatePath } from './socket.ts';
@@ -94,7 +94,7 @@ export class AgentHandover {
    * Parks all connections. Resolves with false, without having changed anything, if the socket cannot be reached.
    *
    * @param deadlineMs How long to keep serving while there are sessions that end in the agent, which cannot be parked.
-   * @param closeTunnels Drops every lane in a way that lets clients resume, and serves no more dials.
+   * @param closeTunnels Closes the tunnels, so that no more dials are served.
    */
   async park(deadlineMs: number, closeTunnels: () => void): Promise<boolean> {
     const { tables, telemetry } = this.#deps;
@@ -114,7 +114,7 @@ export class AgentHandover {
       this.#warn('draining instead of handing over', error),
     );
     if (parker === undefined) return false;
-    const closed = closeUnparkable(tables);
+    const closed = detachConnections(tables);
     closeTunnels();
     const connections = await this.#write(parker);
     telemetry.log.info(EVENT.handoverParked, {

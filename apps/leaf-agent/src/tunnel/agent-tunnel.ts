@@ -156,7 +156,7 @@ export class AgentTunnel implements PingHost {
   closeForHandover(): void {
     if (this.#ended) return;
     const reason = 'the leaf agent is restarting';
-    this.connections.abortAll('tunnel-lost', reason);
+    this.connections.abandon(reason);
     this.#goodbye ??= { graceful: true, reason };
     this.#send({ $case: 'goodbye', value: { reason: Reason.REASON_SHUTDOWN, detail: reason } });
     this.attached.stream.end();

@@ -177,6 +177,12 @@ export class TunnelDialHandler {
     for (const sealed of this.#sealed) sealed.retire();
   }
 
+  /** Like `abortAll`, but leaves the lanes of open connections for the exit of this process to close. */
+  abandon(detail: string): void {
+    this.#open.clear();
+    this.abortAll('tunnel-lost', detail);
+  }
+
   /** Closes each sealed lane once it is idle, so that the user's next dial selects a new route. */
   retireSealedLanes(): void {
     this.#isDraining = true;

@@ -92,6 +92,11 @@ export class ResumableConnections {
     return this.#add(id, owner, lane).side;
   }
 
+  /** Stops using all lanes, for a process whose exit will close them far more quickly than it could itself. */
+  abandonLanes(): void {
+    for (const { side } of this.#all.values()) side.abandonLane();
+  }
+
   /** Returns the state of every connection. It is out of date as soon as one of them forwards or acknowledges data. */
   snapshot(): ResumableSnapshot[] {
     const now = this.#now();

@@ -102,6 +102,13 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
     return this.#buffer.hasSentEnd || this.#buffer.sentBytes !== receivedBytes;
   }
 
+  /** Stops using the lane without closing it. Nothing more is sent or acknowledged. */
+  abandonLane(): void {
+    this.#lane?.pause();
+    this.#lane = undefined;
+    this.#isLaneFull = false;
+  }
+
   snapshot(): EndpointSnapshot {
     return { ...this.#buffer.snapshot(), isFlushed: this.#isFlushed, reset: this.#reset };
   }

@@ -81,6 +81,17 @@ test('each end of a restored connection is passed on exactly once', () => {
   assert.deepEqual(listener.seen, ['ended', 'flushed']);
 });
 
+test('an abandoned lane acknowledges nothing that the snapshot lacks, and reports no reset', () => {
+  const [table, lane] = [new ResumableConnections(), createRecorder()];
+  const side = table.begin('c', 'alice', { ...lane, confirm: (bytes) => void lane.seen.push(`confirm ${bytes}`) });
+  side.start(createRecorder());
+  table.abandonLanes();
+  side.read(Buffer.from('late'));
+  side.confirm();
+  side.reset('peer-reset', '');
+  assert.deepEqual(lane.seen, []);
+});
+
 test('a restored reset still delivers the final data', () => {
   const { side } = restart((first, old) => {
     first.write([Buffer.from('bye')], 3);
