@@ -10,7 +10,7 @@ x-limits: &limits
   restart: unless-stopped
   mem_limit: 512m
   # Core dumps are disabled because they would contain private keys.
-  ulimits: { core: 0 }
+  ulimits: { core: 0, nofile: 65536 }
   logging: { driver: json-file, options: { max-size: 10m, max-file: '5' } }
 
 x-service: &service

@@ -13,6 +13,7 @@ export const LONG_TESTS: readonly string[] = [
   'apps/e2e/src/backup.test.ts',
   'apps/e2e/src/certificate-renewal.test.ts',
   'apps/e2e/src/connection-lifecycle.test.ts',
+  'apps/e2e/src/file-descriptors.test.ts',
   'apps/e2e/src/frozen-members.test.ts',
   'apps/e2e/src/full-store.test.ts',
   'apps/e2e/src/handover.test.ts',

@@ -2,8 +2,10 @@
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
+import { connect } from 'node:net';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { readHostPort } from '@xylem/net';
 import { EVENT } from '@xylem/service';
 import { etcdctl, programPath, raiseNoSpaceAlarm, startEtcd } from '@xylem/testkit';
 import type { EtcdProcess } from '@xylem/testkit';
@@ -45,7 +47,12 @@ async function register(leaf: string): Promise<void> {
 before(async () => {
   etcd = await startEtcd();
   await Promise.all(['berlin', 'tokyo'].map(register));
-  rig = await Rig.create({ etcd: [etcd.endpoint], leaseTtlMs: 2_000, heartbeatIntervalMs: 500 });
+  rig = await Rig.create({
+    etcd: [etcd.endpoint],
+    leaseTtlMs: 2_000,
+    heartbeatIntervalMs: 500,
+    descriptorLimits: { p2: '256:256' },
+  });
   registry = await rig.startRegistry();
   [p1, p2] = await Promise.all([rig.startProxy('p1'), rig.startProxy('p2')]);
   const root = p1.addresses.public;
@@ -115,6 +122,14 @@ test('each alert fires when its condition occurs', async () => {
     waitForAlert('XylemCertificateEnds', 'instance', p1.addresses.ops),
     waitForAlert('XylemDialsFail', 'severity', 'critical'),
   ]);
+  // Connections that never finish a request hold the descriptors of p2.
+  const idle = Array.from({ length: 220 }, () =>
+    connect(readHostPort(p2.addresses.public)).on('error', () => undefined),
+  );
+  for (const socket of idle) socket.write('GET / HTTP/1.1\r\n');
+  await waitForAlert('XylemFileDescriptorsLow', 'instance', p2.addresses.ops).finally(() =>
+    idle.forEach((socket) => socket.destroy()),
+  );
   tokyo.kill('SIGKILL');
   p2.service.kill('SIGKILL');
   await Promise.all([

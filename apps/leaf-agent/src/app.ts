@@ -109,6 +109,10 @@ async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): 
     logLevel: config.log.level,
     logFormat: config.log.format,
     otlpEndpoint: config.telemetry.otlpEndpoint,
+    descriptorDemand: {
+      count: 2 * config.maxConnectionsPerTunnel,
+      cause: `${config.maxConnectionsPerTunnel} connections (maxConnectionsPerTunnel)`,
+    },
     ...(overrides.logDestination === undefined ? {} : { logDestination: overrides.logDestination }),
   });
   const audit = await openAgentAudit(config, telemetry);

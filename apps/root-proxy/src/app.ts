@@ -259,6 +259,10 @@ function openTelemetry(config: ProxyConfig): Promise<Telemetry> {
     logLevel: config.log.level,
     logFormat: config.log.format,
     otlpEndpoint: config.telemetry.otlpEndpoint,
+    descriptorDemand: {
+      count: MAX_TUNNELS + 2 * MAX_OPEN,
+      cause: `${MAX_TUNNELS} tunnels and ${MAX_OPEN} connections`,
+    },
   });
 }
 

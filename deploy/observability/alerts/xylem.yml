@@ -84,6 +84,14 @@ groups:
         annotations:
           summary: Data ({{ $labels.kind }}) was deleted from {{ $labels.instance }} before it reached the bucket.
 
+      # The second condition excludes other programs that export the same standard metrics.
+      - alert: XylemFileDescriptorsLow
+        expr: process_open_fds / process_max_fds >= 0.8 and on (job, instance) target_info{service_name=~"xylem-.+"}
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its file descriptors, and refuses new connections near the limit.'
+
       - alert: XylemBackupFails
         expr: xylem_backup_healthy == 0
         for: 15m

@@ -1,7 +1,7 @@
 import { createServer } from 'node:net';
 import type { Server as NetServer, Socket } from 'node:net';
 import { Server } from '@grpc/grpc-js';
-import { bindServer, formatRemoteAddress, TCP_KEEPALIVE } from '@xylem/net';
+import { bindServer, checkDescriptorReserve, formatRemoteAddress, TCP_KEEPALIVE } from '@xylem/net';
 import { HTTP1_PROTOCOL, HTTP2_PROTOCOL, TlsServer } from '@xylem/connection';
 import type { StreamPeer, SecuredConnection } from '@xylem/connection';
 import type { HandlerContext, ServerFault, GrpcServerOptions } from './api.ts';
@@ -46,6 +46,11 @@ export class GrpcServer {
     const tls = new TlsServer(source, protocols, handshakeTimeoutMs);
     const accept = (socket: Socket): void => {
       const where = formatRemoteAddress(socket);
+      const shortage = checkDescriptorReserve('refusal');
+      if (shortage !== undefined) {
+        socket.destroy();
+        return onError?.({ kind: 'handshake', where, cause: `this process ${shortage}` });
+      }
       tls.accept(socket, where).then(
         (secured) =>
           serveHttp1 === undefined || secured.socket.alpnProtocol === HTTP2_PROTOCOL

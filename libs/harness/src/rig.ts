@@ -36,6 +36,8 @@ export interface RigOptions {
   readonly policy?: string;
   /** Defaults to `info`. */
   readonly logLevel?: 'debug' | 'warn';
+  /** The limit on file descriptors, as `soft:hard`, by name of the service. */
+  readonly descriptorLimits?: Readonly<Record<string, string>>;
   /** Additional configuration for each root proxy. */
   readonly proxy?: object;
 }
@@ -338,7 +340,9 @@ export class Rig {
     component: ComponentFiles,
     handoverSocket?: ServiceSpec['handoverSocket'],
   ): Service {
-    const [command, ...args] = serviceCommand(app, component.config);
+    const plain = serviceCommand(app, component.config);
+    const limit = this.#options.descriptorLimits?.[name];
+    const [command, ...args] = limit === undefined ? plain : (['prlimit', `--nofile=${limit}`, ...plain] as const);
     return this.#run({ name, command, args, logFile: component.log, handoverSocket });
   }
 

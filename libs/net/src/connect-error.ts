@@ -1,4 +1,5 @@
 import { errorMessage } from '@xylem/base';
+import { explainDescriptorError, explainLookupShortage } from './file-descriptors.ts';
 
 export type ConnectStage = 'resolve' | 'tcp' | 'tls' | 'http2' | 'deadline';
 
@@ -16,6 +17,8 @@ export type ConnectReason =
   | 'untrusted-ca'
   /** Any other problem with a certificate, such as its validity period or its names. */
   | 'bad-certificate'
+  /** This process or its machine is out of file descriptors. */
+  | 'no-descriptors'
   | 'other';
 
 export interface ConnectErrorOptions extends ErrorOptions {
@@ -66,6 +69,9 @@ export function toConnectError(stage: ConnectStage, address: string, cause: unkn
   if (cause instanceof ConnectError) return cause;
   const text = errorMessage(cause);
   const unresolved = stage === 'tcp' && /\b(?:ENOTFOUND|EAI_AGAIN|EAI_FAIL|ENODATA)\b/.test(text);
+  const shortage = unresolved ? explainLookupShortage(cause) : explainDescriptorError(cause);
+  if (shortage !== undefined)
+    return new ConnectError(stage, address, `this process ${shortage}`, { cause, reason: 'no-descriptors' });
   const [reason, problem, hint] = cause instanceof DiagnosedError ? cause.diagnosis : diagnose(text);
   return new ConnectError(unresolved ? 'resolve' : stage, address, problem, { cause, reason, hint });
 }

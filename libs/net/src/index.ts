@@ -1,13 +1,24 @@
 /**
  * Network primitives: address parsing, listening, TLS dialling with failover across addresses and through HTTP proxies,
  * the WebSocket transport, a proxy-aware fetch, the PROXY protocol, ClientHello parsing,
- * deadlines and size limits for reads, and connection errors that state a cause and a remedy.
+ * deadlines and size limits for reads, the reserve of file descriptors, and connection errors that state a cause and a remedy.
  */
 export { MAX_CLIENT_HELLO_BYTES, peekClientHello } from './client-hello.ts';
 export type { ClientHello } from './client-hello.ts';
 export { ConnectError, serverClosedError, toConnectError, connectTimeoutError } from './connect-error.ts';
 export type { ConnectReason, ConnectStage } from './connect-error.ts';
 export { withDeadline } from './deadline.ts';
+export {
+  checkDescriptorReserve,
+  countOpenDescriptors,
+  DESCRIPTOR_REMEDY,
+  describeSystemError,
+  descriptorLimit,
+  explainDescriptorError,
+  explainLookupShortage,
+  recentSocketRefusal,
+  refreshDescriptorLimit,
+} from './file-descriptors.ts';
 export { raceConnections } from './race-connections.ts';
 export { SilentEndpoints } from './silent-endpoints.ts';
 export { readBody } from './read-body.ts';

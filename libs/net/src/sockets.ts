@@ -1,4 +1,5 @@
 import type { Server, Socket } from 'node:net';
+import { describeSystemError } from './file-descriptors.ts';
 import { formatHostPort, parseHostPort } from './host-port.ts';
 import { canonicalIp } from './ip-address.ts';
 
@@ -29,7 +30,7 @@ export function bindServer(
     server.on('error', failed);
     server.listen(options, () => {
       server.off('error', failed);
-      server.on('error', (error) => onAcceptFailed(error.message));
+      server.on('error', (error) => onAcceptFailed(describeSystemError(error)));
       const bound = server.address();
       resolve(typeof bound === 'object' && bound !== null ? bound.port : parsed.port);
     });
@@ -47,7 +48,7 @@ function remedy(error: NodeJS.ErrnoException, address: string): string {
     case 'EADDRNOTAVAIL':
       return `${address} is not an address of this machine`;
     default:
-      return `cannot listen on ${address}: ${error.message}`;
+      return `cannot listen on ${address}: ${describeSystemError(error)}`;
   }
 }
 

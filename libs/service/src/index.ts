@@ -47,3 +47,4 @@ export type { Telemetry, TelemetryOptions } from './telemetry/telemetry.ts';
 export type { SpanHandle, Tracing } from './telemetry/tracing.ts';
 export { observeWebCertificate } from './telemetry/web-certificate-metrics.ts';
 export { formatLogLine } from './telemetry/text-format.ts';
+export { descriptorProblems } from './telemetry/descriptors.ts';

@@ -29,7 +29,7 @@ import type {
   ResumeResult,
   Endpoint,
 } from '@xylem/connection';
-import { clientTransport } from '@xylem/net';
+import { checkDescriptorReserve, clientTransport } from '@xylem/net';
 import type { TlsDialOptions } from '@xylem/net';
 import { parseIdentity, verifyHostKey } from '@xylem/pki';
 import type { FileTlsSource } from '@xylem/pki';
@@ -185,6 +185,8 @@ export class Dialler {
     onHostKey?: HostKeyListener,
     sshLogin?: carry.SshLogin,
   ): Promise<Endpoint> {
+    const shortage = checkDescriptorReserve('dial');
+    if (shortage !== undefined) throw new CommandError(STATUS.temporary, `this command ${shortage}`);
     let retryDeadline = 0;
     let hasPrompted = false;
     for (;;) {

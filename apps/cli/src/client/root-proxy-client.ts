@@ -20,6 +20,8 @@ import { fromGrpcError } from './status-error.ts';
 /** gRPC status codes. UNIMPLEMENTED usually means that the address belongs to a different service. */
 const PERMISSION_DENIED = 7;
 const UNIMPLEMENTED = 12;
+/** Node's code for the TLS alert with which an overloaded root proxy refuses a connection. */
+const OVERLOAD_ALERT = 'ERR_SSL_TLSV1_ALERT_INTERNAL_ERROR';
 
 /** Returns the paths of the TLS files in an identity directory. */
 export function identityFiles(directory: string): TlsFiles {
@@ -141,6 +143,12 @@ export function refusedLoginRemedy(code: string | undefined): string {
 
 export function toRootProxyError(error: unknown): unknown {
   if (error instanceof ConnectError) {
+    const { reason, address, cause } = error;
+    if (reason === 'no-descriptors') return new CommandError(STATUS.temporary, error.message, { cause: error });
+    if (cause instanceof Error && 'code' in cause && cause.code === OVERLOAD_ALERT) {
+      const text = `the root proxy at ${address} is overloaded; try again later, or see its log for the cause`;
+      return new CommandError(STATUS.temporary, text, { cause: error });
+    }
     return new CommandError(STATUS.unavailable, `${error.message}; try: xylem doctor`, { cause: error });
   }
   return error instanceof StatusError ? fromGrpcError('the root proxy', error, rootProxyRemedy(error)) : error;

@@ -8,6 +8,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { errorMessage } from '@xylem/base';
 import { DatagramPort } from '@xylem/connection';
 import type { DatagramEndpoint } from '@xylem/connection';
+import { checkDescriptorReserve, describeSystemError } from '@xylem/net';
 import { maxSocketPathBytes } from '@xylem/platform';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import type { LocalUsers } from './local-users.ts';
@@ -48,10 +49,17 @@ export async function listenOnLoopback(
 ): Promise<LocalListener & { readonly port: number }> {
   const checks = new PendingTasks();
   let accepted = 0;
+  // The check of the account opens files, so it must not start without descriptors.
+  const check = async (socket: Socket): Promise<string | undefined> => {
+    const shortage = checkDescriptorReserve('socket');
+    return shortage === undefined
+      ? users.checkConnection(socket).catch(describeSystemError)
+      : `this command ${shortage}`;
+  };
   const accept = (socket: Socket): void => {
     accepted += 1;
     socket.on('error', () => undefined);
-    const checked = users.checkConnection(socket).then((rejection) => {
+    const checked = check(socket).then((rejection) => {
       if (rejection === undefined) return serve(socket);
       note(`xylem: rejected a connection to port ${bound}: ${rejection}\n`);
       socket.resetAndDestroy();

@@ -1,6 +1,7 @@
 /** Runs one program per node, a bounded number at a time, each with a deadline. */
 import { spawn } from 'node:child_process';
 import { errorMessage } from '@xylem/base';
+import { describeSystemError } from '@xylem/net';
 
 export type OutputStream = 'stdout' | 'stderr';
 
@@ -58,11 +59,18 @@ async function runProgram(
 ): Promise<ExecOutcome | undefined> {
   // In a session of its own the program has no terminal, so it cannot wait for input at a prompt.
   const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'pipe'], detached: process.platform !== 'win32' });
+  // A program that could not start has no pipes if file descriptors ran out.
+  if (child.pid === undefined) {
+    const error = await new Promise<Error>((resolve) => child.once('error', resolve));
+    return { kind: 'error', detail: `cannot run ${program}: ${describeSystemError(error)}` };
+  }
   for (const stream of ['stdout', 'stderr'] as const)
     child[stream].setEncoding('utf8').on('data', (text: string) => onOutput(stream, text));
   const closed = new Promise((resolve) => child.once('close', resolve));
   const exited = new Promise<ExecOutcome>((resolve) => {
-    child.on('error', (error) => resolve({ kind: 'error', detail: `cannot run ${program}: ${error.message}` }));
+    child.on('error', (error) =>
+      resolve({ kind: 'error', detail: `cannot run ${program}: ${describeSystemError(error)}` }),
+    );
     child.once('exit', (status, signal) =>
       resolve(
         status === null ? { kind: 'error', detail: `${program} was killed by ${signal}` } : { kind: 'exited', status },

@@ -1,6 +1,14 @@
 import type { DatagramEndpoint, DialOutcome } from '@xylem/connection';
 import { containsSubnet, parseSubnet } from '@xylem/base';
-import { raceConnections, formatProxyHeader, ipFromBytes, ipToBytes } from '@xylem/net';
+import {
+  checkDescriptorReserve,
+  explainDescriptorError,
+  explainLookupShortage,
+  formatProxyHeader,
+  ipFromBytes,
+  ipToBytes,
+  raceConnections,
+} from '@xylem/net';
 import type { ProxiedAddresses } from '@xylem/net';
 import { setMaxListeners } from 'node:events';
 import { connect, isIP, isIPv6, BlockList, isIPv4 } from 'node:net';
@@ -56,7 +64,7 @@ export function connectNode(options: NodeConnectOptions): Promise<NodeConnectRes
       if (address.proxyProtocol !== undefined) socket.write(formatProxyHeader(address.proxyProtocol, client));
       return { kind: 'connected', socket };
     } catch (error) {
-      return classifySocketError(getErrorCode(error));
+      return classifySocketError(error);
     }
   });
 }
@@ -73,7 +81,7 @@ export function openUdpFlow(
     if ('path' in address) return nodeDialFailure('invalid', 'a UDP port cannot be forwarded to a Unix socket');
     const hosts = await resolveChecked(address, options.resolve ?? systemResolver, signal);
     if ('kind' in hosts) return hosts;
-    const classify = (error: unknown): NodeDialFailure => classifySocketError(getErrorCode(error));
+    const classify = (error: unknown): NodeDialFailure => classifySocketError(error);
     return connectUdpNode(hosts, address.port, (error) => classify(error).detail).then(
       (side) => ({ kind: 'connected', side }) as const,
       classify,
@@ -121,6 +129,8 @@ export async function resolveChecked(
     addresses = await Promise.race([resolve(host, deadline), aborted(deadline)]);
   } catch (error) {
     if (deadline.aborted) return nodeDialFailure('timed-out', "DNS lookup of the node's address timed out");
+    const shortage = explainLookupShortage(error);
+    if (shortage !== undefined) return outOfDescriptors(shortage);
     const code = getErrorCode(error);
     return nodeDialFailure('unreachable', `DNS lookup of the node's address failed${code === '' ? '' : ` (${code})`}`);
   }
@@ -161,7 +171,10 @@ function connectOnce(to: SocketConnectOpts, deadline: AbortSignal): Promise<Sock
   });
 }
 
-function classifySocketError(code: string): NodeDialFailure {
+function classifySocketError(error: unknown): NodeDialFailure {
+  const shortage = explainDescriptorError(error);
+  if (shortage !== undefined) return outOfDescriptors(shortage);
+  const code = getErrorCode(error);
   switch (code) {
     case 'ENOENT':
       return nodeDialFailure('refused', "nothing is listening on the node's Unix socket");
@@ -176,14 +189,22 @@ function classifySocketError(code: string): NodeDialFailure {
         'denied',
         "permission denied on the agent's host; for a Unix socket, the agent must run as its owner or be in its group (SupplementaryGroups= under systemd)",
       );
-    case 'EMFILE':
-    case 'ENFILE':
     case 'ENOBUFS':
     case 'EADDRNOTAVAIL':
-      return nodeDialFailure('overloaded', `the agent's host is out of sockets or file descriptors (${code})`);
+      return nodeDialFailure('overloaded', `the agent's host is out of sockets (${code})`);
     default:
       return nodeDialFailure('unreachable', `the agent cannot reach the node's host${code === '' ? '' : ` (${code})`}`);
   }
+}
+
+/** Returns the failure for a new dial if the agent is down to its reserve of file descriptors. */
+export function checkDescriptorsForDial(): NodeDialFailure | undefined {
+  const shortage = checkDescriptorReserve('dial');
+  return shortage === undefined ? undefined : outOfDescriptors(shortage);
+}
+
+function outOfDescriptors(shortage: string): NodeDialFailure {
+  return nodeDialFailure('overloaded', `the agent ${shortage}`);
 }
 
 /** Builds a failed dial result. `detail` is a one-line message for the user. */

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { Resolver as CaresResolver, lookup } from 'node:dns/promises';
 import { isIP, isIPv4 } from 'node:net';
+import { explainDescriptorError } from '@xylem/net';
 import { hasResolverFiles } from '@xylem/platform';
 
 /** Resolves a host name to all its addresses, IPv4 first. Rejects with an Error that has a node:dns style `code`. */
@@ -125,7 +126,9 @@ export function expandSearchDomains(resolvConf: string, host: string): readonly 
 function readText(path: string): string {
   try {
     return readFileSync(path, 'utf8');
-  } catch {
+  } catch (error) {
+    // Without the hosts file or the search list, the name could resolve to a different host.
+    if (explainDescriptorError(error) !== undefined) throw error;
     // Treat a missing or unreadable file as empty, as the system resolver does.
     return '';
   }

@@ -20,7 +20,7 @@ import type { OpenGrants } from '../grants/open-grants.ts';
 import { grantToWire } from '../grants/wire.ts';
 import type { KubectlGateway } from '../kubectl/gateway.ts';
 import type { NetworkGate } from '../networks/gate.ts';
-import { connectNode, openUdpFlow, nodeDialFailure } from '../nodes/connect.ts';
+import { checkDescriptorsForDial, connectNode, openUdpFlow, nodeDialFailure } from '../nodes/connect.ts';
 import type { NodeConnectOptions, NodeDialFailure } from '../nodes/connect.ts';
 import { GrantOnlyEndpoint, NodeEndpoint } from '../nodes/endpoints.ts';
 import type { HostKeyStore } from '../nodes/host-keys.ts';
@@ -257,6 +257,9 @@ export class TunnelDialHandler {
       return nodeDialFailure('invalid', 'the dial has a missing or invalid target');
     const { leaf, maxConnectionsPerTunnel: limit } = this.#deps;
     if (target.leaf !== leaf) return nodeDialFailure('denied', `this agent belongs to site ${leaf}`);
+    // A connection that resumes has its socket already.
+    const shortage = resume === undefined ? checkDescriptorsForDial() : undefined;
+    if (shortage !== undefined) return shortage;
     const headroom = resume === undefined ? 0 : RESUME_HEADROOM;
     if (this.size <= limit + headroom && (seal === undefined || this.#sealed.hasRoom)) return undefined;
     return nodeDialFailure(

@@ -3,6 +3,7 @@ import { setImmediate as yieldToEventLoop, setTimeout as pause } from 'node:time
 import { LANE_PROTOCOL, TICKET_TTL_MS, TlsServer, acceptSealedLane, outcomeToWire, openLane } from '@xylem/connection';
 import type { Lane, StreamPeer } from '@xylem/connection';
 import type { HttpProxy, TransportSelector } from '@xylem/net';
+import { checkDescriptorReserve } from '@xylem/net';
 import { parseIdentity } from '@xylem/pki';
 import type { TlsSource } from '@xylem/pki';
 import type { carry } from '@xylem/wire';
@@ -49,6 +50,8 @@ const MAX_FREE = 256;
  * as a whole instead of yielding its first lanes early.
  */
 const MAX_OPENING = 64;
+/** More concurrent handshakes than this count as a burst. */
+const BURST_OPENING = 4;
 const WELCOME_MS = 2_000;
 /** Idle timeout for a lane. The root proxy normally closes unused lanes much sooner. */
 const IDLE_TIMEOUT_MS = 180_000;
@@ -127,6 +130,8 @@ export class SpareLanePool {
     if (this.#reached.get(proxy) !== reached) return;
     const { free, opening } = reached;
     while (reached.wanted > 0 && opening.size < MAX_OPENING && free.size + opening.size < MAX_FREE) {
+      // Near the limit on file descriptors, one lane is enough to refuse the waiting dials in turn.
+      if (free.size + opening.size > 0 && checkDescriptorReserve('dial', opening.size) !== undefined) return;
       reached.wanted -= 1;
       const attempt: Promise<void> = this.#open(proxy).then((isOpen) => {
         opening.delete(attempt);
@@ -168,7 +173,9 @@ export class SpareLanePool {
   async #openOne(named: string | undefined, timeoutMs: number): Promise<string | undefined> {
     const { root, proxy: httpProxy, transport, domain, tls, refusal } = this.#options;
     // Repeat the address: if the load balancer picks an unresponsive root proxy, a later attempt may avoid it.
-    const address = [root, root, root, root];
+    // In a burst, handshakes are slow because they share a CPU, and further attempts would only add to the load.
+    const isBurst = [...this.#reached.values()].some(({ opening }) => opening.size > BURST_OPENING);
+    const address = isBurst ? [root, root] : [root, root, root, root];
     const serverName = named === undefined ? domain : `${named}.${domain}`;
     const resolve = systemResolver;
     const options = { address, proxy: httpProxy, tls, serverName, resolve, timeoutMs: Math.ceil(timeoutMs) };
@@ -212,6 +219,8 @@ export class SpareLanePool {
     } else if (await dials.dial(lane, message.value)) {
       return done;
     }
+    // The root proxy gives this lane to its next waiting dial, which therefore needs no new one.
+    if (reached.wanted > 0 && checkDescriptorReserve('dial') !== undefined) reached.wanted -= 1;
     // Yield to the event loop after each rejected dial, because a single read can contain thousands of them.
     await yieldToEventLoop();
   }

@@ -1,5 +1,5 @@
 import { errorMessage } from '@xylem/base';
-import { EVENT } from '@xylem/service';
+import { descriptorProblems, EVENT } from '@xylem/service';
 import type { BucketStorage, Telemetry } from '@xylem/service';
 import type { RecordStore } from '@xylem/store';
 import type { AuditLog } from '@xylem/audit';
@@ -70,6 +70,7 @@ export class RegistryMaintenance {
     return [
       ...this.writeProblems(),
       ...storage,
+      ...descriptorProblems(),
       ...(backup === undefined ? [] : [{ component: 'backup', detail: backup }]),
     ];
   }

@@ -5,7 +5,14 @@ import { TLSSocket, createSecureContext } from 'node:tls';
 import type { SecureContext } from 'node:tls';
 import { HTTP1_PROTOCOL, HTTP2_PROTOCOL } from '@xylem/connection';
 import type { StreamPeer } from '@xylem/connection';
-import { MAX_CLIENT_HELLO_BYTES, bindServer, formatHostPort, peek, peekClientHello } from '@xylem/net';
+import {
+  bindServer,
+  checkDescriptorReserve,
+  formatHostPort,
+  MAX_CLIENT_HELLO_BYTES,
+  peek,
+  peekClientHello,
+} from '@xylem/net';
 import type { PeekStep } from '@xylem/net';
 import { BACKDATE_MS, identityUri, verifyCertificate } from '@xylem/pki';
 import type { TlsMaterial } from '@xylem/pki';
@@ -68,6 +75,8 @@ export class EnrolmentListener {
    * therefore do not count toward the handshake rate limit.
    */
   #accepted(socket: Socket): void {
+    // The reserve is kept for the store, the audit log and the sessions of root proxies.
+    if (checkDescriptorReserve('socket') !== undefined) return void socket.destroy();
     const peerAddress = unmapIpv4Address(socket.remoteAddress ?? '');
     let deadline = setTimeout(() => socket.destroy(), REQUEST_MS + RESPONSE_TIMEOUT_MS + GRACE_MS);
     const extendDeadline = (): void => {

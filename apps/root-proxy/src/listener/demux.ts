@@ -6,6 +6,7 @@ import type { ClientHello, PeekResult, PeekStep } from '@xylem/net';
 import { errorMessage } from '@xylem/base';
 import type { ProxyId, PreAuthLimiter } from '@xylem/base';
 import type { MtlsAcceptor } from './mtls-acceptor.ts';
+import { turnAway } from './turn-away.ts';
 import type { ProxyHttpServer } from '../http/server.ts';
 import type { EnrolmentRelay } from '../peers/enrolment-relay.ts';
 import type { HandshakeLimiter } from '../net/handshake-limiter.ts';
@@ -96,7 +97,15 @@ export class PublicPortDemux {
 
   #open(address: string, key: string, onArrival: (incoming: IncomingConnection) => void): Promise<number> {
     const { limiter, balancers, refused, clientTimeoutMs } = this.#deps;
-    const port = new TcpListener({ key, gate: limiter, balancers, refused, clientTimeoutMs, onArrival });
+    const port = new TcpListener({
+      key,
+      gate: limiter,
+      balancers,
+      refused,
+      clientTimeoutMs,
+      onArrival,
+      turnAway: (socket) => void turnAway(socket),
+    });
     this.#ports.push(port);
     return port.listen(address);
   }

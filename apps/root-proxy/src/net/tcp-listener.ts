@@ -2,7 +2,15 @@ import { BlockList, createServer, isIPv6 } from 'node:net';
 import type { Server, Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { PreAuthLimiter } from '@xylem/base';
-import { formatLocalAddress, formatRemoteAddress, MAX_PROXY_HEADER_BYTES, peek, readProxyHeader } from '@xylem/net';
+import { resetSocket } from '@xylem/connection';
+import {
+  checkDescriptorReserve,
+  formatLocalAddress,
+  formatRemoteAddress,
+  MAX_PROXY_HEADER_BYTES,
+  peek,
+  readProxyHeader,
+} from '@xylem/net';
 import type { ProxiedAddresses } from '@xylem/net';
 import { CLIENT_TIMEOUT_MS, enforceClientTimeout } from './client-timeout.ts';
 import { bindAll, clientNetworkKey, stopListening } from './listen.ts';
@@ -26,6 +34,8 @@ export interface TcpListenerOptions {
   readonly clientTimeoutMs?: number | undefined;
   /** Receives each connection, and the address (host:port) that its client connected to. */
   readonly onArrival: (arrival: IncomingConnection, destination: string) => void;
+  /** Takes a connection that is refused for lack of file descriptors. By default it is reset. */
+  readonly turnAway?: (socket: Socket) => void;
   readonly refused: (source: string, cause: 'limit' | 'malformed', detail: string) => void;
 }
 
@@ -69,14 +79,20 @@ export class TcpListener {
 
   async #accept(socket: Socket): Promise<void> {
     socket.on('error', ignore);
-    const { balancers, gate, refused, onArrival, clientTimeoutMs = CLIENT_TIMEOUT_MS } = this.#options;
+    const { balancers, gate, refused, onArrival, turnAway, clientTimeoutMs = CLIENT_TIMEOUT_MS } = this.#options;
     enforceClientTimeout(socket, clientTimeoutMs);
     const { remoteAddress = '' } = socket;
     const behindBalancer =
       balancers.length > 0 && remoteAddress !== '' && this.#balancers.check(remoteAddress, familyOf(remoteAddress));
     const direct = { source: formatRemoteAddress(socket), destination: formatLocalAddress(socket) };
+    const shortage = checkDescriptorReserve('socket');
+    if (shortage !== undefined) {
+      refused(direct.source, 'limit', `this root proxy ${shortage}`);
+      if (turnAway === undefined || checkDescriptorReserve('refusal') !== undefined) return resetSocket(socket, socket);
+    }
     const addresses = behindBalancer ? await this.#readAddresses(socket, direct) : direct;
     if (addresses === undefined || socket.destroyed) return;
+    if (shortage !== undefined) return turnAway?.(socket);
     const { source, destination } = addresses;
     const leave = gate.acquire(clientNetworkKey(source), () => {
       refused(source, 'limit', 'too many unauthenticated connections; closed the oldest one from this network');

@@ -5,6 +5,7 @@ import type { ClaimingProxy, ProxyRunner } from '@xylem/control';
 import { outcomeFromWire, FairScheduler, READ_BUDGET, ResumeScheduler, START_BUDGET } from '@xylem/connection';
 import type { ConnectionResult, DialOutcome, Lane, ReadThrottleFactory } from '@xylem/connection';
 import { toPrintableAscii, isName, assert } from '@xylem/base';
+import { checkDescriptorReserve, recentSocketRefusal } from '@xylem/net';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/platform';
 import { ATTRIBUTE } from '@xylem/service';
 import type { SpanHandle, Tracing } from '@xylem/service';
@@ -335,6 +336,9 @@ export class DialRouter implements ConnectionOwner {
     const timeoutMs = Math.min(request.timeoutMs || this.#limits.defaultTimeoutMs, MAX_TIMEOUT_MS);
     pending.deadline = now() + timeoutMs;
     const late = (): void => {
+      // The agent's lane may have been refused, which is not the fault of the agent or the node.
+      const shortage = recentSocketRefusal(timeoutMs);
+      if (shortage !== undefined) return end({ outcome: 'overloaded', detail: `root proxy ${this.#self} ${shortage}` });
       // The user chooses the timeout, so the agent is marked as unresponsive only if the timeout was long enough.
       const hadTime = timeoutMs >= this.#limits.defaultTimeoutMs / 2;
       if (hadTime && pending.route.kind === 'tunnel') pending.route.tunnel.recordDialResult(false);
@@ -531,6 +535,9 @@ export class DialRouter implements ConnectionOwner {
       return { kind: 'refused', detail: `root proxy ${this.#self} cannot write its audit file; try another one` };
     const { problem } = this.#deps.authorizer;
     if (problem !== undefined) return { kind: 'refused', detail: problem };
+    // An open connection may resume from the reserve. Each pending dial may still need a lane.
+    const shortage = request.resume === undefined ? checkDescriptorReserve('dial', this.#pending.size) : undefined;
+    if (shortage !== undefined) return { kind: 'refused', detail: `root proxy ${this.#self} ${shortage}` };
     if (this.#open.size + this.#pending.size < maxOpen) return quotas.enter(request, now());
     const detail = `root proxy ${this.#self} has reached its limit of ${maxOpen} connections; try again later or use another root proxy`;
     return { kind: 'refused', detail, sharesLimit: () => true };

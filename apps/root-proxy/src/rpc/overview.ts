@@ -3,6 +3,7 @@ import { errorMessage } from '@xylem/base';
 import { FairScheduler, START_BUDGET } from '@xylem/connection';
 import type { RegistryView, RootTunnelStatus } from '@xylem/control';
 import { StatusError } from '@xylem/grpc';
+import { descriptorProblems } from '@xylem/service';
 import type { BucketStorage } from '@xylem/service';
 import type { AuditLog } from '@xylem/audit';
 import type { AutoRenewingIdentity } from '@xylem/api';
@@ -84,6 +85,7 @@ export class DeploymentOverview {
     return [
       ...(audit.healthy ? [] : [AUDIT_PROBLEM]),
       ...(storage?.problems() ?? []),
+      ...descriptorProblems(),
       ...(problem === undefined ? [] : [{ component: 'recordings', detail: `refuses recorded sessions: ${problem}` }]),
     ];
   }

@@ -1,4 +1,5 @@
 import { backoffMs, errorMessage } from '@xylem/base';
+import { explainDescriptorError } from '@xylem/net';
 import { assertSameIdentity } from '../joining/enrolment.ts';
 import type { RenewalTransport } from '../joining/enrolment.ts';
 import { EnrolmentError } from '../joining/enrolment-error.ts';
@@ -299,6 +300,8 @@ export class AutoRenewingIdentity implements TlsSource {
       this.#renewer.discard();
       this.#stored = found;
     } catch (error) {
+      // Nothing is wrong with the directory, and the service reports the shortage itself.
+      if (explainDescriptorError(error) !== undefined) return;
       const detail = errorMessage(error);
       if (detail !== this.#lastProblem) onEvent({ kind: 'folder-broken', detail });
       this.#lastProblem = detail;

@@ -14,6 +14,7 @@ import type { Stats } from 'node:fs';
 import { dirname } from 'node:path';
 import { randomUUID } from 'node:crypto';
 import { decodeText, errorMessage } from '@xylem/base';
+import { describeSystemError } from '@xylem/net';
 import {
   WINDOWS_CREATE_UNSHARED,
   formatRestrictAclCommand,
@@ -229,7 +230,7 @@ function describeFileError(error: unknown): string {
     case 'EROFS':
       return 'the file system is read-only';
     default:
-      return error.message;
+      return describeSystemError(error);
   }
 }
 

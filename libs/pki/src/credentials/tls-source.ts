@@ -1,4 +1,5 @@
 import { realpathSync } from 'node:fs';
+import { explainDescriptorError } from '@xylem/net';
 import { resolveIdentityFile } from './identity-directory.ts';
 import { KeyFileError, readCertificateFile, readKeyFile } from './key-file.ts';
 import { readStable, verifyTlsMaterial } from './tls-material.ts';
@@ -61,6 +62,8 @@ export function fileTlsSource(files: TlsFiles, options: FileTlsOptions = {}): Fi
       next = load(files);
     } catch (error) {
       if (!(error instanceof KeyFileError)) throw error;
+      // Nothing is wrong with the files, and the next check reads them again.
+      if (explainDescriptorError(error) !== undefined) return false;
       if (error.message !== lastProblem) options.onProblem?.(error);
       lastProblem = error.message;
       return false;

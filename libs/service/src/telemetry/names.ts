@@ -671,6 +671,12 @@ export const EVENT = {
   spansDropped: 'telemetry.spans_dropped',
   /** An `OTEL_*` variable has an invalid or unsupported value; `detail` states the effect and the remedy. */
   tracingMisconfigured: 'telemetry.misconfigured',
+  /** The limit on file descriptors is too low for the service's connection limits. Logged at startup. */
+  descriptorLimitLow: 'process.descriptor_limit_low',
+  /** The process uses 80% of its file descriptors; `detail` states the limit and the remedy. */
+  descriptorsLow: 'process.descriptors_low',
+  /** The process uses less than 70% of its file descriptors again. */
+  descriptorsRecovered: 'process.descriptors_recovered',
   /** An unexpected error occurred, which indicates a bug or a malformed record in the store. */
   internalError: 'internal.error',
 } as const;

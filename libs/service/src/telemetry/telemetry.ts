@@ -1,8 +1,9 @@
-import { existsSync, readFileSync, readdirSync } from 'node:fs';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import type { DestinationStream } from 'pino';
 import { onClockJump } from '@xylem/platform';
 import { readTracingSettings } from './config.ts';
+import { monitorDescriptors } from './descriptors.ts';
+import type { DescriptorDemand } from './descriptors.ts';
 import type { Log, LogLevel } from './log.ts';
 import { createMetrics } from './metrics.ts';
 import type { Metrics } from './metrics.ts';
@@ -23,6 +24,8 @@ export interface TelemetryOptions {
   readonly logFormat?: LogFormat | undefined;
   /** OTLP/HTTP base URL. If it is undefined, the OTEL_* variables determine whether and where to export. */
   readonly otlpEndpoint?: string | undefined;
+  /** If the limit on file descriptors is too low for this, a warning is logged. */
+  readonly descriptorDemand?: DescriptorDemand;
   /** Default: standard output. */
   readonly logDestination?: DestinationStream;
 }
@@ -42,8 +45,6 @@ const MS_PER_SECOND = 1_000;
 const MICROSECONDS_PER_SECOND = 1_000_000;
 const NANOSECONDS_PER_MS = 1_000_000;
 const LOOP_SAMPLE_MS = 50;
-/** See proc(5). File descriptor metrics are omitted on systems without this directory. */
-const DESCRIPTORS = '/proc/self/fd';
 
 /** Sets up logging, tracing and metrics. Call it once per process. */
 export async function startTelemetry(options: TelemetryOptions): Promise<Telemetry> {
@@ -63,9 +64,11 @@ export async function startTelemetry(options: TelemetryOptions): Promise<Telemet
     service_version: options.version,
   });
   observeProcess(metrics);
+  const stopMonitoring = monitorDescriptors(log, metrics, options.descriptorDemand);
   const stopWatchingClock = onClockJump((forwardMs) => log.info(EVENT.clockJumped, { forwardMs }));
   const shutdown: Telemetry['shutdown'] = (deadlineMs = SHUTDOWN_MS) => {
     stopWatchingClock();
+    stopMonitoring();
     return tracing.shutdown(deadlineMs);
   };
   return { log, tracing, metrics, shutdown };
@@ -127,9 +130,4 @@ function observeProcess(metrics: Metrics): void {
     last = now;
     return utilization;
   });
-  if (!existsSync(DESCRIPTORS)) return;
-  const [, most = ''] = /^Max open files +(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8')) ?? [];
-  // Exclude the descriptor that readdirSync itself opens.
-  metrics.observe(METRIC.openDescriptors, () => readdirSync(DESCRIPTORS).length - 1);
-  metrics.observe(METRIC.mostDescriptors, () => Number(most));
 }

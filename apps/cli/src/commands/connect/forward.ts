@@ -4,6 +4,7 @@ import { constants } from 'node:os';
 import { errorMessage, formatTarget, isUdp, escapeUnprintable } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { DatagramEndpoint, resetSocket } from '@xylem/connection';
+import { describeSystemError } from '@xylem/net';
 import { exitWithSignal, forwardSignal, parseNamedPipe, usesNamedPipes } from '@xylem/platform';
 import { expandHome } from '@xylem/pki';
 import type { Command } from 'commander';
@@ -148,7 +149,7 @@ async function run([command = '', ...args]: readonly string[]): Promise<number> 
   const child = spawn(command, args, { stdio: 'inherit' });
   const { promise, resolve, reject } = Promise.withResolvers<number>();
   child.once('error', (error) => {
-    reject(new CommandError(STATUS.usage, `cannot run ${JSON.stringify(command)}: ${error.message}`));
+    reject(new CommandError(STATUS.usage, `cannot run ${JSON.stringify(command)}: ${describeSystemError(error)}`));
   });
   child.once('exit', (code, signal) => resolve(code ?? 128 + constants.signals[signal ?? 'SIGTERM']));
   // The terminal sends SIGINT to both processes. Leave it to the child: psql, for example, only cancels its query.

@@ -146,7 +146,7 @@ export interface ControlPlane {
 
 /** A write failure that a service reports. */
 export interface HealthProblem {
-  /** The failing component: `store`, `audit`, `backup` or `storage`. */
+  /** The failing component: `store`, `audit`, `backup`, `storage` or `descriptors`. */
   component: string;
   /** One line with the cause and the remedy. */
   detail: string;

@@ -1,0 +1,139 @@
+import { closeSync, openSync, readdirSync, readFileSync } from 'node:fs';
+import { errorMessage } from '@xylem/base';
+
+/**
+ * Keeps a process from running out of file descriptors, and explains it if it happens anyway.
+ *
+ * A process that has none left cannot renew its certificate or reconnect, and libuv closes new connections without
+ * reporting anything. The last descriptors are therefore a reserve: new work is refused first, with its cause.
+ *
+ * Node raises the soft limit to the hard limit at startup, so only the hard limit needs to be configured.
+ */
+
+/** The number of descriptors that must stay free for each kind of work to be admitted. */
+const RESERVE = {
+  /** A new connection to a node. */
+  dial: 128,
+  /** A new socket, which may be needed to resume a connection or to say that a dial is refused. */
+  socket: 64,
+  /** A socket that is kept only until its client has been told why it is refused. */
+  refusal: 32,
+} as const;
+/** Below this limit, the reserves shrink in proportion. */
+const FULL_RESERVE_LIMIT = 1_024;
+
+export type DescriptorUse = keyof typeof RESERVE;
+
+export const DESCRIPTOR_REMEDY =
+  'raise the hard limit (LimitNOFILE= in systemd, ulimits.nofile in Docker, ulimit -n in a shell) and restart';
+
+let knownLimit: number | undefined;
+let socketRefusal: { readonly at: number; readonly shortage: string } | undefined;
+
+/** Returns the limit on open file descriptors as of its last reading, or Infinity if there is none, as on Windows. */
+export function descriptorLimit(): number {
+  return knownLimit ?? refreshDescriptorLimit();
+}
+
+/** Reads the limit again, because `prlimit` can change it while the process runs. */
+export function refreshDescriptorLimit(): number {
+  try {
+    knownLimit = process.platform === 'linux' ? readLinuxLimit() : (knownLimit ?? readReportedLimit());
+  } catch (error) {
+    // Reading the limit takes a descriptor too.
+    if (findShortageCode(error) === undefined) knownLimit = Infinity;
+  }
+  return knownLimit ?? Infinity;
+}
+
+function readLinuxLimit(): number {
+  return Number(/^Max open files +(\d+)/m.exec(readFileSync('/proc/self/limits', 'latin1'))?.[1] ?? Infinity);
+}
+
+/** The diagnostic report is Node's only interface to getrlimit(2). */
+function readReportedLimit(): number {
+  if (process.platform === 'win32') return Infinity;
+  // Otherwise the report resolves the address of every open socket.
+  Reflect.set(process.report, 'excludeNetwork', true);
+  const soft = ['userLimits', 'open_files', 'soft'].reduce<unknown>(
+    (parent, key) => (typeof parent === 'object' && parent !== null ? Reflect.get(parent, key) : undefined),
+    process.report.getReport(),
+  );
+  return typeof soft === 'number' ? soft : Infinity;
+}
+
+/** Returns the number of open file descriptors, or undefined if the system does not list them. */
+export function countOpenDescriptors(): number | undefined {
+  if (process.platform === 'win32') return undefined;
+  try {
+    // Exclude the descriptor that readdirSync itself opens.
+    return readdirSync(process.platform === 'linux' ? '/proc/self/fd' : '/dev/fd').length - 1;
+  } catch (error) {
+    return findShortageCode(error) === 'EMFILE' ? knownLimit : undefined;
+  }
+}
+
+/**
+ * Returns why there are too few descriptors for `use`, or undefined if there are enough. The text follows the name of
+ * the process, as in `the agent ${text}`.
+ *
+ * The kernel always assigns the lowest free number, so one `open` shows whether only the reserve is left, without the
+ * cost of counting.
+ *
+ * @param promised Descriptors that work which was already admitted is about to open.
+ */
+export function checkDescriptorReserve(use: DescriptorUse, promised = 0): string | undefined {
+  const shortage = findShortage(use, promised);
+  if (shortage !== undefined && use === 'socket') socketRefusal = { at: performance.now(), shortage };
+  return shortage;
+}
+
+/** Returns why a socket was refused within the given time, or undefined if none was. */
+export function recentSocketRefusal(withinMs: number): string | undefined {
+  return socketRefusal !== undefined && performance.now() - socketRefusal.at <= withinMs
+    ? socketRefusal.shortage
+    : undefined;
+}
+
+function findShortage(use: DescriptorUse, promised: number): string | undefined {
+  const limit = descriptorLimit();
+  if (limit === Infinity) return undefined;
+  try {
+    const lowestFree = openSync('/dev/null', 'r');
+    closeSync(lowestFree);
+    const reserve = RESERVE[use] * Math.min(1, limit / FULL_RESERVE_LIMIT);
+    return lowestFree + promised < limit - reserve ? undefined : describeShortage('EMFILE');
+  } catch (error) {
+    return explainDescriptorError(error);
+  }
+}
+
+/** Returns the same text as `checkDescriptorReserve` if EMFILE or ENFILE caused the error, and otherwise undefined. */
+export function explainDescriptorError(error: unknown): string | undefined {
+  const code = findShortageCode(error);
+  return code && describeShortage(code);
+}
+
+/** Like `explainDescriptorError`, for a DNS lookup. Resolvers report a shortage as a failure of the name server. */
+export function explainLookupShortage(error: unknown): string | undefined {
+  return explainDescriptorError(error) ?? checkDescriptorReserve('refusal');
+}
+
+/** Returns the message of an error. A shortage of descriptors is described with its limit and remedy instead. */
+export function describeSystemError(error: unknown): string {
+  const shortage = explainDescriptorError(error);
+  return shortage === undefined ? errorMessage(error) : `this process ${shortage}`;
+}
+
+function findShortageCode(error: unknown): 'EMFILE' | 'ENFILE' | undefined {
+  if (!(error instanceof Error)) return undefined;
+  const code = 'code' in error ? error.code : undefined;
+  return code === 'EMFILE' || code === 'ENFILE' ? code : findShortageCode(error.cause);
+}
+
+function describeShortage(code: 'EMFILE' | 'ENFILE'): string {
+  if (code === 'ENFILE')
+    return 'is out of file descriptors, because its whole machine is (ENFILE); raise fs.file-max (kern.maxfiles on macOS) or stop the program that holds them';
+  const limit = descriptorLimit();
+  return `is out of file descriptors (EMFILE${limit === Infinity ? '' : `, limit ${limit}`}); ${DESCRIPTOR_REMEDY}`;
+}

@@ -1,0 +1,59 @@
+import {
+  checkDescriptorReserve,
+  countOpenDescriptors,
+  DESCRIPTOR_REMEDY,
+  descriptorLimit,
+  refreshDescriptorLimit,
+} from '@xylem/net';
+import type { Log } from './log.ts';
+import type { Metrics } from './metrics.ts';
+import { EVENT, METRIC } from './names.ts';
+
+const CHECK_INTERVAL_MS = 10_000;
+/** Usage from which a service warns, as the shipped alert rule does. */
+const WARNING_PERCENT = 80;
+/** A warning ends only below this usage, so that it is not repeated while usage hovers around the threshold. */
+const RECOVERY_PERCENT = 70;
+/** Descriptors for listeners, files, the connections between services and the reserve. */
+const BASE_DESCRIPTORS = 256;
+
+/** The descriptors that a service's connections use at its limits. */
+export interface DescriptorDemand {
+  readonly count: number;
+  /** The limits that `count` follows from, such as `20000 tunnels`. */
+  readonly cause: string;
+}
+
+/** Returns the problem to report to `xylem doctor` if this process is close to its limit. */
+export function descriptorProblems(): { readonly component: string; readonly detail: string }[] {
+  const detail = describeUsageFrom(WARNING_PERCENT);
+  return detail === undefined ? [] : [{ component: 'descriptors', detail }];
+}
+
+function describeUsageFrom(percent: number): string | undefined {
+  const [open = 0, limit] = [countOpenDescriptors(), refreshDescriptorLimit()];
+  if (open * 100 < limit * percent) return checkDescriptorReserve('dial');
+  return `uses ${open} of ${limit} file descriptors, and refuses new connections near that limit; ${DESCRIPTOR_REMEDY}`;
+}
+
+/** Registers the descriptor metrics and logs when few are left. Returns a function that stops the checks. */
+export function monitorDescriptors(log: Log, metrics: Metrics, demand: DescriptorDemand | undefined): () => void {
+  const limit = descriptorLimit();
+  if (limit === Infinity) return () => undefined;
+  metrics.observe(METRIC.openDescriptors, () => countOpenDescriptors() ?? []);
+  metrics.observe(METRIC.mostDescriptors, descriptorLimit);
+  if (demand !== undefined && demand.count + BASE_DESCRIPTORS > limit) {
+    const needed = demand.count + BASE_DESCRIPTORS;
+    const detail = `${demand.cause} need ${needed} file descriptors, but the limit is ${limit}; to serve that many, ${DESCRIPTOR_REMEDY}`;
+    log.warn(EVENT.descriptorLimitLow, { limit, needed, detail });
+  }
+  let isLow = false;
+  const check = (): void => {
+    const usage = describeUsageFrom(isLow ? RECOVERY_PERCENT : WARNING_PERCENT);
+    if (usage !== undefined && !isLow) log.warn(EVENT.descriptorsLow, { detail: `this process ${usage}` });
+    if (usage === undefined && isLow) log.info(EVENT.descriptorsRecovered, {});
+    isLow = usage !== undefined;
+  };
+  const timer = setInterval(check, CHECK_INTERVAL_MS).unref();
+  return () => clearInterval(timer);
+}
