@@ -1,10 +1,10 @@
 /** With real processes: connections outlive the agent's restart. This process holds the socket, as systemd would. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { createHash, randomBytes } from 'node:crypto';
+import { createHash, hash, randomBytes } from 'node:crypto';
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
-import { chmodSync, utimesSync } from 'node:fs';
+import { chmodSync, readFileSync, utimesSync, writeFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { afterEach, beforeEach, test } from 'node:test';
@@ -189,6 +189,30 @@ test(
     await worksBothWays(members);
   },
 );
+
+test('without systemd, connections outlive an upgrade and its rollback', LIMIT, async () => {
+  const options = { root: proxy.addresses.public, echo: crowd.address, config: { upgrade: { enabled: true } } };
+  [agent] = await Promise.all([rig.startAgent('berlin', 'a1', options), next(EVENT.claimRecorded)]);
+  const members = await crowd.open(await forward(), 3);
+  // The build is rolled back after it has connected, because it is not the version that it was downloaded as.
+  const script = `#!/bin/sh\nexec ${xylemCommand()
+    .map((word) => `'${word}'`)
+    .join(' ')} "$@"\n`;
+  const build = { version: '99.0.0', sha256: hash('sha256', script) };
+  const path = (name: string): string => join(rig.directory, 'berlin-a1', 'upgrade', name);
+  writeFileSync(path(`xylem-${build.version}-${build.sha256.slice(0, 16)}`), script, { mode: 0o700 });
+  const state = JSON.parse(readFileSync(path('state.json'), 'utf8'));
+  const trial = { build, nonce: 'n', reconnectTimeoutMs: DEADLINE_MS, isStarted: false };
+  writeFileSync(path('state.json'), JSON.stringify({ ...state, trial }));
+  const child = Number(readFileSync(`/proc/${agent.pid}/task/${agent.pid}/children`, 'utf8'));
+  assert.ok(child > 0);
+  process.kill(child, 'SIGUSR2');
+  for (const step of [0, 1]) {
+    await rig.recorder.until('a handover', () => rig.recorder.events(EVENT.handoverCollected)[step], DEADLINE_MS);
+    await worksBothWays(members);
+  }
+  assert.equal(JSON.parse(readFileSync(path('state.json'), 'utf8')).outcome.phase, 'rolled-back');
+});
 
 test('connections of clients of earlier releases outlive a restart', LIMIT, async () => {
   await startFirst();
