@@ -27,9 +27,9 @@ cp -r /out/downloads /usr/share/xylem/
 install -m 644 /out/leaf-agent /out/version-hook.mjs /
 sed -i s/scram-sha-256/trust/ /etc/postgresql/*/main/pg_hba.conf
 systemctl start systemd-journald ssh systemd-user-sessions postgresql
-ssh-keygen -q -N '' -f /root/.ssh/id_ed25519
-cp /root/.ssh/id_ed25519.pub /root/.ssh/authorized_keys
-printf '%s\n' 'Host node' 'HostName 127.0.0.1' 'Port 2222' 'StrictHostKeyChecking no' > /root/.ssh/config
+ssh-keygen -q -N '' -f ~/.ssh/id_ed25519
+cp ~/.ssh/id_ed25519.pub ~/.ssh/authorized_keys
+printf '%s\n' 'Host node' 'HostName 127.0.0.1' 'Port 2222' 'StrictHostKeyChecking no' > ~/.ssh/config
 xylem server --site berlin --user root --address 127.0.0.1 > /run/instructions 2>&1 &
 retry grep -q 'xylem login' /run/instructions
 pin=$(grep -o 'sha256:[0-9a-f]*' /run/instructions | head -1)
@@ -163,6 +163,8 @@ install -D -m 644 -t /etc/xylem /var/lib/$unit/leaf-agent.yaml
 systemctl start $unit
 forward
 
+# The supervisor of 0.3 runs a later agent.
+xylem agents upgrade --all --to ${good} --soak 2s
 drains dpkg -i /tmp/package-4.deb
 stat -c 'socket: %U %a' /run/$unit.handover
 
@@ -212,6 +214,7 @@ async function run(t: TestContext, script: string): Promise<string> {
 
 test('the packaged unit drains 0.3, and then keeps sessions across every kind of restart', LONG, async (t) => {
   const log = await run(t, PACKAGED);
+  assert.match(log, /^berlin\/a1 +0\.1\.0 +upgraded /m);
   assert.match(log, /^socket: xylem-leaf-agent 600$/m);
 });
 
