@@ -41,7 +41,8 @@ test('an etcd with a quota of 16 MiB survives 50,000 renewals', { timeout: 30 * 
     RENEWALS,
   );
   assert.equal((await etcdctl(etcd.endpoint, ['alarm', 'list'])).stdout, '');
-  assert.doesNotMatch(registry.lines.join(''), /store\.unwritable|were compacted/);
+  const problems = registry.lines.filter((line) => /store\.unwritable|were compacted/.test(line));
+  assert.deepEqual(problems, []);
   const sizeBytes = Number(/^xylem_store_size_bytes (\d+)$/m.exec(await ops(registry, '/metrics'))?.[1]);
   t.diagnostic(`etcd has ${sizeBytes} bytes`);
   assert.ok(sizeBytes > 0 && sizeBytes < QUOTA_BYTES);
