@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { GrpcChannel } from '@xylem/grpc';
-import { StatementSigner } from '@xylem/pki/statements';
-import { AdminService } from '@xylem/wire/admin';
+import { StatementSigner, StatementVerifier } from '@xylem/pki/statements';
+import { AdminService, admin as wire } from '@xylem/wire/admin';
 import { DOMAIN } from './testing/credentials.ts';
 import { ScriptedAgent } from './testing/scripted-agent.ts';
 import { eventually, World } from './testing/world.ts';
@@ -79,4 +79,28 @@ test('only the sites that a change affects get a new leaf policy', { timeout: 90
 
   await admin.unary(AdminService.revoke, { identity: 'user/alice', reason: 'key lost' }, TIMEOUT_MS);
   await expectStatements(SITES);
+});
+
+test('agents get a leaf policy from the new root as soon as it signs', { timeout: 30_000 }, async (t) => {
+  const world = await World.create(undefined, POLICY);
+  const proxy = await world.proxy('p1');
+  const tls = await world.credentials.source({ kind: 'user', user: 'admin@r1' });
+  const admin = new GrpcChannel({ address: `127.0.0.1:${world.registryPort}`, tls, serverName: `registry.${DOMAIN}` });
+  const agent = await ScriptedAgent.attach(world, proxy, 'berlin', 'a1');
+  t.after(async () => {
+    agent.channel.close();
+    admin.close();
+    await world.close();
+  });
+  await agent.waitToReceive('leafPolicy');
+  const step = { step: wire.RotationStep.ROTATION_STEP_FORWARD, force: true };
+  await admin.unary(AdminService.rotateAuthority, step, TIMEOUT_MS);
+  await agent.waitToReceive('leafPolicy');
+  await admin.unary(AdminService.rotateAuthority, step, TIMEOUT_MS);
+  const { statement } = (await agent.waitToReceive('leafPolicy')).value;
+  const verifier = new StatementVerifier({
+    domain: DOMAIN,
+    trust: () => world.registry?.authority.keyring.rootPem ?? '',
+  });
+  assert.equal((await verifier.leafPolicy(statement)).kind, 'verified');
 });

@@ -46,6 +46,7 @@ export class RegistryUpdateHandler implements SessionHost {
   readonly #deps: RegistryUpdateHandlerDeps;
   readonly #left = Promise.withResolvers<boolean>();
   #expiryTimer: NodeJS.Timeout | undefined;
+  #trust: string | undefined;
   readonly #leafPolicyChanges = new LeafPolicyTracker();
   readonly #labelUpdates = new LabelUpdateAssembler();
 
@@ -111,7 +112,7 @@ export class RegistryUpdateHandler implements SessionHost {
   /** Applies policy, revocation and trust changes immediately, including to open connections. */
   #securityChanged(session: number, update: wire.Security): void {
     const { tls, tunnelServer, dials, published, recorder } = this.#deps;
-    const { certificate, browsers, revoked, authorizer } = this.#deps.security;
+    const { certificate, browsers, revoked, authorizer, sessions } = this.#deps.security;
     tunnelServer.trustChanged(update.trustGeneration);
     certificate.update(update.pageCertificate);
     browsers.updateKeys(update.browserKeys);
@@ -120,7 +121,11 @@ export class RegistryUpdateHandler implements SessionHost {
     const nowMs = Date.now();
     this.#leafPolicyChanges.record(session, update);
     const isPolicyNew = authorizer.update(update);
-    if (revocations.some(isListedInLeafPolicies)) tunnelServer.leafPolicies.renewAll(EVERY_LEAF);
+    // Agents refuse the statements of a root that they no longer trust, which can be seconds after it stops signing.
+    const isTrustNew = update.trust !== (this.#trust ?? update.trust);
+    this.#trust = update.trust;
+    if (isTrustNew) sessions.renewAll();
+    if (isTrustNew || revocations.some(isListedInLeafPolicies)) tunnelServer.leafPolicies.renewAll(EVERY_LEAF);
     else if (isPolicyNew) tunnelServer.leafPolicies.renewAll(this.#leafPolicyChanges.findAffected());
     if (isPolicyNew) {
       this.#awaitExpiry(authorizer.findNextExpiry(nowMs));

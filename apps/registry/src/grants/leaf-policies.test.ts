@@ -45,6 +45,7 @@ async function signing(rules: AccessSnapshot) {
       },
     },
     mirror: {
+      get: () => undefined,
       under: () => store.records,
       get behindMs() {
         return store.behindMs;

@@ -1,4 +1,4 @@
-import { REVOCATIONS_PREFIX } from '@xylem/pki';
+import { REVOCATIONS_PREFIX, TRUST_KEY } from '@xylem/pki';
 import type { SiteLabels } from '@xylem/policy/labels';
 import { MAX_POLICY_LIFETIME_MS, StatementError } from '@xylem/pki/statements';
 import type { LeafPolicy, LeafPolicyForm, StatementSigner } from '@xylem/pki/statements';
@@ -11,7 +11,7 @@ import { selectAgentRevocations } from '../ca/agent-revocations.ts';
 export interface LeafPolicySignerDeps {
   readonly signer: Pick<StatementSigner, 'leafPolicy'>;
   readonly policy: Pick<ActivePolicy, 'rules'>;
-  readonly mirror: Pick<StoreMirror, 'under' | 'behindMs' | 'revision'>;
+  readonly mirror: Pick<StoreMirror, 'get' | 'under' | 'behindMs' | 'revision'>;
   /** Monotonic clock in milliseconds. Defaults to `performance.now()`. */
   readonly now?: () => number;
 }
@@ -44,6 +44,7 @@ export class LeafPolicySigner {
   /** The inputs of the cached statements. The cache is cleared when they change. */
   #rules: AccessSnapshot | undefined;
   #records: readonly string[] = [];
+  #trust: string | undefined;
   #fullPolicy: Policy | undefined;
   #revoked: ReadonlyMap<string, number> = new Map();
 
@@ -94,11 +95,14 @@ export class LeafPolicySigner {
   #refresh(): void {
     const { policy, mirror } = this.#deps;
     const records = mirror.under(REVOCATIONS_PREFIX);
-    if (this.#rules !== undefined && hasSameRules(policy.rules, this.#rules) && records === this.#records) return;
+    const trust = mirror.get(TRUST_KEY);
+    const isSameStore = records === this.#records && trust === this.#trust;
+    if (this.#rules !== undefined && hasSameRules(policy.rules, this.#rules) && isSameStore) return;
     this.#signed.clear();
     this.#fullPolicy = undefined;
     this.#rules = policy.rules;
     this.#records = records;
+    this.#trust = trust;
     this.#revoked = selectAgentRevocations(records).revoked;
   }
 }

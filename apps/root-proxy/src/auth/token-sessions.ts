@@ -225,6 +225,11 @@ export class TokenSessions {
     this.#statements.fill();
   }
 
+  /** Requests every session in use again. The old ones stay in use until the new ones arrive. */
+  renewAll(): void {
+    this.#statements.renewAll();
+  }
+
   close(): void {
     this.#statements.close();
   }
