@@ -1,6 +1,8 @@
-import { hasIdentity, parseFullJoinToken, readIdentityMetadata } from '@xylem/pki';
+import { decodeIdentity, hasIdentity, identityKey, parseFullJoinToken, readIdentityMetadata } from '@xylem/pki';
+import type { IdentityMetadata } from '@xylem/pki';
 import { joinByToken } from '@xylem/api';
 import { start as startRegistry } from '@xylem/registry';
+import type { RunningRegistry } from '@xylem/registry';
 import { loadRegistryConfig } from '@xylem/registry/config';
 import type { RegistrySettings } from '@xylem/registry/config';
 import { readConfig } from '@xylem/root-proxy/config';
@@ -11,7 +13,6 @@ import type { ConfigResult, RunningService } from '@xylem/service';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { withRegistry } from '../../client/admin-client.ts';
 import type { AdminFlags } from '../../client/admin-client.ts';
-import { fetchIdentities } from '../../client/admin-lists.ts';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
 import type { ServerFiles } from './files.ts';
 import { runOwnProxy } from './own-proxy.ts';
@@ -54,8 +55,12 @@ export async function startCluster(
     if (!hasIdentity(files.proxyIdentity)) await joinProxy(settings, files);
     const proxy = await runOwnProxy({
       config: settings.proxy,
-      findObstacle: () => findRenewalObstacle(settings, files),
-      isLongExpired: () => Date.now() > readProxyExpiry(files) + settings.registry.authority.absenceMs,
+      findObstacle: () => findRenewalObstacle(settings, files, registry),
+      isOutdated: () => {
+        const { notAfterMs, trustGeneration } = readProxyMetadata(files);
+        const isLongExpired = Date.now() > notAfterMs + settings.registry.authority.absenceMs;
+        return isLongExpired || trustGeneration < registry.authority.keyring.trust.generation;
+      },
       enrol: () => joinProxy(settings, files),
       note,
     });
@@ -86,24 +91,37 @@ function localAddressOf(listen: string): HostPort {
   return { host: localHostFor(host), port };
 }
 
-async function findRenewalObstacle(settings: ServerSettings, files: ServerFiles): Promise<RenewalObstacle | undefined> {
-  const identities = await withRegistry(serverAdminFlags(settings, files), fetchIdentities);
-  const record = identities.find(({ identity }) => identity === `proxy/${settings.proxy.id}`);
-  if (record?.state === 'revoked') return 'revoked';
+async function findRenewalObstacle(
+  settings: ServerSettings,
+  files: ServerFiles,
+  { authority: { store, keyring } }: RunningRegistry,
+): Promise<RenewalObstacle | undefined> {
+  const name = `proxy/${settings.proxy.id}`;
+  // The list of identities leaves out those that were removed.
+  const { record } = await store.read(identityKey(name), decodeIdentity);
+  if (record?.revoked !== undefined) return 'revoked';
   // The record is ahead of the directory while the disk is full, and behind it after a restore.
-  const expiredMs = Date.now() - Math.max(readProxyExpiry(files), Number(record?.notAfterMs ?? 0));
+  const expiredMs = Date.now() - Math.max(readProxyMetadata(files).notAfterMs, record?.notAfterMs ?? 0);
   // The registry may refuse any expired certificate of which it has no record.
-  const isRecorded = record !== undefined && record.generation > 0n;
+  const isRecorded = record !== undefined && record.generation > 0;
   const graceMs = isRecorded ? Math.max(0, settings.registry.authority.absenceMs - RENEWAL_MARGIN_MS) : 0;
-  return expiredMs > graceMs ? 'away' : undefined;
+  if (expiredMs > graceMs) return 'away';
+  if (!isRecorded || keyring.trust.roots.some(({ fingerprint }) => fingerprint === record.root)) return undefined;
+  const { lagging } = await withRegistry(serverAdminFlags(settings, files), ({ channel, deadlineMs }) =>
+    channel.unary(AdminService.getAuthority, {}, deadlineMs),
+  );
+  return lagging.some(({ identity, outcome }) => identity === name && outcome === 'no-handover')
+    ? 'stranded'
+    : undefined;
 }
 
-/** Returns Infinity if the directory is unreadable, which the root proxy reports itself. */
-function readProxyExpiry({ proxyIdentity }: ServerFiles): number {
+/** Returns Infinity for both if the directory is unreadable, which the root proxy reports itself. */
+function readProxyMetadata({ proxyIdentity }: ServerFiles): Pick<IdentityMetadata, 'notAfterMs' | 'trustGeneration'> {
+  const unknown = { notAfterMs: Infinity, trustGeneration: Infinity };
   try {
-    return readIdentityMetadata(proxyIdentity)?.notAfterMs ?? Infinity;
+    return readIdentityMetadata(proxyIdentity) ?? unknown;
   } catch {
-    return Infinity;
+    return unknown;
   }
 }
 

@@ -4,14 +4,14 @@ import { start as startProxy } from '@xylem/root-proxy';
 import type { ProxyConfig } from '@xylem/root-proxy/config';
 import type { RunningService } from '@xylem/service';
 
-export type RenewalObstacle = 'revoked' | 'away';
+export type RenewalObstacle = 'revoked' | 'away' | 'stranded';
 
 export interface OwnProxyDeps {
   readonly config: ProxyConfig;
   /** Asks the registry whether the root proxy's identity can no longer be renewed without an administrator, and why. */
   readonly findObstacle: () => Promise<RenewalObstacle | undefined>;
-  /** Reports whether the certificate on disk expired too long ago to be renewed. */
-  readonly isLongExpired: () => boolean;
+  /** Reports whether the certificate on disk expired too long ago to be renewed, or predates a change of the CA. */
+  readonly isOutdated: () => boolean;
   /** Enrols the root proxy with a new key. */
   readonly enrol: () => Promise<void>;
   readonly note: (text: string) => void;
@@ -20,6 +20,7 @@ export interface OwnProxyDeps {
 const OUTCOMES: Readonly<Record<RenewalObstacle, string>> = {
   revoked: 'was revoked and has joined again with a new key; the old key stays revoked',
   away: 'was off for too long to renew its certificate, and has joined again with a new key',
+  stranded: 'had a certificate from a distrusted root, and has joined again with a new key',
 };
 
 const POLL_MS = 1_000;
@@ -27,11 +28,11 @@ const POLL_MS = 1_000;
 const RETRY_MS = 5_000;
 
 /**
- * Runs the root proxy of `xylem server`, and enrols it again whenever its identity is revoked or expired too long
- * ago. The old key stays invalid. Enrolling again grants no additional privileges, because this process already holds the CA key.
+ * Runs the root proxy of `xylem server`, and enrols it again whenever it cannot renew. The old key stays invalid.
+ * Enrolling again grants no additional privileges, because this process already holds the CA key.
  */
 export async function runOwnProxy(deps: OwnProxyDeps): Promise<RunningService> {
-  const { config, findObstacle, isLongExpired, enrol, note } = deps;
+  const { config, findObstacle, isOutdated, enrol, note } = deps;
   const enrolIfNeeded = async (): Promise<RenewalObstacle | undefined> => {
     const obstacle = await findObstacle();
     if (obstacle === undefined) return undefined;
@@ -59,8 +60,8 @@ export async function runOwnProxy(deps: OwnProxyDeps): Promise<RunningService> {
   const pause = (ms: number): Promise<boolean> => sleep(ms, true, { signal: stopping.signal }).catch(() => false);
   const watch = async (): Promise<void> => {
     while (await pause(POLL_MS)) {
-      // The registry closes the session of a revoked root proxy, but a session outlasts a suspension.
-      if (proxy?.status().registry.state === 'connected' && !isLongExpired()) continue;
+      // The registry closes the session of a revoked root proxy, but a session outlasts a suspension or a distrust.
+      if (proxy?.status().registry.state === 'connected' && !isOutdated()) continue;
       const isRecovered = await recover().catch((error: unknown) => {
         note(`root proxy ${config.id} is not registered and could not be restored: ${errorMessage(error)}; retrying\n`);
         return false;
