@@ -238,6 +238,24 @@ describe('credentials of a service', { timeout: 60_000 }, () => {
     });
   }
 
+  it('use a new join token when no hand-over leads from their root', async (t) => {
+    const directory = await joined();
+    const { facts, material } = readIdentityDirectory(directory);
+    installIdentity(directory, { facts: { ...facts, notAfterMs: Date.now() - 1 }, material });
+    const rotated = await FakeEnrolmentServer.start();
+    t.after(() => rotated.close());
+    const path = tokenFile();
+    const failed = waitForEvent('renewal-failed');
+    const opening = open(directory, {
+      folder: { directory, tokenFile: path, addresses: () => [rotated.address], joinCommand: 'xylem join' },
+    });
+    await failed;
+    assert.equal(rotated.seen.length, 0, 'the old token is not sent to a root that it does not pin');
+    writeFileSync(path, formatJoinToken(rotated.token()).reveal());
+    await waitForEvent('joined');
+    assert.equal((await opening).current().ca, rotated.authority.ca);
+  });
+
   it('renew over an existing connection, and fall back to the enrolment addresses', async () => {
     registry.ttlMs = 5_000;
     const credentials = await open(await joined());

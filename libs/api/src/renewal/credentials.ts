@@ -16,7 +16,7 @@ import {
   readSecret,
   readUriSansFromPem,
 } from '@xylem/pki';
-import type { EnrolmentAddress, StoredIdentity, Identity } from '@xylem/pki';
+import type { EnrolmentAddress, StoredIdentity, Identity, Secret } from '@xylem/pki';
 import { AutoRenewingIdentity } from './auto-renewing-identity.ts';
 import type { IdentityEvent } from './auto-renewing-identity.ts';
 import { Renewer } from './renewer.ts';
@@ -137,6 +137,7 @@ async function joinIfNeeded(options: CredentialOptions, renewer: Renewer): Promi
 async function renewExpired(options: CredentialOptions, renewer: Renewer): Promise<boolean> {
   const { onEvent, folder } = options;
   let awaited: string | undefined;
+  const refused: RefusedToken = { text: undefined };
   for (let failures = 0; ; failures += 1) {
     try {
       const { facts } = await renewer.renew(folder.addresses());
@@ -148,9 +149,11 @@ async function renewExpired(options: CredentialOptions, renewer: Renewer): Promi
       const isFormat1 = !error.final && isFormat1Certificate(readIdentityDirectory(folder.directory).material.cert);
       const hint = isFormat1 ? '; this identity is from release 0.1: upgrade the registry first' : '';
       const isPending = error.code === 'approval-pending';
+      // Without a hand-over, only the pin in a new token can make the registry trusted again.
+      if (error.reason === 'untrusted-ca' && (await tryJoinToken(options, refused))) return true;
       if (!isPending) onEvent({ kind: error.final ? 'renewal-refused' : 'renewal-failed', detail: `${detail}${hint}` });
       else if (detail !== awaited) {
-        if (await tryJoinToken(options)) return true;
+        if (await tryJoinToken(options, refused)) return true;
         onEvent({ kind: 'approval-pending', detail });
       }
       awaited = isPending ? detail : undefined;
@@ -160,13 +163,24 @@ async function renewExpired(options: CredentialOptions, renewer: Renewer): Promi
   }
 }
 
+/** The last token that a registry refused for good, which is not sent again. */
+interface RefusedToken {
+  text: Secret<string> | undefined;
+}
+
 /** Joins with the configured token, which needs no approval. Returns false if there is none or it is refused. */
-async function tryJoinToken({ folder, domain, identity, onEvent }: CredentialOptions): Promise<boolean> {
+async function tryJoinToken(
+  { folder, domain, identity, onEvent }: CredentialOptions,
+  refused: RefusedToken,
+): Promise<boolean> {
   const { directory, tokenFile } = folder;
   // Reading standard input could block for ever.
   if (tokenFile === undefined || tokenFile === '-' || !existsSync(tokenFile)) return false;
+  let text: Secret<string> | undefined;
   try {
-    const token = parseJoinToken((await readSecret(tokenFile, 'join token')).reveal());
+    text = await readSecret(tokenFile, 'join token');
+    if (text.reveal() === refused.text?.reveal()) return false;
+    const token = parseJoinToken(text.reveal());
     // A fleet token would register a new device under another name.
     if (token === undefined || isFleetSecret(token.secret.reveal())) return false;
     const { facts } = await joinByToken({
@@ -180,6 +194,7 @@ async function tryJoinToken({ folder, domain, identity, onEvent }: CredentialOpt
     return true;
   } catch (error) {
     // The file usually holds the spent token of the first join.
+    if (error instanceof EnrolmentError && error.final) refused.text = text;
     if (error instanceof EnrolmentError || error instanceof KeyFileError) return false;
     throw error;
   }
