@@ -64,7 +64,7 @@ for (const kind of STORES) {
       assert.deepEqual(await behind(), ['leaf/berlin/agent/a1']);
       await assert.rejects(
         step(),
-        /FAILED_PRECONDITION: 1 identities have not renewed their certificates in this phase of the CA rotation yet: leaf\/berlin\/agent\/a1 \(last seen .*--force/,
+        /FAILED_PRECONDITION: 1 identity has not renewed its certificate in this phase of the CA rotation yet: leaf\/berlin\/agent\/a1 \(last seen .*--force/,
       );
       const both = await renewIdentity(agent.directory, getEnrolmentAddresses(second));
       assert.equal(pemToDer(both.material.ca).length, 2);
@@ -139,7 +139,7 @@ test(
       assert.ok(Math.abs(Number(usersUntilMs) - endMs - 60_000) < 1_000);
       await assert.rejects(
         rotate(false),
-        /FAILED_PRECONDITION: 1 users logged in before this phase of the CA rotation: user\/alice; wait until .*Z, .* or use --force/,
+        /FAILED_PRECONDITION: 1 user logged in before this phase of the CA rotation: user\/alice; wait until .*Z, .* or use --force/,
       );
       await logIn();
     }

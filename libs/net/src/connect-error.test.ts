@@ -18,6 +18,21 @@ for (const [cause, reason, detail] of [
   });
 }
 
+test('a certificate outside its validity is blamed on the server first', () => {
+  const explain = (text: string): readonly string[] => {
+    const { reason, detail } = toConnectError('tls', 'root.example:7200', new Error(text));
+    return [reason, detail];
+  };
+  assert.deepEqual(explain('certificate has expired'), [
+    'bad-certificate',
+    "the server's certificate has expired; the server has not renewed it, unless this machine's clock is ahead",
+  ]);
+  assert.deepEqual(explain('certificate is not yet valid'), [
+    'bad-certificate',
+    "the server's certificate is not valid yet; the server's clock is ahead, or this machine's is behind",
+  ]);
+});
+
 test('a TCP timeout and a handshake timeout have different messages', () => {
   assert.match(
     connectTimeoutError('root.example:7200', 'tcp').message,

@@ -149,7 +149,8 @@ export function toRootProxyError(error: unknown): unknown {
       const text = `the root proxy at ${address} is overloaded; try again later, or see its log for the cause`;
       return new CommandError(STATUS.temporary, text, { cause: error });
     }
-    return new CommandError(STATUS.unavailable, `${error.message}; try: xylem doctor`, { cause: error });
+    const remedy = reason === 'untrusted-ca' ? 'if the CA was rotated, run xylem login; otherwise try' : 'try';
+    return new CommandError(STATUS.unavailable, `${error.message}; ${remedy}: xylem doctor`, { cause: error });
   }
   return error instanceof StatusError ? fromGrpcError('the root proxy', error, rootProxyRemedy(error)) : error;
 }

@@ -32,18 +32,26 @@ export function leftBehindError({ services, users, usersUntilMs }: LeftBehind): 
     const remedy = `wait until ${until}, when their certificates have expired, or use --force, which requires them to log in again`;
     return new RegistryRequestError(
       'behind',
-      `${users.length} users logged in before this phase of the CA rotation: ${formatList(users)}`,
+      `${countUsers(users)} logged in before this phase of the CA rotation: ${formatList(users)}`,
       remedy,
     );
   }
   const stranded = services.filter(({ outcome }) => outcome !== 'follows').length;
   const cost = stranded === 0 ? 'strands none of them' : `strands ${stranded} of them until they join again`;
-  const detail = `${services.length} identities have not renewed their certificates in this phase of the CA rotation yet: ${formatList(services.map(describeService))}`;
+  const subject =
+    services.length === 1
+      ? '1 identity has not renewed its certificate'
+      : `${services.length} identities have not renewed their certificates`;
+  const detail = `${subject} in this phase of the CA rotation yet: ${formatList(services.map(describeService))}`;
   return new RegistryRequestError(
     'behind',
-    users.length === 0 ? detail : `${detail}, and neither have ${users.length} users`,
+    users.length === 0 ? detail : `${detail}; ${countUsers(users)} also logged in before this phase`,
     `start them and wait for them to renew, revoke those that are gone, or use --force, which ${cost}`,
   );
+}
+
+function countUsers({ length }: readonly string[]): string {
+  return length === 1 ? '1 user' : `${length} users`;
 }
 
 function describeService({ identity, lastSeenMs, outcome }: LaggingService): string {
