@@ -97,9 +97,12 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
     return this.isReset || this.#buffer.hasSentEnd || this.#buffer.bufferedBytes > 0;
   }
 
-  /** Whether a peer that has received `receivedBytes` lacks data, or may lack the end of the stream. */
+  /**
+   * Whether a peer that has received `receivedBytes` lacks data, or may lack the end of the stream. A source that is held
+   * back counts as having data, because it is not read again until there is a lane.
+   */
   hasMoreThan(receivedBytes: number): boolean {
-    return this.#buffer.hasSentEnd || this.#buffer.sentBytes !== receivedBytes;
+    return this.#isHeldBack || this.#buffer.hasSentEnd || this.#buffer.sentBytes !== receivedBytes;
   }
 
   /** Stops using the lane without closing it. Nothing more is sent or acknowledged. */

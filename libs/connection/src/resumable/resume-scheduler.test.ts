@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { duplexPair } from 'node:stream';
-import { test } from 'node:test';
+import { mock, test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
 import type { Clock } from '@xylem/base';
 import { Connection } from '../connection.ts';
@@ -22,6 +22,7 @@ const idOf = (nonce: Buffer): string => nonce.toString('hex');
 class Program implements Endpoint {
   received = '';
   outcome: string | undefined;
+  isPaused = false;
   #listener: EndpointListener | undefined;
 
   start(listener: EndpointListener): void {
@@ -38,10 +39,10 @@ class Program implements Endpoint {
     this.outcome = `${reason}: ${detail}`;
   }
   pause(): void {
-    // It reads only when the test says so.
+    this.isPaused = true;
   }
   resume(): void {
-    // Likewise.
+    this.isPaused = false;
   }
   send(text: string): void {
     this.#listener?.read(Buffer.from(text));
@@ -182,6 +183,22 @@ test('only connections with data need an attempt, whichever end has the data', a
   all[995].user.send('later');
   await world.run(30);
   assert.deepEqual([all[996].user.received, all[995].node.received], ['later', 'later']);
+});
+
+test('a download that waits only for a lost acknowledgement does not count as idle', async () => {
+  const world = new World();
+  const { user, node } = world.open(100)[99];
+  // The user's end acknowledges nothing, as if its acknowledgements had been in the root proxy that failed.
+  const acknowledge = mock.method(ResumableClientEndpoint.prototype as ResumableEndpoint, 'confirm', () => undefined);
+  while (!node.isPaused) {
+    node.send('x'.repeat(60_000));
+    await world.run(0);
+  }
+  world.cutLanes();
+  acknowledge.mock.restore();
+  assert.ok(user.received.length > 8_000_000);
+  await world.run(90);
+  assert.equal(node.isPaused, false);
 });
 
 test('idle connections all get their lanes back in the end, and the standby channel then closes cleanly', async () => {
