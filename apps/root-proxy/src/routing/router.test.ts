@@ -52,6 +52,7 @@ function start({ agents = 0, peers = [] as readonly string[], timeoutMs = 10_000
     const made = {
       id: `berlin/a${at}/x/t1`,
       hello,
+      connection: {},
       hasClaim: true,
       isDraining: false,
       isUnresponsive: false,
@@ -71,7 +72,7 @@ function start({ agents = 0, peers = [] as readonly string[], timeoutMs = 10_000
       markOf: () => ({ incarnation: 1n, token: 1n }),
       link: { view: () => ({ holdersOf: () => peers.map((proxy) => ({ proxy, isReady: true })) }) },
     },
-    peers: { takeLane: take, releaseLane: (_: string, lane: FakeLane) => back.push(lane) },
+    peers: { get: () => undefined, takeLane: take, releaseLane: (_: string, lane: FakeLane) => back.push(lane) },
     lanePool: { take, giveBack: (_: string, lane: FakeLane) => back.push(lane) },
   };
   let places = 0;
@@ -149,5 +150,17 @@ test('aborts a dial at its deadline or when its user disconnects, and releases i
   left.abandon();
   await dials.idle();
   assert.ok(lane.isClosed);
+  assertFree();
+});
+
+test('a connection can resume while the root proxy is at its connection limit', async () => {
+  const { dials, dial, assertFree } = start({ agents: 1 });
+  const held = Array.from({ length: 9 }, dial);
+  assert.equal((await dial().answer).outcome, 'overloaded');
+  const resume = { connection: Buffer.alloc(16), agent: 'a0', attempt: 1, receivedBytes: 0n };
+  held.push(dials.dial({ ...ORDER, userRequest: {}, resume }));
+  assert.equal(dials.pendingDials, 10);
+  for (const one of held) one.abandon();
+  await dials.idle();
   assertFree();
 });

@@ -2,7 +2,14 @@ import { randomUUID } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AuditLog } from '@xylem/audit';
 import type { ClaimingProxy, ProxyRunner } from '@xylem/control';
-import { outcomeFromWire, FairScheduler, READ_BUDGET, ResumeScheduler, START_BUDGET } from '@xylem/connection';
+import {
+  outcomeFromWire,
+  FairScheduler,
+  READ_BUDGET,
+  RESUME_HEADROOM,
+  ResumeScheduler,
+  START_BUDGET,
+} from '@xylem/connection';
 import type { ConnectionResult, DialOutcome, Lane, ReadThrottleFactory } from '@xylem/connection';
 import { toPrintableAscii, isName, assert } from '@xylem/base';
 import { checkDescriptorReserve, recentSocketRefusal } from '@xylem/net';
@@ -538,7 +545,8 @@ export class DialRouter implements ConnectionOwner {
     // An open connection may resume from the reserve. Each pending dial may still need a lane.
     const shortage = request.resume === undefined ? checkDescriptorReserve('dial', this.#pending.size) : undefined;
     if (shortage !== undefined) return { kind: 'refused', detail: `root proxy ${this.#self} ${shortage}` };
-    if (this.#open.size + this.#pending.size < maxOpen) return quotas.enter(request, now());
+    const headroom = request.resume === undefined ? 0 : RESUME_HEADROOM;
+    if (this.#open.size + this.#pending.size < maxOpen + headroom) return quotas.enter(request, now());
     const detail = `root proxy ${this.#self} has reached its limit of ${maxOpen} connections; try again later or use another root proxy`;
     return { kind: 'refused', detail, sharesLimit: () => true };
   }
