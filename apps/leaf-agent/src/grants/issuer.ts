@@ -1,5 +1,6 @@
 /** Decides each dial, once and with everything that the agent knows, and returns the decision as a grant. */
 import { formatTarget } from '@xylem/base';
+import { isStandbyRequest } from '@xylem/connection';
 import { evaluateGrant, findMfaDenial, KUBERNETES_NODE, listPrivileges } from '@xylem/policy';
 import type { Denial, Grant, GrantRequest, Policy, Privilege } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
@@ -80,8 +81,8 @@ export class GrantIssuer {
       await policy.waitForUpdate(POLICY_WAIT_MS);
       byName = this.#decide(dial, requester, request, host);
     }
-    // Each connection on a new sealed lane gets a grant of its own.
-    if (byName.kind === 'refused' || open.seal !== undefined) return byName;
+    // Each connection on a new sealed lane or a standby channel has a grant of its own, which covers its addresses.
+    if (byName.kind === 'refused' || open.seal !== undefined || isStandbyRequest(resumes)) return byName;
     const query = { policy: byName.policy, request, nowMs: byName.issuedAtMs };
     const resolved = await networks.resolve(host, query, dial.signal, dial.timeoutMs);
     if (resolved.kind === 'failed') return resolved;

@@ -1,6 +1,7 @@
 /** Tests the configuration of networks, and address checks with a fake resolver. Nothing here opens a connection. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { STANDBY_CONNECTION } from '@xylem/connection';
 import type { Resolver } from '../nodes/resolve.ts';
 import { configProblems } from '../testing/agent.ts';
 import { GrantBench } from '../testing/grants.ts';
@@ -57,4 +58,16 @@ test('a DNS failure for a denied node refuses only the dials that could reach it
 test("a network does not expose the agent's metrics", async () => {
   assert.equal(await check('127-0-0-1', OPS_PORT, resolveDb), 'denied');
   assert.equal(await check('127-0-0-1', 80, resolveDb), 'allowed');
+});
+
+test('a standby channel needs the policy but not DNS, like the open connections that wait for it', async () => {
+  const networks = networksSchema.parse([{ dnsSuffixes: ['corp.test'], subnets: ['192.0.2.0/24'] }]);
+  const bench = new GrantBench([], { networks, resolve: failWith('ESERVFAIL') });
+  const dial = { node: 'db.corp.test', port: 80 };
+  const resume = { connection: STANDBY_CONNECTION, agent: 'a1', attempt: 1, receivedBytes: 0n };
+  await bench.sign({ rules: [{ networks: ['*.corp.test'] }] });
+  assert.equal((await bench.issue(dial)).kind, 'failed');
+  assert.equal((await bench.issue({ ...dial, resume })).kind, 'granted');
+  await bench.sign({ rules: [] });
+  assert.equal((await bench.issue({ ...dial, resume })).kind, 'refused');
 });
