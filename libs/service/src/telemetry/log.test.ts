@@ -19,6 +19,12 @@ function capture(level: 'debug' | 'info' | 'warn' = 'info'): { readonly log: Log
 }
 
 describe('log', () => {
+  it('reports the result of a handover at the level that xylem join configures', () => {
+    const { log, lines } = capture('warn');
+    log.info(EVENT.handoverCollected, { connections: 1, reset: 2 });
+    assert.equal(lines.length, 1);
+  });
+
   it('writes one JSON line with time, level, service, instance, event and fields', () => {
     const { log, lines } = capture();
     log

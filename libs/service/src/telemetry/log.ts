@@ -39,6 +39,7 @@ const STDOUT = 1;
 const RANK: Readonly<Record<LogLevel, number>> = { debug: 0, info: 1, warn: 2, error: 3 };
 /** Recovery events are logged at every level, so that a resolved error is not the last line in the log. */
 const RECOVERY_EVENTS: ReadonlySet<EventName> = new Set([
+  EVENT.handoverCollected,
   EVENT.rootReached,
   EVENT.registryConnected,
   EVENT.storeRecovered,
