@@ -83,6 +83,8 @@ export class DiscoveryAgent implements AgentHost {
   readonly #reporter: PoolReporter;
   readonly #dials = new Map<DialId, AbortController>();
   readonly #tunnels = new Map<TunnelId, AgentTunnel>();
+  /** The last leaf policy of each tunnel, if it was refused. */
+  readonly #refusedPolicies = new WeakMap<AgentTunnel, string>();
   #serial = 0;
   #isHandingOver = false;
   #left: (() => void) | undefined;
@@ -104,6 +106,7 @@ export class DiscoveryAgent implements AgentHost {
   }
 
   start(): void {
+    this.#deps.tls.onChange(() => this.#retryPolicies());
     this.runner.start();
   }
 
@@ -344,13 +347,26 @@ export class DiscoveryAgent implements AgentHost {
 
   /** Handles a leaf policy. It is signed by a registry, so the root proxy that forwards it need not be trusted. */
   async policyReceived(tunnel: AgentTunnel, statement: string): Promise<void> {
+    if (!tunnel.backoffs.policy.ignores(performance.now())) await this.#applyPolicy(tunnel, statement);
+  }
+
+  /** A renewal may have brought the root CA that signed a refused policy. The next policy can be five minutes away. */
+  #retryPolicies(): void {
+    for (const tunnel of this.#tunnels.values()) {
+      const statement = this.#refusedPolicies.get(tunnel);
+      if (statement !== undefined) void this.#applyPolicy(tunnel, statement);
+    }
+  }
+
+  async #applyPolicy(tunnel: AgentTunnel, statement: string): Promise<void> {
     const backoff = tunnel.backoffs.policy;
-    if (backoff.ignores(performance.now())) return;
     const update = await this.#deps.policy.update(statement);
     if (update.kind === 'refused') {
+      this.#refusedPolicies.set(tunnel, statement);
       backoff.refused(performance.now());
       return this.rejected(tunnel, update.detail);
     }
+    this.#refusedPolicies.delete(tunnel);
     backoff.accepted();
     if (update.revoked.length > 0) for (const open of [...this.#tunnels.values()]) this.#dropIfRevoked(open);
   }
