@@ -142,7 +142,7 @@ async function distrustAuthority(
   const lines = [
     `the root ${escapeUnprintable(fingerprint)} is distrusted: its certificates are refused, and it offers no hand-over`,
     `now ${phaseText(phase)}`,
-    'restart the registries and root proxies to end connections that are already open, and take a new backup',
+    'to drop what was accepted under it, restart the registries and root proxies, and stop and start the agents; then take a new backup',
     ...leftBehindLines(leftBehind),
   ];
   return `${lines.join('\n')}\n`;
