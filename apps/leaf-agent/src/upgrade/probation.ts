@@ -25,6 +25,14 @@ export function markRunning(state: UpgradeState, isRunning: boolean, nowMs: numb
   return { ...state, current: { ...current, probation: isOver ? undefined : { ...current.probation, isRunning } } };
 }
 
+/** Returns the state with the previous build as `current`, or unchanged if the current build is not on probation. */
+export function failProbation(state: UpgradeState, cause: string): UpgradeState {
+  if (state.current?.probation === undefined) return state;
+  const { nonce, previous } = state.current.probation;
+  const detail = `version ${state.current.version} ${cause}`;
+  return { ...state, current: previous, outcome: { nonce, phase: 'rolled-back', detail } };
+}
+
 /**
  * Counts a crash of the current build. After too many, the returned state has the previous build as `current`.
  *
@@ -35,12 +43,10 @@ export function recordCrash(stored: UpgradeState, cause: string, nowMs: number):
   const { current } = state;
   if (current?.probation === undefined) return state;
   const { probation, version } = current;
-  const { nonce, previous } = probation;
+  const { nonce } = probation;
   const crashesAtMs = [...probation.crashesAtMs.filter((atMs) => Math.abs(nowMs - atMs) < CRASH_WINDOW_MS), nowMs];
-  if (crashesAtMs.length >= MAX_CRASHES) {
-    const detail = `version ${version} crashed ${crashesAtMs.length} times within an hour, and last ${cause}`;
-    return { ...state, current: previous, outcome: { nonce, phase: 'rolled-back', detail } };
-  }
+  if (crashesAtMs.length >= MAX_CRASHES)
+    return failProbation(state, `crashed ${crashesAtMs.length} times within an hour, and last ${cause}`);
   const detail = `running ${version} after a crash in which it ${cause}`;
   const outcome = state.outcome?.nonce === nonce ? { ...state.outcome, detail } : state.outcome;
   return { ...state, current: { ...current, probation: { ...probation, crashesAtMs } }, outcome };

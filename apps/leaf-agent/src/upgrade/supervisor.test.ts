@@ -57,6 +57,13 @@ test('rolls back a trial that a power failure interrupted', async (t) => {
   assert.equal(directory.read().outcome?.detail, 'version 1.0.0 was stopped before it had connected');
 });
 
+test('rolls back a trial only once if the rollback cannot be stored', { timeout: 20_000 }, async (t) => {
+  const { directory, store, supervise, current } = setUp(t);
+  const build = store('2.0.0', `#!/bin/sh\nmkdir '${directory.path}/state.json.new'`);
+  const trial = { build, nonce: 'n', reconnectTimeoutMs: 60_000, isStarted: false };
+  assert.equal(await supervise({ current: current(), trial }), DOWNLOADED);
+});
+
 test('runs the installed version if it has changed, or if the download or the state is damaged', async (t) => {
   const { directory, supervise, current } = setUp(t);
   assert.equal(await supervise({ current: current(), installedVersion: '0.0.1' }), INSTALLED);
@@ -99,6 +106,11 @@ for (const [name, expected] of [
     for (let run = 0; run < 3; run += 1) assert.equal(await supervise(), expected);
   });
 }
+
+test('rolls back at once if a crash cannot be stored, as on a full disk', async (t) => {
+  const { supervise, current, trial } = setUpKeptBuild(t, "fs.mkdirSync(file + '.new'); process.exit(70)");
+  assert.equal(await supervise({ current: current(), trial }), DOWNLOADED);
+});
 
 test('counts a run that ended together with its supervisor as a crash', async (t) => {
   const { directory, supervise, trial } = setUpKeptBuild(t, 'process.exit(70)');

@@ -6,12 +6,13 @@ import type { ChildProcess } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { createReadStream, existsSync, mkdirSync, statSync } from 'node:fs';
 import { dirname } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import { errorMessage } from '@xylem/base';
 import { EXIT, OperatingError } from '@xylem/service';
 import type { RunningService } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import { SupervisorSocket } from '../handover/supervisor-socket.ts';
-import { markRunning, recordCrash, startProbation } from './probation.ts';
+import { failProbation, markRunning, recordCrash, startProbation } from './probation.ts';
 import { SUPERVISED_VARIABLE, UpgradeDirectory } from './state.ts';
 import type { StoredBuild, UpgradeState } from './state.ts';
 
@@ -44,6 +45,8 @@ export class AgentSupervisor implements RunningService {
   readonly #socket: SupervisorSocket;
   readonly #finished: Promise<void>;
   #child: ChildProcess | undefined;
+  /** A state that could not be stored, and what the disk held instead. */
+  #unsaved: { readonly state: UpgradeState; readonly stored: UpgradeState } | undefined;
   #isStopping = false;
 
   /** Starts the agent. Throws an OperatingError if the state directory belongs to another user. */
@@ -83,7 +86,7 @@ export class AgentSupervisor implements RunningService {
       state = this.#save(markStarted(state));
       const { trial } = state;
       const exit = await (trial === undefined ? this.#runCurrent(state) : this.#runTrial(trial));
-      state = this.#directory.read();
+      state = this.#load();
       if (trial !== undefined && state.trial?.nonce === trial.nonce) {
         if (!this.#isStopping) state = this.#rollBack(state, exit.cause);
         continue;
@@ -92,7 +95,7 @@ export class AgentSupervisor implements RunningService {
       const isReplaced = state.trial !== undefined || !isKept;
       const ran = state.current?.sha256;
       const isCrash = !isReplaced && this.#isCrash(exit);
-      state = this.#save(isCrash ? this.#recordCrash(state, exit.cause) : markRunning(state, false, Date.now()));
+      state = this.#save(isCrash ? this.#storeCrash(state, exit.cause) : markRunning(state, false, Date.now()));
       if (!this.#isStopping && !isReplaced && state.current?.sha256 === ran) return this.#options.onExit(exit.status);
     }
   }
@@ -102,8 +105,19 @@ export class AgentSupervisor implements RunningService {
     return this.#isStopping ? signal === 'SIGKILL' : status !== EXIT.configuration;
   }
 
-  #recordCrash(state: UpgradeState, cause: string): UpgradeState {
+  /** The supervisor exits after a crash, so without a stored count a crash loop would never end. */
+  #storeCrash(state: UpgradeState, cause: string): UpgradeState {
     const next = recordCrash(state, cause, Date.now());
+    try {
+      this.#directory.write(next);
+      return this.#warnOfRollback(state, next);
+    } catch (error) {
+      const uncounted = `${cause}, and its crashes cannot be counted: ${errorMessage(error)}`;
+      return this.#warnOfRollback(state, failProbation(next, uncounted));
+    }
+  }
+
+  #warnOfRollback(state: UpgradeState, next: UpgradeState): UpgradeState {
     if (next.current?.sha256 !== state.current?.sha256)
       this.#options.warn(`${next.outcome?.detail}; rolling back to ${next.current?.version ?? VERSION}`);
     return next;
@@ -118,7 +132,8 @@ export class AgentSupervisor implements RunningService {
     }
     if (stored.trial?.isStarted === true) return this.#rollBack(stored, 'was stopped before it had connected');
     const wasKilled = stored.trial === undefined && stored.current?.probation?.isRunning === true;
-    return wasKilled ? this.#recordCrash(stored, 'ended together with its supervisor') : stored;
+    if (!wasKilled) return stored;
+    return this.#warnOfRollback(stored, recordCrash(stored, 'ended together with its supervisor', Date.now()));
   }
 
   #rollBack({ trial, ...state }: UpgradeState, cause: string): UpgradeState {
@@ -129,10 +144,7 @@ export class AgentSupervisor implements RunningService {
 
   /** Deletes unused builds and stores the state. A full disk must not keep the agent from starting. */
   #save(state: UpgradeState): UpgradeState {
-    const steps = [
-      () => this.#directory.prune([state.current, state.trial?.build]),
-      () => this.#directory.write(state),
-    ];
+    const steps = [() => this.#directory.prune([state.current, state.trial?.build]), () => this.#write(state)];
     for (const step of steps) {
       try {
         step();
@@ -141,6 +153,24 @@ export class AgentSupervisor implements RunningService {
       }
     }
     return state;
+  }
+
+  #write(state: UpgradeState): void {
+    this.#unsaved = undefined;
+    try {
+      this.#directory.write(state);
+    } catch (error) {
+      this.#unsaved = { state, stored: this.#directory.read() };
+      throw error;
+    }
+  }
+
+  /** Prefers an unsaved state unless the agent has written one since. Otherwise a rollback would be repeated for ever. */
+  #load(): UpgradeState {
+    const stored = this.#directory.read();
+    return this.#unsaved !== undefined && isDeepStrictEqual(stored, this.#unsaved.stored)
+      ? this.#unsaved.state
+      : stored;
   }
 
   async #runCurrent({ current, ...state }: UpgradeState): Promise<AgentExit> {
