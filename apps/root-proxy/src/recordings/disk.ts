@@ -1,6 +1,6 @@
 /** Access to the disk that holds the recordings. */
 import { randomBytes } from 'node:crypto';
-import { rm, writeFile } from 'node:fs/promises';
+import { mkdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { errorMessage } from '@xylem/base';
 import { withDeadline } from '@xylem/net';
@@ -25,6 +25,8 @@ export function onDisk<Result>(operation: Promise<Result>): Promise<Result> {
 /** Rejects with the system's error unless the directory has room for a new recording. */
 export async function probeDisk(directory: string): Promise<void> {
   const path = join(directory, '.probe');
+  // An operator may have moved the whole directory to free space.
+  await mkdir(directory, { recursive: true, mode: 0o700 });
   try {
     // Random bytes need their full size on a file system that compresses.
     await writeFile(path, randomBytes(PROBE_BYTES), { mode: 0o600 });

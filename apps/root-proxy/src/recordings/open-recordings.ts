@@ -19,6 +19,7 @@ export function openRecordings(
     uploadsTo: storage?.bucket.location,
     onProblem: (detail) => log.error(EVENT.recordingFailed, { detail }),
     onRecovered: () => log.info(EVENT.recordingRecovered),
+    onLost: (detail) => storage?.reportLoss('recordings', detail),
     auditRemoval: (id, shell, isUploaded) => recorder.recordingRemoved(proxy, id, shell, isUploaded),
   });
   metrics.observe(METRIC.recordingsWritable, () => (store.problem === undefined ? 1 : 0));

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { existsSync, mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
@@ -177,6 +177,39 @@ describe('recordings', () => {
       [missing().toSorted(), audited.length],
       [audited.map((id) => recordings.pathOf(id)).toSorted(), 2],
     );
+  });
+
+  test('are not deleted to make room that an operator has already freed', async (t) => {
+    const directory = makeTempDir(t);
+    const recordings = makeRecordings(directory, 100_000);
+    const users = async (): Promise<string[]> => (await recordings.list()).map(({ user }) => user);
+    for (const user of ['a', 'b', 'c', 'd']) await record(recordings, user, user === 'a' ? 23_000 : 22_000);
+    rmSync(recordings.pathOf((await recordings.list())[0]?.id ?? ''));
+    await record(recordings, 'e', 22_000);
+    assert.deepEqual(await users(), ['e', 'c', 'b', 'a']);
+    rmSync(directory, { recursive: true });
+    assert.equal(await record(recordings, 'f', 22_000), undefined);
+    await recordings.forgetMissing();
+    assert.deepEqual(await users(), ['f']);
+  });
+
+  test('raise the alarm for an unwritable disk before a session is refused', { timeout: 30_000 }, async (t) => {
+    t.mock.timers.enable({ apis: ['setInterval'] });
+    const directory = makeTempDir(t);
+    const reported = Promise.withResolvers<string>();
+    const hooks = { onProblem: reported.resolve, auditRemoval: async () => undefined };
+    const recordings = new RecordingStore({ directory, maxBytes: 100_000, ...hooks });
+    const unused = new RecordingStore({ directory: join(directory, 'unused'), maxBytes: 100_000, ...hooks });
+    stores.push(recordings, unused);
+    // The probe cannot write a file in place of a directory.
+    mkdirSync(join(directory, '.probe'));
+    t.mock.timers.tick(60_000);
+    assert.match(await reported.promise, /the disk that holds recordings\.dir/);
+    assert.match(recordings.problem ?? '', /the disk that holds recordings\.dir/);
+    await unused.close();
+    assert.deepEqual([unused.problem, existsSync(join(directory, 'unused'))], [undefined, false]);
+    rmSync(join(directory, '.probe'), { recursive: true });
+    assert.deepEqual([await record(recordings, 'alice', 10), recordings.problem], [undefined, undefined]);
   });
 
   test('make the shell wait for a slow disk, and omit nothing', async () => {

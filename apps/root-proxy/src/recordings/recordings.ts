@@ -30,10 +30,12 @@ export interface RecordingStoreOptions {
   readonly maxBytes: number;
   /** The location of the bucket to which recordings are uploaded, if there is one. */
   readonly uploadsTo?: string | undefined;
-  /** Called when a shell is refused or closed because it cannot be recorded. */
+  /** Called when the disk becomes unwritable, and when a shell is refused or closed because it cannot be recorded. */
   readonly onProblem: (detail: string) => void;
   /** Called when `problem` has cleared. */
   readonly onRecovered?: () => void;
+  /** Called when another program has deleted a recording that was waiting for its upload. */
+  readonly onLost?: (detail: string) => void;
   /** Writes the deletion of a recording to the audit log. The recording is deleted only if this resolves. */
   readonly auditRemoval: (id: string, shell: RecordedShell, isUploaded: boolean) => Promise<void>;
 }
@@ -69,6 +71,8 @@ export interface PendingRecording extends OwnedShell {
 const RECENT_SHARE = 0.25;
 /** Interval at which a store that cannot record checks whether it can again. */
 const RECHECK_MS = 5_000;
+/** Interval at which the disk is checked otherwise, so that the alarm need not wait for a refused session. */
+const MONITOR_MS = 30_000;
 const AUDIT_TIMEOUT_MS = 30_000;
 const FULL_OF_OPEN = 'the recording storage is full of open sessions; end some, or raise recordings.maxBytes';
 const FULL_OF_PENDING =
@@ -106,10 +110,12 @@ export class RecordingStore implements SearchableRecordings {
   /** Why nothing can be recorded, and the room that was needed then. */
   #alarm: { readonly detail: string; readonly neededBytes: number } | undefined;
   #recheck: NodeJS.Timeout | undefined;
+  readonly #monitor: NodeJS.Timeout;
   #isClosed = false;
 
   constructor(options: RecordingStoreOptions) {
     this.#options = options;
+    this.#monitor = setInterval(() => void this.#inTurn(() => this.#checkDisk()), MONITOR_MS).unref();
   }
 
   /** The cause and the remedy while no session can be recorded. */
@@ -242,6 +248,11 @@ export class RecordingStore implements SearchableRecordings {
     );
   }
 
+  /** Stops tracking the finished recordings whose files another program has moved or deleted. */
+  forgetMissing(): Promise<void> {
+    return this.#inTurn(async () => this.#forgetMissing(await onDisk(this.#known())));
+  }
+
   /** Path of a recording's file. */
   pathOf(id: string): string {
     return join(this.#options.directory, id + EXTENSION);
@@ -250,6 +261,7 @@ export class RecordingStore implements SearchableRecordings {
   /** Completes the files of shells that are being recorded. */
   async close(): Promise<void> {
     this.#isClosed = true;
+    clearInterval(this.#monitor);
     clearTimeout(this.#recheck);
     await this.#turn;
     if (this.#stored === undefined) return;
@@ -368,6 +380,30 @@ export class RecordingStore implements SearchableRecordings {
     this.#options.onRecovered?.();
   }
 
+  /** Raises the alarm if the disk is unwritable, unless this root proxy has never recorded. Call it in turn. */
+  async #checkDisk(): Promise<void> {
+    const { directory, onProblem } = this.#options;
+    if (this.#alarm !== undefined || (this.#stored === undefined && !existsSync(directory))) return;
+    try {
+      await onDisk(probeDisk(directory));
+      await this.#forgetMissing(await onDisk(this.#known()));
+    } catch (error) {
+      this.#raise(errorMessage(error), 0);
+      onProblem(`This root proxy cannot record, and refuses sessions that must be recorded: ${errorMessage(error)}`);
+    }
+  }
+
+  /** Call it in turn, so that no recording is created while the directory is read. */
+  async #forgetMissing(kept: Map<string, StoredRecording>): Promise<void> {
+    const { directory, onLost } = this.#options;
+    const names = new Set(await onDisk(readdir(directory)));
+    for (const [id, { user, bytes, recording, isUploaded }] of kept) {
+      if (!recording.extent.isClosed || names.has(id + EXTENSION)) continue;
+      if (!isUploaded && bytes > 0) onLost?.(`recording ${id} of ${user} was moved or deleted before its upload`);
+      await onDisk(this.#forget(kept, id));
+    }
+  }
+
   #raise(detail: string, neededBytes: number): void {
     this.#alarm = { detail, neededBytes };
     clearTimeout(this.#recheck);
@@ -386,13 +422,14 @@ export class RecordingStore implements SearchableRecordings {
     const { maxBytes, uploadsTo, auditRemoval } = this.#options;
     const mayDelete = ({ recording, isUploaded }: StoredRecording): boolean =>
       recording.extent.isClosed && (uploadsTo === undefined || isUploaded);
+    const findExcess = (): Excess | undefined => {
+      const excess = { bytes: this.#bytes + bytes - maxBytes, recordings: kept.size + recordings - MAX_RECORDINGS };
+      return excess.bytes > 0 || excess.recordings > 0 ? excess : undefined;
+    };
+    // An operator may already have made room.
+    if (findExcess() !== undefined) await this.#forgetMissing(kept);
     // Other shells may use up the room meanwhile.
-    for (;;) {
-      const excess: Excess = {
-        bytes: this.#bytes + bytes - maxBytes,
-        recordings: kept.size + recordings - MAX_RECORDINGS,
-      };
-      if (excess.bytes <= 0 && excess.recordings <= 0) return;
+    for (let excess = findExcess(); excess !== undefined; excess = findExcess()) {
       const expired = selectExpired(kept, mayDelete, excess, maxBytes);
       if (expired === undefined) throw new Error(uploadsTo === undefined ? FULL_OF_OPEN : FULL_OF_PENDING);
       const removals = [...expired].map(async ([id, entry]) => {
@@ -410,6 +447,10 @@ export class RecordingStore implements SearchableRecordings {
 
   async #remove(kept: Map<string, StoredRecording>, id: string): Promise<void> {
     await rm(this.pathOf(id), { force: true });
+    await this.#forget(kept, id);
+  }
+
+  async #forget(kept: Map<string, StoredRecording>, id: string): Promise<void> {
     this.#bytes -= kept.get(id)?.bytes ?? 0;
     kept.delete(id);
     await this.#removeSideFiles(id);

@@ -27,6 +27,7 @@ async function setUp(t: TestContext, maxBytes = 100_000_000) {
   const bucket = new Bucket(mock.options);
   const stores: RecordingStore[] = [];
   const removed: string[] = [];
+  const lost: string[] = [];
   t.after(async () => {
     await Promise.all(stores.map((store) => store.close()));
     mock.close();
@@ -34,12 +35,13 @@ async function setUp(t: TestContext, maxBytes = 100_000_000) {
   });
   /** Opens the directory as a newly started root proxy would. */
   const restart = () => {
+    const onLost = (detail: string): void => void lost.push(detail);
     const hooks = { onProblem: () => undefined, auditRemoval: async (id: string) => removed.push(id) };
-    const store = new RecordingStore({ directory, maxBytes, uploadsTo: bucket.location, ...hooks });
+    const store = new RecordingStore({ directory, maxBytes, uploadsTo: bucket.location, onLost, ...hooks });
     stores.push(store);
     return { store, uploader: new RecordingUploader(store, bucket, 'p1') };
   };
-  return { directory, mock, removed, restart, archive: new RecordingArchive(bucket) };
+  return { directory, mock, removed, lost, restart, archive: new RecordingArchive(bucket) };
 }
 
 /** Writes a recording of three blocks without an index. The line "Split Across blocks" spans the first boundary. */
@@ -176,6 +178,24 @@ describe('recordings in a bucket', () => {
     await uploader.flush(NEVER);
     assert.deepEqual([(await archive.catalog()).recordings.length, uploader.pendingBytes()], [6, 0]);
     assert.deepEqual([await record('f'), store.problem], [undefined, undefined]);
+  });
+
+  test('that another program deleted before their upload are reported once, and hold up no others', async (t) => {
+    const { lost, restart, archive } = await setUp(t);
+    const { store, uploader } = restart();
+    for (let shell = 0; shell < 10; shell += 1) await (await store.start(SHELL, SIZE)).end();
+    const [oldest, ...deleted] = (await store.list()).map(({ id }) => id).toReversed();
+    for (const id of deleted) rmSync(store.pathOf(id));
+    await assert.rejects(uploader.flush(NEVER), { code: 'ENOENT' });
+    await uploader.flush(NEVER);
+    assert.deepEqual(
+      [(await archive.catalog()).recordings.map(({ id }) => id), uploader.pendingBytes()],
+      [[oldest], 0],
+    );
+    assert.deepEqual(
+      lost.map((detail) => /^recording (\S+) of alice/.exec(detail)?.[1]),
+      deleted,
+    );
   });
 
   test('are completed after a crash at any upload to a bucket that forbids overwriting', async (t) => {

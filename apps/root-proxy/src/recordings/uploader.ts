@@ -80,8 +80,10 @@ export class RecordingUploader implements Uploader {
     };
     for await (const isUploaded of mapConcurrently(pending, concurrency, upload)) isDone &&= isUploaded;
     this.#hasFailed = failures.length > 0;
-    if (this.#hasFailed) throw failures[0];
-    return isDone;
+    if (!this.#hasFailed) return isDone;
+    // A recording whose file is gone would fail in every later pass too.
+    if (failures.some((error) => !(error instanceof BucketError))) await this.#store.forgetMissing();
+    throw failures[0];
   }
 
   async #upload(
