@@ -9,10 +9,13 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { after, before, beforeEach, test } from 'node:test';
+import { status as Status } from '@grpc/grpc-js';
+import { StatusError } from '@xylem/grpc';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
 import { sshString } from '@xylem/pki';
 import type { FilesLogin } from '@xylem/web';
+import { RegistryChannel } from '../registry/link.ts';
 import { answerInBrowser, answerWithSsh } from '../testing/login-dialogue.ts';
 import { startPromptingNode } from '../testing/prompting-node.ts';
 import type { PromptingNode } from '../testing/prompting-node.ts';
@@ -64,6 +67,19 @@ test('a user who gives no password is refused with the reason', async () => {
   const { status, err } = await answerWithSsh(deployment, 'mfa', 'partial', []);
   assert.equal(status, 255);
   assert.match(err, /Authentication to the node failed[^]*Permission denied/);
+});
+
+test('a user is told when the registry cannot check the key, but not its internal error', async (t) => {
+  const failure = new StatusError(Status.UNAVAILABLE, 'cannot write the audit file /secret/path');
+  const unary = t.mock.method(RegistryChannel.prototype, 'unary');
+  // The first call fetches the gateway's host key.
+  unary.mock.mockImplementationOnce(() => Promise.reject(failure), 1);
+  const { status, err } = await runScript(
+    `ssh -o LogLevel=INFO -o BatchMode=yes ${deployment.destination('web')} true`,
+  );
+  assert.equal(status, 255);
+  assert.match(err, /cannot check your key, because the registry is unavailable; .*xylem doctor/);
+  assert.doesNotMatch(err, /secret/);
 });
 
 test('the web terminal uses the password only for the password prompt, and prints the banner as text', async () => {

@@ -58,6 +58,9 @@ const NOTHING = Buffer.alloc(0);
  * the client opens channels.
  */
 const MFA_USER = 'mfa';
+const OUTAGES: ReadonlySet<number> = new Set([Status.UNAVAILABLE, Status.DEADLINE_EXCEEDED]);
+const REGISTRY_UNAVAILABLE =
+  'xylem: cannot check your key, because the registry is unavailable; try again, or run xylem doctor for the cause\n';
 const NO_NODE = 'no node specified; use: ssh <login>@<node>.<site>@<address>';
 
 /** The connection of a standard SSH client. It authenticates the user and then logs in to the node. */
@@ -157,6 +160,8 @@ export class SshClientConnection {
       // The key is valid, but its user has no second factor.
       if (error instanceof StatusError && error.code === Status.FAILED_PRECONDITION)
         this.#sendBanner(`xylem: ${error.detail}\n`);
+      // Otherwise the client reports only "Permission denied". It may be anonymous, so it is not told the details.
+      else if (error instanceof StatusError && OUTAGES.has(error.code)) this.#sendBanner(REGISTRY_UNAVAILABLE);
       throw error;
     });
     if (answer.user === '') return this.#refuse(attempt, 'unknown SSH key');
