@@ -22,6 +22,8 @@ export class S3Mock {
   readonly nextFaults: S3Fault[] = [];
   /** Whether to refuse the replacement of an object, as Google Cloud Storage does without the permission to delete. */
   isWriteOnce = false;
+  /** Whether to refuse uploads without `If-None-Match`, as Amazon S3 does with a policy on `s3:if-none-match`. */
+  requiresCondition = false;
   /** Larger uploads never complete, as on a link that is too slow for them. */
   maxUploadBytes = Infinity;
   credentials = { accessKeyId: 'test-key', secretAccessKey: 'test-secret' };
@@ -68,6 +70,9 @@ export class S3Mock {
       return { status: 403, code: 'InvalidAccessKeyId' };
     if (!url.startsWith('/xylem/')) return { status: 404, code: 'NoSuchBucket' };
     if (method === 'PUT' && this.isWriteOnce && this.objects.has(key)) return { status: 403, code: 'AccessDenied' };
+    const isConditional = headers['if-none-match'] === '*';
+    if (method === 'PUT' && this.requiresCondition && !isConditional) return { status: 403, code: 'AccessDenied' };
+    if (method === 'PUT' && isConditional && this.objects.has(key)) return { status: 412, code: 'PreconditionFailed' };
     if (body.length > this.maxUploadBytes) return 'hang';
     if (method === 'PUT') return headers['content-md5'] === md5(body) ? undefined : { status: 400, code: 'BadDigest' };
     return key === '' || this.objects.has(key) ? undefined : { status: 404, code: 'NoSuchKey' };

@@ -29,6 +29,19 @@ test('objects are written, read and listed across pages under the prefix', async
   assert.equal((await keys(7)).length, 7);
 });
 
+test('uploads are conditional if the bucket requires it', async (t) => {
+  const { mock, bucket } = await open(t);
+  mock.requiresCondition = true;
+  await bucket.putImmutable('first', BODY);
+  mock.requests.length = 0;
+  mock.nextFaults.push({ status: 409, code: 'ConditionalRequestConflict' });
+  await bucket.putImmutable('second', BODY);
+  assert.deepEqual(mock.requests, ['PUT second', 'PUT second']);
+  await bucket.putImmutable('first', BODY);
+  await assert.rejects(bucket.putImmutable('first', Buffer.from('other')), { name: 'ObjectConflictError' });
+  assert.deepEqual([...mock.objects.values()], [BODY, BODY]);
+});
+
 test('the bucket name goes in the host name for Amazon S3 and in the path elsewhere', () => {
   const credentials = () => ({ accessKeyId: '', secretAccessKey: '' });
   const at = (options: Partial<BucketOptions>) =>

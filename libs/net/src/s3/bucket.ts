@@ -44,6 +44,8 @@ interface BucketRequest {
   readonly verb: 'write to' | 'read from' | 'list';
   readonly url: URL;
   readonly body?: Buffer;
+  /** Whether an upload must fail if the object exists. */
+  readonly isConditional?: boolean;
 }
 
 const TIMEOUT_MS = 30_000;
@@ -66,6 +68,8 @@ export class Bucket {
   readonly #prefix: string;
   readonly #fetch: typeof fetch;
   readonly #signingKeys = new Map<string, ArrayBuffer>();
+  /** Whether the bucket has shown that it accepts only uploads with `If-None-Match`. */
+  #requiresCondition = false;
 
   constructor(options: BucketOptions) {
     this.#options = options;
@@ -76,7 +80,16 @@ export class Bucket {
   }
 
   async put(key: string, body: Buffer, signal?: AbortSignal): Promise<void> {
-    await this.#request({ verb: 'write to', url: this.#urlOf(key), body }, signal);
+    const request = { verb: 'write to', url: this.#urlOf(key), body, isConditional: this.#requiresCondition } as const;
+    try {
+      await this.#request(request, signal);
+    } catch (error) {
+      if (request.isConditional || !(error instanceof BucketError) || error.code !== 'AccessDenied') throw error;
+      // Amazon S3 forbids overwriting with a policy that denies every unconditional upload. The condition is not sent
+      // from the start, because manifests are replaced, and some services do not implement it.
+      await this.#request({ ...request, isConditional: true }, signal).catch(() => Promise.reject(error));
+      this.#requiresCondition = true;
+    }
   }
 
   /**
@@ -187,7 +200,7 @@ export class Bucket {
     }
   }
 
-  async #attempt({ url, body }: BucketRequest, action: string, signal: AbortSignal): Promise<Buffer> {
+  async #attempt({ url, body, isConditional }: BucketRequest, action: string, signal: AbortSignal): Promise<Buffer> {
     const method = body === undefined ? 'GET' : 'PUT';
     const { headers } = await new AwsV4Signer({
       ...this.#options.credentials(),
@@ -202,6 +215,7 @@ export class Bucket {
           .digest('hex'),
         // Buckets with Object Lock reject uploads that have no checksum.
         ...(body && { 'Content-MD5': createHash('md5').update(body).digest('base64') }),
+        ...(isConditional === true && { 'If-None-Match': '*' }),
       },
     }).sign();
     // A signature is valid for one host only, so a redirect is reported instead of followed.

@@ -25,7 +25,7 @@ const REMEDIES: readonly (readonly [codes: RegExp, remedy: string])[] = [
   [/Redirect$|^AuthorizationHeaderMalformed$/, 'correct storage.region and storage.endpoint'],
 ];
 /** S3 sends these codes with a 4xx status, although a retry can succeed. */
-const TRANSIENT_CODES = /^(RequestTimeout|OperationAborted|BadDigest)$/;
+const TRANSIENT_CODES = /^(RequestTimeout|OperationAborted|ConditionalRequestConflict|BadDigest)$/;
 
 /** Returns the error for an unsuccessful response. `action` is a phrase such as "write to bucket logs". */
 export function responseError(action: string, { status, headers }: Response, body: Buffer): BucketError {
