@@ -18,6 +18,8 @@ export interface Registry {
   readonly deadlineMs: number;
 }
 
+type RouteKind = Pick<AdminRoute, 'adminDir' | 'isRelayed'>;
+
 const DEFAULT_TIMEOUT_MS = 10_000;
 
 /** gRPC status codes. */
@@ -72,7 +74,7 @@ export function parseTimeout({ timeoutMs }: AdminFlags): number {
   throw new CommandError(STATUS.usage, `invalid --timeout-ms ${quoted}; use a whole number from 1 to 600000`);
 }
 
-export function toAdminError(error: unknown, route: AdminRoute): unknown {
+export function toAdminError(error: unknown, route: RouteKind): unknown {
   if (error instanceof ConnectError)
     return new CommandError(STATUS.unavailable, `${error.message}; ${connectRemedy(error, route)}`, { cause: error });
   if (!(error instanceof StatusError)) return error;
@@ -90,18 +92,20 @@ export function toAdminError(error: unknown, route: AdminRoute): unknown {
   }
 }
 
-function connectRemedy({ stage }: ConnectError, { adminDir, isRelayed }: AdminRoute): string {
+function connectRemedy({ stage, reason }: ConnectError, { adminDir, isRelayed }: RouteKind): string {
   if (isRelayed) {
     return stage === 'tls'
       ? 'the registry may be down, or too old to accept administration commands from a logged-in user; try xylem doctor, or run this command on the server'
       : 'try: xylem doctor';
   }
+  // A registry closes new connections when it is out of file descriptors.
+  if (reason === 'server-closed') return "see the registry's log, or xylem doctor, for the cause";
   return adminDir === undefined || localRegistryAddress(adminDir) === undefined
     ? 'set the registry address with --registry (default port 7100)'
     : 'check that xylem server or the registry is running on this machine';
 }
 
-function denialRemedy({ reason, detail }: StatusError, { adminDir }: AdminRoute): string {
+function denialRemedy({ reason, detail }: StatusError, { adminDir }: RouteKind): string {
   if (adminDir !== undefined) return `credentials were read from ${adminDir}`;
   const code = reason ?? legacyDenialReason(detail);
   return code === 'revoked' || code === 'deactivated' ? refusedLoginRemedy(code) : 'xylem whoami shows your login';

@@ -71,8 +71,10 @@ function registryAddresses({ registry }: AdminFlags): readonly string[] | undefi
   const configured = registry ?? adminEnvironment().registries;
   const wrong = configured?.find((text) => (parseHostPort(text)?.port ?? 0) === 0);
   if (wrong === undefined) return configured;
-  const example = `write host:port, for example ${DEFAULT_REGISTRY}`;
-  throw new CommandError(STATUS.usage, `invalid --registry address ${JSON.stringify(wrong)}; ${example}`);
+  const remedy = wrong.includes(',')
+    ? 'repeat --registry for each address'
+    : `write host:port, for example ${DEFAULT_REGISTRY}`;
+  throw new CommandError(STATUS.usage, `invalid --registry address ${JSON.stringify(wrong)}; ${remedy}`);
 }
 
 /** Returns the path of a registry's configuration. `xylem server` writes it next to the admin directory. */
