@@ -16,6 +16,8 @@ const WARNING_PERCENT = 80;
 const RECOVERY_PERCENT = 70;
 /** Descriptors for listeners, files, the connections between services and the reserve. */
 const BASE_DESCRIPTORS = 256;
+/** Linux's default hard limit. It fits nearly 2,000 connections, and the warning at 80% covers larger deployments. */
+const ADEQUATE_LIMIT = 4_096;
 
 /** The descriptors that a service's connections use at its limits. */
 export interface DescriptorDemand {
@@ -36,17 +38,21 @@ function describeUsageFrom(percent: number): string | undefined {
   return `uses ${open} of ${limit} file descriptors, and refuses new connections near that limit; ${DESCRIPTOR_REMEDY}`;
 }
 
+/** Logs a limit that is too low for `demand`. Few services come near their connection limits, so it is rarely a warning. */
+export function reportDescriptorLimit(log: Pick<Log, 'info' | 'warn'>, limit: number, demand: DescriptorDemand): void {
+  const needed = demand.count + BASE_DESCRIPTORS;
+  if (needed <= limit) return;
+  const detail = `${demand.cause} need ${needed} file descriptors, but the limit is ${limit}; to serve that many, ${DESCRIPTOR_REMEDY}`;
+  log[limit < ADEQUATE_LIMIT ? 'warn' : 'info'](EVENT.descriptorLimitLow, { limit, needed, detail });
+}
+
 /** Registers the descriptor metrics and logs when few are left. Returns a function that stops the checks. */
 export function monitorDescriptors(log: Log, metrics: Metrics, demand: DescriptorDemand | undefined): () => void {
   const limit = descriptorLimit();
   if (limit === Infinity) return () => undefined;
   metrics.observe(METRIC.openDescriptors, () => countOpenDescriptors() ?? []);
   metrics.observe(METRIC.mostDescriptors, descriptorLimit);
-  if (demand !== undefined && demand.count + BASE_DESCRIPTORS > limit) {
-    const needed = demand.count + BASE_DESCRIPTORS;
-    const detail = `${demand.cause} need ${needed} file descriptors, but the limit is ${limit}; to serve that many, ${DESCRIPTOR_REMEDY}`;
-    log.warn(EVENT.descriptorLimitLow, { limit, needed, detail });
-  }
+  if (demand !== undefined) reportDescriptorLimit(log, limit, demand);
   let isLow = false;
   const check = (): void => {
     const usage = describeUsageFrom(isLow ? RECOVERY_PERCENT : WARNING_PERCENT);

@@ -24,7 +24,7 @@ export interface TelemetryOptions {
   readonly logFormat?: LogFormat | undefined;
   /** OTLP/HTTP base URL. If it is undefined, the OTEL_* variables determine whether and where to export. */
   readonly otlpEndpoint?: string | undefined;
-  /** If the limit on file descriptors is too low for this, a warning is logged. */
+  /** If the limit on file descriptors is too low for this, that is logged at startup. */
   readonly descriptorDemand?: DescriptorDemand;
   /** Default: standard output. */
   readonly logDestination?: DestinationStream;
