@@ -109,6 +109,11 @@ export class StatementCache {
     return held !== undefined && now() < held.until ? held.statement : undefined;
   }
 
+  /** Whether the statement is waiting to be renewed, for example after a change. */
+  isDue(key: string): boolean {
+    return (this.#entries.get(key)?.due ?? 0) <= now();
+  }
+
   /** Returns the time until the first statement that is still in use expires, assuming no further renewals. */
   validForMs(): number {
     const wanted = [...this.#entries.values()].filter(({ wantedUntil }) => now() < wantedUntil);

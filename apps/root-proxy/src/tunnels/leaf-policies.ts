@@ -7,6 +7,8 @@ import type { Tunnel } from './tunnel.ts';
 
 /** Follows the leaf cluster's name in the cache key of a policy for older agents. Names contain no space. */
 const LEGACY = ' legacy';
+/** How long a new tunnel waits for a policy that is being renewed. It is shorter than a dial's wait at the agent. */
+const RENEWAL_WAIT_MS = 500;
 
 /** Keeps every connected agent supplied with the signed policy of its leaf cluster, in a form that it can read. */
 export class LeafPolicyFeed {
@@ -26,14 +28,23 @@ export class LeafPolicyFeed {
     });
   }
 
-  /** Sends a new tunnel the cached policy, if there is one, and every later one. */
+  /**
+   * Sends a new tunnel the current policy and every later one. A cached policy that is due for renewal is only a fallback,
+   * because a restarted agent decides by its first policy which connections to take over.
+   */
   add(tunnel: Tunnel): void {
     const key = keyOf(tunnel);
     const readers = this.#readers.get(key) ?? new Set();
     this.#readers.set(key, readers.add(tunnel));
     if (readers.size === 1) this.#statements.keep(key, true);
     const statement = this.#statements.get(key);
-    if (statement !== undefined) tunnel.send({ $case: 'leafPolicy', value: { statement } });
+    if (statement === undefined) return;
+    const sendCached = (): void => {
+      if (readers.has(tunnel) && this.#statements.get(key) === statement)
+        tunnel.send({ $case: 'leafPolicy', value: { statement } });
+    };
+    if (this.#statements.isDue(key)) setTimeout(sendCached, RENEWAL_WAIT_MS).unref();
+    else sendCached();
   }
 
   remove(tunnel: Tunnel): void {
