@@ -17,7 +17,9 @@ async function firstPolicyAfterChange(t: TestContext, renew: () => Promise<strin
   const attachOnce = async (): Promise<string> => {
     const sent = new EventEmitter();
     const tunnel = { hello: { leaf: 'berlin' }, send: ({ value }) => sent.emit('policy', value) } as unknown as Tunnel;
-    const [[{ statement }]] = await Promise.all([once(sent, 'policy'), feed.add(tunnel)]);
+    const first = once(sent, 'policy');
+    feed.add(tunnel);
+    const [{ statement }] = await first;
     feed.remove(tunnel);
     return statement;
   };
