@@ -13,13 +13,10 @@ export const LONG_TESTS: readonly string[] = [
   'apps/e2e/src/backup.test.ts',
   'apps/e2e/src/certificate-renewal.test.ts',
   'apps/e2e/src/connection-lifecycle.test.ts',
-  'apps/e2e/src/file-descriptors.test.ts',
-  'apps/e2e/src/frozen-members.test.ts',
   'apps/e2e/src/full-store.test.ts',
   'apps/e2e/src/handover.test.ts',
   'apps/e2e/src/long-outage.test.ts',
   'apps/leaf-agent/src/handover/handover.test.ts',
-  'apps/e2e/src/suspension.test.ts',
   'apps/registry/src/backup/replay/replay.test.ts',
   'libs/api/src/renewal/renewal-crash.test.ts',
   // Floods, fuzzing and large amounts of data.
