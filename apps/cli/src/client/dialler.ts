@@ -70,7 +70,10 @@ const RESUME_MS = 3_000;
  * route to the root proxy that failed.
  */
 const SILENT_MS = 200;
+/** The same wait if no root proxy has gone silent lately. After a restart, all clients' handshakes are slow. */
+const BUSY_SILENT_MS = 1_000;
 const MAX_SILENT_MS = 2_000;
+const FROZEN_MEMORY_MS = 60_000;
 /** Delay before retrying a dial whose route was lost. */
 const LOST_PAUSE_MS = 100;
 /** Interval of the liveness check. A root proxy sends a heartbeat every 5 s. */
@@ -140,6 +143,8 @@ export class Dialler {
   #latestAddress: string | undefined;
   /** How long it took to open the last lane. */
   #latestOpenMs = 0;
+  /** When a root proxy last missed its heartbeats. */
+  #silenceSeenAt = -Infinity;
 
   /**
    * Throws a CommandError if the user is not logged in or the login has expired.
@@ -425,7 +430,8 @@ export class Dialler {
 
   /** If handshakes are slow because the root proxies are busy, a second one in parallel would only add to the load. */
   #resumeSilentMs(): number {
-    return Math.min(MAX_SILENT_MS, Math.max(SILENT_MS, 2 * this.#latestOpenMs));
+    const mayBeFrozen = performance.now() - this.#silenceSeenAt < FROZEN_MEMORY_MS;
+    return Math.min(MAX_SILENT_MS, Math.max(mayBeFrozen ? SILENT_MS : BUSY_SILENT_MS, 2 * this.#latestOpenMs));
   }
 
   async #open(silentMs?: number): Promise<Lane> {
@@ -459,7 +465,9 @@ export class Dialler {
    */
   #closeSilent(): void {
     for (const lane of this.#lanes) {
-      if (lane.countSilence() >= MAX_MISSED_HEARTBEATS) lane.fail('tunnel-lost', 'the root proxy stopped responding');
+      const isSilent = lane.countSilence() >= MAX_MISSED_HEARTBEATS;
+      if (isSilent) this.#silenceSeenAt = performance.now();
+      if (isSilent) lane.fail('tunnel-lost', 'the root proxy stopped responding');
       else lane.beat();
     }
     this.#sealed.checkLiveness();
@@ -468,8 +476,10 @@ export class Dialler {
   /** Returns the way to ask the agent, through any root proxy, to resume a connection that lost its lane. */
   #resumePath(target: Target, { signature }: carry.UserRequest, agent: string, isSealed: boolean): ResumePath {
     const ask = async (connection: Buffer, { attempt, receivedBytes }: ResumeRequest): Promise<ResumeResult> => {
+      let isLoggedIn = false;
       try {
         assertLoggedIn(this.#tls);
+        isLoggedIn = true;
         const resume = { connection, agent, attempt, receivedBytes: BigInt(receivedBytes) };
         const dial = { target, traceparent: '', timeoutMs: RESUME_MS, resume };
         const { lane, answer } = await (isSealed ? this.#resumeSealed(dial, agent) : this.#request(dial));
@@ -480,7 +490,9 @@ export class Dialler {
       } catch (error) {
         const detail = errorMessage(error);
         const isOver = error instanceof CommandError && error.status === STATUS.denied;
-        return isOver ? { kind: 'over', reason: 'denied', detail } : { kind: 'retryable', detail };
+        return isOver
+          ? { kind: 'over', reason: 'denied', detail, needsLogin: !isLoggedIn }
+          : { kind: 'retryable', detail };
       }
     };
     const connection = signature?.nonce ?? Buffer.alloc(0);

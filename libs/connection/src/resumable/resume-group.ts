@@ -115,7 +115,9 @@ export class ResumeGroup {
     const { connection } = member;
     const wasBusy = this.#busy.delete(member);
     this.#idle.delete(member);
-    const result = await connection.path.resume(connection.detach());
+    const answer = await connection.path.resume(connection.detach());
+    const canWait = answer.kind === 'over' && answer.needsLogin === true && !wasBusy && this.#standby === 'open';
+    const result = canWait ? ({ kind: 'retryable', detail: answer.detail } as const) : answer;
     if (this.#members.get(member.id) !== member) {
       if (result.kind === 'connected') result.lane.reset('cancelled', 'the connection was reset while it resumed');
     } else if (result.kind === 'connected') {

@@ -15,7 +15,13 @@ export const RESUME_HEADROOM = 128;
 export type ResumeFailure =
   /** A temporary failure; a later attempt may succeed. */
   | { readonly kind: 'retryable'; readonly detail: string }
-  | { readonly kind: 'over'; readonly reason: ResetReason; readonly detail: string };
+  | {
+      readonly kind: 'over';
+      readonly reason: ResetReason;
+      readonly detail: string;
+      /** Set if a new login would help. An idle connection on standby then stays, as it would on a lane. */
+      readonly needsLogin?: boolean;
+    };
 
 /** The result of one attempt to resume a connection on a new lane. */
 export type ResumeResult =

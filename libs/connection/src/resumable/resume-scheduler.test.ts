@@ -58,6 +58,7 @@ class Program implements Endpoint {
 class World implements Clock {
   isUp = true;
   knowsStandby = true;
+  isLoggedIn = true;
   /** Attempts are served one after another, as by one core. */
   attemptMs = 10;
   attempts = 0;
@@ -130,6 +131,7 @@ class World implements Clock {
       route: 'a1',
       group,
       resume: async ({ attempt, receivedBytes }) => {
+        if (!this.isLoggedIn) return { kind: 'over', reason: 'denied', detail: 'expired', needsLogin: true };
         if (!(await this.#reach()) || group === 'unreachable') return DOWN;
         const taken = this.table.takeOver(idOf(connection), 'alice', attempt);
         if (typeof taken === 'string') return { kind: 'over', reason: 'peer-reset', detail: taken };
@@ -240,6 +242,19 @@ test('without a route, both ends reset a connection two minutes after the standb
     'timeout: the connection to the user was lost, and it was not resumed within 120 s',
     'tunnel-lost: cut; could not resume the connection within 120 s: no route',
   ]);
+});
+
+test('idle connections on standby outlast a login that is renewed late', async () => {
+  const world = new World();
+  const all = world.open(50);
+  world.cutLanes();
+  await world.run(500);
+  world.isLoggedIn = false;
+  await world.run(20_000);
+  world.isLoggedIn = true;
+  await world.run(20_000);
+  assert.deepEqual(outcomes(all), ['open']);
+  assert.equal(world.attempts, 51);
 });
 
 test('with an older agent every connection resumes by itself, those with data first', async () => {
