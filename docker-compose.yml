@@ -10,7 +10,8 @@ x-limits: &limits
   restart: unless-stopped
   mem_limit: 512m
   # Core dumps are disabled because they would contain private keys.
-  ulimits: { core: 0, nofile: 65536 }
+  # There is no `nofile`, because a container does not start if that exceeds the Docker engine's own limit.
+  ulimits: { core: 0 }
   logging: { driver: json-file, options: { max-size: 10m, max-file: '5' } }
 
 x-service: &service
@@ -172,11 +173,8 @@ services:
   balancer:
     <<: *limits
     image: ${XYLEM_HAPROXY_IMAGE:-haproxy:3.2-alpine}
-    # Sized for `maxconn` in deploy/haproxy.cfg: each connection takes two files and up to 32 KiB of buffers.
+    # Sized for `maxconn` in deploy/haproxy.cfg: each connection takes up to 32 KiB of buffers.
     mem_limit: 2g
-    ulimits:
-      core: 0
-      nofile: ${XYLEM_BALANCER_FILES:-131072}
     # The port for agents, users and browsers outside this machine.
     ports: ['${XYLEM_PORT:-7200}:7200']
     command: [haproxy, -f, /usr/local/etc/haproxy/haproxy.cfg]

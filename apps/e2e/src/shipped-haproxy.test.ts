@@ -94,10 +94,13 @@ for (const [name, config] of Object.entries(SHIPPED)) {
   });
 }
 
-test("the load balancer's container may open two files for each connection", () => {
+test('no container needs a file limit that a Docker engine may be unable to grant', () => {
   const { services } = parse(read('docker-compose.yml'), { merge: true }) as {
-    services: { balancer: { ulimits: { nofile?: string } } };
+    services: Record<string, { ulimits?: { nofile?: unknown } }>;
   };
-  const files = Number(/:-(\d+)}$/.exec(services.balancer.ulimits.nofile ?? '')?.[1]);
-  assert.ok(files > 2 * Number(/maxconn (\d+)/.exec(SHIPPED['deploy/haproxy.cfg'])?.[1]));
+  assert.deepEqual(
+    Object.keys(services).filter((name) => services[name].ulimits?.nofile !== undefined),
+    [],
+  );
+  assert.match(SHIPPED['deploy/haproxy.cfg'], /^ +no strict-limits$/m);
 });
