@@ -596,7 +596,7 @@ export const EVENT = {
   /** An alias of `identity.rivals`, logged with `locked: false` because the identity is not locked. */
   identityLocked: 'identity.locked',
   /** The wall clock moved by `forwardMs`, as after a suspension. The service renews whatever has expired. */
-  clockJumped: 'clock.jumped',
+  clockStepped: 'clock.stepped',
   /** The registry renewed its intermediate CA certificate. */
   authorityRenewed: 'authority.renewed',
   /** The set of trusted root CA certificates changed during a CA rotation. */

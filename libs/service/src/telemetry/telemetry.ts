@@ -65,7 +65,7 @@ export async function startTelemetry(options: TelemetryOptions): Promise<Telemet
   });
   observeProcess(metrics);
   const stopMonitoring = monitorDescriptors(log, metrics, options.descriptorDemand);
-  const stopWatchingClock = onClockJump((forwardMs) => log.info(EVENT.clockJumped, { forwardMs }));
+  const stopWatchingClock = onClockJump((forwardMs) => log.info(EVENT.clockStepped, { forwardMs }));
   const shutdown: Telemetry['shutdown'] = (deadlineMs = SHUTDOWN_MS) => {
     stopWatchingClock();
     stopMonitoring();
