@@ -218,10 +218,6 @@ test('the packaged unit drains 0.3, and then keeps sessions across every kind of
   assert.match(log, /^socket: xylem-leaf-agent 600$/m);
 });
 
-test(
-  'A156: an updated unit of xylem join keeps sessions, in a socket that no other account can reach',
-  LONG,
-  async (t) => {
-    assert.match(await run(t, GENERATED), /^berlin\/a1 +\S+ +failed +cannot run programs in /m);
-  },
-);
+test('an updated unit of xylem join keeps sessions, in a socket that no other account can reach', LONG, async (t) => {
+  assert.match(await run(t, GENERATED), /^berlin\/a1 +\S+ +failed +cannot run programs in /m);
+});

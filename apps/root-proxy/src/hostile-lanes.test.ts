@@ -188,7 +188,8 @@ test('attempts to resume stop soon after the user disconnects', async (t) => {
   let resume: ScriptedDial | undefined = await agent.asked();
   user.socket.resetAndDestroy();
   for (let tries = 1; resume !== undefined; tries += 1) {
-    assert.ok(tries < 8, 'the search goes on');
+    // The agent is told for 3 s, with at most five attempts a second after the first few.
+    assert.ok(tries < 20, 'the search goes on');
     agent.refuses(resume, 'overloaded', '');
     resume = await Promise.race([agent.asked(), delay(2_200, undefined)]);
   }

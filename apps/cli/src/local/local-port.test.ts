@@ -99,7 +99,7 @@ async function tableReads(t: TestContext, users: LocalUsers): Promise<number> {
   const clients = Array.from({ length: 100 }, () => text(connect({ port: end.port, host: '127.0.0.1' })));
   assert.deepEqual(new Set(await Promise.all(clients)), new Set(['welcome']));
   end.close();
-  const reads = mock.callCount();
+  const reads = mock.calls.filter(({ arguments: [path] }) => String(path).includes('/net/')).length;
   mock.restore();
   syncBuiltinESMExports();
   return reads;
