@@ -10,7 +10,7 @@ import { EVENT } from '@xylem/service';
 import { startHaproxy, startSshd } from '@xylem/testkit';
 import { WebSocketServer } from 'ws';
 import { startPostgres, xylemCommand, ECHO_PORT } from '@xylem/harness';
-import { freePort, helperCommand, startListening, xylemVersion } from './run.ts';
+import { freePort, helperCommand, retryUntilReady, startListening, xylemVersion } from './run.ts';
 import type { BenchRun } from './run.ts';
 import { assertConnectionsSealed, userCommand } from './sealing.ts';
 import { echoLines, Flow, killChildren, runAlongside, waitForSuccess } from './workload.ts';
@@ -89,7 +89,8 @@ export async function benchFailover({ rig, options, report }: BenchRun): Promise
       for (const [kind, { flows }] of Object.entries(running)) {
         report.record(TABLE, what, kind, Math.max(...flows.map((flow) => flow.take())));
       }
-      await assertConnectionsSealed(rig, balancer.address, all.length);
+      // A slow reader notices the loss of its lane, and resumes, only after it has read what was on the way.
+      await retryUntilReady([], () => assertConnectionsSealed(rig, balancer.address, all.length));
     };
     const fail = async (): Promise<void> => {
       await untilStarted(running);
