@@ -83,7 +83,7 @@ test('separate services go back to 0.3 one kind at a time, and withdrawn access 
   await site.xylem(['publish', `${port}:web.berlin:80`]);
   await site.administer('apply', site.write('carol.yaml', 'kind: User\nname: carol\ngroups: [ops]\n'));
 
-  // Step 2 is left out here, to show that the stored policy stays in force without it.
+  // The test skips step 2 of the manual (rewriting the policy), to verify that 0.3 still enforces the stored policy.
   for (let upgraded = SERVICES.length; upgraded >= 0; upgraded -= 1) {
     await site.stop();
     for (const [index, service] of SERVICES.entries()) {

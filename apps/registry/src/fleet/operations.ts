@@ -23,7 +23,7 @@ const DECISIONS: ReadonlyMap<admin.DeviceDecision, FleetDecision> = new Map([
 /** A returning machine holds its name already, so there is nothing for it to replace. */
 const RETURN_DECISIONS = { approve: 'approved', replace: 'approved', deny: 'denied', remove: 'removed' } as const;
 
-/** Starts the page tokens of returning machines, which are listed after the devices of fleet tokens. */
+/** Page token prefix for returning machines. The list shows them after the devices that present fleet tokens. */
 const RETURNS_PAGE = '~returns-';
 
 /** Fleet tokens, the devices that present them, and the machines that return after a long absence. */
