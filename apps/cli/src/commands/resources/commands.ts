@@ -26,8 +26,8 @@ interface DesiredFlags extends JsonFlag {
 /** A run with thousands of users takes longer, and has larger messages, than any other administrative call. */
 const DEFAULT_DEADLINE_MS = 600_000;
 const MAX_MESSAGE_BYTES = 16 * 1024 * 1024;
-/** The gRPC status codes CANCELLED, DEADLINE_EXCEEDED and UNAVAILABLE. */
-const INTERRUPTED: ReadonlySet<number> = new Set([1, 4, 14]);
+/** The gRPC status codes CANCELLED, DEADLINE_EXCEEDED, INTERNAL (a reset stream) and UNAVAILABLE. */
+const INTERRUPTED: ReadonlySet<number> = new Set([1, 4, 13, 14]);
 /** Terminal control and bidirectional override characters. */
 const ACTING = /[^\P{Cc}\n\t]|[\u2028\u2029\u202a-\u202e\u2066-\u2069]/gu;
 
