@@ -1,6 +1,7 @@
 import { availableParallelism } from 'node:os';
 import { pipeline } from 'node:stream/promises';
 import { spec } from 'node:test/reporters';
+import { occupyDefaultServicePorts } from '@xylem/testkit/ports';
 
 import { ensureHostTools, withServerPaths } from './host-tools.ts';
 import { addCounts, closingEvents, NO_TESTS, runPhases, type FileReport } from './run-files.ts';
@@ -26,6 +27,7 @@ export async function runTests(root: string, patterns: readonly string[], suite:
     log(tools.message);
   }
   process.env['PATH'] = path;
+  await occupyDefaultServicePorts();
   return report(root, phases);
 }
 

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { promisify } from 'node:util';
-import { avoidingDefaultServerPorts, freeAddress, putRecords, startEtcd } from '@xylem/testkit';
+import { freeAddress, putRecords, startEtcd } from '@xylem/testkit';
 import { userKey } from '@xylem/pki';
 import { BIN, runCommand, startXylem } from './testing/run.ts';
 
@@ -60,7 +60,7 @@ test('xylem server starts with 10,000 users who have RSA keys, lists them all an
   const dataDir = join(tempDir, 'server');
   const port = (await freeAddress()).split(':')[1] ?? '';
   const server = ['server', '--dir', dataDir, '--port', port, '--address', '127.0.0.1', '--user', 'alice'];
-  const stop = await avoidingDefaultServerPorts(() => start(t, server, tempDir, /xylem login /));
+  const stop = await start(t, server, tempDir, /xylem login /);
   await stop();
   const records = userRecords(10_000, 1);
   await putRecords({ dataDir }, records);

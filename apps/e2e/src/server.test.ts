@@ -12,7 +12,7 @@ import { tmpdir, userInfo } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { avoidingDefaultServerPorts, freeAddress, startEtcd, startSshd } from '@xylem/testkit';
+import { freeAddress, startEtcd, startSshd } from '@xylem/testkit';
 import { parseDocument } from 'yaml';
 import { childEnvironment, xylemCommand } from '@xylem/harness';
 
@@ -102,10 +102,8 @@ let login: readonly string[];
 before(async () => {
   port = (await freeAddress()).split(':')[1] ?? '';
   const flags = ['--dir', state, '--port', port, '--address', '127.0.0.1', '--leaf', 'berlin', '--user', 'alice'];
-  await avoidingDefaultServerPorts(() => {
-    server = new Command(['server', ...flags]);
-    return server.until(/more machines/);
-  });
+  server = new Command(['server', ...flags]);
+  await server.until(/more machines/);
   login = /xylem (login .*)/.exec(server.text)?.[1]?.split(' ') ?? [];
   assert.match(await xylem([...login, '--password-file', join(state, 'first-password')]), /^logged in as alice/);
 });

@@ -21,7 +21,7 @@ export type { OpenSsh10 } from './openssh-10.ts';
 export { guardChild, programPath } from './process.ts';
 export { startPebble } from './pebble.ts';
 export type { Pebble, PebbleOptions } from './pebble.ts';
-export { avoidingDefaultServerPorts, freeAddress } from './ports.ts';
+export { freeAddress } from './ports.ts';
 export { readToEnd } from './read-to-end.ts';
 export { putRecords } from './records.ts';
 export { findRelease, readReleases, releaseCommand } from './releases.ts';

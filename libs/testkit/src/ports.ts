@@ -12,7 +12,7 @@ const BLOCKS = 240;
 /** Ports are reserved in blocks. A process owns a block while it listens on the block's first port. */
 const BLOCK_PORTS = 50;
 const ATTEMPTS = 10 * BLOCKS;
-const DEFAULT_SERVER_PORTS = [7_100, 7_101, 7_201, 9_100, 9_101];
+const DEFAULT_SERVICE_PORTS = [7_100, 7_101, 7_201, 9_100, 9_101, 9_102];
 
 /** First port of the current block and the number of its ports in use. The initial block counts as full. */
 let block = Promise.resolve(0);
@@ -41,17 +41,12 @@ export async function freeAddress(): Promise<string> {
 }
 
 /**
- * Runs `start` while occupying the default private ports of `xylem server`, so that a new server chooses other ports. A
- * test that restarts its server needs this, because another test's server could take the default ports during the
- * restart.
+ * Occupies the default private ports of `xylem server` and `xylem join` until this process exits, so that each service
+ * chooses ports of its own. Services that different tests configure at the same time would all find the defaults free.
  */
-export async function avoidingDefaultServerPorts<T>(start: () => Promise<T>): Promise<T> {
-  const placeholders = await Promise.all(DEFAULT_SERVER_PORTS.map((port) => listenOn(port)));
-  try {
-    return await start();
-  } finally {
-    for (const placeholder of placeholders) placeholder?.close();
-  }
+export async function occupyDefaultServicePorts(): Promise<void> {
+  for (const placeholder of await Promise.all(DEFAULT_SERVICE_PORTS.map((port) => listenOn(port))))
+    placeholder?.on('connection', (socket) => socket.destroy()).unref();
 }
 
 async function nextPort(): Promise<number> {

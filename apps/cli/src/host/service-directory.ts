@@ -1,13 +1,23 @@
 import { execFile } from 'node:child_process';
+import { randomInt } from 'node:crypto';
 import { chownSync, mkdirSync, realpathSync, statSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { basename } from 'node:path';
 import { promisify } from 'node:util';
 import { writeKeyFile } from '@xylem/pki';
 import { stringify } from 'yaml';
+import { CommandError, STATUS } from '../terminal/exit.ts';
 
 const ROOT = 0;
 const run = promisify(execFile);
+/**
+ * Below the ephemeral range of every platform. A configuration file keeps its port, and the kernel may give an
+ * ephemeral one to another program while the service is stopped.
+ */
+const SPARE_PORTS = { first: 10_000, last: 19_999 } as const;
+const SPARE_PORT_ATTEMPTS = 50;
+/** Nothing listens on a chosen port until the service starts, so a probe would find it free again. */
+const chosenPorts = new Set<number>();
 
 /** Writes a service configuration file that only this user can read. */
 export function writeConfig(file: string, writtenBy: string, config: object): void {
@@ -41,9 +51,18 @@ export function createServiceDirectory(directory: string): void {
 }
 
 /** Returns a loopback address with the preferred port, or with a free port if that one is in use. */
-export async function loopbackAddress(port: number): Promise<string> {
-  const found = await listenOnce('127.0.0.1', port);
-  return `127.0.0.1:${found.port ?? (await listenOnce('127.0.0.1', 0)).port ?? 0}`;
+export async function loopbackAddress(preferred: number): Promise<string> {
+  const spare = Array.from({ length: SPARE_PORT_ATTEMPTS }, () => randomInt(SPARE_PORTS.first, SPARE_PORTS.last + 1));
+  for (const port of [preferred, ...spare.filter((candidate) => !chosenPorts.has(candidate))]) {
+    if ((await listenOnce('127.0.0.1', port)).code !== undefined) continue;
+    chosenPorts.add(port);
+    return `127.0.0.1:${port}`;
+  }
+  const tried = `port ${preferred}, nor on others from ${SPARE_PORTS.first} to ${SPARE_PORTS.last}`;
+  throw new CommandError(
+    STATUS.failed,
+    `cannot listen on 127.0.0.1 on ${tried}; check that the loopback interface is up`,
+  );
 }
 
 /** Returns the reason why this user cannot listen on a port, or undefined if the port is available. */
@@ -55,14 +74,11 @@ export async function portProblem(port: number): Promise<string | undefined> {
   return code === undefined ? undefined : `port ${port} is already in use; choose a free one with --port`;
 }
 
-/** Binds and releases a port. Resolves with the bound port or the error code. */
-function listenOnce(host: string, port: number): Promise<{ readonly port?: number; readonly code?: string }> {
+/** Binds and releases a port. Resolves with the error code if that fails. */
+function listenOnce(host: string, port: number): Promise<{ readonly code?: string }> {
   return new Promise((resolve) => {
     const server = createServer();
     server.once('error', ({ code = '' }: NodeJS.ErrnoException) => resolve({ code }));
-    server.listen(port, host, () => {
-      const bound = server.address();
-      server.close(() => resolve(bound !== null && typeof bound === 'object' ? { port: bound.port } : {}));
-    });
+    server.listen(port, host, () => server.close(() => resolve({})));
   });
 }

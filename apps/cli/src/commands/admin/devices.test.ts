@@ -1,40 +1,12 @@
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import type { TestContext } from 'node:test';
-import { freeAddress } from '@xylem/testkit';
 import { joinFleet } from '@xylem/api';
 import { parseJoinToken } from '@xylem/pki';
 import type { EnrolmentError } from '@xylem/api';
-import { runCommand, runXylem, startXylem } from '../../testing/run.ts';
-import { pollUntilTrue } from '../../testing/services.ts';
+import { runCommand, runXylem } from '../../testing/run.ts';
+import { SingleServer } from '../../testing/single-server.ts';
 import { expandDeviceIdPrefix } from './devices.ts';
-
-/** Starts `xylem server` with its state in the subdirectory `server` of the returned directory. */
-async function startServer(t: TestContext): Promise<{ readonly directory: string; readonly port: string }> {
-  const directory = mkdtempSync(join(tmpdir(), 'xylem-devices-'));
-  const port = (await freeAddress()).split(':')[1] ?? '';
-  writeFileSync(join(directory, 'password'), 'a long enough password', { mode: 0o600 });
-  const user = ['--user', 'alice', '--password-file', join(directory, 'password')];
-  const args = ['server', '--dir', join(directory, 'server'), '--address', '127.0.0.1', '--port', port, ...user];
-  const child = startXylem([...args, '--site', 'first'], { HOME: directory });
-  const closed = once(child, 'close');
-  t.after(async () => {
-    child.kill('SIGKILL');
-    await closed;
-    rmSync(directory, { recursive: true, force: true });
-  });
-  let output = '';
-  for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk: Buffer) => (output += String(chunk)));
-  await pollUntilTrue(
-    () => output.includes('more machines') || child.exitCode !== null,
-    () => output,
-  );
-  return { directory, port };
-}
 
 function stopIfPending(error: EnrolmentError): void {
   if (error.code === 'approval-pending') throw error;
@@ -54,7 +26,11 @@ test('approve takes either IDs or --all, and never --all with --replace', async 
 });
 
 test('approve --all needs confirmation, and skips denied and re-flashed devices', async (t) => {
-  const { directory, port } = await startServer(t);
+  const server = new SingleServer();
+  t.after(() => server.stop());
+  await server.start();
+  const { directory } = server;
+  const port = server.root.split(':')[1];
   const asAdmin = ['--admin-dir', join(directory, 'server', 'admin')];
   const run = (...args: readonly string[]) => runCommand([...args, ...asAdmin]);
   const token = parseJoinToken((await run('tokens', 'add', '--uses', '9', '--require-approval')).out.trim());
