@@ -5,7 +5,13 @@ import { POLICY_KEY, USERS_PREFIX, decodeRevocation, revocationKey, userKey } fr
 import { encodeSiteLabels } from '@xylem/policy/labels';
 import { LABELS_PREFIX, decodeLabelRecord, labelsKey } from '../labels/label-record.ts';
 import { decodePolicyRecord } from '../policy/policy-record.ts';
-import { SCIM_USERS_PREFIX, decodeScimUser, listInactiveNames } from '../scim/records.ts';
+import {
+  SCIM_DELETED_USERS_PREFIX,
+  SCIM_USERS_PREFIX,
+  decodeDeletedUser,
+  decodeScimUser,
+  listInactiveNames,
+} from '../scim/records.ts';
 import { RecordError } from '../store/registry-store.ts';
 import type { RecordDecoder } from '../store/registry-store.ts';
 import { decodeUser, extractSshKey } from '../users/user-record.ts';
@@ -35,7 +41,7 @@ export interface Deployment {
   /** By resource ID. */
   readonly resources: ReadonlyMap<string, DeployedResource>;
   readonly users: ReadonlyMap<string, UserRecord>;
-  /** The user names of the people whom SCIM lists as inactive, whether or not such users exist. */
+  /** The user names of the people whom SCIM has deactivated or deleted, whether or not such users exist. */
   readonly inactiveNames: ReadonlySet<string>;
   /** The owner records of resources that another command has removed. */
   readonly orphans: readonly OwnerRecord[];
@@ -77,7 +83,10 @@ export async function readDeployment(snapshot: StoreSnapshot): Promise<Deploymen
     add({ kind: 'Publication', name: one.at, user: one.record.name, to: formatTarget(one) }, one.id);
   const sorted = new Map([...resources].sort(([a], [b]) => (a < b ? -1 : 1)));
   const orphans = [...owners].flatMap(([id, record]) => (resources.get(id)?.ownership === undefined ? record : []));
-  const inactiveNames = listInactiveNames(list(SCIM_USERS_PREFIX, decodeScimUser));
+  const inactiveNames = listInactiveNames(
+    list(SCIM_USERS_PREFIX, decodeScimUser),
+    list(SCIM_DELETED_USERS_PREFIX, decodeDeletedUser),
+  );
   return { resources: sorted, users, inactiveNames, orphans, revision: computeRevision(sorted) };
 }
 

@@ -88,6 +88,24 @@ test('the files create a person whom SCIM lists as inactive as a disabled user',
   assert.equal(await isDisabled(), false);
 });
 
+for (const order of [
+  ['delete', 'remove'],
+  ['remove', 'delete'],
+])
+  test(`the files create a person whom SCIM deleted as a disabled user (${order.join(', then ')})`, async (t) => {
+    const { apply, scim, path, registry, isDisabled } = await open(t);
+    await apply(sam());
+    for (const step of order)
+      await (step === 'delete' ? scim.send('DELETE', path) : registry.access.users.remove('sam', 'tester'));
+    assert.match((await apply(sam())).warnings.join(), /sam is created disabled/);
+    assert.equal(await isDisabled(), true);
+    await scim.create('/Users', { userName: 'sam' });
+    assert.equal(await isDisabled(), false);
+    await registry.access.users.remove('sam', 'tester');
+    await apply(sam());
+    assert.equal(await isDisabled(), false);
+  });
+
 for (const fields of [`sshKeys: [${createSshKey()}]`, 'disabled: true'])
   test(`a reactivation does not enable a user who was created with ${fields.split(':')[0]} while inactive`, async (t) => {
     const { apply, scim, path, isDisabled } = await open(t);
@@ -113,7 +131,7 @@ test('the files and SCIM each withdraw only their own groups from a user who sig
   assert.deepEqual(await listGroups(), ['kept']);
 });
 
-test('after a restore, the files do not enable a user whom SCIM deactivated after the backup', async (t) => {
+test('after a restore, the files do not enable a user whom SCIM deactivated or deleted after the backup', async (t) => {
   const apply = ({ call }: BenchRegistry, text: string) =>
     call(
       ResourceService.applyResources,
@@ -125,12 +143,13 @@ test('after a restore, the files do not enable a user whom SCIM deactivated afte
   await apply(bench.r1, DISABLED + kim);
   const backup = await bench.r1.takeBackup();
   for (const userName of ['sam', 'kim']) await scim.create('/Users', { userName, active: false });
+  await scim.send('DELETE', await scim.create('/Users', { userName: 'lee' }));
   await bench.stop();
   const restored = await bench.restore(backup, [bench.logs]);
-  assert.equal((await apply(restored, sam() + kim)).finished, true);
+  assert.equal((await apply(restored, `${sam()}${kim}---\nkind: User\nname: lee\n`)).finished, true);
   const users = await restored.registry.access.users.list();
   assert.deepEqual(
     users.map(({ name, disabled }) => `${name} ${disabled}`),
-    ['kim true', 'sam true'],
+    ['kim true', 'lee true', 'sam true'],
   );
 });

@@ -25,7 +25,7 @@ export interface Change extends Pick<OwnerRecord, 'kind' | 'name' | 'instance' |
   readonly before?: Resource | undefined;
   /** With its defaults filled in. */
   readonly after?: Resource | undefined;
-  /** With `create`, whether SCIM lists the user as inactive. */
+  /** With `create`, whether SCIM has deactivated or deleted the user. */
   readonly isInactive?: boolean;
   readonly source: Source;
 }
@@ -99,7 +99,7 @@ class Planner {
       return this.#report(source, `${name} is a ${before.kind} and cannot become a ${kind}; remove it first`);
     if (resource.kind === 'Publication' && !this.#mayPublish(resource.user, name, source)) return;
     const isInactive = resource.kind === 'User' && before === undefined && this.#deployment.inactiveNames.has(name);
-    if (isInactive) this.warnings.push(`${name} is created disabled, because SCIM lists them as inactive`);
+    if (isInactive) this.warnings.push(`${name} is created disabled, because SCIM has deactivated or deleted them`);
     const after = this.#fillDefaults(isInactive ? { ...resource, disabled: true } : resource, deployed);
     const written = listWritten(resource);
     const change = { kind, name, instance, written, before, after, source };

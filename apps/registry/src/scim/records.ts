@@ -10,6 +10,7 @@ import { hashSecret } from '../store/secrets.ts';
 
 export const SCIM_TOKENS_PREFIX = `${AUTHORITY_PREFIX}scim/tokens/`;
 export const SCIM_USERS_PREFIX = `${AUTHORITY_PREFIX}scim/users/`;
+export const SCIM_DELETED_USERS_PREFIX = `${AUTHORITY_PREFIX}scim/deleted-users/`;
 export const SCIM_GROUPS_PREFIX = `${AUTHORITY_PREFIX}scim/groups/`;
 
 /** The `changedBy` of a user whom SCIM disabled and may enable again. An administrator's change makes it lasting. */
@@ -61,6 +62,9 @@ const scimUser = z.object({
   formerUsers: z.array(z.object({ name: z.string(), id: z.string() })),
 });
 
+/** The Xylem user names of a deleted person. They are kept, because files may still declare that person. */
+const deletedUser = z.object({ names: z.array(z.string()) });
+
 const scimGroup = z.object({
   ...common,
   attributes: groupAttributes,
@@ -77,16 +81,22 @@ const scimToken = z.strictObject({
 });
 
 export type ScimUserRecord = z.output<typeof scimUser>;
+export type DeletedUserRecord = z.output<typeof deletedUser>;
 export type ScimGroupRecord = z.output<typeof scimGroup>;
 export type ScimTokenRecord = z.output<typeof scimToken>;
 
 export const decodeScimUser = jsonDecoder(scimUser);
+export const decodeDeletedUser = jsonDecoder(deletedUser);
 export const decodeScimGroup = jsonDecoder(scimGroup);
 export const decodeScimToken = jsonDecoder(scimToken);
 
 /** Returns the key whose value is the ID of the user or group with this name. Names are unique, ignoring case. */
 export function scimNameKey(type: 'User' | 'Group', name: string): string {
   return `${AUTHORITY_PREFIX}scim/names/${type}/${hashSecret(name.toLowerCase())}`;
+}
+
+export function deletedUserKey(userName: string): string {
+  return `${SCIM_DELETED_USERS_PREFIX}${hashSecret(userName.toLowerCase())}`;
 }
 
 /** Returns the names under which single sign-on may know a person: their user name, then their main address. */
@@ -97,13 +107,23 @@ export function listCandidateNames({
   return [...new Set([userName, email?.value ?? ''].flatMap((name) => normalizeUserName(name) ?? []))];
 }
 
-/** Returns the user names of inactive people. An address does not count if it is another person's user name. */
-export function listInactiveNames(people: readonly ScimUserRecord[]): ReadonlySet<string> {
+/**
+ * Returns the user names of inactive and deleted people. An address does not count if it is another person's user name,
+ * nor does a deleted person's name once an active person has it.
+ */
+export function listInactiveNames(
+  people: readonly ScimUserRecord[],
+  deleted: readonly DeletedUserRecord[],
+): ReadonlySet<string> {
   const nameOf = ({ attributes }: ScimUserRecord): string | undefined => normalizeUserName(attributes.userName);
   const userNames = new Set(people.map(nameOf));
   const listNames = (person: ScimUserRecord): string[] =>
     listCandidateNames(person).filter((name) => name === nameOf(person) || !userNames.has(name));
-  return new Set(people.filter(({ attributes }) => !attributes.active).flatMap(listNames));
+  const active = new Set(people.filter(({ attributes }) => attributes.active).flatMap(listNames));
+  return new Set([
+    ...people.filter(({ attributes }) => !attributes.active).flatMap(listNames),
+    ...deleted.flatMap(({ names }) => names.filter((name) => !active.has(name))),
+  ]);
 }
 
 /** Returns the names under which an ID token may list a group. Entra ID lists object IDs by default. */

@@ -7,6 +7,7 @@ import type { FactorStore } from '../mfa/factors.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
 import { Collection } from '../store/collection.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
+import { planWrite } from '../store/transaction.ts';
 import type { ChangeEntry } from '../store/transaction.ts';
 import type { UserRecord } from '../users/user-record.ts';
 import type { UserTransaction } from '../users/user-transaction.ts';
@@ -15,9 +16,12 @@ import type { ExternalLogin, UserStore } from '../users/users.ts';
 import { indexBySubject, isPerson } from './matching.ts';
 import {
   SCIM_BLOCK,
+  SCIM_DELETED_USERS_PREFIX,
   SCIM_LASTING_BLOCK,
   SCIM_USERS_PREFIX,
+  decodeDeletedUser,
   decodeScimUser,
+  deletedUserKey,
   isDisabledByScim,
   listCandidateNames,
   scimNameKey,
@@ -81,7 +85,17 @@ export class ScimUsers implements ResourceKind<ScimUserRecord> {
     const effects: Effect[] = [];
     for (const read of reads)
       effects.push(...(isActive ? planUnblock(read, actor) : await this.#planBlock(read, actor)));
-    return { plans: effects.map(([plan]) => plan), entries: effects.map(([, entry]) => entry) };
+    const remembered = after === undefined ? await this.#planDeletedUser(person, reads) : [];
+    return { plans: [...effects.map(([plan]) => plan), ...remembered], entries: effects.map(([, entry]) => entry) };
+  }
+
+  /** At the limit, only people with a Xylem user are remembered, so that a token cannot fill the store. */
+  async #planDeletedUser(person: ScimUserRecord, reads: readonly PersonRead[]): Promise<TransactionPlan[]> {
+    const { store } = this.#deps;
+    if (reads.length === 0 && store.mirror.under(SCIM_DELETED_USERS_PREFIX).length >= MAX_SCIM_USERS) return [];
+    const names = new Set([...listCandidateNames(person), ...reads.map(({ record }) => record.name)]);
+    const read = await store.read(deletedUserKey(person.attributes.userName), decodeDeletedUser);
+    return [planWrite(read, { names: [...names] })];
   }
 
   /**

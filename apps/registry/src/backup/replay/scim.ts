@@ -10,6 +10,7 @@ import {
   decodeScimGroup,
   decodeScimToken,
   decodeScimUser,
+  deletedUserKey,
   listCandidateNames,
   listFormerNames,
   scimNameKey,
@@ -80,6 +81,9 @@ function replayUser(store: RestoredStore, id: string, event: ScimEvent): void {
     formerUsers,
   };
   write(store, 'User', key, saved?.attributes.userName, event, record);
+  if (readText(event, 'action') !== 'deleted') return;
+  const names = new Set([...current, ...formerUsers.map(({ name }) => name)]);
+  store.put(deletedUserKey(event.subject), JSON.stringify({ names: [...names] }));
 }
 
 /** Returns whether the group's members may differ from the backup's. */
