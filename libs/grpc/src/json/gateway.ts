@@ -64,9 +64,9 @@ export class JsonGateway {
         throw new JsonApiError('invalid', `${request.method} takes no body; send the fields as query parameters`);
       // Imported lazily, because the descriptors are large and many processes never see a JSON request.
       const { decodeResponse, encodeRequest, findMethod } = await import('./transcoding.ts');
-      const { input, output } = findMethod(route.path);
+      const method = findMethod(route.path);
       const query = new URLSearchParams(request.url.slice(path.length));
-      const response = decodeResponse(output, await call(encodeRequest(input, { path: values, query, body })));
+      const response = decodeResponse(method, await call(encodeRequest(method, { path: values, query, body })));
       if (readField(response, route.foundIf) === false) throw new JsonApiError('not-found', `${path} does not exist`);
       const problems = readField(response, route.problemsIn);
       if (Array.isArray(problems) && problems.length > 0) {

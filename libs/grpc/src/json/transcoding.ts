@@ -7,6 +7,7 @@ import { errorMessage, toPrintableAscii } from '@xylem/base';
 import { descriptors } from '@xylem/wire/reflection';
 import { JsonApiError } from './errors.ts';
 import { getJsonType } from './field-types.ts';
+import { decodePageToken, encodePageToken } from './page-tokens.ts';
 import { JSON_PAGE_SIZE } from './routes.ts';
 
 /** The parts of an HTTP request that hold the fields of a message. */
@@ -45,7 +46,10 @@ function loadRegistry(): Registry {
 }
 
 /** Throws a JsonApiError for input that is malformed, or that has a field which the message lacks. */
-export function encodeRequest(message: DescMessage, { path, query, body }: RequestFields): Buffer {
+export function encodeRequest(
+  { name: list, input: message }: DescMethod,
+  { path, query, body }: RequestFields,
+): Buffer {
   const fields = new Map(Object.entries(body === undefined ? {} : parseBody(body)));
   const [first] = query.keys();
   if (body !== undefined && first !== undefined)
@@ -58,6 +62,7 @@ export function encodeRequest(message: DescMessage, { path, query, body }: Reque
   if (findField(message, 'pageSize') !== undefined) fields.set('pageSize', readPageSize(fields));
   const json = Object.fromEntries(fields);
   checkMessage(message, json, '');
+  if (typeof json['pageToken'] === 'string') json['pageToken'] = decodePageToken(list, json['pageToken']);
   try {
     return Buffer.from(toBinary(message, fromJson(message, json)));
   } catch (error) {
@@ -65,8 +70,10 @@ export function encodeRequest(message: DescMessage, { path, query, body }: Reque
   }
 }
 
-export function decodeResponse(message: DescMessage, bytes: Buffer): JsonValue {
-  return toJson(message, fromBinary(message, bytes), { alwaysEmitImplicit: true });
+export function decodeResponse({ name: list, output: message }: DescMethod, bytes: Buffer): JsonValue {
+  const json = toJson(message, fromBinary(message, bytes), { alwaysEmitImplicit: true });
+  if (!isObject(json) || typeof json['nextPageToken'] !== 'string') return json;
+  return { ...json, nextPageToken: encodePageToken(list, json['nextPageToken']) };
 }
 
 function parseBody(body: Buffer): JsonObject {

@@ -130,6 +130,7 @@ describe('the JSON API', { timeout: 170_000 }, () => {
       [400, '/v1/users', json('{"name": "x", "logins": {"names": [1]}}'), /logins.names must be a string/],
       [400, '/v1/tokens', json('{"role": "agent"}'), /role must be one of .*ROLE_AGENT/],
       [400, '/v1/users?pageSize=1001', [], /from 1 to 1000/],
+      [400, '/v1/users?pageToken=zzz', [], /invalid pageToken/],
       [400, '/v1/users/%ff', [], /percent-encoded/],
       [409, '/v1/users', json('{"name": "bob"}'), /already exists/],
       [409, '/v1/policy', ['-X', 'PUT', ...json('{"yaml": "rules: []", "expectedVersion": 99}')], /version/],
