@@ -52,6 +52,19 @@ for (const absenceDays of [0, 30, 365]) {
   });
 }
 
+test('an agent whose certificate has expired is listed with a cause, even if no disconnect was reported', async (t) => {
+  const { store, connectAgent } = await startRegistry(t);
+  await connectAgent();
+  while (store.mirror.get(inventoryKey(AGENT)) === undefined) await sleep(5);
+  assert.equal(new RegistryInventory(store).list()[0]?.detail, '');
+  const laterMs = Date.now() + 31 * DAY_MS;
+  const clock = t.mock.method(Date, 'now', () => laterMs);
+  const [agent] = new RegistryInventory(store).list();
+  clock.mock.restore();
+  assert.match(agent.detail, /has not renewed/);
+  assert.equal(Math.round(Number(agent.absentMs) / DAY_MS), 31);
+});
+
 test('an inventory entry that an earlier release left behind is not listed, and is deleted', async (t) => {
   const { store, connectAgent, keysOf } = await startRegistry(t);
   await connectAgent();

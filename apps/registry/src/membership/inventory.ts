@@ -35,6 +35,7 @@ const MAX_DETAIL = 120;
 /** Every root proxy reports the same disconnect, so reports within this window are treated as duplicates. */
 const SAME_DEPARTURE_MS = 10_000;
 const BATCH = 64;
+const NOT_RENEWED = 'it has not renewed its certificate since';
 /** How long the listing is cached. Building it takes milliseconds, and any user can request it. */
 const FRESH_MS = 2_000;
 
@@ -87,7 +88,9 @@ export class RegistryInventory {
       // A late report can write the entry of an agent that was just removed.
       if (entry === undefined || identity === undefined) return [];
       identities.delete(identity.identity);
-      return toKnownAgent(entry, identity.issuedAtMs);
+      const agent = toKnownAgent(entry, identity.issuedAtMs);
+      // Without a cause, a root proxy assumes that the agent was connected until that root proxy started.
+      return agent.detail === '' && identity.notAfterMs <= Date.now() ? { ...agent, detail: NOT_RENEWED } : agent;
     });
     const neverConnected = [...identities.values()].map(neverAttached);
     this.#listed = { at: performance.now(), agents: [...agents, ...neverConnected] };
