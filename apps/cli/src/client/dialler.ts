@@ -50,7 +50,7 @@ import {
   refusedLoginRemedy,
 } from './root-proxy-client.ts';
 import type { ClientConfig } from './config.ts';
-import { CommandError, STATUS, exitStatusForDial } from '../terminal/exit.ts';
+import { CommandError, OverloadError, STATUS, exitStatusForDial } from '../terminal/exit.ts';
 import { warnBeforeLoginExpiry } from './login-expiry.ts';
 import { isInOfferedNetwork, readCachedNames, formatSuggestion } from './name-cache.ts';
 import { DialFactorPrompt } from './second-factor.ts';
@@ -191,7 +191,7 @@ export class Dialler {
     sshLogin?: carry.SshLogin,
   ): Promise<Endpoint> {
     const shortage = checkDescriptorReserve('dial');
-    if (shortage !== undefined) throw new CommandError(STATUS.temporary, `this command ${shortage}`);
+    if (shortage !== undefined) throw new OverloadError(`this command ${shortage}`);
     let retryDeadline = 0;
     let hasPrompted = false;
     for (;;) {
@@ -241,8 +241,9 @@ export class Dialler {
     const detail = response === undefined || response.detail === '' ? '' : `: ${escapeUnprintable(response.detail)}`;
     if (isDeniedFor(answer, 'mfa-required')) throw new MfaDeniedError(detail.slice(2), userRequest.mfaProof);
     const hint = MAY_BE_MISTYPED.has(outcome) ? await this.#hint(target, outcome, onHostKey !== undefined) : '';
-    const Failure = outcome === 'tunnel-lost' ? RouteLostError : CommandError;
-    throw new Failure(exitStatusForDial(outcome), `${formatTarget(target)} ${OUTCOME_TEXT[outcome]}${detail}${hint}`);
+    const message = `${formatTarget(target)} ${OUTCOME_TEXT[outcome]}${detail}${hint}`;
+    if (outcome === 'overloaded') throw new OverloadError(message);
+    throw new (outcome === 'tunnel-lost' ? RouteLostError : CommandError)(exitStatusForDial(outcome), message);
   }
 
   /**

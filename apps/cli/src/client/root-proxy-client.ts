@@ -11,7 +11,7 @@ import type { FileTlsSource, TlsFiles, TlsMaterial } from '@xylem/pki';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
 import type { ClientConfig } from './config.ts';
-import { CommandError, STATUS } from '../terminal/exit.ts';
+import { CommandError, OverloadError, STATUS } from '../terminal/exit.ts';
 import { cacheNames, readCachedNames } from './name-cache.ts';
 import type { CachedNames } from './name-cache.ts';
 import { withProgress } from '../terminal/progress.ts';
@@ -144,10 +144,10 @@ export function refusedLoginRemedy(code: string | undefined): string {
 export function toRootProxyError(error: unknown): unknown {
   if (error instanceof ConnectError) {
     const { reason, address, cause } = error;
-    if (reason === 'no-descriptors') return new CommandError(STATUS.temporary, error.message, { cause: error });
+    if (reason === 'no-descriptors') return new OverloadError(error.message, { cause: error });
     if (cause instanceof Error && 'code' in cause && cause.code === OVERLOAD_ALERT) {
       const text = `the root proxy at ${address} is overloaded; try again later, or see its log for the cause`;
-      return new CommandError(STATUS.temporary, text, { cause: error });
+      return new OverloadError(text, { cause: error });
     }
     const remedy = reason === 'untrusted-ca' ? 'if the CA was rotated, run xylem login; otherwise try' : 'try';
     return new CommandError(STATUS.unavailable, `${error.message}; ${remedy}: xylem doctor`, { cause: error });

@@ -26,6 +26,13 @@ export class CommandError extends Error {
   }
 }
 
+/** A temporary failure for lack of a resource, as opposed to a timeout. */
+export class OverloadError extends CommandError {
+  constructor(message: string, options?: ErrorOptions) {
+    super(STATUS.temporary, message, options);
+  }
+}
+
 /** Returns the exit status for a dial outcome. */
 export function exitStatusForDial(outcome: DialOutcome): number {
   switch (outcome) {

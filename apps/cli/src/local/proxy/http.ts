@@ -12,7 +12,7 @@ import {
   withHeader,
 } from '@xylem/http-proxy';
 import type { ErrorReply, ForwardingFailure, HttpExchange } from '@xylem/http-proxy';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { CommandError, OverloadError, STATUS } from '../../terminal/exit.ts';
 import { isProxyPasswordValid, isUntrustedOrigin, readProxyPassword } from './access.ts';
 import type { ProxyAccess } from './access.ts';
 import { forwardCheckedConnection, untrustedOriginError } from './shared.ts';
@@ -164,6 +164,7 @@ function toErrorReply(error: unknown): ErrorReply {
   const text = `xylem: ${errorMessage(error)}\n`;
   if (error instanceof PasswordError)
     return { status: 407, text, headers: [['Proxy-Authenticate', 'Basic realm="xylem proxy"']] };
+  if (error instanceof OverloadError) return { status: 503, text, headers: [['Xylem-Outcome', 'overloaded']] };
   if (error instanceof ForwardingError)
     return { status: error.status, text, headers: [['Xylem-Outcome', error.failure]] };
   return { status: error instanceof CommandError ? (HTTP_STATUS.get(error.status) ?? 502) : 502, text, headers: [] };
