@@ -248,6 +248,21 @@ test('A150: the connections of a user who was removed during the restart are res
   await Promise.all([collect(), reset]);
 });
 
+test('connections to a node that the next process does not offer are reset with the cause', LIMIT, async () => {
+  await startFirst();
+  const port = await forward();
+  await crowd.open(port, 2);
+  const members = [...crowd.members, ...(await crowd.open(await rig.publish(TARGET), 2))];
+  await handOver();
+  const reset = areReset(members.flatMap(({ user, node }) => [user, node]));
+  const nodes = [{ name: 'other', ports: [{ port: ECHO_PORT, address: crowd.address }] }];
+  assert.deepEqual(await collect({ nodes }), { connections: 0, reset: 4 });
+  await reset;
+  const log = (): string => readFileSync(join(rig.directory, `forward-${port}.log`), 'utf8');
+  while (!log().includes('resum')) await delay(20);
+  assert.match(log(), /was reset: cannot resume: this agent does not offer that node/);
+});
+
 test('A153: an agent drains instead of parking in a socket that other accounts can reach', LIMIT, async () => {
   chmodSync(rig.directory, 0o755);
   chmodSync(join(rig.directory, 'handover'), 0o666);

@@ -11,7 +11,7 @@ import { openAudit } from '@xylem/audit';
 import type { AuditLog } from '@xylem/audit';
 import { StatementVerifier } from '@xylem/pki/statements';
 import { openCredentials, CredentialError, openFileCredentials } from '@xylem/api';
-import { readSecret } from '@xylem/pki';
+import { certificateFingerprint, pemToDer, readSecret } from '@xylem/pki';
 import type { EnrolmentAddress } from '@xylem/pki';
 import type { ServiceCredentials } from '@xylem/api';
 import { openWorkloadCredentials } from '@xylem/api/workloads';
@@ -41,6 +41,7 @@ import { GrantIssuer } from './grants/issuer.ts';
 import { OpenGrants } from './grants/open-grants.ts';
 import { AgentHandover } from './handover/handover.ts';
 import type { HandoverSocket } from './handover/socket.ts';
+import type { DeploymentIdentity } from './handover/state.ts';
 import { KubectlGateway } from './kubectl/gateway.ts';
 import { NetworkGate } from './networks/gate.ts';
 import type { Resolver } from './nodes/resolve.ts';
@@ -241,10 +242,9 @@ function createAgent(
   },
   tls: ServiceCredentials,
 ): { readonly agent: DiscoveryAgent; readonly handover: AgentHandover | undefined } {
-  const { leaf, agent } = config;
+  const { leaf, agent, domain, root } = config;
   if (!isLeafId(leaf) || !isAgentId(agent)) throw new Error('assertion failed: configuration was not validated');
   const instance = randomUUID();
-  const { domain, root } = config;
   const trust = (): string => tls.current().ca;
   const verifier = new StatementVerifier({ domain, trust, hasExternalCa: config.tls !== undefined });
   const policy: LeafPolicyCache = new LeafPolicyCache({ domain, leaf, verifier });
@@ -258,8 +258,9 @@ function createAgent(
   const connections = new OpenConnections(grants, resumable);
   const tables = { grants, resumable, connections, telemetry: new DialTelemetry(telemetry, audit) };
   const own = { agent: `${leaf}/${agent}`, identityDirectory: config.identity.dir, dials: authenticator.seen };
-  const socket = overrides.handoverSocket;
-  const handover = socket && AgentHandover.open({ ...own, socket, tables, policy, telemetry });
+  const isRemoved = createRemovalCheck(config, networks);
+  const [socket, deployment] = [overrides.handoverSocket, () => identifyDeployment(domain, trust())];
+  const handover = socket && AgentHandover.open({ ...own, deployment, isRemoved, socket, tables, policy, telemetry });
   const discovery = new DiscoveryAgent(
     { ...defaultLeafConfig(leaf, agent), ...overrides.discovery },
     {
@@ -281,6 +282,7 @@ function createAgent(
         networks,
         issuer: new GrantIssuer({ leaf, authenticator, policy, networks, nodes }),
         ...tables,
+        isRemoved,
         admitsDials: handover && (() => handover.admitsDials()),
         lanes: new SpareLanePool({ root, proxy, transport, domain, tls, refusal: (peer) => policy.refusal(peer) }),
         hostKeys,
@@ -293,6 +295,16 @@ function createAgent(
     },
   );
   return { agent: discovery, handover };
+}
+
+function identifyDeployment(domain: string, ca: string): DeploymentIdentity {
+  return { domain, roots: pemToDer(ca).map(certificateFingerprint) };
+}
+
+/** With service discovery no node counts as removed, because one may be listed only some time after the start. */
+function createRemovalCheck({ discover }: AgentConfig, networks: NetworkGate): (node: string, port: number) => boolean {
+  const discovers = discover.kubernetes.enabled || discover.docker.enabled;
+  return (node, port) => !discovers && networks.find(node, port).kind !== 'listed';
 }
 
 function readinessProblems(status: LeafStatus): string[] {

@@ -11,6 +11,7 @@ import { afterEach, beforeEach, test } from 'node:test';
 import { text } from 'node:stream/consumers';
 import type { Lane } from '@xylem/connection';
 import { SocketParker, bindWithoutAccepting } from '@xylem/net/node-internals';
+import { installIssuedCertificate } from '@xylem/pki';
 import type { LeafPolicy } from '@xylem/pki/statements';
 import { carry } from '@xylem/wire';
 import { startTestNode } from '../testing/agent.ts';
@@ -40,6 +41,12 @@ beforeEach(async () => {
   root = await startScriptedRoot(identity.authority);
   node = await startTestNode();
   socket = bindWithoutAccepting(path('handover'));
+  writeConfig();
+  await start();
+  sendPolicy({ revision: 5n });
+});
+
+function writeConfig(): void {
   const ports = [
     { port: WEB.port, address: node.address },
     { port: UNIX.port, address: `unix:${path('node')}` },
@@ -47,9 +54,8 @@ beforeEach(async () => {
   const where = { domain: DOMAIN, root: `127.0.0.1:${root.port}`, identity: { dir: identity.directory } };
   const config = { ...where, leaf: 'berlin', agent: 'a1', nodes: [{ name: 'web', ports }] };
   writeFileSync(path('agent.yaml'), JSON.stringify({ ...config, ops: { listen: '127.0.0.1:0' } }));
-  await start();
-  sendPolicy({ revision: 5n });
-});
+}
+
 afterEach(async () => {
   if (agent.kill('SIGKILL')) await once(agent, 'exit');
   socket.close();
@@ -146,6 +152,26 @@ test('A152: a root proxy cannot give the next process a policy from before a rev
   await restart({ revision: 5n });
   const { detail } = await tunnel.dial({ target: WEB }, buildSessionProof(session, { ...WEB, user: 'alice' }));
   assert.equal(detail, 'user/alice was revoked');
+});
+
+test('an agent that has joined another deployment under the same name resets the connections of the first', async (t) => {
+  const { asked } = await dial();
+  const atNode = await node.accepted();
+  await park();
+  const other = await makeIdentity('berlin', 'a1');
+  t.after(() => other.remove());
+  const self = { kind: 'agent', leaf: 'berlin', agent: 'a1' } as const;
+  const known = { domain: DOMAIN, trustGeneration: 1, enrol: [{ host: '127.0.0.1', port: 1 }] };
+  installIssuedCertificate(identity.directory, self, await other.authority.issue(self, 3_600_000), known);
+  await root.close();
+  root = await startScriptedRoot(other.authority);
+  writeConfig();
+  const reset = isReset(atNode);
+  await start();
+  sendPolicy({ revision: 5n });
+  assert.equal((await resume(asked)).code, Code.OUTCOME_CODE_REFUSED);
+  await reset;
+  assert.match(String((await logged('handover.failed'))['detail']), /they belong to another deployment/);
 });
 
 test('a connection to a Unix socket is handed over, with what the node sent meanwhile', async (t) => {

@@ -19,13 +19,16 @@ import { ParkedMarker } from './parked-marker.ts';
 import { findPrivatePath } from './socket.ts';
 import type { HandoverSocket } from './socket.ts';
 import { decodeState, encodeState } from './state.ts';
-import type { ParkedConnection } from './state.ts';
+import type { DeploymentIdentity, ParkedConnection } from './state.ts';
 
 export interface AgentHandoverDeps {
   readonly socket: HandoverSocket;
   readonly identityDirectory: string;
   /** The agent, as `site/name`. */
   readonly agent: string;
+  readonly deployment: () => DeploymentIdentity;
+  /** Whether the agent has stopped offering a node's port for good. */
+  readonly isRemoved: (node: string, port: number) => boolean;
   readonly tables: ConnectionTables;
   readonly policy: LeafPolicyCache;
   readonly dials: DialReplayCache;
@@ -127,10 +130,10 @@ export class AgentHandover {
 
   /** Returns the number of parked connections. */
   async #write(parker: SocketParker): Promise<number> {
-    const { agent, tables, policy, dials } = this.#deps;
+    const { agent, deployment, tables, policy, dials } = this.#deps;
     this.#marker.set();
     const { connections, closing } = await parkConnections(tables, parker);
-    const trust = { policy: policy.statement, dials: dials.snapshot() };
+    const trust = { deployment: deployment(), policy: policy.statement, dials: dials.snapshot() };
     const state = encodeState({ agent, parkedAtMs: sharedClockMs(), ...trust, closing, connections });
     await parker
       .finish(state)
@@ -153,18 +156,22 @@ export class AgentHandover {
 
   async #take({ sockets, bytes }: Parked, refusal: string | undefined): Promise<void> {
     if (sockets.size === 0 && bytes.length === 0) return;
-    const { agent, tables, policy, dials, telemetry } = this.#deps;
+    const { agent, deployment, isRemoved, tables, policy, dials, telemetry } = this.#deps;
     let [total, restored] = [sockets.size, 0];
     try {
       const state = decodeState(bytes);
       total = countOpen(state.connections) + state.lost;
       if (state.agent !== agent) throw new Error(`they belong to agent ${state.agent}`);
+      if (state.deployment !== undefined && !isSameDeployment(state.deployment, deployment()))
+        throw new Error('they belong to another deployment');
       dials.restore(state.dials);
       if (refusal !== undefined && total + sockets.size > 0) throw new Error(refusal);
       if (refusal !== undefined) return;
       if (state.policy !== undefined) await policy.update(state.policy);
       const parkedMs = Math.round(sharedClockMs() - state.parkedAtMs);
       for (const one of state.connections) {
+        const target = one.open?.grant.request;
+        if (target !== undefined && isRemoved(target.node, target.port)) continue;
         const resumable = { ...one.resumable, leftMs: one.resumable.leftMs - parkedMs };
         if (resumable.leftMs > 0 && restoreConnection(tables, { ...one, resumable }, sockets)) restored += 1;
       }
@@ -184,6 +191,11 @@ export class AgentHandover {
     this.#deps.telemetry.log.warn(EVENT.handoverFailed, { detail: `${consequence}: ${errorMessage(error)}` });
     return undefined;
   }
+}
+
+/** Each step of a CA rotation keeps one root, so a renewal between the two processes does not count as a change. */
+function isSameDeployment(a: DeploymentIdentity, b: DeploymentIdentity): boolean {
+  return a.domain === b.domain && a.roots.some((root) => b.roots.includes(root));
 }
 
 function countOpen(connections: readonly ParkedConnection[]): number {

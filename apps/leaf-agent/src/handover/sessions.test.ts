@@ -35,7 +35,8 @@ async function setUp(t: TestContext) {
   const connections = new OpenConnections(grants, resumable);
   const tables = { grants, resumable, connections, telemetry: new DialTelemetry(telemetry, { record() {} }) };
   const dials = new DialReplayCache({ now: Date.now, wallNow: Date.now });
-  const handover = AgentHandover.open({ socket, identityDirectory, agent: 'a1', tables, policy, dials, telemetry });
+  const own = { agent: 'a1', deployment: () => ({ domain: 'test', roots: [] }), isRemoved: () => false };
+  const handover = AgentHandover.open({ socket, identityDirectory, ...own, tables, policy, dials, telemetry });
   await bench.sign({ rules: [] });
   assert.ok(await handover.admitsDials());
   const endpoint = (): SocketEndpoint => new SocketEndpoint(duplexPair()[0]);

@@ -35,9 +35,17 @@ export interface OpenConnectionState {
   readonly identity: ConnectionIdentity;
 }
 
+/** What tells one deployment from another. They may share a trust domain, or an external CA. */
+export interface DeploymentIdentity {
+  readonly domain: string;
+  /** The fingerprints of the trusted roots. */
+  readonly roots: readonly string[];
+}
+
 export interface HandoverState {
   /** The agent, as `site/name`. */
   readonly agent: string;
+  readonly deployment?: DeploymentIdentity | undefined;
   /** On the clock that all processes share, and that nobody can set. */
   readonly parkedAtMs: number;
   /** The newest signed policy, so that a root proxy cannot give the next process an older one. */
@@ -134,6 +142,7 @@ const connectionSchema = z.object({
 
 const headerSchema = z.object({
   agent: z.string(),
+  deployment: z.object({ domain: z.string(), roots: strings }).optional(),
   parkedAtMs: z.number(),
   policy: z.string().optional(),
   dials: z.object({ floorMs: z.number(), seen: z.array(z.tuple([z.string(), z.number(), z.string()])) }),

@@ -41,6 +41,8 @@ export interface DialHandlerDeps {
   readonly agent: string;
   readonly nodes: NodeList;
   readonly networks: NetworkGate;
+  /** Whether the agent has stopped offering a node's port for good. */
+  readonly isRemoved: (node: string, port: number) => boolean;
   readonly issuer: GrantIssuer;
   readonly grants: OpenGrants;
   readonly telemetry: DialTelemetry;
@@ -279,7 +281,12 @@ export class TunnelDialHandler {
     const { networks, issuer, grants, kubectl, admitsDials } = this.#deps;
     const node = open.target?.node ?? '';
     const target = networks.find(node, open.target?.port ?? 0);
-    if (target.kind !== 'listed') return nodeDialFailure(target.kind, target.detail);
+    if (target.kind !== 'listed') {
+      // Clients keep trying to resume after `no-such-node`. After `denied` they stop, and show the cause.
+      return resume !== undefined && this.#deps.isRemoved(node, open.target?.port ?? 0)
+        ? nodeDialFailure('denied', `cannot resume: ${target.detail}`)
+        : nodeDialFailure(target.kind, target.detail);
+    }
     if (admitsDials !== undefined && !(await admitsDials())) return nodeDialFailure('overloaded', NO_POLICY);
     // The ID includes the node name, so that access to one node cannot be used to resume a connection to another.
     const idOf = (nonce: Buffer | undefined): string => `${nonce?.toString('hex')} ${node}:${target.port}`;

@@ -82,13 +82,14 @@ export function selectRoute(
     : noRoute('no-such-leaf', `no site named ${leaf} is known`);
 }
 
-/** Picks one of the tunnels. Returns undefined if none offers the node and port. */
+/** Picks one of the tunnels. Returns undefined if a new dial's node and port are offered by none. */
 function chooseTunnel(
   tunnels: readonly Tunnel[],
-  { leaf, node, port }: RouteQuery,
+  { leaf, node, port, resume }: RouteQuery,
 ): SelectedRoute | NoRoute | undefined {
   const listing = tunnels.flatMap((tunnel) => {
-    const real = resolvePort(tunnel, node, port);
+    // Only the agent can tell whether a connection to a node that it does not list is over.
+    const real = resolvePort(tunnel, node, port) ?? (resume === undefined ? undefined : port);
     return real === undefined ? [] : [{ kind: 'tunnel', tunnel, port: real } as const];
   });
   const claimed = listing.filter(({ tunnel }) => tunnel.hasClaim);
