@@ -221,7 +221,7 @@ export class EnrolmentService {
         {
           kind: 'identity.renewed',
           actor: name,
-          details: { address },
+          details: { address, previousKeyFingerprint: certificate.key },
         },
       );
     });
@@ -313,8 +313,8 @@ export class EnrolmentService {
     const plan = buildPlan({ key, issuedAtMs, notAfterMs, root, trust, address, ...follows });
     if (!(await store.commit(plan))) return undefined;
     // A restore needs these to tell which key holds a name, and which key an ID token is bound to.
-    const isKeyLogged = line.kind === 'identity.joined' || 'idToken' in line.details;
-    const issued = isKeyLogged && { keyFingerprint: key, issuedAtMs, notAfterMs };
+    const isKeyLogged = line.kind !== 'user.login' || 'idToken' in line.details;
+    const issued = isKeyLogged && { keyFingerprint: key, issuedAtMs, notAfterMs, root, ...follows };
     // Withhold the certificate unless the audit entry is written. The client can safely retry with the same key.
     await audit.commit({
       kind: line.kind,

@@ -28,8 +28,8 @@ export type RetiredRoot = z.output<typeof retiredRoot>;
 
 export const decodeRetiredRoot = jsonDecoder(retiredRoot);
 
-/** What becomes of an absent service when it returns. Only with `follows` can it renew. */
-export type ReturnOutcome = 'follows' | 'old-release' | 'no-handover';
+/** What becomes of an absent service when it returns. It can renew with `follows`, and perhaps with `unverified-key`. */
+export type ReturnOutcome = 'follows' | 'unverified-key' | 'old-release' | 'no-handover';
 
 export function openRetiredRoots(store: RegistryStore): Collection<RetiredRoot> {
   return new Collection(store, RETIRED_ROOTS_PREFIX, decodeRetiredRoot);
@@ -83,12 +83,14 @@ export function predictReturns(
 ): (service: IdentityRecord) => ReturnOutcome {
   const links = keepConnected(trust, listLinks(trust, retired, nowMs));
   const active = activeRoot(trust).fingerprint;
-  return ({ root, trust: generation, followsHandovers }) => {
+  return ({ root, trust: generation, followsHandovers, isKeyUnverified }) => {
     if (root === active) return 'follows';
     const link = links.find(({ fingerprint }) => fingerprint === root);
     if (link === undefined) return 'no-handover';
     const trustsActive = link.successor === active && generation >= link.successorSince;
-    return trustsActive || followsHandovers === true ? 'follows' : 'old-release';
+    if (!trustsActive && followsHandovers !== true) return 'old-release';
+    // A retired root renews only the key on record.
+    return isKeyUnverified === true ? 'unverified-key' : 'follows';
   };
 }
 
@@ -96,7 +98,11 @@ function listLinks(trust: TrustRecord, retired: readonly RetiredRoot[], nowMs: n
   const provisional = trust.roots
     .filter(({ state, fingerprint }) => state !== 'active' && !retired.some((each) => each.fingerprint === fingerprint))
     .map((root) => retireRoot(trust, root, nowMs, nowMs + PROVISIONAL_HANDOVER_MS));
-  return [...provisional, ...retired].filter((root) => !isCompromised(root) && root.notAfterMs >= nowMs);
+  // A restore can make a compromised root active again, and nobody may be led to it.
+  const compromised = new Set(retired.filter(isCompromised).map(({ fingerprint }) => fingerprint));
+  return [...provisional, ...retired].filter(
+    (root) => !isCompromised(root) && !compromised.has(root.successor) && root.notAfterMs >= nowMs,
+  );
 }
 
 /** Keeps the links from which the active root can be reached, nearest first. */

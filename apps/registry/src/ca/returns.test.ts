@@ -4,8 +4,6 @@ import type { TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createCsr, csrKeyFingerprint, encodeRecord, generatePrivateKey, identityKey } from '@xylem/pki';
 import { AdminService, admin, fetchAllPages } from '@xylem/wire/admin';
-import { RestoredStore } from '../backup/replay/restored-store.ts';
-import { invalidateSingleUseSecrets } from '../backup/replay/single-use.ts';
 import { planWrite } from '../store/transaction.ts';
 import { adminChannel, enrol, makeToken } from '../testing/enrolment.ts';
 import { createTempDir, embedded, startRegistryWithCa } from '../testing/world.ts';
@@ -130,13 +128,6 @@ test('A166: an approval is void once the machine is removed, its name is taken, 
   assert.deepEqual(await world.devices(false), []);
   for (const device of devices) await assert.rejects(world.decide(device), /not found/);
   await assert.rejects(late(), PENDING);
-});
-
-test('a restore brings back no approval', () => {
-  const records = [{ key: returnKey('leaf/berlin/agent/a1'), value: '{}' }];
-  const store = new RestoredStore({ records, createdAtMs: 0 }, 1);
-  invalidateSingleUseSecrets(store);
-  assert.deepEqual(store.records, []);
 });
 
 test('A167: a copy of the old key cannot use the approval of the real machine, and both are marked', async (t) => {

@@ -120,7 +120,9 @@ export class ReturnQueue {
       const kept = requests.filter((each) => decision !== 'removed' || each.id !== id);
       const write = planWrite(read, kept.length === 0 ? undefined : { ...record, requests: kept }, RETURN_TTL_MS);
       const plan = { ...write, compares: [...write.compares, compareUnchanged(identity)] };
-      const details = { identity: name, awayMs: machine.awayMs, ...(decision === 'removed' && { removed: true }) };
+      const { awayMs, key: keyFingerprint, address, requestedAtMs } = machine;
+      const removed = decision === 'removed' && { removed: true };
+      const details = { identity: name, awayMs, keyFingerprint, address, requestedAtMs, ...removed };
       const entry = { kind: `device.${state}`, actor, subject: id, details } as const;
       return (await commitAudited(this.#deps, plan, entry)) ? { machine } : undefined;
     });

@@ -22,6 +22,7 @@ const MAX_LISTED = 10;
 
 const OUTCOMES: Readonly<Record<ReturnOutcome, string>> = {
   follows: 'follows when it returns',
+  'unverified-key': 'may be stranded: a restore may have lost its latest key',
   'old-release': 'would be stranded: its release cannot follow a rotation',
   'no-handover': 'would be stranded: no hand-over leads from its root',
 };

@@ -19,7 +19,7 @@ import type { RegistryStore } from '../store/registry-store.ts';
 import { commitAudited, mergeTransactions, planWrite } from '../store/transaction.ts';
 import type { ChangeEntry } from '../store/transaction.ts';
 import { isCompromised, markCompromised, openRetiredRoots, predictReturns, retireRoot } from './retired-roots.ts';
-import type { RetiredRoot } from './retired-roots.ts';
+import type { RetiredRoot, ReturnOutcome } from './retired-roots.ts';
 import { leftBehindError } from './rotation-refusal.ts';
 import type { LaggingService, LeftBehind } from './rotation-refusal.ts';
 
@@ -102,7 +102,7 @@ export class CaRotation {
     const after = { trust, retired: retired.map(mark) };
     const left = await this.#findBehind(before.trust, direction, after);
     const [was, is] = [this.#predict(before), this.#predict(after)];
-    const stranded = (await this.#listServices()).filter((each) => was(each) === 'follows' && is(each) !== 'follows');
+    const stranded = (await this.#listServices()).filter((each) => mayFollow(was(each)) && !mayFollow(is(each)));
     const behind = state === undefined ? { services: [], users: [], usersUntilMs: 0 } : left;
     const named = new Set(behind.services.map(({ identity }) => identity));
     const others = stranded.filter(({ identity }) => !named.has(identity));
@@ -207,6 +207,10 @@ export class CaRotation {
     });
     return services.toSorted((a, b) => Number(a.outcome === 'follows') - Number(b.outcome === 'follows'));
   }
+}
+
+function mayFollow(outcome: ReturnOutcome): boolean {
+  return outcome === 'follows' || outcome === 'unverified-key';
 }
 
 function findRoot({ trust, retired }: Roots, text: string): TrustRoot | RetiredRoot {

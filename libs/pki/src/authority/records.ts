@@ -80,6 +80,7 @@ export function decodeIdentity(text: string): IdentityRecord | undefined {
     address,
     revoked,
     ...follows,
+    ...(fields?.['isKeyUnverified'] === true && { isKeyUnverified: true as const }),
   };
   const latestExpiryMs = asInteger(fields?.['latestExpiryMs']);
   return latestExpiryMs === undefined ? record : { ...record, latestExpiryMs };

@@ -64,6 +64,8 @@ export interface IdentityRecord {
   readonly trust: number;
   /** Set if the holder of the newest certificate follows CA hand-overs. An older registry drops it. */
   readonly followsHandovers?: true;
+  /** Set by a restore that cannot tell whether `key` is still the newest. The next certificate clears it. */
+  readonly isKeyUnverified?: true;
   /** Client address that requested the newest certificate, or empty if unknown. */
   readonly address: string;
   /** Set by an administrator, cleared by joining again. */

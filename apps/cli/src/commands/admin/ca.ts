@@ -23,6 +23,7 @@ const PHASES: Readonly<Record<string, readonly [string, string]>> = {
 
 const OUTCOMES: Readonly<Record<string, string>> = {
   follows: 'follows the rotation',
+  'unverified-key': 'may be stranded: a restore may have lost its latest key',
   'old-release': 'stranded: its release cannot follow a rotation',
   'no-handover': 'stranded: no hand-over leads from its root',
 };

@@ -1,6 +1,6 @@
 /** Handles the changes that the audit log cannot reproduce: the policy, pinned certificates and the CA. */
 import { createHash, randomBytes } from 'node:crypto';
-import { POLICY_KEY } from '@xylem/pki';
+import { POLICY_KEY, TRUST_KEY, advanceRotation, encodeRecord, rollBackRotation } from '@xylem/pki';
 import type { TrustRecord } from '@xylem/pki';
 import { formatPolicyProblem, readNewPolicy, readPolicy } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
@@ -39,6 +39,7 @@ export function replayDeployment(
   trust: TrustRecord,
   replacement: PolicyFile | undefined,
 ): Policy {
+  const restored = removeDistrustedRoot(store, events, trust);
   let lastPolicy: DeploymentEvent | undefined;
   for (const event of events) {
     switch (event.kind) {
@@ -53,15 +54,17 @@ export function replayDeployment(
         });
         break;
       case 'authority.distrusted':
-        replayDistrust(store, event, trust);
+        replayDistrust(store, event, restored);
         break;
-      case 'authority.rotated':
-        if (store.includes(event) && (readInteger(event, 'generation') ?? 0) <= trust.generation) break;
+      case 'authority.rotated': {
+        const isReached = (readInteger(event, 'generation') ?? 0) <= restored.generation;
+        if (isReached && (restored !== trust || store.includes(event))) break;
         store.undecided.push({
           text: `the CA rotation went from ${event.subject} at ${event.time}, and the backup has the old CA; restore a newer backup, or rotate again`,
           repeatWith: 'backup',
           command: xylem('ca', 'rotate'),
         });
+      }
     }
   }
   const savedVersion = store.get(POLICY_KEY, decodePolicyRecord)?.version ?? 0;
@@ -72,6 +75,27 @@ export function replayDeployment(
     comparePolicy(store, lastPolicy, yaml, replacement);
   const outcome = readPolicy(yaml);
   return outcome.ok ? outcome.policy : NO_POLICY;
+}
+
+/** If one of the two roots of a rotation was distrusted, ends the rotation with the other. Returns the resulting CA. */
+function removeDistrustedRoot(
+  store: RestoredStore,
+  events: readonly DeploymentEvent[],
+  trust: TrustRecord,
+): TrustRecord {
+  const [root, ...others] = trust.roots.filter(({ fingerprint }) =>
+    events.some(({ kind, subject }) => kind === 'authority.distrusted' && subject === fingerprint),
+  );
+  if (root === undefined || others.length > 0 || trust.phase === 'steady') return trust;
+  const isOld = root.state === (trust.phase === 'trusted' ? 'active' : 'previous');
+  let ended = trust;
+  while (ended.phase !== 'steady')
+    ended = isOld ? advanceRotation(ended, undefined) : (rollBackRotation(ended) ?? ended);
+  store.put(TRUST_KEY, encodeRecord(ended));
+  const retired = markCompromised(retireRoot(ended, root, store.nowMs));
+  store.put(`${RETIRED_ROOTS_PREFIX}${root.fingerprint}`, JSON.stringify(retired));
+  store.withdrawn.add(`root CA ${root.fingerprint.slice(0, 16)}: declared compromised, which ended the rotation`);
+  return ended;
 }
 
 /** Marks the root as compromised. If the backup still trusts it, the mark keeps a rotation from signing a hand-over. */

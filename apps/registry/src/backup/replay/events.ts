@@ -11,7 +11,9 @@ import type { Backup } from '../archive.ts';
 const TOPICS = {
   'token.removed': ['fleet'],
   'device.requested': ['fleet'],
-  'device.denied': ['fleet'],
+  'device.denied': ['fleet', 'returns'],
+  // It only ends an earlier denial.
+  'device.approved': ['returns'],
   'identity.joined': ['machines', 'fleet', 'labels', 'workloads'],
   'identity.renewed': ['machines', 'workloads'],
   'identity.revoked': ['machines', 'users', 'labels'],
@@ -55,7 +57,6 @@ const TOPICS = {
 
   // These only grant, and the restore loses what they granted.
   'token.added': [],
-  'device.approved': [],
   'access.requested': [],
   'access.approved': [],
   // A request expires by its stored time. A device login has its own `user.login`.
@@ -101,7 +102,17 @@ const TOPICS = {
   'gossip.refused': [],
 } as const satisfies Record<AuditKind, readonly Topic[]>;
 
-type Topic = 'users' | 'machines' | 'fleet' | 'labels' | 'workloads' | 'scim' | 'grants' | 'deployment' | 'log';
+type Topic =
+  | 'users'
+  | 'machines'
+  | 'fleet'
+  | 'returns'
+  | 'labels'
+  | 'workloads'
+  | 'scim'
+  | 'grants'
+  | 'deployment'
+  | 'log';
 
 /** An event of one of the kinds that belong to a topic. */
 export interface ReplayEvent<Of extends Topic = Topic> extends LocatedAuditLine {

@@ -76,21 +76,35 @@ function replayMachine(store: RestoredStore, identity: string, all: readonly Mac
   store.delete(inventoryKey(identity));
 }
 
-/** A join replaces the recorded key, so that the name's earlier holder cannot renew. Any newer certificate can. */
+/** Notes that any machine may hold a newer key than its record. It is for logs that may have missed a renewal. */
+export function markKeysUnverified(store: RestoredStore): void {
+  for (const [key, record] of store.list(IDENTITIES_PREFIX, decodeIdentity))
+    if (!record.identity.startsWith('user/')) store.put(key, encodeRecord({ ...record, isKeyUnverified: true }));
+}
+
+/** Records the logged key, so that the holder of an earlier one cannot renew. Any newer certificate can. */
 function applyIssuance(record: IdentityRecord, event: MachineEvent): IdentityRecord {
   const lifetimeMs = record.issuedAtMs === 0 ? ASSUMED_CERTIFICATE_TTL_MS : record.notAfterMs - record.issuedAtMs;
   const notAfterMs = readInteger(event, 'notAfterMs') ?? event.atMs + lifetimeMs;
   const [issuer, subject] = [readText(event, 'issuer'), readText(event, 'sub')];
   const owner = issuer === undefined || subject === undefined ? undefined : formatWorkloadOwner(issuer, subject);
-  if (event.kind === 'identity.renewed' && record.generation > 0)
-    return { ...record, notAfterMs: Math.max(record.notAfterMs, notAfterMs) };
+  const key = owner ?? readText(event, 'keyFingerprint');
+  const previousKey = readText(event, 'previousKeyFingerprint');
+  // Earlier releases do not log the key of a renewal.
+  const unverified = key === undefined && { isKeyUnverified: true as const };
+  if (event.kind === 'identity.renewed' && record.generation > 0 && previousKey === undefined)
+    return { ...record, notAfterMs: Math.max(record.notAfterMs, notAfterMs), ...unverified };
+  const { followsHandovers: _follows, isKeyUnverified: _unverified, ...kept } = record;
   // After a renewal, the previous certificate stays usable in case the response was lost.
   const earliestMs = event.kind === 'identity.joined' ? event.atMs - ISSUE_DELAY_MS : event.atMs - lifetimeMs;
   return {
-    ...record,
+    ...kept,
+    ...unverified,
+    ...(event.details['followsHandovers'] === true && { followsHandovers: true as const }),
+    root: readText(event, 'root') ?? record.root,
     generation: readInteger(event, 'generation') ?? record.generation + 1,
-    key: owner ?? readText(event, 'keyFingerprint') ?? '',
-    previousKey: '',
+    key: key ?? '',
+    previousKey: previousKey ?? '',
     issuedAtMs: readInteger(event, 'issuedAtMs') ?? Math.max(record.issuedAtMs, earliestMs),
     notAfterMs,
     revoked: event.kind === 'identity.joined' ? undefined : record.revoked,

@@ -17,9 +17,10 @@ import type { History } from './events.ts';
 import { invalidateUnverifiedFleetTokens, replayFleet } from './fleet.ts';
 import { listUnverifiedApprovals, replayGrants } from './grants.ts';
 import { replayLabels } from './labels.ts';
-import { replayMachines } from './machines.ts';
+import { markKeysUnverified, replayMachines } from './machines.ts';
 import { RestoredStore, xylem } from './restored-store.ts';
 import type { RestoreItem, UndecidedItem } from './restored-store.ts';
+import { replayReturns } from './returns.ts';
 import { replayScim } from './scim.ts';
 import { distrustRecoveryCodes, invalidateSingleUseSecrets } from './single-use.ts';
 import { endUnverifiedLogins } from './unverified-logins.ts';
@@ -64,6 +65,7 @@ export async function prepareBackup(
   replayScim(store, selectEvents(history, 'scim'));
   replayFleet(store, selectEvents(history, 'fleet'));
   replayMachines(store, selectEvents(history, 'machines'), trust);
+  replayReturns(store, selectEvents(history, 'returns'));
   replayLabels(store, selectEvents(history, 'labels'), policy);
   invalidateSingleUseSecrets(store);
   cancelUnfinishedApply(store);
@@ -100,6 +102,7 @@ function reportUncertainty(store: RestoredStore, { logs, ignoredLogs, gaps, fail
     },
   );
   endUnverifiedLogins(store);
+  markKeysUnverified(store);
   distrustRecoveryCodes(store);
   invalidateUnverifiedFleetTokens(store);
   listUnverifiedApprovals(store);

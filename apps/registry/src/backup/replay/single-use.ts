@@ -1,7 +1,6 @@
 /** Invalidates the secrets that work only once, because they may have been used since the backup. */
 import { AUTHORITY_PREFIX, TOKENS_PREFIX, USERS_PREFIX, decodeToken } from '@xylem/pki';
 import { isTokenUsable } from '../../ca/join-tokens.ts';
-import { RETURNS_PREFIX } from '../../ca/return-records.ts';
 import { decodeFactors, factorKey } from '../../mfa/factor-record.ts';
 import { decodeUser, encodeUser } from '../../users/user-record.ts';
 import { describeRecovery } from './recovery.ts';
@@ -13,8 +12,7 @@ const PENDING = ['device-logins/', 'mfa-challenges/', 'pending-passkeys/'].map((
 export function invalidateSingleUseSecrets(store: RestoredStore): void {
   for (const token of store.list(TOKENS_PREFIX, decodeToken).values())
     if (isTokenUsable(token, store.nowMs)) store.withdrawn.add(`join token ${token.hash.slice(0, 8)}: removed`);
-  // The approval of a returning machine may have been spent or withdrawn. A machine that still waits asks again.
-  for (const prefix of [TOKENS_PREFIX, RETURNS_PREFIX, ...PENDING])
+  for (const prefix of [TOKENS_PREFIX, ...PENDING])
     for (const key of store.list(prefix, String).keys()) store.delete(key);
   for (const [key, { invitation, ...user }] of store.list(USERS_PREFIX, decodeUser)) {
     if (invitation === undefined) continue;

@@ -751,7 +751,8 @@ export interface LaggingService {
   lastSeenMs: bigint;
   /**
    * `follows` if it can renew when it returns. Otherwise it is stranded and must join again: `old-release` if its
-   * release cannot follow a hand-over, or `no-handover` if none leads from its root.
+   * release cannot follow a hand-over, or `no-handover` if none leads from its root. With `unverified-key`, it is
+   * stranded only if it renewed after the backup that was restored.
    */
   outcome: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
