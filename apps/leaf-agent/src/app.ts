@@ -247,7 +247,7 @@ function createAgent(
   const instance = randomUUID();
   const trust = (): string => tls.current().ca;
   const verifier = new StatementVerifier({ domain, trust, hasExternalCa: config.tls !== undefined });
-  const policy: LeafPolicyCache = new LeafPolicyCache({ domain, leaf, verifier });
+  const policy: LeafPolicyCache = new LeafPolicyCache({ domain, leaf, verifier, tls });
   const hostKeys = new HostKeyStore({ directory: config.identity.dir, resolve: overrides.resolve });
   const nodes = new NodeList(config.nodes, machineFingerprint(), (node, port) => hostKeys.isPinned(node, port));
   const opsPort = parseHostPort(config.ops.listen)?.port ?? 0;

@@ -94,7 +94,7 @@ export async function openServices(
   const access = openAccess({ settings, records: store, audit, telemetry, passwordCost: overrides.passwordCost });
   closers.push(() => access.close());
   await access.check();
-  const revoked = new RegistryRevocationChecker(store.mirror, domain);
+  const revoked = new RegistryRevocationChecker({ mirror: store.mirror, domain, registry: settings.id, audit });
   const { directory } = access;
   const callers = new CallerChecker({
     mirror: store.mirror,

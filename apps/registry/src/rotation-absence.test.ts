@@ -276,6 +276,20 @@ test('distrusting the old root in the phase signing ends the rotation without a 
   assert.equal(await world.renewAs(agent.stored.material), 'revoked');
 });
 
+test('a connection from the old root outlives a planned rotation, and ends when that root is distrusted', async (t) => {
+  const world = await startWorld(t);
+  const { fingerprint } = world.root();
+  const old = world.channel();
+  await old.unary(AdminService.getAuthority, {}, DEADLINE_MS);
+  await world.rotate();
+  const current = world.channel();
+  for (const channel of [old, current]) await channel.unary(AdminService.getAuthority, {}, DEADLINE_MS);
+  await world.distrust(fingerprint, true);
+  await assert.rejects(old.unary(AdminService.getAuthority, {}, DEADLINE_MS));
+  assert.match((await old.lost).detail, new RegExp(`root CA ${fingerprint.slice(0, 16)} was declared compromised`));
+  await current.unary(AdminService.getAuthority, {}, DEADLINE_MS);
+});
+
 test('after a rotation, an agent renews by itself after 2 hours, and needs approval after 31 days or a year', async (t) => {
   const world = await startWorld(t);
   const absences = [2 * HOUR_MS, 31 * DAY_MS, 365 * DAY_MS];

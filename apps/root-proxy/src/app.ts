@@ -415,7 +415,7 @@ function buildCore(context: BuildContext, recordings: RecordingStore) {
   const dials = makeRouter(context, { authorizer, sessions, tunnels: leaves, runner, peers, lanePool, onTraffic });
   const tunnelServer = new TunnelServer(
     { proxy, software: SOFTWARE, liveness, maxTunnels, attachTimeoutMs },
-    { runner, lanePool, leaves, recorder, link },
+    { runner, lanePool, leaves, recorder, link, revoked: security.revoked },
   );
   authorizer.findIsCluster = (leaf) => tunnelServer.findIsCluster(leaf);
   tunnelServer.on('opened', (tunnel) => dials.rememberLeaves([tunnel.hello.leaf]));

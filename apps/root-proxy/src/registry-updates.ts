@@ -3,6 +3,8 @@ import { isClaimResponse } from '@xylem/control';
 import type { RegistryHello, ProxyRunner, ProxySession, SessionHost, ViewDelta } from '@xylem/control';
 import type { AuditLog } from '@xylem/audit';
 import type { ServiceCredentials } from '@xylem/api';
+import type { StreamPeer } from '@xylem/connection';
+import { isRootRevocationName } from '@xylem/pki';
 import type { RevocationRecord } from '@xylem/pki';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { DialRouter } from './routing/router.ts';
@@ -168,14 +170,23 @@ export class RegistryUpdateHandler implements SessionHost {
   }
 
   #cut(record: RevocationRecord): void {
-    const { proxy, dials, acceptor, peers, security, audit } = this.#deps;
+    const { proxy, dials, acceptor, peers, link, security, audit } = this.#deps;
     const { identity, reason } = record;
     const detail = formatRevocationMessage(record);
     const [kind, name = ''] = identity.split('/', 2);
     const kept = kind === 'user' ? this.#deps.published.recheck(name, detail) : [];
-    const connections = kind === 'user' || kind === 'login' ? dials.closeAllFor(kind, name, detail, kept) : 0;
-    const sessions = acceptor.cut((peer) => security.revoked.recordOf(peer) === record, detail);
+    const isCovered = (peer: StreamPeer): boolean => security.revoked.recordOf(peer) === record;
+    const isRoot = isRootRevocationName(identity);
+    // These are reset first, because the connections that only lose their lane or tunnel will resume.
+    let connections = isRoot ? dials.closeMatching(security.revoked.matchDials(identity), detail) : 0;
+    if (kind === 'user' || kind === 'login') connections = dials.closeAllFor(kind, name, detail, kept);
+    let sessions = acceptor.cut(isCovered, detail);
     if (kind === 'proxy') peers.cut(name, detail);
+    if (isRoot) {
+      sessions += peers.cutMatching(isCovered, detail);
+      const registry = link.session?.peer;
+      if (registry !== undefined && isCovered(registry)) link.session?.abort(detail);
+    }
     if (sessions + connections === 0) return;
     const details = { reason, sessions, connections };
     audit.record({ kind: 'identity.cut', actor: `proxy/${proxy}`, subject: identity, outcome: 'done', details });

@@ -103,6 +103,15 @@ export {
   verifyCertificate,
   readVerifiedCertificate,
 } from './certificates/verified-certificate.ts';
+export {
+  DISTRUSTED_BEFORE_MS,
+  DISTRUSTED_CODE,
+  KnownRoots,
+  formatDistrustMessage,
+  isRootRevocationName,
+  listRootNames,
+  rootRevocationName,
+} from './certificates/known-roots.ts';
 export type { CaSigner } from './certificates/x509.ts';
 export { CookieCipher } from './credentials/cookie-cipher.ts';
 export { deviceFilePath, isClonedDevice, readDeviceFile, writeDeviceFile } from './credentials/device-file.ts';

@@ -28,6 +28,7 @@ export {
 export type {
   AccessToken,
   LeafPolicy,
+  MfaStatement,
   LeafPolicyForm,
   SessionStatement,
   VerifiedStatement,
@@ -35,5 +36,5 @@ export type {
 } from './statements/types.ts';
 export { upgradeOrderSchema } from './statements/upgrade-order.ts';
 export { VerifiedCertificateCache } from './statements/verified-certificates.ts';
-export { StatementVerifier } from './statements/verifier.ts';
+export { StatementVerifier, isStatementSignedBy } from './statements/verifier.ts';
 export type { VerifierOptions } from './statements/verifier.ts';

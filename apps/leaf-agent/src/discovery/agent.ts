@@ -83,8 +83,8 @@ export class DiscoveryAgent implements AgentHost {
   readonly #reporter: PoolReporter;
   readonly #dials = new Map<DialId, AbortController>();
   readonly #tunnels = new Map<TunnelId, AgentTunnel>();
-  /** The last leaf policy of each tunnel, if it was refused. */
-  readonly #refusedPolicies = new WeakMap<AgentTunnel, string>();
+  /** The last leaf policy of each tunnel. */
+  readonly #lastPolicies = new WeakMap<AgentTunnel, string>();
   #serial = 0;
   #isHandingOver = false;
   #left: (() => void) | undefined;
@@ -106,7 +106,7 @@ export class DiscoveryAgent implements AgentHost {
   }
 
   start(): void {
-    this.#deps.tls.onChange(() => this.#retryPolicies());
+    this.#deps.tls.onChange(() => this.#trustChanged());
     this.runner.start();
   }
 
@@ -347,35 +347,48 @@ export class DiscoveryAgent implements AgentHost {
 
   /** Handles a leaf policy. It is signed by a registry, so the root proxy that forwards it need not be trusted. */
   async policyReceived(tunnel: AgentTunnel, statement: string): Promise<void> {
-    if (!tunnel.backoffs.policy.ignores(performance.now())) await this.#applyPolicy(tunnel, statement);
+    const backoff = tunnel.backoffs.policy;
+    this.#lastPolicies.set(tunnel, statement);
+    if (backoff.ignores(performance.now())) return;
+    const refusal = await this.#applyPolicy(tunnel, statement);
+    if (refusal === undefined) return;
+    backoff.refused(performance.now());
+    this.rejected(tunnel, refusal);
   }
 
-  /** A renewal may have brought the root CA that signed a refused policy. The next policy can be five minutes away. */
-  #retryPolicies(): void {
+  /**
+   * A renewal may have brought the root CA that signed a refused policy, or removed the one whose policy outranked the
+   * others. The next policy can be five minutes away.
+   */
+  #trustChanged(): void {
+    this.#dropRevoked();
     for (const tunnel of this.#tunnels.values()) {
-      const statement = this.#refusedPolicies.get(tunnel);
+      const statement = this.#lastPolicies.get(tunnel);
       if (statement !== undefined) void this.#applyPolicy(tunnel, statement);
     }
   }
 
-  async #applyPolicy(tunnel: AgentTunnel, statement: string): Promise<void> {
-    const backoff = tunnel.backoffs.policy;
+  /** Resolves with the reason if the policy is refused. */
+  async #applyPolicy(tunnel: AgentTunnel, statement: string): Promise<string | undefined> {
     const update = await this.#deps.policy.update(statement);
-    if (update.kind === 'refused') {
-      this.#refusedPolicies.set(tunnel, statement);
-      backoff.refused(performance.now());
-      return this.rejected(tunnel, update.detail);
-    }
-    this.#refusedPolicies.delete(tunnel);
-    backoff.accepted();
-    if (update.revoked.length > 0) for (const open of [...this.#tunnels.values()]) this.#dropIfRevoked(open);
+    if (update.kind === 'refused') return update.detail;
+    tunnel.backoffs.policy.accepted();
+    if (update.revoked.length > 0) this.#dropRevoked();
+    return undefined;
+  }
+
+  #dropRevoked(): void {
+    for (const tunnel of [...this.#tunnels.values()]) this.#dropIfRevoked(tunnel);
+    this.#deps.dialDeps.lanes.closeRefused();
   }
 
   #dropIfRevoked(tunnel: AgentTunnel): void {
-    const detail = this.#deps.policy.refusal(tunnel.attached.channel.peer);
+    const { policy } = this.#deps;
+    const { peer } = tunnel.attached.channel;
+    const detail = policy.refusal(peer);
     if (detail === undefined) return;
     const { leaf, agent } = this.#config;
-    this.#recorder.revoked(tunnel.id, `leaf/${leaf}/agent/${agent}`, detail);
+    this.#recorder.revoked(tunnel.id, `leaf/${leaf}/agent/${agent}`, detail, policy.findDistrustedIssuer(peer));
     tunnel.closeRevoked(detail);
   }
 

@@ -17,7 +17,7 @@ const MAX_SHOWN_ACCOUNT = 64;
 export interface GrantIssuerDeps {
   readonly leaf: string;
   readonly authenticator: Pick<DialAuthenticator, 'check'>;
-  readonly policy: Pick<LeafPolicyCache, 'current' | 'currentTimeMs' | 'waitForUpdate'>;
+  readonly policy: Pick<LeafPolicyCache, 'current' | 'signer' | 'currentTimeMs' | 'waitForUpdate'>;
   readonly networks: Pick<NetworkGate, 'resolve'>;
   readonly nodes: Pick<NodeList, 'offersCluster'>;
 }
@@ -42,6 +42,8 @@ export interface IssuedGrant {
   readonly host: DialledHost;
   /** The policy for which the aliases in `request` were looked up. */
   readonly policy: Policy;
+  /** The revocation name of the root that signed the policy which granted the dial. */
+  readonly policyRoot?: string | undefined;
   readonly grant: Grant;
   /** The accounts or Kubernetes groups that the connection may be using. */
   readonly privileges: readonly Privilege[];
@@ -116,7 +118,8 @@ export class GrantIssuer {
     const stale = findStaleFactor(dial, requester, request, grant, issuedAtMs);
     if (stale !== undefined) return refuse({ reason: 'mfa-required', detail: stale });
     const all = listPrivileges(policy, request, grant);
-    const issued = { kind: 'granted', requester, request, host, policy, grant, privileges: all, issuedAtMs } as const;
+    const decision = { policy, policyRoot: this.#deps.policy.signer, grant, privileges: all, issuedAtMs };
+    const issued = { kind: 'granted', requester, request, host, ...decision } as const;
     const { userRequest } = dial.open;
     const announced = userRequest?.sshLogin;
     if (announced === undefined || all.some(({ name }) => name === undefined)) return issued;

@@ -1,4 +1,5 @@
 import { assert, formatTarget } from '@xylem/base';
+import { isRootRevocationName } from '@xylem/pki';
 import { evaluateGrant, findPrivilegeExpiry, formatExpiry } from '@xylem/policy';
 import type { Policy, Privilege } from '@xylem/policy';
 import type { NetworkGate } from '../networks/gate.ts';
@@ -9,7 +10,10 @@ import type { IssuedGrant } from './issuer.ts';
 const ACCOUNT_UNKNOWN = ', and this connection could have used that account; connect again to use another';
 
 export interface OpenGrantsDeps {
-  readonly policy: Pick<LeafPolicyCache, 'latest' | 'currentTimeMs' | 'onUpdate' | 'isRevoked'>;
+  readonly policy: Pick<
+    LeafPolicyCache,
+    'latest' | 'currentTimeMs' | 'onUpdate' | 'signer' | 'isRevoked' | 'findRevocation'
+  >;
   readonly networks: Pick<NetworkGate, 'resolve' | 'needsAliases'>;
 }
 
@@ -22,7 +26,7 @@ export interface GrantHolder {
 }
 
 /** The part of a grant that later decisions about its connection depend on. */
-export type HeldGrant = Pick<IssuedGrant, 'requester' | 'request' | 'host' | 'issuedAtMs'>;
+export type HeldGrant = Pick<IssuedGrant, 'requester' | 'request' | 'host' | 'issuedAtMs' | 'policyRoot'>;
 
 /** An open grant, for the agent's next process. */
 export interface GrantSnapshot extends HeldGrant {
@@ -51,7 +55,7 @@ const CONCURRENT_REFRESHES = 256;
  * that no longer hold. It uses only the last signed policy, so it needs neither a registry nor a root proxy.
  *
  * A revocation and the end of temporary access always close a connection. Other changes do so unless the policy sets
- * `cutOpenConnections: false`.
+ * `cutOpenConnections: false`, which does not protect a connection that only a distrusted root's policy has allowed.
  */
 export class OpenGrants {
   readonly #deps: OpenGrantsDeps;
@@ -85,8 +89,16 @@ export class OpenGrants {
   snapshot(id: string): GrantSnapshot | undefined {
     const open = this.#open.get(id);
     if (open === undefined) return undefined;
-    const { requester, request, host, issuedAtMs } = open.issued;
-    return { requester, request, host, issuedAtMs, untilMs: open.untilMs, privileges: [...open.privileges] };
+    const { requester, request, host, issuedAtMs, policyRoot } = open.issued;
+    return {
+      requester,
+      request,
+      host,
+      issuedAtMs,
+      ...(policyRoot !== undefined && { policyRoot }),
+      untilMs: open.untilMs,
+      privileges: [...open.privileges],
+    };
   }
 
   /** Like `hold`, for a grant of the agent's previous process. The current policy decides it again at once. */
@@ -139,19 +151,22 @@ export class OpenGrants {
 
   #findRevocation({ issued: { requester } }: OpenGrant): string | undefined {
     // A publication outlives its user's logins, and root proxies close its connections when it is removed.
-    if (requester.only !== undefined) return undefined;
-    const revoked = requester.issued.find(([identity, atMs]) => this.#deps.policy.isRevoked(identity, atMs));
-    return revoked && `${revoked[0]} was revoked`;
+    const { only, issued } = requester;
+    return this.#deps.policy.findRevocation(
+      only === undefined ? issued : issued.filter(([name]) => isRootRevocationName(name)),
+    );
   }
 
   /** Updates a grant's expiry times. Returns a message for the user if the connection must close. */
   #findWithdrawal(open: OpenGrant, policy: Policy): string | undefined {
-    const { request } = open.issued;
+    const { request, policyRoot } = open.issued;
+    const mayBeForged = policyRoot !== undefined && this.#deps.policy.isRevoked(policyRoot, 0);
+    const cuts = policy.cutOpenConnections || mayBeForged;
     const nowMs = this.#deps.policy.currentTimeMs();
     const target = formatTarget(request);
     const endedAt = (untilMs: number): string => formatExpiry(Math.min(untilMs, nowMs));
     const routed = evaluateGrant(policy, request, nowMs);
-    if (routed.kind === 'denied' && !routed.isWithdrawn && policy.cutOpenConnections) return routed.detail;
+    if (routed.kind === 'denied' && !routed.isWithdrawn && cuts) return routed.detail;
     // A connection that stays open despite a new record or seal rule still depends on its other rules.
     const grant =
       routed.kind === 'denied'
@@ -159,7 +174,7 @@ export class OpenGrants {
         : routed;
     if (grant.kind === 'grant') open.untilMs = grant.untilMs;
     else if (open.untilMs !== Infinity) return `temporary access to ${target} ended at ${endedAt(open.untilMs)}`;
-    else if (policy.cutOpenConnections) return grant.detail;
+    else if (cuts) return grant.detail;
     const hint = ({ kind }: Privilege): string =>
       kind === 'account' && open.privileges.size > 1 ? ACCOUNT_UNKNOWN : '';
     for (const [privilege, knownMs] of open.privileges) {
@@ -169,9 +184,9 @@ export class OpenGrants {
       else if (!isInUse) open.privileges.delete(privilege);
       else if (knownMs !== Infinity)
         return `temporary access to ${target} ${describe(privilege)} ended at ${endedAt(knownMs)}${hint(privilege)}`;
-      else if (policy.cutOpenConnections)
-        return `the policy no longer allows access to ${target} ${describe(privilege)}${hint(privilege)}`;
+      else if (cuts) return `the policy no longer allows access to ${target} ${describe(privilege)}${hint(privilege)}`;
     }
+    if (mayBeForged) open.issued = { ...open.issued, policyRoot: this.#deps.policy.signer };
     return undefined;
   }
 

@@ -114,6 +114,7 @@ const openSchema = z.object({
     request: requestSchema,
     host: hostSchema,
     issuedAtMs: z.number(),
+    policyRoot: z.string().optional(),
     untilMs: expiry,
     privileges: z.array(z.tuple([privilegeSchema, expiry])),
   }),

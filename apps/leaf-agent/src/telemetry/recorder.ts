@@ -29,6 +29,7 @@
 import type { LeafEffect, LeafEvent, LeafStatus, PoolEntryStatus, DialFailure } from '@xylem/control';
 import type { ProxyId, TunnelId } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
+import { DISTRUSTED_CODE } from '@xylem/pki';
 import { EVENT } from '@xylem/service';
 import type { LogFields, Telemetry, Log } from '@xylem/service';
 import { traceFields } from './dial-telemetry.ts';
@@ -157,8 +158,8 @@ export class DiscoveryRecorder {
     });
   }
 
-  /** Records that a tunnel is closing because its root proxy was revoked. `actor` is this agent's identity. */
-  revoked(tunnel: TunnelId, actor: string, detail: string): void {
+  /** Records that a tunnel is closing because its root proxy was revoked, or its `root` CA distrusted. `actor` is this agent's identity. */
+  revoked(tunnel: TunnelId, actor: string, detail: string, root: string | undefined): void {
     const { proxy } = this.#named(tunnel);
     this.#telemetry.log.warn(EVENT.proxyRevoked, { tunnel, proxy, detail });
     this.#audit.record({
@@ -166,7 +167,7 @@ export class DiscoveryRecorder {
       actor,
       subject: `proxy/${proxy ?? ''}`,
       outcome: 'done',
-      details: { tunnel },
+      details: { tunnel, ...(root !== undefined && { reason: DISTRUSTED_CODE, root }) },
     });
   }
 

@@ -18,7 +18,11 @@ import { LeafPolicyCache } from '../trust/leaf-policy.ts';
 
 const DOMAIN = 'xylem.internal';
 const POLICY_LIFETIME_MS = 900_000;
-const authority = new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
+const authority = await createAuthority();
+
+export async function createAuthority(): Promise<CertificateIssuer> {
+  return new CertificateIssuer({ domain: DOMAIN, root: await createRootCa(DOMAIN) });
+}
 
 export interface TestPolicy {
   /** Rules as they are written. Each applies to berlin, and allows alice unless it has another effect. */
@@ -28,6 +32,8 @@ export interface TestPolicy {
   readonly userLogins?: readonly string[];
   readonly revoked?: ReadonlyMap<string, number>;
   readonly form?: LeafPolicyForm;
+  readonly signedBy?: CertificateIssuer;
+  readonly revision?: bigint;
 }
 
 export interface TestDial extends Partial<Omit<carry.Open, 'target'>> {
@@ -51,7 +57,8 @@ export class GrantBench {
   readonly grants: OpenGrants;
   readonly #nodes: NodeList;
   readonly #networks: NetworkGate;
-  readonly #signer = new StatementSigner({ issuer: () => authority, now: () => this.startMs });
+  readonly #trustListeners: (() => void)[] = [];
+  #ca = authority.ca;
   #revision = 0n;
 
   constructor(
@@ -61,7 +68,8 @@ export class GrantBench {
     this.policy = new LeafPolicyCache({
       domain: DOMAIN,
       leaf: 'berlin',
-      verifier: new StatementVerifier({ domain: DOMAIN, trust: () => authority.ca }),
+      verifier: new StatementVerifier({ domain: DOMAIN, trust: () => this.#ca }),
+      tls: { current: () => ({ ca: this.#ca }), onChange: (listener) => this.#trustListeners.push(listener) },
       now: () => this.clock.elapsedMs,
       wallNow: () => this.startMs + this.clock.elapsedMs + this.clock.offsetMs,
     });
@@ -75,6 +83,12 @@ export class GrantBench {
     return new Date(this.startMs + ms).toISOString();
   }
 
+  /** Replaces the trust bundle, as a renewal does. */
+  trust(...authorities: readonly CertificateIssuer[]): void {
+    this.#ca = authorities.map(({ ca }) => ca).join('');
+    for (const listener of this.#trustListeners) listener();
+  }
+
   /** Signs a policy and delivers it to the agent. */
   async sign({
     rules,
@@ -82,6 +96,8 @@ export class GrantBench {
     userLogins = [],
     revoked = new Map(),
     form,
+    signedBy = authority,
+    revision = (this.#revision += 1n),
   }: TestPolicy): Promise<void> {
     const named = rules.map((rule, index) => {
       const hasEffect = ['deny', 'record', 'seal'].some((effect) => effect in rule);
@@ -90,8 +106,9 @@ export class GrantBench {
     const read = readPolicy(JSON.stringify({ rules: named, cutOpenConnections }));
     assert.ok(read.ok, JSON.stringify(read));
     const policy = { ...slicePolicyForLeaf(read.policy, 'berlin'), userLogins: new Map([['alice', userLogins]]) };
-    const content = { leaf: 'berlin', revision: (this.#revision += 1n), policyVersion: 1, policy, revoked };
-    const result = await this.policy.update(this.#signer.leafPolicy(content, POLICY_LIFETIME_MS, form));
+    const content = { leaf: 'berlin', revision, policyVersion: 1, policy, revoked };
+    const signer = new StatementSigner({ issuer: () => signedBy, now: () => this.startMs });
+    const result = await this.policy.update(signer.leafPolicy(content, POLICY_LIFETIME_MS, form));
     assert.equal(result.kind, 'accepted');
   }
 
@@ -115,6 +132,7 @@ export class GrantBench {
       authenticator: { check: () => Promise.resolve(alice) },
       policy: {
         current: () => cache.current(),
+        signer: cache.signer,
         currentTimeMs: () => cache.currentTimeMs(),
         waitForUpdate: () => Promise.resolve(),
       },

@@ -8,7 +8,7 @@ import {
   VerifiedCertificateCache,
   DIAL_SIGNATURE_TTL_MS,
 } from '@xylem/pki/statements';
-import type { StatementVerifier, SignedDialFields } from '@xylem/pki/statements';
+import type { MfaStatement, StatementVerifier, SignedDialFields, VerifiedStatement } from '@xylem/pki/statements';
 import { describeIdentity, keyFingerprint, loginId } from '@xylem/pki';
 import type { DenialReason } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
@@ -37,7 +37,7 @@ export interface DialRequester {
   readonly proxy?: string;
   /**
    * The identities that the credential depends on, with their issue times. The credential is rejected if any of them
-   * was revoked after its issue time.
+   * was revoked after its issue time. They include the root CAs that signed it.
    */
   readonly issued: readonly (readonly [identity: string, atMs: number])[];
   /** If set, the credential is restricted to this published target. */
@@ -140,21 +140,23 @@ export class DialAuthenticator {
     if (requested !== 0 && requested !== port) return refused('invalid', 'the dial names two different ports', user);
     if (requester.only !== undefined && requester.only !== formatTarget(wanted))
       return refused('invalid', `the session is restricted to the published target ${requester.only}`);
-    const revoked = requester.issued.find(([identity, atMs]) => policy.isRevoked(identity, atMs));
-    if (revoked !== undefined) return refused('revoked', `${revoked[0]} was revoked`, user);
-    return { ...requester, mfaAtMs: await this.#verifyMfaProof(userRequest?.mfaProof, requester) };
+    const proof = await this.#verifyMfaProof(userRequest?.mfaProof, requester);
+    const issued = [...requester.issued, ...dependOnRoot(proof?.root)];
+    const revoked = policy.findRevocation(issued);
+    if (revoked !== undefined) return refused('revoked', revoked, user);
+    return { ...requester, issued, mfaAtMs: proof?.content.verifiedAtMs ?? 0 };
   }
 
-  /**
-   * Returns the time of the login's last second-factor verification. Returns 0 unless a registry signed the proof for
-   * this login and key.
-   */
-  async #verifyMfaProof(text: string | undefined, { user, login, key }: AuthenticatedUser): Promise<number> {
-    if (text === undefined) return 0;
+  /** Returns the proof of the login's last second-factor verification, if a registry signed it for this login and key. */
+  async #verifyMfaProof(
+    text: string | undefined,
+    { user, login, key }: AuthenticatedUser,
+  ): Promise<VerifiedStatement<MfaStatement> | undefined> {
+    if (text === undefined) return undefined;
     const verdict = await this.#options.verifier.mfa(text);
-    if (verdict.kind === 'refused') return 0;
+    if (verdict.kind === 'refused') return undefined;
     const proof = verdict.content;
-    return proof.user === user && proof.login === login && proof.key === keyFingerprint(key) ? proof.verifiedAtMs : 0;
+    return proof.user === user && proof.login === login && proof.key === keyFingerprint(key) ? verdict : undefined;
   }
 
   async #authenticate(request: carry.UserRequest | undefined): Promise<AuthenticatedUser | DialRefusal> {
@@ -179,7 +181,8 @@ export class DialAuthenticator {
     const { user } = identity;
     const own = `user/${user}`;
     const login = loginId(user, issuedAtMs);
-    return { kind: 'requester', user, login, by: 'certificate', owner: own, key, issued: [[own, issuedAtMs]] };
+    const issued = [[own, issuedAtMs] as const, ...dependOnRoot(verified.root)];
+    return { kind: 'requester', user, login, by: 'certificate', owner: own, key, issued };
   }
 
   async #session(text: string): Promise<AuthenticatedUser | DialRefusal> {
@@ -200,10 +203,7 @@ export class DialAuthenticator {
       key: publicKey,
       proxy,
       only,
-      issued: [
-        [`user/${user}`, loginAtMs],
-        [`proxy/${proxy}`, verdict.issuedAtMs],
-      ],
+      issued: [[`user/${user}`, loginAtMs], [`proxy/${proxy}`, verdict.issuedAtMs], ...dependOnRoot(verdict.root)],
     };
     const leftMs = verdict.expiresAtMs + CLOCK_TOLERANCE_MS - Date.now();
     this.#sessions.set(text, { requester, until: performance.now() + Math.min(RECHECK_MS, leftMs) });
@@ -237,6 +237,10 @@ export class DialAuthenticator {
         return refused('full', "too many dials: the agent's replay cache is full; try again later");
     }
   }
+}
+
+function dependOnRoot(root: string | undefined): DialRequester['issued'] {
+  return root === undefined ? [] : [[root, 0]];
 }
 
 function parsePublicKey(der: Buffer): KeyObject | undefined {

@@ -24,6 +24,7 @@ describe('leaf policy cache', () => {
       domain: DOMAIN,
       leaf: 'berlin',
       verifier: new StatementVerifier({ domain: DOMAIN, trust: () => authority.ca }),
+      tls: { current: () => authority, onChange: () => undefined },
       now: () => clocks.now,
       wallNow: () => clocks.wallNow,
     });

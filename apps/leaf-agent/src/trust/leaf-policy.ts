@@ -1,10 +1,18 @@
-import { BACKDATE_MS, loginRevocationName, parseIdentity } from '@xylem/pki';
+import {
+  BACKDATE_MS,
+  KnownRoots,
+  formatDistrustMessage,
+  isRootRevocationName,
+  listRootNames,
+  loginRevocationName,
+  parseIdentity,
+} from '@xylem/pki';
 import { CLOCK_TOLERANCE_MS } from '@xylem/pki/statements';
 import type { LeafPolicy, StatementVerifier, VerifiedStatement } from '@xylem/pki/statements';
 import type { StreamPeer } from '@xylem/connection';
 
 export type PolicyUpdateResult =
-  /** `revoked` lists the root proxies that this update newly revokes. */
+  /** `revoked` lists the root proxies and root CAs that this update newly revokes. */
   | { readonly kind: 'accepted'; readonly revoked: readonly string[] }
   | { readonly kind: 'refused'; readonly detail: string };
 
@@ -12,6 +20,8 @@ export interface LeafPolicyCacheOptions {
   readonly domain: string;
   readonly leaf: string;
   readonly verifier: Pick<StatementVerifier, 'leafPolicy'>;
+  /** The source of the trusted CA certificates. */
+  readonly tls: { current(): { readonly ca: string }; onChange(listener: () => void): unknown };
   /** Returns monotonic time in milliseconds. Defaults to `performance.now`. */
   readonly now?: () => number;
   /** Returns Unix time in milliseconds. Defaults to `Date.now`. */
@@ -32,14 +42,35 @@ const PROXY = 'proxy/';
 /**
  * Caches the newest policy that a registry signed for this leaf cluster, whichever root proxy delivered it. A replayed
  * or delayed policy cannot roll it back. Revocations still apply after the policy expires.
+ *
+ * A policy counts only while the root that signed it is trusted. A root counts as distrusted once the policy lists it
+ * and it has left the agent's own trust bundle, so the holder of a stolen key cannot turn the agent against the new root.
  */
 export class LeafPolicyCache {
   readonly #options: LeafPolicyCacheOptions;
   #known: Known | undefined;
   readonly #waiting = new Set<() => void>();
+  /** Every root that this process has trusted, because connections outlast that trust. */
+  readonly #roots = new KnownRoots();
+  #trusted: readonly string[] = [];
 
   constructor(options: LeafPolicyCacheOptions) {
     this.#options = options;
+    this.#readTrust();
+    options.tls.onChange(() => this.#readTrust());
+  }
+
+  #readTrust(): void {
+    const { ca } = this.#options.tls.current();
+    const before = this.#trusted;
+    this.#roots.add(ca);
+    this.#trusted = listRootNames(ca);
+    if (this.#known === undefined || before.every((root) => this.#trusted.includes(root))) return;
+    for (const wake of this.#waiting) wake();
+  }
+
+  #isTrusted({ root }: VerifiedStatement<LeafPolicy>): boolean {
+    return root === undefined || this.#trusted.includes(root);
   }
 
   /** Verifies a signed policy and stores it unless it is older than the cached one. Never rejects. */
@@ -51,20 +82,31 @@ export class LeafPolicyCache {
     if (signed.kind === 'refused') return { kind: 'refused', detail: `invalid leaf policy: ${signed.detail}` };
     if (signed.content.leaf !== leaf) return { kind: 'refused', detail: 'the leaf policy is for another leaf cluster' };
     const before = this.#known;
-    if (before !== undefined && isOlder(signed, before.signed)) return unchanged;
+    // A forged policy can claim any revision.
+    if (before !== undefined && this.#isTrusted(before.signed) && isOlder(signed, before.signed)) return unchanged;
     const endsAt = this.#now() + signed.expiresAtMs + CLOCK_TOLERANCE_MS - this.#wallNow();
     this.#known = { text, signed, endsAt, receivedAt: this.#now() };
     for (const wake of this.#waiting) wake();
     const revokedBefore = before?.signed.content.revoked;
     const worse = [...signed.content.revoked].filter(
-      ([identity, beforeMs]) => identity.startsWith(PROXY) && beforeMs > (revokedBefore?.get(identity) ?? -1),
+      ([identity, beforeMs]) =>
+        (identity.startsWith(PROXY) || isRootRevocationName(identity)) &&
+        beforeMs > (revokedBefore?.get(identity) ?? -1),
     );
     return { kind: 'accepted', revoked: worse.map(([identity]) => identity) };
   }
 
-  /** Returns the active policy, or undefined if none has been received or the last one has expired. */
+  /** Returns the active policy, or undefined if there is none, or the last one has expired or lost its root. */
   current(): LeafPolicy | undefined {
-    return this.#known !== undefined && this.#now() < this.#known.endsAt ? this.#known.signed.content : undefined;
+    const known = this.#known;
+    return known !== undefined && this.#now() < known.endsAt && this.#isTrusted(known.signed)
+      ? known.signed.content
+      : undefined;
+  }
+
+  /** The revocation name of the root that signed the last policy received. */
+  get signer(): string | undefined {
+    return this.#known?.signed.root;
   }
 
   /** The signed form of the last policy received. */
@@ -86,7 +128,7 @@ export class LeafPolicyCache {
     return Math.max(this.#wallNow(), known ? Math.floor(known.signed.issuedAtMs + this.#now() - known.receivedAt) : 0);
   }
 
-  /** Calls the listener after each accepted update. */
+  /** Calls the listener after each accepted update, and when a root leaves the trust bundle. */
   onUpdate(listener: () => void): void {
     this.#waiting.add(listener);
   }
@@ -103,14 +145,32 @@ export class LeafPolicyCache {
 
   /** Reports whether a credential issued to `identity` (such as `user/alice`) at the given time has been revoked. */
   isRevoked(identity: string, issuedAtMs: number): boolean {
+    if (this.#trusted.includes(identity)) return false;
     const revoked = this.#known?.signed.content.revoked;
     return (
       issuedAtMs < (revoked?.get(identity) ?? 0) || revoked?.has(loginRevocationName(identity, issuedAtMs)) === true
     );
   }
 
+  /** Returns a message if a credential depends on a revoked identity or a distrusted root. */
+  findRevocation(issued: readonly (readonly [identity: string, atMs: number])[]): string | undefined {
+    const [identity] = issued.find((each) => this.isRevoked(...each)) ?? [];
+    if (identity === undefined) return undefined;
+    return isRootRevocationName(identity) ? formatDistrustMessage(identity) : `${identity} was revoked`;
+  }
+
+  /** Returns the revocation name of the root that issued the peer's certificate, if that root is distrusted. */
+  findDistrustedIssuer(peer: Partial<Pick<StreamPeer, 'certificate'>> | undefined): string | undefined {
+    // Reading a peer's certificate is costly, and most agents never see a root distrusted.
+    if (!this.#roots.names.some((root) => this.isRevoked(root, 0))) return undefined;
+    const root = this.#roots.findIssuer(peer?.certificate);
+    return root !== undefined && this.isRevoked(root, 0) ? root : undefined;
+  }
+
   /** Returns an error message if the root proxy's certificate has been revoked, and undefined otherwise. */
-  refusal(peer: Pick<StreamPeer, 'uris' | 'notBeforeMs'> | undefined): string | undefined {
+  refusal(peer: (Pick<StreamPeer, 'uris' | 'notBeforeMs'> & Partial<StreamPeer>) | undefined): string | undefined {
+    const root = this.findDistrustedIssuer(peer);
+    if (root !== undefined) return formatDistrustMessage(root);
     const identity = parseIdentity(peer?.uris ?? [], this.#options.domain);
     if (identity.kind !== 'proxy' || peer?.notBeforeMs === undefined) return undefined;
     // Certificates are backdated, so the issue time is `notBefore` plus a fixed offset.

@@ -62,6 +62,8 @@ export class SpareLanePool {
   readonly #reached = new Map<string, ProxyLanes>();
   /** Emits the ID of each new tunnel as an event name. */
   readonly #opened = new EventEmitter().setMaxListeners(MAX_FREE);
+  /** The root proxy at the other end of each open lane. */
+  readonly #peers = new Map<Lane, StreamPeer>();
   #isTryingDirect = false;
   /** Terminates the TLS of sealed lanes. It is created on first use. */
   #sealedServer: TlsServer | undefined;
@@ -84,6 +86,14 @@ export class SpareLanePool {
     if (reached === undefined || reached.tunnels.size > 0) return;
     this.#reached.delete(proxy);
     for (const lane of reached.free) lane.close();
+  }
+
+  /** Fails the lanes whose certificate is no longer acceptable. It need not be the certificate of their tunnel. */
+  closeRefused(): void {
+    for (const [lane, peer] of [...this.#peers]) {
+      const detail = this.#options.refusal(peer);
+      if (detail !== undefined) lane.fail('tunnel-lost', `the root proxy is untrusted: ${detail}`);
+    }
   }
 
   /** Handles a root proxy's request for one more lane. */
@@ -189,6 +199,8 @@ export class SpareLanePool {
       return undefined;
     }
     const { proxy } = identity;
+    this.#peers.set(lane, peer);
+    void lane.closed.then(() => this.#peers.delete(lane));
     void this.#serve(proxy, lane);
     return proxy;
   }

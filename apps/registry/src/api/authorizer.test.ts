@@ -41,7 +41,7 @@ function createAuthorizer(entries: AuditEntry[], refusal?: string): RegistryAuth
   return new RegistryAuthorizer({
     domain: DOMAIN,
     access: { activePolicy },
-    callers: { refusal: () => refusal, isDeactivated: () => false },
+    callers: { refusal: () => refusal, issuerRefusal: () => undefined, isDeactivated: () => false },
     audit: { record: (entry) => void entries.push(entry) },
   });
 }

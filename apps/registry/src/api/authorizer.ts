@@ -2,7 +2,7 @@ import type { AuditLog } from '@xylem/audit';
 import { RateQuota } from '@xylem/base';
 import type { RateLimits } from '@xylem/base';
 import type { StreamPeer } from '@xylem/connection';
-import { BACKDATE_MS, describeIdentity, parseIdentity } from '@xylem/pki';
+import { BACKDATE_MS, DISTRUSTED_CODE, describeIdentity, parseIdentity } from '@xylem/pki';
 import type { Identity } from '@xylem/pki';
 import { formatIdentityPath } from '../ca/enrolments.ts';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
@@ -15,7 +15,7 @@ import type { CallContext, Role } from './operation.ts';
 export interface AuthorizerDeps {
   readonly domain: string;
   readonly access: { readonly activePolicy: Pick<ActivePolicy, 'isAdmin' | 'mayAudit'> };
-  readonly callers: Pick<CallerChecker, 'refusal' | 'isDeactivated'>;
+  readonly callers: Pick<CallerChecker, 'refusal' | 'issuerRefusal' | 'isDeactivated'>;
   readonly audit: Pick<AuditLog, 'record'>;
 }
 
@@ -71,6 +71,8 @@ export class RegistryAuthorizer {
       return new RegistryRequestError('denied', message, '', { reason });
     };
     if (identity.kind === 'problem') throw deny(identity.detail);
+    const distrust = callers.issuerRefusal(peer);
+    if (distrust !== undefined) throw deny(distrust, DISTRUSTED_CODE);
     const issuedAtMs = (peer.notBeforeMs ?? 0) + BACKDATE_MS;
     const refusal = callers.refusal(actor, issuedAtMs);
     if (refusal === NOT_LOADED) throw new RegistryRequestError('unavailable', refusal);

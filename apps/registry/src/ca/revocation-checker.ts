@@ -1,27 +1,54 @@
-import { REVOCATIONS_PREFIX, RevocationSet, decodeRevocation, BACKDATE_MS, parseIdentity } from '@xylem/pki';
+import type { AuditLog } from '@xylem/audit';
+import {
+  DISTRUSTED_CODE,
+  KnownRoots,
+  REVOCATIONS_PREFIX,
+  RevocationSet,
+  decodeRevocation,
+  formatDistrustMessage,
+  listRootNames,
+  BACKDATE_MS,
+  parseIdentity,
+} from '@xylem/pki';
 import type { GrpcServer } from '@xylem/grpc';
 import type { StreamPeer } from '@xylem/connection';
+import { readDistrustedRoots } from './distrusted-roots.ts';
 import { formatIdentityPath } from './enrolments.ts';
 import type { StoreMirror } from '../store/mirror.ts';
 
-/** Tracks revocations, disconnects revoked clients immediately, and rejects their later requests. */
+export interface RegistryRevocationCheckerDeps {
+  readonly mirror: StoreMirror;
+  readonly domain: string;
+  /** The name of this registry. */
+  readonly registry: string;
+  readonly audit: Pick<AuditLog, 'record'>;
+}
+
+/** Tracks revocations and distrusted roots, disconnects their clients immediately, and rejects their later requests. */
 export class RegistryRevocationChecker {
   readonly #revocations = new RevocationSet();
-  readonly #mirror: StoreMirror;
-  readonly #domain: string;
+  readonly #deps: RegistryRevocationCheckerDeps;
+  readonly #roots = new KnownRoots();
+  #distrusted: readonly string[] = [];
+  #distrustedBundle = '';
   /** A local version counter. Store revisions are unsuitable, because they go backwards after a restore. */
   #lists = 0n;
-  #server: Pick<GrpcServer, 'terminate'> | undefined;
+  #servers: readonly Pick<GrpcServer, 'terminate'>[] = [];
 
-  constructor(mirror: StoreMirror, domain: string) {
-    this.#mirror = mirror;
-    this.#domain = domain;
-    mirror.onChange(() => this.#changed());
+  constructor(deps: RegistryRevocationCheckerDeps) {
+    this.#deps = deps;
+    deps.mirror.onChange(() => this.#changed());
   }
 
-  /** Sets the server whose revoked clients are disconnected. */
-  attach(server: Pick<GrpcServer, 'terminate'>): void {
-    this.#server = server;
+  /** Sets the servers whose revoked clients are disconnected. */
+  attach(...servers: readonly Pick<GrpcServer, 'terminate'>[]): void {
+    this.#servers = servers;
+  }
+
+  /** Returns why the peer must be rejected, if its certificate is from a distrusted root. */
+  checkIssuer(peer: Pick<StreamPeer, 'certificate'>): string | undefined {
+    const root = this.#distrusted.length === 0 ? undefined : this.#roots.findIssuer(peer.certificate);
+    return root !== undefined && this.#distrusted.includes(root) ? formatDistrustMessage(root) : undefined;
   }
 
   /** Returns why the peer must be rejected, or undefined if its certificate is not revoked. */
@@ -37,14 +64,36 @@ export class RegistryRevocationChecker {
 
   #changed(): void {
     this.#lists += 1n;
-    const records = this.#mirror.under(REVOCATIONS_PREFIX).flatMap((text) => decodeRevocation(text) ?? []);
+    const records = this.#deps.mirror.under(REVOCATIONS_PREFIX).flatMap((text) => decodeRevocation(text) ?? []);
     if (this.#revocations.replace(this.#lists, records).length > 0) {
-      this.#server?.terminate((peer) => this.#isRevoked(peer), 'revoked');
+      this.#terminate((peer) => this.#isRevoked(peer), 'revoked');
     }
+    const bundle = readDistrustedRoots(this.#deps.mirror);
+    if (bundle === this.#distrustedBundle) return;
+    const before = this.#distrusted;
+    [this.#distrustedBundle, this.#distrusted] = [bundle, listRootNames(bundle)];
+    this.#roots.add(bundle);
+    for (const root of this.#distrusted) if (!before.includes(root)) this.#cutRoot(root);
+  }
+
+  #cutRoot(root: string): void {
+    const { registry, audit } = this.#deps;
+    const sessions = this.#terminate(
+      (peer) => this.#roots.findIssuer(peer.certificate) === root,
+      formatDistrustMessage(root),
+    );
+    if (sessions === 0) return;
+    const details = { reason: DISTRUSTED_CODE, sessions };
+    audit.record({ kind: 'identity.cut', actor: `registry/${registry}`, subject: root, outcome: 'done', details });
+  }
+
+  #terminate(matches: (peer: StreamPeer) => boolean, detail: string): number {
+    return this.#servers.reduce((count, server) => count + server.terminate(matches, detail), 0);
   }
 
   #isRevoked(peer: StreamPeer): boolean {
-    const parsed = parseIdentity(peer.uris, this.#domain);
-    return parsed.kind !== 'problem' && this.refusal(formatIdentityPath(parsed, this.#domain), peer) !== undefined;
+    const { domain } = this.#deps;
+    const parsed = parseIdentity(peer.uris, domain);
+    return parsed.kind !== 'problem' && this.refusal(formatIdentityPath(parsed, domain), peer) !== undefined;
   }
 }

@@ -1,4 +1,4 @@
-import { REVOCATIONS_PREFIX, TRUST_KEY } from '@xylem/pki';
+import { DISTRUSTED_BEFORE_MS, REVOCATIONS_PREFIX, TRUST_KEY, listRootNames } from '@xylem/pki';
 import type { SiteLabels } from '@xylem/policy/labels';
 import { MAX_POLICY_LIFETIME_MS, StatementError } from '@xylem/pki/statements';
 import type { LeafPolicy, LeafPolicyForm, StatementSigner } from '@xylem/pki/statements';
@@ -7,6 +7,7 @@ import type { Policy } from '@xylem/policy';
 import type { ActivePolicy, AccessSnapshot } from '../policy/active-policy.ts';
 import type { StoreMirror } from '../store/mirror.ts';
 import { selectAgentRevocations } from '../ca/agent-revocations.ts';
+import { readDistrustedRoots } from '../ca/distrusted-roots.ts';
 
 export interface LeafPolicySignerDeps {
   readonly signer: Pick<StatementSigner, 'leafPolicy'>;
@@ -45,6 +46,7 @@ export class LeafPolicySigner {
   #rules: AccessSnapshot | undefined;
   #records: readonly string[] = [];
   #trust: string | undefined;
+  #distrusted = '';
   #fullPolicy: Policy | undefined;
   #revoked: ReadonlyMap<string, number> = new Map();
 
@@ -96,14 +98,17 @@ export class LeafPolicySigner {
     const { policy, mirror } = this.#deps;
     const records = mirror.under(REVOCATIONS_PREFIX);
     const trust = mirror.get(TRUST_KEY);
-    const isSameStore = records === this.#records && trust === this.#trust;
+    const distrusted = readDistrustedRoots(mirror);
+    const isSameStore = records === this.#records && trust === this.#trust && distrusted === this.#distrusted;
     if (this.#rules !== undefined && hasSameRules(policy.rules, this.#rules) && isSameStore) return;
     this.#signed.clear();
     this.#fullPolicy = undefined;
     this.#rules = policy.rules;
     this.#records = records;
     this.#trust = trust;
-    this.#revoked = selectAgentRevocations(records).revoked;
+    this.#distrusted = distrusted;
+    const roots = listRootNames(distrusted).map((root) => [root, DISTRUSTED_BEFORE_MS] as const);
+    this.#revoked = new Map([...selectAgentRevocations(records).revoked, ...roots]);
   }
 }
 

@@ -3,6 +3,7 @@ import { REVOCATIONS_PREFIX, TRUST_KEY, decodeRevocation, decodeTrust, trustPem 
 import type { registry as wire } from '@xylem/wire/registry';
 import { readAcmeCertificate } from '../ca/acme/records.ts';
 import type { BrowserKeys } from '../ca/browser-keys.ts';
+import { readDistrustedRoots } from '../ca/distrusted-roots.ts';
 import type { StoreMirror } from '../store/mirror.ts';
 import { buildLabelUpdates } from './label-updates.ts';
 
@@ -116,6 +117,7 @@ export class SecurityBroadcaster {
       }),
       trust: trust === undefined ? '' : trustPem(trust),
       trustGeneration: BigInt(trust?.generation ?? 0),
+      distrustedRoots: readDistrustedRoots(mirror) || undefined,
       pageCertificate: page && { chain: page.cert, key: page.key },
       browserKeys: browserKeys.proxyKeys,
     };
@@ -126,6 +128,7 @@ export class SecurityBroadcaster {
 function sameContent(a: wire.Security, b: wire.Security): boolean {
   return (
     a.rules === b.rules &&
+    a.distrustedRoots === b.distrustedRoots &&
     a.userLoginsDigest === b.userLoginsDigest &&
     a.policy === b.policy &&
     a.temporaryRules === b.temporaryRules &&

@@ -1,5 +1,6 @@
 import type { Socket } from 'node:net';
 import { HTTP2_PROTOCOL, TlsServer } from '@xylem/connection';
+import type { StreamPeer } from '@xylem/connection';
 import { GrpcServer } from '@xylem/grpc';
 import type { GrpcServerOptions } from '@xylem/grpc';
 import { parseIdentity } from '@xylem/pki';
@@ -38,6 +39,11 @@ export class RemoteAdminServer {
     }
     this.#server.serve(secured);
     return true;
+  }
+
+  /** See `GrpcServer.terminate`. */
+  terminate(matches: (peer: StreamPeer) => boolean, detail: string): number {
+    return this.#server.terminate(matches, detail);
   }
 
   async close(): Promise<void> {

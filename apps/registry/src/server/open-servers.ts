@@ -20,6 +20,7 @@ const QUEUE_LIMIT_BYTES = 20 * 1024 * 1024;
 /** Servers that do not listen yet. */
 export interface RegistryServers {
   readonly grpc: GrpcServer;
+  readonly admin: RemoteAdminServer;
   readonly enrolment: EnrolmentListener;
   close(): Promise<void>;
 }
@@ -72,7 +73,7 @@ export function openServers(
     http.close();
     await enrolment.close();
   };
-  return { grpc, enrolment, close };
+  return { grpc, admin, enrolment, close };
 }
 
 function createHooks({ log, metrics }: Telemetry): DispatcherHooks {

@@ -1,4 +1,5 @@
 /** Decides whether a credential still stands for its holder. Every operation of the registry asks here first. */
+import type { StreamPeer } from '@xylem/connection';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
 import type { RegistryRevocationChecker } from '../ca/revocation-checker.ts';
 import { MAX_BACKDATING_MS } from './login-times.ts';
@@ -11,7 +12,7 @@ import type { UserView } from './user-transaction.ts';
 
 export interface CallerCheckerDeps {
   readonly mirror: Pick<StoreMirror, 'revision'>;
-  readonly revoked: Pick<RegistryRevocationChecker, 'checkCredential'>;
+  readonly revoked: Pick<RegistryRevocationChecker, 'checkCredential' | 'checkIssuer'>;
   readonly directory: Pick<UserDirectory, 'get'>;
   /** An external CA issues certificates to users who need no record, and may have issued them before there was one. */
   readonly hasExternalCa: boolean;
@@ -50,6 +51,11 @@ export class CallerChecker {
     const user = directory.get(identity.slice(USER.length));
     if (!hasExternalCa || user.record?.disabled === true) return findUserRefusal(user, issuedAtMs);
     return issuedAtMs < (user.state?.revokedBeforeMs ?? 0) ? REVOKED : undefined;
+  }
+
+  /** Returns why the certificate of a connection is invalid, if its root was distrusted after the handshake. */
+  issuerRefusal(peer: Pick<StreamPeer, 'certificate'>): string | undefined {
+    return this.#deps.revoked.checkIssuer(peer);
   }
 
   /** Like `refusal`, for clients that discard a refused login. Throws a StoreDownError until the users are loaded. */

@@ -1,22 +1,43 @@
 import { toPrintableAscii, escapeUnprintable } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
-import { RevocationSet, BACKDATE_MS } from '@xylem/pki';
+import {
+  DISTRUSTED_BEFORE_MS,
+  DISTRUSTED_CODE,
+  KnownRoots,
+  RevocationSet,
+  BACKDATE_MS,
+  formatDistrustMessage,
+  isRootRevocationName,
+  listRootNames,
+} from '@xylem/pki';
 import type { RevocationRecord } from '@xylem/pki';
+import { isStatementSignedBy } from '@xylem/pki/statements';
 import type { StreamPeer } from '@xylem/connection';
+import type { carry } from '@xylem/wire';
 import type { registry as wire } from '@xylem/wire/registry';
 
-export type RevocationSubject = Pick<StreamPeer, 'uris' | 'notBeforeMs' | 'address'>;
+export type RevocationSubject = Pick<StreamPeer, 'uris' | 'notBeforeMs' | 'address'> &
+  Partial<Pick<StreamPeer, 'certificate'>>;
+
+interface DialCredentials {
+  readonly userRequest: carry.UserRequest;
+  readonly tokenRoot?: string | undefined;
+}
 
 /** Why a peer is rejected. `deactivated` means that its user is disabled or was removed, so a new login cannot help. */
 export interface RevocationRefusal {
   readonly detail: string;
-  readonly reason: 'revoked' | 'deactivated';
+  readonly reason: 'revoked' | 'deactivated' | typeof DISTRUSTED_CODE;
 }
 
-/** Checks identities against the latest revocation list, which is retained while no registry is reachable. */
+/**
+ * Checks identities against the latest revocation list, which is retained while no registry is reachable. A distrusted
+ * root is an entry of that list, and covers everything that its key has signed.
+ */
 export class RevocationChecker {
   readonly #revocations = new RevocationSet();
   readonly #deactivated = new WeakSet<RevocationRecord>();
+  readonly #roots = new KnownRoots();
   readonly #self: string;
   readonly #prefix: string;
   readonly #audit: Pick<AuditLog, 'record'>;
@@ -28,13 +49,23 @@ export class RevocationChecker {
   }
 
   /** Applies a revocation list from a registry and returns the entries that were not known before. */
-  update({ revision, revocations }: Pick<wire.Security, 'revision' | 'revocations'>): readonly RevocationRecord[] {
+  update({
+    revision,
+    revocations,
+    distrustedRoots = '',
+  }: Pick<wire.Security, 'revision' | 'revocations' | 'distrustedRoots'>): readonly RevocationRecord[] {
     const records = revocations.map(({ identity, beforeMs, reason, isDeactivated }) => {
       const record = { identity, beforeMs: Number(beforeMs), reason: escapeUnprintable(reason.slice(0, MAX_REASON)) };
       if (isDeactivated === true) this.#deactivated.add(record);
       return record;
     });
-    return this.#revocations.replace(revision, records);
+    this.#roots.add(distrustedRoots);
+    const roots = listRootNames(distrustedRoots).map((identity) => ({
+      identity,
+      beforeMs: DISTRUSTED_BEFORE_MS,
+      reason: DISTRUSTED_CODE,
+    }));
+    return this.#revocations.replace(revision, [...records, ...roots]);
   }
 
   /** Returns why a revoked peer is rejected, and audits the rejection. Returns undefined for other peers. */
@@ -42,18 +73,21 @@ export class RevocationChecker {
     const record = this.recordOf(peer);
     if (record === undefined) return undefined;
     const { identity, reason } = record;
-    const details = { source: peer.address, cause: 'revoked', reason };
+    const isDistrusted = isRootRevocationName(identity);
+    const source = peer.address;
+    const details = isDistrusted
+      ? { source, cause: DISTRUSTED_CODE, root: identity }
+      : { source, cause: 'revoked', reason };
     this.#audit.record({
       kind: 'request.denied',
-      actor: identity,
+      actor: isDistrusted ? (peer.uris[0]?.slice(this.#prefix.length) ?? 'anonymous') : identity,
       subject: `proxy/${this.#self}`,
       outcome: 'denied',
       details,
     });
-    return {
-      detail: formatRevocationMessage(record),
-      reason: this.#deactivated.has(record) ? 'deactivated' : 'revoked',
-    };
+    const detail = formatRevocationMessage(record);
+    if (isDistrusted) return { detail, reason: DISTRUSTED_CODE };
+    return { detail, reason: this.#deactivated.has(record) ? 'deactivated' : 'revoked' };
   }
 
   /** Reports whether a peer is revoked, without an audit record. Used for outgoing connections. */
@@ -71,14 +105,41 @@ export class RevocationChecker {
   }
 
   /** Returns the revocation that covers a certificate. The issue time is `notBeforeMs` plus the fixed backdating. */
-  recordOf({ uris, notBeforeMs }: RevocationSubject): RevocationRecord | undefined {
-    const [uri] = uris;
+  recordOf(peer: RevocationSubject): RevocationRecord | undefined {
+    const {
+      uris: [uri],
+      notBeforeMs,
+    } = peer;
     if (uri === undefined || notBeforeMs === undefined || !uri.startsWith(this.#prefix)) return undefined;
-    return this.#revocations.find(uri.slice(this.#prefix.length), notBeforeMs + BACKDATE_MS);
+    const own = this.#revocations.find(uri.slice(this.#prefix.length), notBeforeMs + BACKDATE_MS);
+    // Reading a peer's certificate is costly, and most deployments never distrust a root.
+    const root = own !== undefined || this.#roots.isEmpty ? undefined : this.#roots.findIssuer(peer.certificate);
+    return root === undefined ? own : this.#revocations.find(root, 0);
+  }
+
+  /** Reports whether a peer is refused only for the root of its certificate. It may already have one from another root. */
+  isDistrusted(peer: RevocationSubject): boolean {
+    return isRootRevocationName(this.recordOf(peer)?.identity ?? '');
+  }
+
+  /** Returns a function that tells whether a distrusted root signed the certificate, token or session of a dial. */
+  matchDials(root: string): (request: DialCredentials) => boolean {
+    const signers = new Map<string, string | undefined>();
+    return ({ userRequest: { who }, tokenRoot }) => {
+      if (tokenRoot === root || who === undefined) return tokenRoot === root;
+      if (who.$case === 'certificate') return this.#roots.findIssuer(who.value.certificates[0]) === root;
+      if (!signers.has(who.value))
+        signers.set(
+          who.value,
+          this.#roots.findSigner(({ publicKey }) => isStatementSignedBy(who.value, publicKey)),
+        );
+      return signers.get(who.value) === root;
+    };
   }
 }
 
 export function formatRevocationMessage({ identity, reason }: RevocationRecord): string {
+  if (isRootRevocationName(identity)) return formatDistrustMessage(identity);
   // The text is also sent in HTTP headers, which take ASCII only.
   return reason === '' ? `${identity} was revoked` : `${identity} was revoked: ${toPrintableAscii(reason)}`;
 }

@@ -32,6 +32,8 @@ export interface AuthenticatedUser {
   readonly userCreatedAtMs: number;
   /** ID of the login that issued the token. */
   readonly login: string;
+  /** The revocation name of the root that signed the token. */
+  readonly tokenRoot: string | undefined;
   /** Issue time of the token in Unix milliseconds. */
   readonly issuedAtMs: number;
   /** Token expiry in Unix milliseconds. */
@@ -70,6 +72,7 @@ export interface TokenAuthFailure {
 
 export interface AuthorizedPublishedDial extends SignedDialFields {
   readonly login: string;
+  readonly tokenRoot?: string | undefined;
   readonly userRequest: carry.UserRequest;
   readonly reauthorize: ReauthorizeDial;
 }
@@ -127,7 +130,9 @@ export class TokenSessions {
     }
     const { user, login } = verdict.content;
     const { refusal } = this.#deps;
-    const revoked = refusal(`user/${user}`, verdict.issuedAtMs);
+    const { root: tokenRoot } = verdict;
+    // This process trusts a distrusted root until it has renewed its certificate.
+    const revoked = refusal(`user/${user}`, verdict.issuedAtMs) ?? (tokenRoot && refusal(tokenRoot, 0));
     if (revoked !== undefined) return refused('token', revoked);
     try {
       const cached = await this.#statements.obtain(`${app} ${token}`, SESSION_IDLE_MS);
@@ -147,6 +152,7 @@ export class TokenSessions {
         kind: 'entered',
         ...account,
         login,
+        tokenRoot,
         issuedAtMs: verdict.issuedAtMs,
         notAfterMs: verdict.expiresAtMs,
         assertion,

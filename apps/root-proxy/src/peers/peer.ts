@@ -2,7 +2,7 @@ import { withDeadline } from '@xylem/net';
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { backoffMs, errorMessage } from '@xylem/base';
 import { IdleLanePool, openLane } from '@xylem/connection';
-import type { Lane } from '@xylem/connection';
+import type { Lane, StreamPeer } from '@xylem/connection';
 import { GrpcChannel } from '@xylem/grpc';
 import type { TlsSource } from '@xylem/pki';
 import { health, MAX_ANSWER_BYTES } from '@xylem/wire';
@@ -53,6 +53,8 @@ export class Peer {
   readonly #idle = new IdleLanePool();
   /** Open lanes that end at the peer or are relayed by it. */
   readonly #lanes = new Set<CarriedLane>();
+  /** How the peer identified itself on the lanes that this root proxy opened. */
+  readonly #identities = new WeakMap<CarriedLane, StreamPeer>();
   #channel: GrpcChannel | undefined;
   #check: NodeJS.Timeout | undefined;
   /** The connection attempt in progress, which new dials wait for. Never rejects. */
@@ -101,6 +103,7 @@ export class Peer {
       lane.close();
       return undefined;
     }
+    this.#identities.set(lane, peer);
     this.carries(lane);
     return lane;
   }
@@ -142,6 +145,12 @@ export class Peer {
     this.#stop();
     await Promise.all([...this.#lanes].map(({ closed }) => closed));
     this.close();
+  }
+
+  /** Reports whether the peer presented a matching certificate on a connection that this root proxy opened. */
+  hasPresented(matches: (peer: StreamPeer) => boolean): boolean {
+    const presented = [this.#channel?.peer, ...[...this.#lanes].map((lane) => this.#identities.get(lane))];
+    return presented.some((peer) => peer !== undefined && matches(peer));
   }
 
   /** Closes the connection and all lanes, then reconnects with backoff. */

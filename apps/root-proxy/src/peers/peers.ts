@@ -1,4 +1,4 @@
-import type { Lane } from '@xylem/connection';
+import type { Lane, StreamPeer } from '@xylem/connection';
 import { Peer } from './peer.ts';
 import type { PeerAddress, PeerDeps } from './peer.ts';
 
@@ -38,6 +38,13 @@ export class PeerPool {
   /** Closes the connection and all lanes to a revoked root proxy, then reconnects. */
   cut(proxy: string, detail: string): void {
     for (const peer of [this.#peers.get(proxy), ...this.#retired]) if (peer?.at.proxy === proxy) peer.cut(detail);
+  }
+
+  /** Like `cut`, for the root proxies that presented a matching certificate. Returns their number. */
+  cutMatching(matches: (peer: StreamPeer) => boolean, detail: string): number {
+    const matching = [...this.#peers.values(), ...this.#retired].filter((peer) => peer.hasPresented(matches));
+    for (const peer of matching) peer.cut(detail);
+    return matching.length;
   }
 
   /** Resolves to an idle lane to a peer, or to undefined if none is available in time. Never rejects. */

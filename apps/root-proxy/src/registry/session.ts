@@ -2,6 +2,7 @@ import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import type { MethodDefinition } from '@grpc/grpc-js';
 import type { RegistryHello, ProxySession, SessionRequest } from '@xylem/control';
 import { errorMessage } from '@xylem/base';
+import type { StreamPeer } from '@xylem/connection';
 import { GrpcChannel } from '@xylem/grpc';
 import type { MessageStream } from '@xylem/grpc';
 import { ConnectError, withDeadline } from '@xylem/net';
@@ -67,6 +68,11 @@ export class RegistrySession implements ProxySession {
   /** Registry address as host:port. */
   get registry(): string {
     return this.#reached[0] ?? this.#addresses[0] ?? '';
+  }
+
+  /** The registry, as identified by its certificate. */
+  get peer(): StreamPeer | undefined {
+    return this.#channel.peer;
   }
 
   get isOpen(): boolean {

@@ -35,9 +35,20 @@ export async function holdGrant(
   dials: Pick<DialRouter, 'dial'>,
   { target, principal, ...use }: GrantCheckRequest,
 ): Promise<HeldGrant> {
-  const { user, login, ask, reauthorize, source, traceparent, notAfterMs } = principal;
+  const { user, login, tokenRoot, ask, reauthorize, source, traceparent, notAfterMs } = principal;
   const { leaf, node, port } = target;
-  const request = { leaf, node, port, user, login, userRequest: ask(target), reauthorize, source, traceparent };
+  const request = {
+    leaf,
+    node,
+    port,
+    user,
+    login,
+    tokenRoot,
+    userRequest: ask(target),
+    reauthorize,
+    source,
+    traceparent,
+  };
   const connection = await dialInProcess(dials, { ...request, ...use, grantOnly: true });
   const { grant } = connection.dial;
   const ended = Promise.withResolvers<string>();

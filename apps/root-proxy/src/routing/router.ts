@@ -13,6 +13,7 @@ import {
 import type { ConnectionResult, DialOutcome, Lane, ReadThrottleFactory } from '@xylem/connection';
 import { toPrintableAscii, isName, assert } from '@xylem/base';
 import { checkDescriptorReserve, recentSocketRefusal } from '@xylem/net';
+import { DISTRUSTED_CODE } from '@xylem/pki';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/platform';
 import { ATTRIBUTE } from '@xylem/service';
 import type { SpanHandle, Tracing } from '@xylem/service';
@@ -191,6 +192,7 @@ export class DialRouter implements ConnectionOwner {
     // An agent closes every connection before its own GOODBYE, but the last bytes may still be in flight to users.
     const failLanes = (): void => this.#failLanes(tunnel, 'tunnel-lost', 'the tunnel to the leaf agent was lost');
     if (cause === 'cut') this.#failLanes(tunnel, 'denied', closeDetail);
+    else if (cause === DISTRUSTED_CODE) this.#failLanes(tunnel, 'tunnel-lost', closeDetail);
     else if (!graceful) failLanes();
     else if (cause !== 'goodbye') setTimeout(failLanes, TUNNEL_FLUSH_MS).unref();
   }
@@ -464,8 +466,11 @@ export class DialRouter implements ConnectionOwner {
 
   /** Closes the connections and pending dials of a user or a login, except those of `keptLogins`. Returns their number. */
   closeAllFor(of: 'user' | 'login', name: string, detail: string, keptLogins: readonly string[] = []): number {
-    const isEnded = (request: RouterDialRequest): boolean =>
-      request[of] === name && !keptLogins.includes(request.login ?? '');
+    return this.closeMatching((request) => request[of] === name && !keptLogins.includes(request.login ?? ''), detail);
+  }
+
+  /** Closes the connections and pending dials whose request matches, and returns their number. */
+  closeMatching(isEnded: (request: RouterDialRequest) => boolean, detail: string): number {
     const open = [...this.#open.values()].filter(({ dial }) => isEnded(dial.request));
     const connections = open.filter((entry) => entry.snapshot() !== undefined);
     for (const entry of open) entry.cut('denied', detail);

@@ -14,6 +14,8 @@ export interface RouterDialRequest extends Target {
   readonly isRecorded?: boolean | undefined;
   /** Login ID of the access token, if one was used. Revoking the login closes the connection. */
   readonly login?: string;
+  /** The revocation name of the root that signed that token. Distrusting the root closes the connection. */
+  readonly tokenRoot?: string | undefined;
   /** The user's signature over this dial, for the leaf agent. */
   readonly userRequest: carry.UserRequest;
   /** Signs the dial again for a retry or resume. Undefined if the client signs for itself or cannot resume. */

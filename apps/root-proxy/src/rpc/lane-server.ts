@@ -60,6 +60,7 @@ export type DialCaller = Pick<
   | 'path'
   | 'grantOnly'
   | 'login'
+  | 'tokenRoot'
   | 'userRequest'
   | 'reauthorize'
   | 'source'
@@ -181,8 +182,9 @@ export class ProxyLaneServer {
   #keep(lane: Lane, peer: SecuredConnection['peer'], kind: ServedLane['kind']): void {
     const ending = {
       retire: () => undefined,
-      // After the user logs in again, the connection resumes on another lane.
-      destroy: (isExpired: boolean) => lane.fail(isExpired ? 'tunnel-lost' : 'denied', peer.ending ?? ''),
+      // A peer that has a newer certificate resumes its connection on another lane.
+      destroy: (isExpired: boolean) =>
+        lane.fail(isExpired || this.#deps.revoked.isDistrusted(peer) ? 'tunnel-lost' : 'denied', peer.ending ?? ''),
     };
     const life = new SessionLifetime(peer, ending, { ...this.#deps.lifetime, endsWithCertificate: kind === 'user' });
     this.#served.set(lane, { peer, kind, life });

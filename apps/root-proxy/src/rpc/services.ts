@@ -194,8 +194,8 @@ async function dialByToken(
   if (entered.kind === 'refused')
     return { refused: entered.cause === 'token' ? 'denied' : 'overloaded', detail: entered.detail };
   if (entered.user !== user) return { refused: 'denied', detail: `the access token belongs to user ${entered.user}` };
-  const { login, ask, reauthorize } = entered;
-  return { hops: 0, path: 'client', user, source, login, userRequest: ask(open.target), reauthorize };
+  const { login, tokenRoot, ask, reauthorize } = entered;
+  return { hops: 0, path: 'client', user, source, login, tokenRoot, userRequest: ask(open.target), reauthorize };
 }
 
 type Nodes = readonly tunnel.Node[];

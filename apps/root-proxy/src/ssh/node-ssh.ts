@@ -219,10 +219,10 @@ export class NodeSshClient {
    */
   async dial(
     target: Target,
-    { user, login, ask, reauthorize, source, traceparent }: UserPrincipal,
+    { user, login, tokenRoot, ask, reauthorize, source, traceparent }: UserPrincipal,
     extra: { readonly path: AccessPath; readonly userRequest?: carry.UserRequest; readonly isRecorded?: boolean },
   ): Promise<OpenConnection> {
-    const order = { ...target, user, login, userRequest: ask(target), reauthorize, source, traceparent };
+    const order = { ...target, user, login, tokenRoot, userRequest: ask(target), reauthorize, source, traceparent };
     return dialInProcess(this.#deps.dials, { ...order, ...extra });
   }
 

@@ -12,10 +12,12 @@ import { unreachable } from '@xylem/base';
 import type { ProxyId } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import type { StreamPeer } from '@xylem/connection';
+import { DISTRUSTED_CODE } from '@xylem/pki';
 import type { Identity } from '@xylem/pki';
 import { carry } from '@xylem/wire';
 import type { tunnel as wire } from '@xylem/wire';
 import { now } from '../clock.ts';
+import type { RevocationChecker } from '../auth/revocation-checker.ts';
 import type { ProxyRecorder } from '../telemetry/recorder.ts';
 import type { RegistryChannel } from '../registry/link.ts';
 import { LeafPolicyFeed } from './leaf-policies.ts';
@@ -44,6 +46,7 @@ export interface TunnelServerDeps {
   readonly runner: ProxyRunner;
   readonly recorder: ProxyRecorder;
   readonly link: RegistryChannel;
+  readonly revoked: Pick<RevocationChecker, 'isDistrusted'>;
 }
 
 /** Events of the tunnel server. Listeners run synchronously. */
@@ -257,7 +260,14 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
     this.#adviseRenewal(tunnel);
     this.leafPolicies.add(tunnel);
     // The agent finds out whether it is still authorised when it reconnects.
-    stream.peer.onEnding((detail) => tunnel.goodbye(Reason.REASON_DENIED, 'cut', detail));
+    // If it has a certificate from another root by then, its connections resume.
+    stream.peer.onEnding((detail) =>
+      tunnel.goodbye(
+        Reason.REASON_DENIED,
+        this.#deps.revoked.isDistrusted(stream.peer) ? DISTRUSTED_CODE : 'cut',
+        detail,
+      ),
+    );
     return tunnel;
   }
 

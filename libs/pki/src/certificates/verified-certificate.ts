@@ -2,7 +2,8 @@ import { X509Certificate } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { parseIdentity } from './identity.ts';
 import type { Identity, IdentityProblem } from './identity.ts';
-import { isP256 } from './keys.ts';
+import { certificateFingerprint, isP256 } from './keys.ts';
+import { rootRevocationName } from './known-roots.ts';
 import { pemToDer } from './pem.ts';
 import { readUriSans } from './uris.ts';
 
@@ -24,6 +25,8 @@ export interface VerifiedCertificate {
   /** Expiry time in Unix milliseconds. */
   readonly notAfterMs: number;
   readonly publicKey: KeyObject;
+  /** The revocation name of the root that signed it, unless TLS verified the signature. */
+  readonly root?: string;
 }
 
 const MAX_CERTIFICATE_BYTES = 8 * 1024;
@@ -50,7 +53,8 @@ export function verifyCertificate(
   const root = parseRoots(trustPem).find((candidate) => isSignedBy(certificate, candidate));
   if (root === undefined) return problem('the certificate is not signed by a trusted root CA');
   if (nowMs > root.notAfterMs) return problem('the root CA certificate has expired');
-  return checkCertificate(certificate, nowMs, purpose);
+  const checked = checkCertificate(certificate, nowMs, purpose);
+  return checked.kind === 'problem' ? checked : { ...checked, root: nameRoot(root) };
 }
 
 /** Parses a certificate whose signature TLS has verified, and checks its validity period, key, usage and identity. */
@@ -76,9 +80,13 @@ export function readUriSansFromPem(pem: string): readonly string[] | IdentityPro
   return certificate.x509.ca ? problem(CA_IS_NOT_AN_IDENTITY) : readUriSans(certificate.x509);
 }
 
-/** Returns the public keys of the trusted roots. */
-export function trustedKeys(trustPem: string): readonly KeyObject[] {
-  return parseRoots(trustPem).map(({ publicKey }) => publicKey);
+/** Returns the public key and the revocation name of each trusted root. */
+export function trustedKeys(trustPem: string): readonly { readonly key: KeyObject; readonly root: string }[] {
+  return parseRoots(trustPem).map((root) => ({ key: root.publicKey, root: nameRoot(root) }));
+}
+
+function nameRoot({ x509 }: Certificate): string {
+  return rootRevocationName(certificateFingerprint(x509.raw));
 }
 
 /** A parsed certificate. Fields whose Node getters can throw are read up front. */

@@ -48,8 +48,8 @@ export interface LeafPolicy {
   /** The subset of the policy for this leaf cluster, with all group memberships merged in. */
   readonly policy: Policy;
   /**
-   * Revocation times in Unix milliseconds, keyed by `proxy/p1`, `user/alice` or `login/<id>`. Credentials issued before
-   * that time are invalid.
+   * Revocation times in Unix milliseconds, keyed by `proxy/p1`, `user/alice`, `login/<id>` or `root/<fingerprint>`.
+   * Credentials issued before that time are invalid.
    */
   readonly revoked: ReadonlyMap<string, number>;
 }
@@ -103,6 +103,8 @@ export interface VerifiedStatement<Content> {
   readonly issuedAtMs: number;
   /** Expiry time in Unix milliseconds, by the signer's clock. */
   readonly expiresAtMs: number;
+  /** The revocation name of the root that signed it. Undefined if a registry signed with its own certificate's key. */
+  readonly root: string | undefined;
 }
 
 /** A statement that failed verification. `detail` is one line and safe to log. */

@@ -43,7 +43,11 @@ interface Parsed<Content> {
   readonly content: Content;
 }
 
-interface CachedStatement<Content> extends Parsed<Content> {
+interface Signed<Content> extends Parsed<Content> {
+  readonly root: string | undefined;
+}
+
+interface CachedStatement<Content> extends Signed<Content> {
   /** The trust bundle against which the signature was verified. */
   readonly trust: string;
 }
@@ -169,12 +173,12 @@ export class StatementVerifier {
     if (x5c === undefined) return trustedKeys(trust);
     if (!hasExternalCa) return BAD_HEADER;
     const key = verifyRegistryKey(x5c, trust, domain, now());
-    return typeof key === 'string' ? key : [key];
+    return typeof key === 'string' ? key : [{ key }];
   }
 }
 
 /** Returns the keys that may have signed a statement with this `x5c` header, or an error message if there are none. */
-type SigningKeys = (x5c: string | undefined) => readonly KeyObject[] | string;
+type SigningKeys = (x5c: string | undefined) => readonly { readonly key: KeyObject; readonly root?: string }[] | string;
 
 /** Verifies the header and the ES256 signature (RFC 7518, 3.4). Returns the parsed claims or an error message. */
 function verifyJws<Content>(
@@ -182,18 +186,24 @@ function verifyJws<Content>(
   type: string,
   keysFor: SigningKeys,
   parse: (claims: unknown) => Parsed<Content> | undefined,
-): Parsed<Content> | string {
+): Signed<Content> | string {
   if (!COMPACT_JWS.test(text)) return 'it is not a compact JWS';
   const { data } = header.safeParse(decodeJson(text.slice(0, text.indexOf('.'))));
   if (data === undefined) return BAD_HEADER;
   if (data.typ !== type) return `it is not a ${type}`;
-  const end = text.lastIndexOf('.');
-  const [signingInput, signature] = [Buffer.from(text.slice(0, end)), Buffer.from(text.slice(end + 1), 'base64url')];
   const keys = keysFor(data.x5c?.[0]);
   if (typeof keys === 'string') return keys;
-  const isValid = keys.some((key) => verify('sha256', signingInput, { key, dsaEncoding: 'ieee-p1363' }, signature));
-  if (!isValid) return 'it is not signed by a trusted root CA';
-  return parse(decodeJson(text.slice(text.indexOf('.') + 1, end))) ?? 'its JWT claims are invalid';
+  const signer = keys.find(({ key }) => isStatementSignedBy(text, key));
+  if (signer === undefined) return 'it is not signed by a trusted root CA';
+  const parsed = parse(decodeJson(text.slice(text.indexOf('.') + 1, text.lastIndexOf('.'))));
+  return parsed === undefined ? 'its JWT claims are invalid' : { ...parsed, root: signer.root };
+}
+
+/** Checks only the signature of a statement, and neither its type nor its claims. */
+export function isStatementSignedBy(text: string, key: KeyObject): boolean {
+  const end = text.lastIndexOf('.');
+  const [signingInput, signature] = [Buffer.from(text.slice(0, end)), Buffer.from(text.slice(end + 1), 'base64url')];
+  return verify('sha256', signingInput, { key, dsaEncoding: 'ieee-p1363' }, signature);
 }
 
 /** Decodes base64url JSON. Returns undefined if it is malformed. */
@@ -218,10 +228,11 @@ function checkValidityPeriod(
     : undefined;
 }
 
-function verified<Content>({ frame, content }: Parsed<Content>): VerifiedStatement<Content> {
+function verified<Content>({ frame, content, root }: Signed<Content>): VerifiedStatement<Content> {
   return {
     kind: 'verified',
     content,
+    root,
     issuedAtMs: frame.iat * MS_PER_SECOND,
     expiresAtMs: frame.exp * MS_PER_SECOND,
   };

@@ -184,10 +184,10 @@ export class WebAppProxy {
       return { user: '', assertion: '', id: clientAddress, grant, authorizeDial };
     }
     const session = await authenticateAppRequest(request, this.#deps);
-    const { user, login, assertion, notAfterMs, ask, reauthorize } = session;
+    const { user, login, tokenRoot, assertion, notAfterMs, ask, reauthorize } = session;
     const target = { leaf: app.leaf, node: app.node, port: app.port };
     const authorizeDial = (): Promise<AuthorizedPublishedDial> =>
-      Promise.resolve({ ...target, user, login, userRequest: ask(target), reauthorize });
+      Promise.resolve({ ...target, user, login, tokenRoot, userRequest: ask(target), reauthorize });
     const id = `${user} ${login}`;
     const grant = this.#grants.find(`${host} ${id}`, { ...target, user });
     const denial = await grant?.findSecondFactorDenial(target, session);

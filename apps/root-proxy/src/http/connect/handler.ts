@@ -73,13 +73,14 @@ export class ConnectHandler {
   /** Dials the target. Resolves to undefined if the client disconnects first. */
   async #dial(
     { target, socket, source, traceparent }: HttpConnectRequest,
-    { user, login, ask, reauthorize }: AuthenticatedUser,
+    { user, login, tokenRoot, ask, reauthorize }: AuthenticatedUser,
   ): Promise<RoutedDialResult | undefined> {
     const order = {
       ...target,
       path: 'http-connect' as const,
       user,
       login,
+      tokenRoot,
       userRequest: ask(target),
       reauthorize,
       source,

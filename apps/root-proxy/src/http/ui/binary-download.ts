@@ -25,6 +25,7 @@ const PURPOSE = 'download';
 /** The login, or the use of an invitation, that a download link lasts for. Times are in Unix milliseconds. */
 interface DownloadHolder {
   readonly user: string;
+  readonly tokenRoot?: string | undefined;
   readonly issuedAtMs: number;
   readonly notAfterMs: number;
 }
@@ -65,8 +66,8 @@ export class BinaryDownload {
   }
 
   /** Offers the files under a secret path that encodes its holder, so that nobody else can download these large files. */
-  async describe({ user, issuedAtMs, notAfterMs }: DownloadHolder): Promise<DownloadOffer> {
-    const base = `${PREFIX}${this.#cipher.encrypt(`${user} ${issuedAtMs} ${notAfterMs}`, PURPOSE)}`;
+  async describe({ user, tokenRoot = '', issuedAtMs, notAfterMs }: DownloadHolder): Promise<DownloadOffer> {
+    const base = `${PREFIX}${this.#cipher.encrypt(`${user} ${issuedAtMs} ${notAfterMs} ${tokenRoot}`, PURPOSE)}`;
     const entries = await this.#catalog.list();
     const running = entries.find(isRunningExecutable);
     const scripts = renderScripts(entries);
@@ -107,8 +108,9 @@ export class BinaryDownload {
   }
 
   #isValid(secret: string): boolean {
-    const [user, issuedAtMs, notAfterMs] = this.#cipher.decrypt(secret, PURPOSE)?.split(' ') ?? [];
-    return Date.now() < Number(notAfterMs) && this.#refusal(`user/${user}`, Number(issuedAtMs)) === undefined;
+    const [user, issuedAtMs, notAfterMs, root = ''] = this.#cipher.decrypt(secret, PURPOSE)?.split(' ') ?? [];
+    const refusal = this.#refusal(`user/${user}`, Number(issuedAtMs)) ?? this.#refusal(root, 0);
+    return Date.now() < Number(notAfterMs) && refusal === undefined;
   }
 }
 

@@ -443,7 +443,10 @@ export interface Reset {
   reason: Reason;
   /** One human-readable line. It never contains a secret or an address inside the leaf cluster. */
   detail: string;
-  /** Set if a root proxy refuses the lane of a revoked peer: `revoked`, or `deactivated` if a new login cannot help. */
+  /**
+   * Set if a root proxy refuses the lane of a revoked peer: `revoked`, `ca-distrusted`, or `deactivated` if a new login
+   * cannot help.
+   */
   revocationCode?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }

@@ -334,7 +334,11 @@ export interface Security {
     | string
     | undefined;
   /** Changes when the SSH accounts in a user's record do, so that root proxies renew the leaf policies that list them. */
-  userLoginsDigest?: string | undefined;
+  userLoginsDigest?:
+    | string
+    | undefined;
+  /** PEM of the removed roots whose keys were declared compromised. Whatever they authenticated is closed. */
+  distrustedRoots?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3012,6 +3016,7 @@ function createBaseSecurity(): Security {
     labelRules: undefined,
     rules: undefined,
     userLoginsDigest: undefined,
+    distrustedRoots: undefined,
     _unknownFields: {},
   };
 }
@@ -3074,6 +3079,9 @@ export const Security: MessageFns<Security> = {
     }
     if (message.userLoginsDigest !== undefined) {
       writer.uint32(250).string(message.userLoginsDigest);
+    }
+    if (message.distrustedRoots !== undefined) {
+      writer.uint32(258).string(message.distrustedRoots);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3227,6 +3235,14 @@ export const Security: MessageFns<Security> = {
             message.userLoginsDigest = reader.string();
             continue;
           }
+          case 32: {
+            if (tag !== 258) {
+              break;
+            }
+
+            message.distrustedRoots = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3276,6 +3292,7 @@ export const Security: MessageFns<Security> = {
     message.labelRules = object.labelRules ?? undefined;
     message.rules = object.rules ?? undefined;
     message.userLoginsDigest = object.userLoginsDigest ?? undefined;
+    message.distrustedRoots = object.distrustedRoots ?? undefined;
     return message;
   },
 };

@@ -1,0 +1,86 @@
+import { X509Certificate } from 'node:crypto';
+import { BoundedMap } from '@xylem/base';
+import { certificateFingerprint } from './keys.ts';
+import { pemToDer } from './pem.ts';
+
+const ROOT_PREFIX = 'root/';
+/** An evicted certificate is verified again on its next use. */
+const MAX_CERTIFICATES = 16_384;
+
+/** The cutoff of a distrusted root's revocation. The holder of its key can write any issue time. */
+export const DISTRUSTED_BEFORE_MS = Number.MAX_SAFE_INTEGER;
+/** The reason code in refusals and audit events. */
+export const DISTRUSTED_CODE = 'ca-distrusted';
+
+/** Returns the name under which revocation lists contain a distrusted root. */
+export function rootRevocationName(fingerprint: string): string {
+  return `${ROOT_PREFIX}${fingerprint}`;
+}
+
+export function isRootRevocationName(name: string): boolean {
+  return name.startsWith(ROOT_PREFIX);
+}
+
+/** Returns why the credentials of a distrusted root are refused, given the root's revocation name. */
+export function formatDistrustMessage(name: string): string {
+  const shown = name.slice(ROOT_PREFIX.length, ROOT_PREFIX.length + 16);
+  return `the key of root CA ${shown} was declared compromised, and nothing that it signed is accepted`;
+}
+
+/** Returns the revocation names of the roots in a PEM bundle. */
+export function listRootNames(bundle: string): readonly string[] {
+  return pemToDer(bundle).map((der) => rootRevocationName(certificateFingerprint(der)));
+}
+
+/** Tells which of some roots issued a certificate. It implies no trust, and is meant for roots that have lost it. */
+export class KnownRoots {
+  readonly #roots = new Map<string, X509Certificate>();
+  /** The issuer of each certificate, or an empty string. The many lanes of a peer share one certificate. */
+  #issuers = new BoundedMap<string, string>(MAX_CERTIFICATES);
+
+  /** The revocation names of the roots. */
+  get names(): readonly string[] {
+    return [...this.#roots.keys()];
+  }
+
+  get isEmpty(): boolean {
+    return this.#roots.size === 0;
+  }
+
+  /** Adds the roots of a PEM bundle. Malformed ones are left out, because they cannot have issued anything. */
+  add(bundle: string): void {
+    for (const der of pemToDer(bundle)) {
+      const name = rootRevocationName(certificateFingerprint(der));
+      const root = this.#roots.has(name) ? undefined : parse(der);
+      if (root === undefined) continue;
+      this.#roots.set(name, root);
+      this.#issuers = new BoundedMap(MAX_CERTIFICATES);
+    }
+  }
+
+  /** Returns the revocation name of the root that signed the certificate, whether or not that is still valid. */
+  findIssuer(der: Uint8Array | undefined): string | undefined {
+    if (der === undefined || this.isEmpty) return undefined;
+    const key = certificateFingerprint(der);
+    let issuer = this.#issuers.get(key);
+    if (issuer === undefined) {
+      const certificate = parse(der);
+      issuer = this.findSigner((root) => certificate?.verify(root.publicKey) === true) ?? '';
+      this.#issuers.set(key, issuer);
+    }
+    return issuer || undefined;
+  }
+
+  /** Returns the revocation name of the first root for which `hasSigned` holds. */
+  findSigner(hasSigned: (root: X509Certificate) => boolean): string | undefined {
+    return [...this.#roots].find(([, root]) => hasSigned(root))?.[0];
+  }
+}
+
+function parse(der: Uint8Array): X509Certificate | undefined {
+  try {
+    return new X509Certificate(der);
+  } catch {
+    return undefined;
+  }
+}
