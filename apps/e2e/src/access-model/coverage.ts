@@ -17,11 +17,19 @@ type Coverage =
 const READS = { unmodelled: 'changes nothing' };
 const OUTCOME = { unmodelled: 'reports the outcome of a decision, and changes no access' };
 const ENROLS = { unmodelled: 'decides which machines may join, and changes nothing for those that have' };
-const DISTRUSTS = { unmodelled: 'needs a CA rotation, which the model lacks; rotation-absence.test.ts checks it' };
-const ROTATES = { unmodelled: 'a CA rotation must keep all access; certificate-renewal.test.ts checks that' };
 
 export const ACCESS_PATHS: Readonly<Record<AccessPath, readonly [Path, ...Path[]]>> = {
-  client: ['forward-tcp', 'forward-udp', 'proxy-socks', 'proxy-http', 'connect', 'ssh', 'ssh-other-port', 'kubectl'],
+  client: [
+    'forward-tcp',
+    'forward-udp',
+    'proxy-socks',
+    'proxy-http',
+    'connect',
+    'ssh',
+    'ssh-other-port',
+    'kubectl',
+    'standby',
+  ],
   'gateway-shell': ['gateway-shell', 'gateway-key'],
   'gateway-forward': ['gateway-jump', 'gateway-local'],
   terminal: ['terminal'],
@@ -96,8 +104,8 @@ export const ADMIN_METHODS: Readonly<
   listLabels: READS,
   updateLabels: ['label'],
   getAuthority: READS,
-  rotateAuthority: ROTATES,
-  distrustAuthority: DISTRUSTS,
+  rotateAuthority: ['rotateCa'],
+  distrustAuthority: ['distrustCa'],
   backup: ['backUp'],
   addServiceAccount: ['addUser'],
   listServiceAccounts: READS,
@@ -175,8 +183,8 @@ export const AUDIT_EVENTS: Readonly<Record<AuditEntry['kind'], Coverage>> = {
   'labels.changed': ['label'],
   'upgrade.signed': { unmodelled: 'changes the program of an agent, and no access' },
   'app.pinned': { unmodelled: 'concerns the certificate of an app, and no user' },
-  'authority.rotated': ROTATES,
-  'authority.distrusted': DISTRUSTS,
+  'authority.rotated': ['rotateCa'],
+  'authority.distrusted': ['distrustCa'],
   'backup.created': ['backUp'],
   'backup.restored': ['restore'],
   'claim.granted': ['restartAgent', 'handOverAgent', 'restartProxy'],

@@ -10,7 +10,7 @@ import type { Sequence } from './run.ts';
 import { OPENINGS } from './steps/openings.ts';
 import { randomSequence } from './steps/random-steps.ts';
 
-const openings = [...OPENINGS.busy, ...OPENINGS.waiting];
+const openings = Object.values(OPENINGS).flat();
 const count = z.coerce.number().int().min(1);
 const schema = z.strictObject({
   seed: count.max(0xffff_ffff).optional().describe('run only the random sequence of this seed'),

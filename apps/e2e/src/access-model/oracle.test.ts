@@ -33,7 +33,7 @@ test('the oracle imports nothing from outside its directory', () => {
 });
 
 test('the oracle has a verdict on every step of the openings and of random sequences', () => {
-  for (const sequence of [...OPENINGS.busy, ...OPENINGS.waiting, randomSequence(2, 600)]) {
+  for (const sequence of [...Object.values(OPENINGS).flat(), randomSequence(2, 600)]) {
     const undecided = rehearse(sequence).filter(({ isAllowed }) => isAllowed === undefined);
     assert.deepEqual(undecided, [], sequence.name);
   }

@@ -157,7 +157,9 @@ export class ModelRun {
     const channel = this.#deployment.channels.get(name);
     let last = 'never opened';
     for await (const _ of channel === undefined ? [] : this.#tries()) {
-      last = await (channel?.isOpen() ?? Promise.resolve(false)).then(
+      const hasEnded = fate === 'closed' ? channel?.hasEnded?.() : undefined;
+      const probe = hasEnded === undefined ? channel?.isOpen() : !hasEnded;
+      last = await Promise.resolve(probe).then(
         (isOpen) => (isOpen ? 'open' : 'closed'),
         (error: unknown) => `stalled: ${errorMessage(error)}`,
       );

@@ -11,6 +11,7 @@ import { WITHOUT_FACTOR, WITH_FACTOR } from '../oracle/steps.ts';
 import type { Action, Actions } from '../oracle/steps.ts';
 import { keysOf } from '../oracle/world.ts';
 import { applyChange } from './apply.ts';
+import { distrustCa, finishRotation, rotateCa } from './ca.ts';
 import { pollUntil, refused } from './channel.ts';
 import type { Observation } from './channel.ts';
 import { BRIEF_MS, WORKLOAD_RULE } from './deployment.ts';
@@ -76,6 +77,7 @@ async function readmitTokyo(deployment: ModelDeployment, _: object, { labels }: 
 
 async function reset(deployment: ModelDeployment, _: object, state: State): Promise<void> {
   if (state.isBrief) await deployment.startRegistry(false);
+  await finishRotation(deployment, state);
   if (state.isTokyoRevoked) await readmitTokyo(deployment, {}, state);
   for (const login of state.logins.keys()) deployment.people.forget(login);
   for (const user of state.users.keys()) await removeUser(deployment, { user }, state);
@@ -202,6 +204,8 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
       ? deployment.registry.call(AdminService.removeSite, admin.RemoveSiteRequest.fromPartial({ leaf: 'tokyo' }))
       : revoke(deployment, 'leaf/tokyo/agent/a1'),
   readmitTokyo,
+  rotateCa,
+  distrustCa,
   restartRegistry: (deployment, { isBrief }) => deployment.startRegistry(isBrief),
   restartProxy: (deployment) => deployment.startProxy(),
   restartAgent: (deployment) => deployment.startAgent('berlin'),

@@ -9,6 +9,7 @@ import { LOOPBACK } from './nodes.ts';
 import * as cli from './paths/cli.ts';
 import { openFiles } from './paths/files.ts';
 import { gatewayJump, gatewayKey, gatewayLocal, gatewayShell } from './paths/gateway.ts';
+import { openStandby } from './paths/standby.ts';
 import { openTerminal, reattachTerminal, watchTerminal } from './paths/terminals.ts';
 import { openFlow } from './paths/udp.ts';
 import { APP_HOST } from './policy-text.ts';
@@ -25,6 +26,7 @@ export const OPENERS: Readonly<Record<Path, Opener>> = {
   ssh: cli.runSsh,
   'ssh-other-port': cli.reuseCertificates,
   kubectl: cli.callKubernetes,
+  standby: openStandby,
   'gateway-shell': gatewayShell,
   'gateway-key': gatewayKey,
   'gateway-jump': gatewayJump,

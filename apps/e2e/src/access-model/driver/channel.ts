@@ -12,6 +12,8 @@ const KEPT_CHARACTERS = 16_384;
 export interface Channel {
   /** Whether the connection still carries data. */
   isOpen(): Promise<boolean>;
+  /** Replaces `isOpen` while the connection must close, if sending data would change what is being tested. */
+  hasEnded?(): boolean;
   close(): void;
 }
 

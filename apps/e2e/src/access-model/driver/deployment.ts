@@ -110,7 +110,14 @@ export class ModelDeployment {
     this.#idTokenTimer = setInterval(() => this.#writeIdToken(), ID_TOKEN_REFRESH_MS);
     await Promise.all([this.startProxy(), this.startAgent('berlin'), this.startAgent('tokyo')]);
     await people.choosePassword(KEEPER, (password) => this.putUser({ name: KEEPER, password }));
-    const { directory } = await people.logIn(KEEPER, KEEPER, false);
+    await people.logIn(KEEPER, KEEPER, false);
+    await this.trustSshAuthorities();
+  }
+
+  /** Adds the current SSH CA keys to those that the SSH servers trust. */
+  async trustSshAuthorities(): Promise<void> {
+    const { people, nodes } = this;
+    const { directory } = people.session(KEEPER);
     // Both servers of the node trust only the node's CA, and not that of their port.
     const trusted = [
       ['ssh', 'web:ssh'],

@@ -47,6 +47,8 @@ export class Nodes {
   readonly directory = mkdtempSync(join(tmpdir(), 'xylem-model-nodes-'));
   readonly #ports: Readonly<Record<Service, number>>;
   readonly #sshds = new Map<Service, SshdProcess>();
+  /** The open connections of the echo servers. */
+  readonly echoes = new Set<Socket>();
   readonly #closers: (() => void)[] = [];
 
   private constructor(ports: Readonly<Record<Service, number>>) {
@@ -87,7 +89,7 @@ export class Nodes {
   async start(): Promise<void> {
     for (const address of [LOOPBACK, WEB_ADDRESS, DB_ADDRESS])
       await this.#listen(
-        createServer((socket) => echoOn(socket, 'hello ;')),
+        createServer((socket) => this.#serveEcho(socket)),
         'echo',
         address,
       );
@@ -103,6 +105,11 @@ export class Nodes {
     await once(udp.bind(this.realPort('udp'), WEB_ADDRESS), 'listening');
     this.#closers.push(() => udp.close());
     await this.#startSshds();
+  }
+
+  #serveEcho(socket: Socket): void {
+    this.echoes.add(socket.once('close', () => this.echoes.delete(socket)));
+    echoOn(socket, 'hello ;');
   }
 
   async close(): Promise<void> {

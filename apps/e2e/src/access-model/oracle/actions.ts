@@ -268,6 +268,7 @@ const LOGIN_EFFECTS = {
       state.logins.set(action.login, {
         ...holderOf(user),
         age,
+        issuedIn: state.caPhase,
         isVerified,
         isLoggedOut: false,
         hasOldLink: false,
@@ -329,6 +330,8 @@ const LOGIN_EFFECTS = {
     succeeds(state, { login, place, target }) {
       if (state.published.has(place)) return undefined;
       const user = findLoggedIn(state, login);
+      // The CLI of a distrusted login may not trust the registry, and then gets no answer.
+      if (state.logins.get(login)?.issuedIn === 'distrusted') return undefined;
       if (user === undefined) return isLoginValid(state, login);
       if (user.signOn?.age === 'brief') return undefined;
       if (!grantingRules(state, user, target).some(({ publish }) => publish)) return false;
@@ -386,6 +389,18 @@ const DEPLOYMENT_EFFECTS = {
       state.labels.tokyo = { ...state.labels.tokyo, env: 'prod' };
     },
   },
+  rotateCa: {
+    succeeds: ({ caPhase, isBrief }) => when(caPhase !== 'signing' && !isBrief),
+    apply: (state) => void (state.caPhase = state.caPhase === 'steady' ? 'trusted' : 'signing'),
+  },
+  distrustCa: {
+    succeeds: ({ caPhase }) => when(caPhase === 'signing'),
+    apply(state) {
+      state.caPhase = 'steady';
+      for (const each of [...state.logins.values(), ...state.connections.values()])
+        each.issuedIn = each.issuedIn === 'signing' ? 'steady' : 'distrusted';
+    },
+  },
   restartRegistry: {
     succeeds: always,
     apply(state, { isBrief }) {
@@ -410,7 +425,7 @@ const DEPLOYMENT_EFFECTS = {
     },
   },
   backUp: {
-    succeeds: (state) => when(!state.wasBrief),
+    succeeds: (state) => when(!state.wasBrief && state.caPhase === 'steady'),
     apply: (state) =>
       void (state.backup = {
         addedUsers: [],

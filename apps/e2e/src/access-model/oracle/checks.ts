@@ -36,5 +36,8 @@ const CHECKS: { readonly [Kind in keyof Checks]: (state: State, check: Checks[Ki
 export function expectCheck<Kind extends keyof Checks>(state: State, check: Check<Kind>): Verdict {
   const isAtRootProxy = check.check === 'downloadLink' || check.check === 'recording';
   if (isAtRootProxy && 'login' in check && state.logins.get(check.login)?.isOrphaned) return undefined;
+  // The CLI of a distrusted login may not trust the registry, and then gets no answer.
+  const usesCertificate = check.check === 'administer' || check.check === 'audit';
+  if (usesCertificate && 'login' in check && state.logins.get(check.login)?.issuedIn === 'distrusted') return undefined;
   return CHECKS[check.check](state, check);
 }

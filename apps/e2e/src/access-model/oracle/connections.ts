@@ -9,7 +9,7 @@ import {
   passesRestrictions,
 } from './rules.ts';
 import type { Dial } from './rules.ts';
-import { all, findHolder, holderOf, isLoginValid, userNameOf } from './state.ts';
+import { all, findHolder, holderOf, isLoginValid, lacksActiveRoot, userNameOf } from './state.ts';
 import type { Connection, State, User, Verdict } from './state.ts';
 import type { Action, Attempt, Expectation, Fate } from './steps.ts';
 import { HOSTS, PATHS, PLACES, hostOf, otherSshPort, serviceOf } from './world.ts';
@@ -54,6 +54,7 @@ function describe(state: State, user: User, attempt: Attempt): Connection {
     target,
     holder: holderOf(user),
     login: by === 'login' ? as : undefined,
+    issuedIn: (by === 'login' ? state.logins.get(as ?? '')?.issuedIn : undefined) ?? state.caPhase,
     needs,
     isRecorded: shared?.isRecorded ?? (isRelayedShell === true && isRecordedByName(state, user, target)),
     ...(path === 'terminal-watch' && { watches: terminal }),
@@ -174,10 +175,14 @@ function fateOfTransport(state: State, action: Action, name: string, connection:
   if (action.do === 'restartAgent' && site === 'berlin') return 'unknown';
   if (action.do === 'renewTokyo' && site === 'tokyo') return 'unknown';
   const isHandover = action.do === 'handOverAgent' && site === 'berlin';
-  if (action.do !== 'restartProxy' && !isHandover) return undefined;
+  if (connection.issuedIn === 'distrusted') return undefined;
+  // Distrust replaces the tunnels. A connection on standby has to resume before it can be seen to be open.
+  const losesRoute = action.do === 'restartProxy' || action.do === 'distrustCa' || isHandover;
+  if ((losesRoute || path === 'standby') && login !== undefined && lacksActiveRoot(state, connection)) return 'unknown';
+  if (!losesRoute) return undefined;
   // A TCP connection resumes if both of its ends are left, and the policy still allows it.
   const user = findOwner(state, connection);
-  const keepsEnds = isHandover ? path !== 'kubectl' : PATHS[path].isSealed === true;
+  const keepsEnds = isHandover ? path !== 'kubectl' : action.do === 'distrustCa' || PATHS[path].isSealed === true;
   const resumes = keepsEnds && serviceOf(target) !== 'udp';
   return resumes && user !== undefined && permits(state, user, connection, 'checked') === true ? undefined : 'unknown';
 }
@@ -185,6 +190,7 @@ function fateOfTransport(state: State, action: Action, name: string, connection:
 function fateOfGrant(before: State, after: State, action: Action, connection: Connection): Fate {
   const { path, target, earlierLogins = [] } = connection;
   const user = findOwner(after, connection);
+  if (connection.issuedIn === 'distrusted') return 'closed';
   if (user === undefined || (HOSTS[hostOf(target)].site === 'tokyo' && after.isTokyoRevoked)) return 'closed';
   if (earlierLogins.some((login) => isLoginValid(after, login) !== true)) return 'unknown';
   if (path === 'web-app' && after.policy.apps === undefined) return 'unknown';
@@ -197,6 +203,8 @@ function fateOfGrant(before: State, after: State, action: Action, connection: Co
   const endsTemporaryAccess = action.do === 'expireRule' || (action.do === 'decide' && action.decision === 'revoke');
   const earlier = findOwner(before, connection);
   if (endsTemporaryAccess && earlier && permits(before, earlier, connection, 'checked') === true) return 'closed';
+  // Resuming needs a new grant, so a connection on standby is lost when it is next used.
+  if (path === 'standby') return 'unknown';
   // Watching counts as a new use of a connection, so a watcher may be detached when the access ends.
   if (path === 'terminal-watch') return 'unknown';
   // A publication is served only while the policy allows it, and its port may take its connections with it.

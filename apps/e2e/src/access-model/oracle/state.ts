@@ -43,6 +43,10 @@ export type Labelled = Site | Extract<Host, 'web' | 'db'>;
 /** A `brief` credential has the shortest lifetime. It may expire at any moment, and has `lapsed` after a `lapse` step. */
 export type Age = 'current' | 'brief' | 'lapsed';
 
+export type CaPhase = 'steady' | 'trusted' | 'signing';
+/** The phase of the current rotation in which a credential was issued. Only in `signing` does the new root issue it. */
+export type Issued = CaPhase | 'distrusted';
+
 export interface User {
   /** Distinguishes the users who have had the same name. */
   readonly id: number;
@@ -74,6 +78,7 @@ export interface Holder {
 
 export interface Login extends Holder {
   age: Age;
+  issuedIn: Issued;
   isLoggedOut: boolean;
   isVerified: boolean;
   /** Whether the root proxy has restarted since it gave this login a download link. */
@@ -102,6 +107,8 @@ export interface Connection {
   readonly holder: Holder;
   /** The login that uses the connection, unless an SSH key or an anonymous client opened it. */
   readonly login: string | undefined;
+  /** When the connection's login was issued or, without a login, when the connection was opened. */
+  issuedIn: Issued;
   /** The Unix accounts or Kubernetes groups that the connection depends on. */
   readonly needs: readonly string[];
   readonly isRecorded: boolean;
@@ -139,6 +146,7 @@ export interface State {
   /** Whether each person whom the identity provider has provisioned is active. */
   readonly provisioned: Map<string, boolean>;
   isTokyoRevoked: boolean;
+  caPhase: CaPhase;
   /** Whether the registry runs with the shortest `authority.userTtlMs` and `authority.absenceMs`. */
   isBrief: boolean;
   /** Whether the registry has run with those settings since the last `lapse` step. */
@@ -161,6 +169,7 @@ export function createState(): State {
     issued: { secrets: new Set(), invitations: new Set() },
     provisioned: new Map(),
     isTokyoRevoked: false,
+    caPhase: 'steady',
     isBrief: false,
     wasBrief: false,
     backup: undefined,
@@ -182,7 +191,13 @@ export function isLoginValid(state: State, name: string): Verdict {
   const login = state.logins.get(name);
   if (login === undefined) return undefined;
   if (login.isLoggedOut || login.age === 'lapsed' || findHolder(state, login) === undefined) return false;
-  return login.age === 'brief' ? undefined : true;
+  if (login.issuedIn === 'distrusted') return false;
+  return login.age === 'brief' || lacksActiveRoot(state, login) ? undefined : true;
+}
+
+/** Whether a login predates the root that now signs. Its token still works, but its CLI trusts no root proxy. */
+export function lacksActiveRoot({ caPhase }: State, { issuedIn }: Pick<Login, 'issuedIn'>): boolean {
+  return caPhase === 'signing' && issuedIn === 'steady';
 }
 
 /** Returns the user name of a login such as `alice/laptop`. */

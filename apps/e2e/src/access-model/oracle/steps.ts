@@ -72,6 +72,10 @@ export interface Actions {
   revokeTokyo: { readonly command: 'identities revoke' | 'sites rm' };
   /** Replaces tokyo's workload rule, which lets its agent join again. */
   readmitTokyo: object;
+  /** Takes step 1 or 2 of a CA rotation, and waits until the services have renewed. */
+  rotateCa: object;
+  /** Declares the old root compromised, in place of step 3. */
+  distrustCa: object;
   restartRegistry: { readonly isBrief: boolean };
   restartProxy: object;
   restartAgent: object;

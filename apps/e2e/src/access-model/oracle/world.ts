@@ -64,6 +64,8 @@ const TRAITS = {
   /** Plain ssh, with the certificates that `xylem ssh` saved for the node's other SSH port. */
   'ssh-other-port': { targets: ['web:ssh', 'web:ssh2'], by: 'login', isSealed: true, needsAccount: true, isSlow: true },
   kubectl: { targets: ['kubernetes:api'], by: 'login', isSealed: true, isSlow: true },
+  /** Idle connections of `xylem forward` that have lost their lanes, and that a standby channel keeps. */
+  standby: { targets: ['web:echo', 'db:echo'], by: 'login', isSealed: true, isSlow: true },
   'gateway-shell': RELAYED_SHELL,
   'gateway-key': { ...RELAYED_SHELL, by: 'ssh-key' },
   'gateway-jump': { targets: STREAMS, by: 'login' },

@@ -53,13 +53,13 @@ const CLUSTER = rule('cluster', 'allow', 'group:dev', { kubernetesGroups: ['view
 const DEPLOY = rule('deploy', 'allow', 'everyone', { nodes: ['web'], logins: ['deploy'] });
 const ROOT = rule('root', 'allow', 'everyone', { nodes: ['web:ssh'], logins: ['root'] });
 
-/** Tries each path that needs no other connection, as Alice. */
-function everyPath(isKept: boolean): readonly Attempt[] {
-  const dependent: readonly Path[] = ['ssh-other-port', 'terminal-reattach', 'terminal-watch'];
+/** Tries each path that needs no other connection. Standby channels have an opening of their own. */
+function everyPath(isKept: boolean, login: string = ALICE, suffix = ''): readonly Attempt[] {
+  const dependent: readonly Path[] = ['ssh-other-port', 'terminal-reattach', 'terminal-watch', 'standby'];
   return keysOf(PATHS).flatMap((path) => {
     const { targets, by, needsAccount } = PATHS[path];
-    const as = { login: { as: ALICE }, 'ssh-key': { as: 'alice' }, anyone: {} }[by];
-    const more = { ...(needsAccount && { account: 'root' as const }), ...(isKept && { keep: path }) };
+    const as = { login: { as: login }, 'ssh-key': { as: 'alice' }, anyone: {} }[by];
+    const more = { ...(needsAccount && { account: 'root' as const }), ...(isKept && { keep: `${path}${suffix}` }) };
     return dependent.includes(path)
       ? []
       : targets.slice(0, 1).map((target) => ({ open: path, target, ...as, ...more }));
@@ -419,6 +419,33 @@ const SCIM_OPENINGS = {
   ],
 } satisfies Record<string, readonly Step[]>;
 
+/** Opens connections under the old root and under the new one, and then distrusts the old root. */
+function distrustRoot(isTried: (attempt: Attempt) => boolean): readonly Step[] {
+  return [
+    policy([EVERYTHING, CLUSTER], { cutOpenConnections: false }),
+    ...join(ALICE, 'dev'),
+    { do: 'addSshKey', user: 'alice', login: ALICE },
+    ...PUBLISH_ALL,
+    ...everyPath(true).filter(isTried),
+    open('http-connect', ALICE, 'app:echo', { keep: 'tokyo' }),
+    { do: 'rotateCa' },
+    ...join(BOB, 'dev'),
+    { do: 'rotateCa' },
+    open('standby', BOB, 'web:echo', { keep: 'standby' }),
+    { do: 'logIn', login: PHONE },
+    ...everyPath(true, PHONE, '-new').filter(isTried),
+    open('http-connect', PHONE, 'app:echo', { keep: 'tokyo-new' }),
+    watch(BOB, 'terminal-new', 'watcher'),
+    { do: 'distrustCa' },
+    echo(ALICE),
+    open('proxy-socks', BOB, 'web:echo'),
+    { check: 'downloadLink', login: BOB },
+    shell('terminal', PHONE, 'root'),
+    shell('gateway-key', 'alice', 'root'),
+    PUBLISHED,
+  ];
+}
+
 /** These spend most of their time waiting for something to expire. */
 const WAITING_OPENINGS = {
   'shortened-lifetimes': [
@@ -459,6 +486,19 @@ const WAITING_OPENINGS = {
     { check: 'lateReturn', decisions: ['deny', 'approve'] },
     { check: 'lateReturn', decisions: ['approve', 'remove'] },
   ],
+  standby: [
+    policy([EVERYTHING]),
+    ...join(ALICE, 'dev'),
+    open('standby', ALICE, 'web:echo', { keep: 'by-rule' }),
+    policy([EVERYTHING, DEPLOY]),
+    policy([]),
+    open('standby', ALICE, 'web:echo'),
+    policy([EVERYTHING], { cutOpenConnections: false }),
+    open('standby', ALICE, 'web:echo', { keep: 'by-login' }),
+    { do: 'logOut', login: ALICE },
+  ],
+  // Starting a process for each path would slow down the other deployment of the short run.
+  'distrusted-root': distrustRoot(({ open: path }) => !PATHS[path].isSlow),
 } satisfies Record<string, readonly Step[]>;
 
 function toSequences(openings: Readonly<Record<string, readonly Step[]>>): readonly Sequence[] {
@@ -468,4 +508,6 @@ function toSequences(openings: Readonly<Record<string, readonly Step[]>>): reado
 export const OPENINGS = {
   busy: toSequences({ ...PATH_OPENINGS, ...IDENTITY_OPENINGS, ...SCIM_OPENINGS }),
   waiting: toSequences(WAITING_OPENINGS),
+  /** The short run leaves these out. */
+  long: toSequences({ 'distrusted-root-on-every-path': distrustRoot(() => true) }),
 } as const;

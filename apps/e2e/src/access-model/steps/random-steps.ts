@@ -132,6 +132,8 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
   renewTokyo: [0.7, none],
   revokeTokyo: [0.5, ({ random }) => ({ command: random.pick(['identities revoke', 'sites rm']) })],
   readmitTokyo: [6, none],
+  rotateCa: [(source) => (source.state.caPhase === 'steady' ? slow(0.6)(source) : 10), none],
+  distrustCa: [({ state }) => (state.caPhase === 'signing' ? 15 : 0), none],
   restartRegistry: [
     ({ state }) => (state.isBrief ? 15 : 1),
     ({ random, state, index }) => ({ isBrief: index >= FIRST_SLOW_STEP && !state.wasBrief && random.chance(0.3) }),
@@ -187,7 +189,9 @@ function proposeTry(source: Source): Attempt | Check {
     const [kind, fields] = propose(source, CHECKS);
     return { check: kind, ...fields } as Check;
   }
-  const open = random.weighted(keysOf(PATHS), (path) => (PATHS[path].isSlow ? 0.3 : 1));
+  const open = random.weighted(keysOf(PATHS), (path) =>
+    path === 'standby' ? slow(0.2)(source) : PATHS[path].isSlow ? 0.3 : 1,
+  );
   const { targets, by, needsAccount } = PATHS[open];
   const attempt = {
     open,

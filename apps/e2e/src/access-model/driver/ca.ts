@@ -1,0 +1,48 @@
+/** Rotates the CA as after an incident: two steps, and then the distrust of the old root. */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { AdminService, admin } from '@xylem/wire/admin';
+import type { State } from '../oracle/state.ts';
+import { pollUntil } from './channel.ts';
+import type { ModelDeployment } from './deployment.ts';
+import { KEEPER } from './policy-text.ts';
+
+/** Waits until the registry, and then each of the services, has a certificate with other roots than `before`. */
+async function awaitRenewals(deployment: ModelDeployment, before: string, services: readonly string[]): Promise<void> {
+  const { registry, directory } = deployment;
+  await pollUntil('the registry to renew', async () => registry.trust !== before || undefined);
+  for (const name of services) {
+    const hasRenewed = (): boolean => readFileSync(join(directory, name, 'ca.pem'), 'utf8') === registry.trust;
+    await pollUntil(`${name} to renew`, async () => hasRenewed() || undefined);
+  }
+}
+
+function listServices({ isTokyoRevoked }: State): readonly string[] {
+  return isTokyoRevoked ? ['proxy', 'berlin'] : ['proxy', 'berlin', 'tokyo'];
+}
+
+/** Forces a step, because users with older logins would hold it up. */
+export async function rotateCa(deployment: ModelDeployment, _: object, state: State): Promise<void> {
+  const { registry, people } = deployment;
+  const before = registry.trust;
+  await registry.call(AdminService.rotateAuthority, { step: admin.RotationStep.ROTATION_STEP_FORWARD, force: true });
+  await awaitRenewals(deployment, before, listServices(state));
+  await people.logIn(KEEPER, KEEPER, false);
+  await deployment.trustSshAuthorities();
+}
+
+/** Does not wait for the services to renew, because connections must close without that. */
+export async function distrustCa(deployment: ModelDeployment): Promise<void> {
+  const { registry } = deployment;
+  const before = registry.trust;
+  const { roots } = await registry.call(AdminService.getAuthority, {});
+  const { fingerprint = '' } = roots.find(({ state }) => state === 'previous') ?? {};
+  await registry.call(AdminService.distrustAuthority, { fingerprint, force: true });
+  await awaitRenewals(deployment, before, []);
+}
+
+/** Completes a rotation that a sequence has left unfinished. */
+export async function finishRotation(deployment: ModelDeployment, state: State): Promise<void> {
+  if (state.caPhase === 'trusted') await rotateCa(deployment, {}, state);
+  if (state.caPhase !== 'steady') await distrustCa(deployment);
+}
