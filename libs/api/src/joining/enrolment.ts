@@ -108,8 +108,11 @@ export async function requestRenewal(
 ): Promise<StoredIdentity> {
   const csr = createCsr(key);
   const body = { generation: facts.generation, ...signRequest(RENEW_PATH, material, csr.request) };
+  const relayed = transport && (await renewOverTransport(transport, body));
+  // A root proxy relays an agent's renewal and could name a CA of its own, so new roots must come from a registry itself.
+  const isAuthentic = facts.identity.startsWith('proxy/') || relayed?.trust === material.ca;
   const granted =
-    (transport === undefined ? undefined : await renewOverTransport(transport, body)) ??
+    (isAuthentic ? relayed : undefined) ??
     (await tryEachAddress(addresses, (address) =>
       requestCertificate(address, facts.domain, material.ca, RENEW_PATH, body),
     ));

@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { after, afterEach, before, describe, it } from 'node:test';
 import { openCredentials } from './credentials.ts';
 import type { CredentialEvent, CredentialOptions } from './credentials.ts';
-import { joinByToken } from '../joining/enrolment.ts';
-import { installIdentity, readIdentityDirectory, formatJoinToken } from '@xylem/pki';
+import { joinByToken, requestRenewal } from '../joining/enrolment.ts';
+import { generatePrivateKey, installIdentity, readIdentityDirectory, formatJoinToken } from '@xylem/pki';
 import type { EnrolmentAddress, Identity } from '@xylem/pki';
 import type { AutoRenewingIdentity } from './auto-renewing-identity.ts';
 import { DOMAIN, FakeEnrolmentServer } from '../testing/fake-enrolment-server.ts';
@@ -269,6 +269,32 @@ describe('credentials of a service', { timeout: 60_000 }, () => {
     await waitForEvent('renewed');
     assert.equal(bodies.length, 1);
     assert.deepEqual(JSON.parse(bodies[0] ?? ''), registry.seen[0]?.body);
+  });
+
+  it("A170: accept no root CA from a root proxy's answer to a renewal", async (t) => {
+    const stored = readIdentityDirectory(await joined());
+    const forger = await FakeEnrolmentServer.start();
+    t.after(() => forger.close());
+    let signer = forger.authority;
+    let trust = '';
+    const transport = async (body) => {
+      const { request, generation } = JSON.parse(body);
+      const { cert: certificate, issuedAtMs, notAfterMs } = await signer.sign(AGENT, request, 3_600_000);
+      const names = { identity: 'leaf/berlin/agent/a1', domain: DOMAIN, generation: generation + 1 };
+      const granted = { ...names, certificate, issuedAtMs, notAfterMs, trust, trustGeneration: 1 };
+      return { status: 200, body: JSON.stringify(granted), retryAfterS: 0 };
+    };
+    const addresses = [registry.address];
+    const renew = async () => {
+      registry.seen.length = 0;
+      const { material } = await requestRenewal(stored, generatePrivateKey(), addresses, transport);
+      return [material.ca, registry.seen.length];
+    };
+    for (trust of [forger.authority.ca, registry.authority.ca + forger.authority.ca])
+      assert.deepEqual(await renew(), [registry.authority.ca, 1]);
+    // An answer that leaves the roots as they are needs no second request.
+    [signer, trust] = [registry.authority, registry.authority.ca];
+    assert.deepEqual(await renew(), [registry.authority.ca, 0]);
   });
 
   it('load a version that another process installed in the directory', async () => {
