@@ -60,7 +60,7 @@ export async function start(settings: RegistrySettings, overrides: RegistryOverr
     const { store, caService, replica, inventory, access } = services;
     const servers = openServers(services, tls, async (name) => acme?.challengeFor(name));
     closers.push(() => servers.close());
-    revoked.attach(servers.grpc, servers.admin);
+    revoked.attach(servers);
     await services.resources.finishInterruptedRun();
     store.mirror.start();
     access.start();

@@ -50,7 +50,7 @@ async function administer(
     verifier,
     access: { activePolicy, policies },
     caService: { tokens },
-    callers: { refusal: () => undefined },
+    callers: { refusal: () => undefined, issuerRefusal: () => undefined },
     audit: { record: () => undefined },
   };
   const dispatcher = new Dispatcher(OPERATIONS, services as never, {

@@ -24,6 +24,8 @@ export interface RegistryRevocationCheckerDeps {
   readonly audit: Pick<AuditLog, 'record'>;
 }
 
+type RevocableServers = Readonly<Record<'grpc' | 'admin', Pick<GrpcServer, 'terminate'>>>;
+
 /** Tracks revocations and distrusted roots, disconnects their clients immediately, and rejects their later requests. */
 export class RegistryRevocationChecker {
   readonly #revocations = new RevocationSet();
@@ -33,15 +35,15 @@ export class RegistryRevocationChecker {
   #distrustedBundle = '';
   /** A local version counter. Store revisions are unsuitable, because they go backwards after a restore. */
   #lists = 0n;
-  #servers: readonly Pick<GrpcServer, 'terminate'>[] = [];
+  #servers: RevocableServers | undefined;
 
   constructor(deps: RegistryRevocationCheckerDeps) {
     this.#deps = deps;
     deps.mirror.onChange(() => this.#changed());
   }
 
-  /** Sets the servers whose revoked clients are disconnected. */
-  attach(...servers: readonly Pick<GrpcServer, 'terminate'>[]): void {
+  /** Sets the servers to disconnect clients from. A revoked user of `admin` stays, and is told the cause at each call. */
+  attach(servers: RevocableServers): void {
     this.#servers = servers;
   }
 
@@ -66,7 +68,7 @@ export class RegistryRevocationChecker {
     this.#lists += 1n;
     const records = this.#deps.mirror.under(REVOCATIONS_PREFIX).flatMap((text) => decodeRevocation(text) ?? []);
     if (this.#revocations.replace(this.#lists, records).length > 0) {
-      this.#terminate((peer) => this.#isRevoked(peer), 'revoked');
+      this.#servers?.grpc.terminate((peer) => this.#isRevoked(peer), 'revoked');
     }
     const bundle = readDistrustedRoots(this.#deps.mirror);
     if (bundle === this.#distrustedBundle) return;
@@ -78,17 +80,13 @@ export class RegistryRevocationChecker {
 
   #cutRoot(root: string): void {
     const { registry, audit } = this.#deps;
-    const sessions = this.#terminate(
-      (peer) => this.#roots.findIssuer(peer.certificate) === root,
-      formatDistrustMessage(root),
-    );
+    const isIssued = (peer: StreamPeer): boolean => this.#roots.findIssuer(peer.certificate) === root;
+    let sessions = 0;
+    for (const server of this.#servers === undefined ? [] : [this.#servers.grpc, this.#servers.admin])
+      sessions += server.terminate(isIssued, formatDistrustMessage(root));
     if (sessions === 0) return;
     const details = { reason: DISTRUSTED_CODE, sessions };
     audit.record({ kind: 'identity.cut', actor: `registry/${registry}`, subject: root, outcome: 'done', details });
-  }
-
-  #terminate(matches: (peer: StreamPeer) => boolean, detail: string): number {
-    return this.#servers.reduce((count, server) => count + server.terminate(matches, detail), 0);
   }
 
   #isRevoked(peer: StreamPeer): boolean {

@@ -27,7 +27,7 @@ async function serve(t: TestContext) {
     settings: {},
     domain: 'xylem.internal',
     access: { activePolicy: { isAdmin: () => state.isAdmin } },
-    callers: { refusal: () => state.refusal, isDeactivated: () => false },
+    callers: { refusal: () => state.refusal, issuerRefusal: () => undefined, isDeactivated: () => false },
     audit: { record: () => undefined },
   };
   const onError = (_where: string, cause: unknown): void => assert.ifError(cause);
