@@ -52,6 +52,14 @@ async function forward(): Promise<number> {
 
 const opened = (): number => rig.recorder.events(EVENT.connectionOpened, 'p1').length;
 
+/** Until its first bytes are acknowledged, which takes up to a second, a connection counts as having data. */
+async function openIdle(port: number): Promise<readonly CrowdMember[]> {
+  const members = await crowd.open(port, CONNECTIONS);
+  await rig.recorder.until('all dials are logged', () => opened() >= CONNECTIONS || undefined, DEADLINE_MS);
+  await delay(2_000);
+  return members;
+}
+
 async function worksBothWays(members: readonly CrowdMember[]): Promise<void> {
   await Promise.all(members.map((member) => crowd.send(member, 'node').then(() => crowd.send(member, 'user'))));
 }
@@ -61,8 +69,7 @@ for (const [kind, listen] of [
   ['a published port', () => rig.publish(TARGET)],
 ] as const) {
   test(`all connections of ${kind} survive a restart of the load balancer, those with data first`, LIMIT, async () => {
-    const members = await crowd.open(await listen(), CONNECTIONS);
-    await rig.recorder.until('all dials are logged', () => opened() >= CONNECTIONS || undefined, DEADLINE_MS);
+    const members = await openIdle(await listen());
     await balancer.restart();
     await worksBothWays(members.slice(-3));
     assert.ok(opened() < 1.5 * CONNECTIONS, `${opened() - CONNECTIONS} connections resumed before the three with data`);
@@ -72,7 +79,7 @@ for (const [kind, listen] of [
 }
 
 test('A142: removing a user closes the connections that wait on a standby channel, at both ends', LIMIT, async () => {
-  const members = await crowd.open(await forward(), CONNECTIONS);
+  const members = await openIdle(await forward());
   await balancer.restart();
   await worksBothWays(members.slice(-1));
   const closed = members.flatMap(({ user, node }) => [user, node].map((socket) => once(socket.resume(), 'error')));
