@@ -3,12 +3,12 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { xylemCommand } from '@xylem/harness';
 import type { Command } from '@xylem/harness';
-import { readReleases, releaseCommand } from '@xylem/testkit';
+import { findRelease, releaseCommand } from '@xylem/testkit';
 import { CompatibilityDeployment } from './compatibility/site.ts';
 
 const POLICY = `rules: [{ name: all, allow: [everyone], leaves: ['*'], nodes: ['*'], publish: [20000-20099] }]\n`;
 
-for (const release of readReleases().filter(({ format }) => format > 1)) {
+for (const release of ['0.2', '0.3'].map(findRelease)) {
   test(`users keep what is theirs across a registry of ${release.name}`, { timeout: 280_000 }, async (t) => {
     const [released, current] = [await releaseCommand(release), xylemCommand()];
     const site = await CompatibilityDeployment.create(released, release.format);

@@ -1,14 +1,14 @@
-/** `tunnelsPerAgent` with the agents and root proxies of earlier releases. */
+/** `tunnelsPerAgent` with the agents and root proxies of the releases that predate it. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { EchoConnection, xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
-import { readReleases, releaseCommand } from '@xylem/testkit';
+import { findRelease, releaseCommand } from '@xylem/testkit';
 import { JoinedDeployment } from '../support/joined-deployment.ts';
 
 const DEADLINE_MS = 90_000;
 
-for (const release of readReleases().filter(({ format }) => format >= 2)) {
+for (const release of ['0.2', '0.3'].map(findRelease)) {
   test(
     `an agent of ${release.name} connects to all, and its root proxy suspends the limit`,
     { timeout: 600_000 },
