@@ -5,8 +5,7 @@ import { dirname, join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 
 import { makeFixture } from './fixture.ts';
-import { LONG_TESTS } from './long-tests.ts';
-import { planTests, type Suite } from './test-files.ts';
+import { parseShard, planTests, type Suite } from './test-files.ts';
 
 const RUNNER = join(import.meta.dirname, 'run-tests.ts');
 
@@ -120,7 +119,7 @@ test('accepts any part of a path as a pattern', (t) => {
 });
 
 test('long tests run in CI, and otherwise only if a pattern names them', (t) => {
-  const [short, long] = ['apps/e2e/src/a.test.ts', 'apps/e2e/src/compatibility/old.test.ts'];
+  const [short, long] = ['apps/e2e/src/a.test.ts', 'apps/e2e/src/compatibility/old.long.test.ts'];
   const root = makeTests(t, { [short]: '', [long]: '', 'apps/e2e/src/compatibility/old.extended.test.ts': '' });
   const filesFor = (suite: Suite, ...patterns: readonly string[]) => planTests(root, patterns, 2, suite).at(-1)?.files;
   assert.deepEqual(filesFor('standard'), [short]);
@@ -128,10 +127,10 @@ test('long tests run in CI, and otherwise only if a pattern names them', (t) => 
   assert.deepEqual(filesFor('standard', 'compatibility'), [long]);
 });
 
-test('every entry of the list of long tests names a file that CI runs', () => {
-  const files = planTests(join(import.meta.dirname, '..', '..'), [], 2, 'all').flatMap((phase) => phase.files);
-  assert.deepEqual(
-    LONG_TESTS.filter((start) => !files.some((file) => file.startsWith(start))),
-    [],
-  );
+test('the shards of a suite divide its files between them', (t) => {
+  const [a, b, c] = ['apps/e2e/a', 'libs/link/src/b', 'tools/c'].map((name) => `${name}.extended.test.ts`);
+  const root = makeTests(t, { [a]: '', [b]: '', [c]: '' });
+  const filesOf = (shard: string) => planTests(root, [], 2, 'extended', parseShard(shard))[0]?.files;
+  assert.deepEqual([filesOf('1/2'), filesOf('2/2')], [[a, c], [b]]);
+  for (const text of ['', '2', '0/2', '3/2', '1/0', '1/2/3']) assert.equal(parseShard(text), undefined, text);
 });

@@ -6,7 +6,7 @@ import { prepareTestEnvironment } from './environment.ts';
 import { ensureHostTools } from './host-tools.ts';
 import { addCounts, closingEvents, NO_TESTS, runPhases, type FileReport } from './run-files.ts';
 import type { TestOutcome } from './summary.ts';
-import { planTests, type Suite, type TestPhase } from './test-files.ts';
+import { planTests, type Shard, type Suite, type TestPhase } from './test-files.ts';
 
 const TEST_TIMEOUT_MS = 60_000;
 
@@ -14,8 +14,13 @@ const TEST_TIMEOUT_MS = 60_000;
  * Runs the test files whose path contains one of `patterns`, or the whole suite if there are none, and reports on stdout.
  * SIGINT and SIGTERM abort the running files.
  */
-export async function runTests(root: string, patterns: readonly string[], suite: Suite): Promise<TestOutcome> {
-  const phases = planTests(root, patterns, availableParallelism(), suite);
+export async function runTests(
+  root: string,
+  patterns: readonly string[],
+  suite: Suite,
+  shard?: Shard,
+): Promise<TestOutcome> {
+  const phases = planTests(root, patterns, availableParallelism(), suite, shard);
   if (phases.every((phase) => phase.files.length === 0)) {
     const named = patterns.map((pattern) => `"${pattern}"`).join(' or ');
     return { counts: NO_TESTS, files: [], problem: `No test file matches ${named}.` };

@@ -55,11 +55,19 @@ export function summaryLines(outcome: TestOutcome, failedChecks?: readonly strin
   return [...lines, `${passed ? 'PASSED' : 'FAILED'}: ${countsLine(outcome.counts)}`];
 }
 
+/** Returns one line for each file, with its duration and counts. */
+export function fileResultLines(files: readonly FileReport[]): readonly string[] {
+  return files.map((report) => `${timeAndName(report)}: ${countsLine(report.counts)}`);
+}
+
+function timeAndName({ file, durationMs }: FileReport): string {
+  return `  ${(durationMs / 1_000).toFixed(1).padStart(6)} s  ${file}`;
+}
+
 function slowestLines(files: readonly FileReport[]): string[] {
   if (files.length <= SLOWEST_SHOWN) return [];
   const slowest = files.toSorted((a, b) => b.durationMs - a.durationMs).slice(0, SLOWEST_SHOWN);
-  const rows = slowest.map(({ file, durationMs }) => `  ${(durationMs / 1_000).toFixed(1).padStart(6)} s  ${file}`);
-  return [`Slowest of ${files.length} files:`, ...rows];
+  return [`Slowest of ${files.length} files:`, ...slowest.map(timeAndName)];
 }
 
 /** Formats the counts. Cancelled tests count as failed. */

@@ -1,7 +1,5 @@
 import { globSync } from 'node:fs';
 
-import { LONG_TESTS } from './long-tests.ts';
-
 /** A group of test files in sorted order, of which `concurrency` run at a time. */
 export interface TestPhase {
   readonly name: string;
@@ -11,15 +9,32 @@ export interface TestPhase {
   readonly fileDeadlineMs: number;
 }
 
-/**
- * `all` is what CI runs, and `standard` is the same without the long tests. Extended tests are too slow even for CI.
- * Their files are named `*.extended.test.ts`.
- */
+/** `standard` is `npm test`. `all` adds the long tests and runs on every commit. `extended` runs nightly. */
 export type Suite = 'standard' | 'all' | 'extended';
+
+/** One of `count` disjoint parts of a suite. `index` starts at 1. */
+export interface Shard {
+  readonly index: number;
+  readonly count: number;
+}
+
+export const WHOLE_SUITE: Shard = { index: 1, count: 1 };
 
 const UNIT = ['libs/*/src/**/*.test.ts', 'apps/!(e2e)/src/**/*.test.ts', 'tools/**/*.test.ts'];
 /** End-to-end tests start whole systems. */
 const END_TO_END = ['apps/e2e/**/*.test.ts'];
+
+/** A file's name alone selects its tier: `x.test.ts`, `x.long.test.ts` or `x.extended.test.ts`. */
+function tierOf(file: string): 'standard' | 'long' | 'extended' {
+  if (file.endsWith('.extended.test.ts')) return 'extended';
+  return file.endsWith('.long.test.ts') ? 'long' : 'standard';
+}
+
+/** Parses text such as `2/6`. Returns undefined if it names no shard. */
+export function parseShard(text: string): Shard | undefined {
+  const [, index, count] = /^([1-9]\d*)\/([1-9]\d*)$/.exec(text) ?? [];
+  return Number(index) <= Number(count) ? { index: Number(index), count: Number(count) } : undefined;
+}
 
 /**
  * Selects the test files whose path contains one of `patterns`, or the whole suite if there are none. Patterns are
@@ -30,26 +45,22 @@ export function planTests(
   patterns: readonly string[],
   cores: number,
   suite: Suite,
+  shard: Shard = WHOLE_SUITE,
 ): readonly TestPhase[] {
-  const isExtended = (file: string): boolean => file.endsWith('.extended.test.ts');
-  const isLong = (file: string): boolean => LONG_TESTS.some((start) => file.startsWith(start));
-  const includesLong = suite === 'all' || patterns.length > 0;
-  const standard = (globs: readonly string[]): readonly string[] =>
-    find(root, globs, patterns).filter((file) => !isExtended(file) && (includesLong || !isLong(file)));
-  if (suite === 'extended') {
-    const files = find(root, [...UNIT, ...END_TO_END], patterns).filter(isExtended);
-    return [{ name: 'extended', files, concurrency: 1, fileDeadlineMs: 1_800_000 }];
-  }
+  const includesLong = suite === 'all' || (suite === 'standard' && patterns.length > 0);
+  const isInSuite = { standard: suite !== 'extended', long: includesLong, extended: suite === 'extended' };
+  const select = (globs: readonly string[]): readonly string[] =>
+    globSync([...globs], { cwd: root, exclude: ['**/node_modules/**', '**/fixtures/**'] })
+      .filter((file) => isInSuite[tierOf(file)])
+      .filter((file) => patterns.length === 0 || patterns.some((pattern) => file.includes(pattern)))
+      .sort()
+      .filter((_, position) => position % shard.count === shard.index - 1);
+  if (suite === 'extended')
+    return [{ name: 'extended', files: select([...UNIT, ...END_TO_END]), concurrency: 1, fileDeadlineMs: 1_800_000 }];
   // Tests spend more than half their time waiting, so run more files than there are cores. Long tests wait less.
   const concurrency = cores + (includesLong ? 1 : 2);
   return [
-    { name: 'unit', files: standard(UNIT), concurrency: cores + 2, fileDeadlineMs: 300_000 },
-    { name: 'end to end', files: standard(END_TO_END), concurrency, fileDeadlineMs: 600_000 },
+    { name: 'unit', files: select(UNIT), concurrency: cores + 2, fileDeadlineMs: 300_000 },
+    { name: 'end to end', files: select(END_TO_END), concurrency, fileDeadlineMs: 600_000 },
   ];
-}
-
-function find(root: string, globs: readonly string[], patterns: readonly string[]): readonly string[] {
-  return globSync([...globs], { cwd: root, exclude: ['**/node_modules/**', '**/fixtures/**'] })
-    .filter((file) => patterns.length === 0 || patterns.some((pattern) => file.includes(pattern)))
-    .sort();
 }
