@@ -1,7 +1,7 @@
 /**
  * `npm run release -- 1.2.0` commits the new version and its CHANGELOG.md section, tags it v1.2.0, and builds the
- * artifacts and checksums in dist/. It rejects a version that is incompatible with the last release.
- * It does not publish anything. `--url <URL>` tells the installers where the release will be published.
+ * artifacts and checksums in dist/. It rejects a version that is incompatible with the last release, and a commit on
+ * which the extended tests have not passed. It does not publish anything. `--url <URL>` tells the installers where the release will be published.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -15,6 +15,7 @@ import { releaseChangelog } from './shipping/changelog.ts';
 import { parseReleaseUrl } from './shipping/installers.ts';
 import { assertNewerVersion } from './shipping/release-order.ts';
 import { run } from './shipping/run.ts';
+import { assertExtendedTestsPassed } from './testing/passed-commits.ts';
 
 const root = dirname(import.meta.dirname);
 const CHANGELOG = join(root, 'CHANGELOG.md');
@@ -35,6 +36,7 @@ async function release(version: string, url: string | undefined): Promise<void> 
     throw new Error('The working tree has uncommitted changes. Commit or stash them first.');
   if (git('tag', '--list', `v${version}`) !== '') throw new Error(`v${version} is already released.`);
   assertNewerVersion(version, readReleases(root));
+  assertExtendedTestsPassed(root);
   try {
     const day = new Date().toISOString().slice(0, 10);
     writeFileSync(CHANGELOG, releaseChangelog(readFileSync(CHANGELOG, 'utf8'), version, day));

@@ -21,5 +21,5 @@ jobs:
         with:
           # The compatibility suite builds earlier releases from history.
           fetch-depth: 0
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: ./.github/actions/test-tools
       - run: .ci/run

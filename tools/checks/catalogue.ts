@@ -8,6 +8,7 @@ import { lint } from './lint.ts';
 import { lockfile } from './lockfile.ts';
 import { newestNode } from './newest-node.ts';
 import { generated, protoBreaking, protoLint } from './proto.ts';
+import { testJobs } from './test-jobs.ts';
 import { tidy } from './tidy.ts';
 import { typecheck } from './typecheck.ts';
 
@@ -32,6 +33,7 @@ export const CHECKS: readonly Check[] = [
   format,
   lint,
   tidy,
+  testJobs,
   boundaries,
   deadCode,
   protoLint,

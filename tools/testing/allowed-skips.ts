@@ -10,7 +10,7 @@ interface AllowedSkip {
 
 /** `npm run verify` fails on any skipped test that is not listed here. */
 const ALLOWED_SKIPS: readonly AllowedSkip[] = [
-  { name: /^the four commands of the README/, needs: 'root, for network namespaces' },
+  { name: /^the README quick start/, needs: 'root, for network namespaces' },
   { name: /^under systemd, ssh works/, needs: 'root and systemd, to boot a container' },
   { name: /^every access path agrees with the manual/, needs: 'root, for a mount namespace' },
   { name: /^systemd understands each unit/, needs: 'systemd-analyze' },

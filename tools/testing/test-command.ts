@@ -1,6 +1,7 @@
 import { join } from 'node:path';
 
 import { temporaryExecutable } from '../shipping/executable.ts';
+import { findCleanCommit, recordExtendedTestsPassed } from './passed-commits.ts';
 import { runTests } from './run-tests.ts';
 import { failOnUnlistedSkips, fileResultLines, isSuccess, summaryLines } from './summary.ts';
 import { parseShard, WHOLE_SUITE, type Suite } from './test-files.ts';
@@ -21,11 +22,14 @@ export async function testCommand(suite: Suite, args: readonly string[]): Promis
   }
   // The executable starts three times faster than the sources. Building it pays off only for a whole run.
   if (patterns.length === 0) process.env['SHIPPED_XYLEM'] = await temporaryExecutable(ROOT);
+  const commit = suite === 'extended' && args.length === 0 ? findCleanCommit(ROOT) : undefined;
   const result = await runTests(ROOT, patterns, suite, shard);
   // A release relies on the nightly run, in which a skipped test must not count as a pass.
   const outcome = suite === 'extended' && patterns.length === 0 ? failOnUnlistedSkips(result) : result;
   if (suite === 'standard' && patterns.length === 0) console.log(`\n${LONG_TESTS_NOTE}`);
   if (suite === 'extended') console.log(`\n${fileResultLines(outcome.files).join('\n')}`);
   console.log(`\n${summaryLines(outcome).join('\n')}`);
-  return isSuccess(outcome) ? 0 : 1;
+  if (!isSuccess(outcome)) return 1;
+  if (commit !== undefined && commit === findCleanCommit(ROOT)) recordExtendedTestsPassed(ROOT, commit);
+  return 0;
 }

@@ -1,0 +1,39 @@
+# Runs the tests that are too slow for every commit. `npm run release` requires the ref that the last job leaves.
+name: Nightly
+
+on:
+  schedule:
+    - cron: '41 2 * * *'
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  extended:
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [1/8, 2/8, 3/8, 4/8, 5/8, 6/8, 7/8, 8/8]
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    container:
+      image: node:24-bookworm
+      # The Docker engine that one test starts cannot keep its data on the container's own overlay.
+      options: --privileged --volume /tmp/xylem-compose-check
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - uses: ./.github/actions/test-tools
+      - run: npm run test:extended -- --shard ${{ matrix.shard }}
+
+  record:
+    needs: extended
+    runs-on: ubuntu-latest
+    timeout-minutes: 5
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v4
+      - run: git push origin "$GITHUB_SHA:refs/extended-tests/$GITHUB_SHA"

@@ -1,0 +1,31 @@
+/**
+ * Records the commits on which all extended tests have passed, as git refs. The nightly workflow pushes such a ref to
+ * the origin, and a whole local run creates it in the clone.
+ */
+import { run } from '../shipping/run.ts';
+
+const PREFIX = 'refs/extended-tests/';
+
+/** Returns the commit that is checked out, or undefined if the working tree differs from it. */
+export function findCleanCommit(root: string): string | undefined {
+  return git(root, 'status', '--porcelain') === '' ? git(root, 'rev-parse', 'HEAD') : undefined;
+}
+
+export function recordExtendedTestsPassed(root: string, commit: string): void {
+  git(root, 'update-ref', `${PREFIX}${commit}`, commit);
+}
+
+/** Throws unless this clone or its origin has the record for the commit that is checked out. */
+export function assertExtendedTestsPassed(root: string): void {
+  const commit = git(root, 'rev-parse', 'HEAD');
+  const repositories = git(root, 'remote').split('\n').includes('origin') ? ['.', 'origin'] : ['.'];
+  if (repositories.some((each) => git(root, 'ls-remote', each, `${PREFIX}${commit}`).startsWith(commit))) return;
+  throw new Error(
+    `The extended tests have not passed on commit ${commit.slice(0, 8)}. ` +
+      'Push it and start the Nightly workflow, or run them here with: npm run test:extended',
+  );
+}
+
+function git(root: string, ...args: readonly string[]): string {
+  return run(['git', ...args], 'git', root).trim();
+}
