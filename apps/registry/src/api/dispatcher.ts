@@ -3,11 +3,12 @@ import type { StreamPeer } from '@xylem/connection';
 import { encodedMethod, handleUnary } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
 import type { EncodedCall, JsonRoute } from '@xylem/grpc/json';
-import { parseHostPort, withDeadline } from '@xylem/net';
+import { parseHostPort } from '@xylem/net';
 import { unmapIpv4Address } from '@xylem/service';
 import { BACKDATE_MS, identityUri } from '@xylem/pki';
 import { RegistryRequestError, toRequestError, toStatusError } from '../errors.ts';
 import { isRecentLogin } from '../users/login-times.ts';
+import { withExplainedDeadline } from '../store/waits.ts';
 import { RegistryAuthorizer } from './authorizer.ts';
 import type {
   CallContext,
@@ -151,8 +152,8 @@ export class Dispatcher implements Relay {
       return run();
     };
     // The handler keeps running after a timeout, so a client that retries with the same key receives its result.
-    return withDeadline(work(), operation.timeoutMs ?? RESPONSE_TIMEOUT_MS, () => {
-      throw new RegistryRequestError('unavailable', 'the store timed out', 'try again');
+    return withExplainedDeadline(work, operation.timeoutMs ?? RESPONSE_TIMEOUT_MS, (problem) => {
+      throw new RegistryRequestError('unavailable', problem, 'try again');
     });
   }
 

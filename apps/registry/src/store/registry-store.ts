@@ -4,6 +4,7 @@ import type { TransactionPlan, TransactionStep, VersionedRecord } from '@xylem/p
 import type { KeyValue, StoreOperation, StoreResult, TxnStep } from '@xylem/store/types';
 import type { RecordStore, StoreClient } from '@xylem/store';
 import { StoreMirror } from './mirror.ts';
+import { waitFor } from './waits.ts';
 
 /** The store is temporarily unable to complete an operation. The message is a single line. */
 export class StoreDownError extends Error {
@@ -111,13 +112,13 @@ class Store implements RegistryStore {
     }));
     const deadline = performance.now() + BUDGET_MS;
     for (;;) {
-      const outcome = await this.#store.run({ type: 'txn', compares, success, failure: [] }, OPERATION_MS);
+      const outcome = await this.#attempt({ type: 'txn', compares, success, failure: [] });
       if (outcome.status === 'done') return outcome.result.type === 'txn' && outcome.result.succeeded;
       if (outcome.status === 'unknown') return this.#wasApplied(success);
       // An expired lease has deleted its record, so the comparisons would have failed too.
       if (outcome.cause === 'lease-not-found') return false;
       if (outcome.cause !== 'unavailable' || !this.#mayRetry(deadline)) throw new StoreDownError(outcome.detail);
-      await sleep(RETRY_MS);
+      await waitFor('the store', sleep(RETRY_MS));
     }
   }
 
@@ -190,12 +191,16 @@ class Store implements RegistryStore {
   ): Promise<Extract<Awaited<ReturnType<StoreClient['run']>>, { status: 'done' }>> {
     const deadline = performance.now() + BUDGET_MS;
     for (;;) {
-      const outcome = await this.#store.run(operation, OPERATION_MS);
+      const outcome = await this.#attempt(operation);
       if (outcome.status === 'done') return outcome;
       const final = outcome.status === 'failed' && outcome.cause !== 'unavailable';
       if (final || !this.#mayRetry(deadline)) throw new StoreDownError(outcome.detail);
-      await sleep(RETRY_MS);
+      await waitFor('the store', sleep(RETRY_MS));
     }
+  }
+
+  #attempt(operation: StoreOperation): ReturnType<StoreClient['run']> {
+    return waitFor('the store', this.#store.run(operation, OPERATION_MS));
   }
 
   #mayRetry(deadline: number): boolean {

@@ -1,5 +1,6 @@
 import { randomBytes, scrypt, timingSafeEqual } from 'node:crypto';
 import { RegistryRequestError } from '../errors.ts';
+import { waitFor } from '../store/waits.ts';
 import { UNUSABLE_HASH } from './user-record.ts';
 import type { PasswordHash } from './user-record.ts';
 
@@ -40,7 +41,7 @@ export class PasswordHasher {
         'invalid password: it is not UTF-8 text; save the password file as UTF-8',
       );
     const salt = randomBytes(SALT_BYTES);
-    const hash = await this.#derive(password, salt, this.#cost);
+    const hash = await waitFor('password hashing', this.#derive(password, salt, this.#cost));
     return { ...this.#cost, salt: salt.toString('base64'), hash: hash.toString('base64') };
   }
 
@@ -59,7 +60,8 @@ export class PasswordHasher {
   async matches(password: string, stored: PasswordHash | undefined, first = false): Promise<boolean> {
     const against = stored ?? this.#dummyHash;
     const expected = Buffer.from(against.hash, 'base64');
-    const derived = await this.#derive(password, Buffer.from(against.salt, 'base64'), against, first);
+    const salt = Buffer.from(against.salt, 'base64');
+    const derived = await waitFor('password hashing', this.#derive(password, salt, against, first));
     return (
       timingSafeEqual(derived, expected.length === HASH_BYTES ? expected : randomBytes(HASH_BYTES)) &&
       stored !== undefined

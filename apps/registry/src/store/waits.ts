@@ -1,0 +1,47 @@
+/** Measures what a request waits for, so that a missed deadline names what took the time. */
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { withDeadline } from '@xylem/net';
+
+type Dependency = 'the store' | 'password hashing';
+
+/** The time during which a request had at least one wait for a dependency. */
+interface WaitTime {
+  open: number;
+  /** When `open` last rose from 0. */
+  since: number;
+  finishedMs: number;
+}
+
+const requestWaits = new AsyncLocalStorage<Map<Dependency, WaitTime>>();
+
+/** Returns `work`, and counts the time until it settles against the current request, if there is one. */
+export function waitFor<Result>(dependency: Dependency, work: Promise<Result>): Promise<Result> {
+  const waits = requestWaits.getStore();
+  if (waits === undefined) return work;
+  const time = waits.get(dependency) ?? { open: 0, since: 0, finishedMs: 0 };
+  waits.set(dependency, time);
+  if (time.open === 0) time.since = performance.now();
+  time.open += 1;
+  return work.finally(() => {
+    time.open -= 1;
+    if (time.open === 0) time.finishedMs += performance.now() - time.since;
+  });
+}
+
+/** Like `withDeadline`. The text for `onTimeout` names a dependency only if it took more than half of the time. */
+export function withExplainedDeadline<Result>(
+  work: () => Promise<Result>,
+  timeoutMs: number,
+  onTimeout: (problem: string) => never,
+): Promise<Result> {
+  const waits = new Map<Dependency, WaitTime>();
+  const started = performance.now();
+  return withDeadline(requestWaits.run(waits, work), timeoutMs, () => {
+    const now = performance.now();
+    const [slow] =
+      [...waits].find(([, time]) => time.finishedMs + (time.open > 0 ? now - time.since : 0) > (now - started) / 2) ??
+      [];
+    const late = `the registry did not finish the request within ${timeoutMs / 1_000} s`;
+    return onTimeout(slow === undefined ? late : `${late}, and waited mostly for ${slow}`);
+  });
+}
