@@ -426,7 +426,7 @@ export class ActivePolicy {
     const untilNextMs = findNextExpiry({ rules }, nowMs) - nowMs;
     clearTimeout(this.#expiry);
     if (untilNextMs <= RECHECK_MS) this.#expiry = setTimeout(() => this.refresh(), untilNextMs);
-    const isSame = stored === this.#combined && rules.length === this.#rules.policy.rules.length;
+    const isSame = stored === this.#combined && countInForce(rules) === countInForce(this.#rules.policy.rules);
     if (isSame && isDeepStrictEqual(approved, this.#approvedRules)) return undefined;
     this.#combined = stored;
     this.#approvedRules = approved;
@@ -474,6 +474,10 @@ export class ActivePolicy {
     }
     return groups;
   }
+}
+
+function countInForce(rules: readonly Rule[]): number {
+  return rules.filter(({ isLapsed }) => isLapsed !== true).length;
 }
 
 function indexPublications(users: Iterable<UserRecord>): ReadonlyMap<string, UserPublication> {

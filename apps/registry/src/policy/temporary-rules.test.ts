@@ -3,7 +3,13 @@ import { generateKeyPairSync, randomBytes } from 'node:crypto';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import type { AuditLog } from '@xylem/audit';
-import { readPolicy } from '@xylem/policy';
+import {
+  addMfaLoginRules,
+  decodeDistributedPolicy,
+  encodeMfaRules,
+  readPolicy,
+  withoutExtendedNames,
+} from '@xylem/policy';
 import { openRegistryStore } from '../store/registry-store.ts';
 import { embedded } from '../testing/world.ts';
 import { ActivePolicy } from './active-policy.ts';
@@ -67,4 +73,37 @@ test('an SSH certificate expires with the temporary rule that grants one of its 
   const { publicKey: key } = generateKeyPairSync('ed25519');
   const { logins, notAfterMs } = issuer.answer({ ...TARGET, key });
   assert.deepEqual([logins, notAfterMs], [['deploy', 'root'], untilMs]);
+});
+
+test('a rule with mfa stops being a deny rule for older readers when it expires', async (t) => {
+  const store = await openStore(t);
+  let nowMs = Date.parse('2030-01-01T00:00:00Z');
+  const policy = new ActivePolicy(store.mirror, { onUnreadable: (detail) => assert.fail(detail), now: () => nowMs });
+  t.after(() => policy.close());
+  store.mirror.start();
+  const keys = "allow: [alice], leaves: [berlin], logins: [root], mfa: 10m, until: '2030-01-02T00:00:00Z'";
+  const yaml = `rules:
+  - { name: node, nodes: [db], ${keys} }
+  - { name: label, labels: { env: prod }, ${keys} }
+  - { name: network, networks: [10.0.0.0/8], ${keys} }
+  - { name: underscore, networks: [a_b.example], ${keys} }`;
+  await new PolicyStore({ store, audit, now: Date.now }).set(yaml, 0, 'user/admin@r1');
+  await policy.until(({ version }) => version === 1);
+  const listFallbacks = (): readonly (readonly string[])[] => {
+    const { canonical, distributed, policy: own } = policy.rules;
+    const signed = encodeMfaRules(addMfaLoginRules(withoutExtendedNames(own)));
+    const lacking = decodeDistributedPolicy(distributed, []);
+    return [JSON.parse(canonical), signed, lacking].map(({ rules }) =>
+      [...new Set<string>(rules.map(({ name }) => name))].toSorted(),
+    );
+  };
+  const all = ['label', 'network', 'node', 'underscore'];
+  assert.deepEqual(listFallbacks(), [all, all, all]);
+  nowMs = Date.parse('2030-01-02T00:00:00Z');
+  policy.refresh();
+  assert.deepEqual(listFallbacks(), [[], [], []]);
+  assert.match(policy.decide(TARGET).reason, /^rule node has expired/);
+  // An agent whose clock is behind must still ask for the second factor.
+  const current = decodeDistributedPolicy(policy.rules.distributed);
+  assert.deepEqual(new Set(current?.rules.map(({ mfaMs }) => mfaMs)), new Set([600_000]));
 });

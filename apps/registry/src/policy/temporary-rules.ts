@@ -45,9 +45,16 @@ export function listApprovedRules(requests: readonly AccessRequestRecord[], cont
     .flatMap((request) => listApprovals(request, context).flatMap(({ rules }) => rules));
 }
 
-/** Removes expired deny and record rules. Expired allow rules stay, so that `xylem policy check` can name them. */
+/**
+ * Removes expired deny, record and seal rules. Expired allow rules stay, so that a denial can name them. Those with `mfa`
+ * keep it, because an agent whose clock is behind still grants access from them.
+ */
 export function withoutExpiredRestrictions(rules: readonly Rule[], nowMs: number): readonly Rule[] {
-  return rules.filter((rule) => rule.effect === 'allow' || !hasRuleExpired(rule, nowMs));
+  return rules.flatMap((rule): Rule | readonly Rule[] => {
+    if (!hasRuleExpired(rule, nowMs)) return rule;
+    if (rule.effect !== 'allow') return [];
+    return rule.mfaMs === undefined ? rule : { ...rule, isLapsed: true };
+  });
 }
 
 /**

@@ -55,12 +55,13 @@ export function findMfaDenial(
  * Release 0.2 rejects a whole policy that has an unknown key. A rule with `mfa` is therefore sent as a deny rule with
  * the extra leaf cluster pattern `xylem-mfa-<seconds>-<until>-*`. An older component denies exactly the dials that need a
  * second factor, and a current component decodes the original rule. The encoding omits `publish`, which has no effect
- * in such a rule, and `logins`; see `addMfaLoginRules`.
+ * in such a rule, and `logins`; see `addMfaLoginRules`. A deny rule of 0.2 never ends, so a lapsed rule is left out.
  */
 export function encodeMfaRules(source: Policy): Policy {
   const policy = { ...source };
   delete policy.requireMfa;
-  const rules = policy.rules.map(({ mfaMs, ...rule }): Rule => {
+  const inForce = policy.rules.filter(({ isLapsed }) => isLapsed !== true);
+  const rules = inForce.map(({ mfaMs, ...rule }): Rule => {
     // A user-written pattern that looks like the marker must not be decoded as one, so replace it with a broader
     // pattern.
     const leaves = rule.leaves.map((leaf) => (rule.effect === 'deny' && MARKER.test(leaf) ? 'xylem-mfa-*' : leaf));
@@ -88,7 +89,9 @@ export function encodeMfaRules(source: Policy): Policy {
  */
 export function addMfaLoginRules(policy: Policy): Policy {
   const added = policy.rules.flatMap(({ mfaMs, publish: _publish, ...rule }) =>
-    mfaMs !== undefined && rule.logins?.every((login) => FORMAT_2_LOGIN.test(login)) === true ? rule : [],
+    mfaMs !== undefined && !rule.isLapsed && rule.logins?.every((login) => FORMAT_2_LOGIN.test(login)) === true
+      ? rule
+      : [],
   );
   return { ...policy, rules: [...policy.rules, ...added] };
 }

@@ -49,6 +49,6 @@ export function isAmbiguousHost(node: string): boolean {
 }
 
 /** Whether the rule denies the dials that it matches, or requires recording, sealing or a second factor for them. */
-export function isRestrictingRule({ effect, mfaMs }: Rule): boolean {
-  return effect !== 'allow' || mfaMs !== undefined;
+export function isRestrictingRule({ effect, mfaMs, isLapsed }: Rule): boolean {
+  return effect !== 'allow' || (mfaMs !== undefined && isLapsed !== true);
 }

@@ -61,6 +61,8 @@ export interface Rule {
   readonly publish?: readonly PublishLocation[];
   /** When the rule expires, in Unix milliseconds. */
   readonly untilMs?: number;
+  /** Set by a registry on a rule with `mfaMs` that has expired. A reader that cannot enforce it then need not deny. */
+  readonly isLapsed?: true;
   /** If set, the rule allows nothing by itself. Its subjects may request access, which an approver must grant. */
   readonly requestable?: RequestTerms;
   /** Dials that the rule matches need a second factor that is at most this old, even if another rule allows them too. */
