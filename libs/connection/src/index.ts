@@ -17,7 +17,7 @@ export { reclaimWhenQuiet } from './reclaim.ts';
 export { HttpConnectionPool } from './http-pool.ts';
 export { Lane, PeerTimeoutError } from './lane.ts';
 export type { LaneMessage, DialTransport } from './lane.ts';
-export { ALREADY_CLOSED, RESUME_TIMEOUT_MS, ResumableConnections } from './resumable/resumable-connections.ts';
+export { UNKNOWN_CONNECTION, RESUME_TIMEOUT_MS, ResumableConnections } from './resumable/resumable-connections.ts';
 export type { ResumableSnapshot } from './resumable/resumable-connections.ts';
 export { ResumableEndpoint } from './resumable/resumable-endpoint.ts';
 export type { ResumeRequest } from './resumable/resumable-endpoint.ts';

@@ -1,6 +1,6 @@
 import { randomUUID, X509Certificate } from 'node:crypto';
 import {
-  ALREADY_CLOSED,
+  UNKNOWN_CONNECTION,
   AgentStandbyChannel,
   RESUME_HEADROOM,
   ResumableEndpoint,
@@ -389,7 +389,7 @@ export class TunnelDialHandler {
     if (taken === 'old') return nodeDialFailure('tunnel-lost', 'superseded by a later resume attempt');
     if (taken === 'unknown')
       return {
-        ...nodeDialFailure('refused', ALREADY_CLOSED),
+        ...nodeDialFailure('refused', UNKNOWN_CONNECTION),
         earlyDataToken: this.#deps.connections.earlyData.cancel(id),
       };
     this.#deps.grants.resume(id, issued);

@@ -1,10 +1,10 @@
-import { ALREADY_CLOSED, AgentStandbyChannel, ResumableEndpoint } from '@xylem/connection';
+import { UNKNOWN_CONNECTION, AgentStandbyChannel, ResumableEndpoint } from '@xylem/connection';
 import type { ResumableConnections, ResumeFailure, ResumeRequest } from '@xylem/connection';
 import { join } from './lane.ts';
 import type { SimulatedLane } from './lane.ts';
 import type { Program } from './program.ts';
 
-const UNKNOWN: ResumeFailure = { kind: 'over', reason: 'peer-reset', detail: ALREADY_CLOSED };
+const UNKNOWN: ResumeFailure = { kind: 'over', reason: 'peer-reset', detail: UNKNOWN_CONNECTION };
 const idOf = (connection: Buffer): string => connection.toString('hex');
 
 /** The agent's connection table, across its processes. */

@@ -17,7 +17,9 @@ const MAX_RETAINED_RESETS = 256;
 const SWEEP_MS = 5_000;
 
 /** Why a connection that the table does not know cannot be resumed. */
-export const ALREADY_CLOSED = 'cannot resume: the leaf agent has already closed this connection';
+export const UNKNOWN_CONNECTION =
+  'cannot resume: the leaf agent has no record of this connection; the agent was restarted, or the connection had ended';
+const ALREADY_CLOSED = 'cannot resume: the leaf agent has already closed this connection';
 
 /** A standby channel, which keeps detached connections from timing out and passes on what happens to them. */
 export interface ConnectionKeeper {
@@ -144,7 +146,7 @@ export class ResumableConnections {
   keep(id: string, owner: string, request: carry.Resume, keeper: ConnectionKeeper): void {
     const { connection, attempt, receivedBytes } = request;
     const entry = this.#all.get(id);
-    if (entry === undefined || entry.owner !== owner) return keeper.gone(connection, 'peer-reset', ALREADY_CLOSED);
+    if (entry === undefined || entry.owner !== owner) return keeper.gone(connection, 'peer-reset', UNKNOWN_CONNECTION);
     if (entry.side.takeOver(attempt) === undefined) return;
     entry.kept = { keeper, connection, receivedBytes: Number(receivedBytes), isReported: false };
     if (!entry.side.isReset) this.#wait(id, entry, Infinity);

@@ -295,7 +295,7 @@ test('an agent that has lost its connections says so in one exchange', async () 
   world.cutLanes();
   await world.run(1_000);
   assert.equal(world.attempts, 1);
-  assert.ok(all.every(({ user }) => user.outcome?.includes('has already closed this connection')));
+  assert.ok(all.every(({ user }) => user.outcome?.includes('has no record of this connection')));
 });
 
 for (const [cause, end, expected] of [
@@ -334,7 +334,7 @@ test("a standby channel cannot touch another owner's connection, and is reset by
   const keep = Buffer.concat([Buffer.of(0, 0, 0, 22, 0x0a, 20, 0x0a, 16), nonce, Buffer.of(0x18, 9)]);
   channel.write([keep]);
   await world.run(1);
-  assert.match(client.received, /has already closed this connection/);
+  assert.match(client.received, /has no record of this connection/);
   channel.write([Buffer.of(0xff, 0, 0, 0)]);
   assert.match(client.outcome ?? '', /^protocol-error/);
   assert.equal(node.outcome, undefined);
