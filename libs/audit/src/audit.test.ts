@@ -8,6 +8,7 @@ import {
   readFileSync,
   rmSync,
   statSync,
+  symlinkSync,
   truncateSync,
   writeFileSync,
 } from 'node:fs';
@@ -102,6 +103,15 @@ test('rotates a full file, retains the newest rotated files and records the dele
     Array.from({ length: 64 }, (_, index) => `web-${index + 6}.berlin:80`),
   );
   assert.deepEqual([new Set(removed).size, removed.filter((file) => existsSync(file))], [6, []]);
+});
+
+test('a file that cannot be inspected is not reported as removed', async () => {
+  const log = await opened();
+  await log.commit(dial('one.berlin:1'));
+  rmSync(path);
+  symlinkSync(path, path);
+  await assert.rejects(log.commit(dial('two.berlin:1')), /cannot check that .* is still in place: ELOOP/);
+  await log.close();
 });
 
 test('keeps a rotated file until its deletion is on record', async (t) => {

@@ -134,7 +134,11 @@ export class AuditFile {
   }
 
   async #assertSoleWriter(): Promise<void> {
-    const [{ size, ino }, onPath] = await Promise.all([this.#handle.stat(), stat(this.path).catch(() => undefined)]);
+    const findOnPath = stat(this.path).catch((error: NodeJS.ErrnoException) => {
+      if (error.code === 'ENOENT' || error.code === 'ENOTDIR') return undefined;
+      throw new AuditError(`cannot check that ${this.path} is still in place: ${error.message}`, { cause: error });
+    });
+    const [{ size, ino }, onPath] = await Promise.all([this.#handle.stat(), findOnPath]);
     if (onPath?.ino !== ino) {
       throw new AuditError(`${this.path} was moved or removed while in use; put it back, or restart the service`);
     }

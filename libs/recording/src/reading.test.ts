@@ -120,7 +120,7 @@ test("A182: today's key cannot sign a recording of last month", async () => {
 test('a gap or a missing end is put down to a root proxy that is down or silent', async () => {
   const down = await open([[c, d]], { trust: P2_DOWN });
   assert.deepEqual(down.outcome, ['incomplete', '|cd', 'missing']);
-  assert.match(down.summary, /root proxy p2 is down/);
+  assert.match(down.summary, /root proxy p2 is not connected to the root cluster/);
   const silent = [{ name: 'p2', detail: 'root proxy p2 did not respond' }];
   assert.deepEqual((await open([[a]], { source: { silent } })).outcome, ['incomplete', 'a']);
   assert.deepEqual((await open([[a, b, c, d]], { trust: P2_DOWN })).outcome, ['verified', 'abcd']);

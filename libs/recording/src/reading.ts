@@ -104,7 +104,10 @@ function listUnreachable(
 ): readonly string[] {
   const asked = new Set([...answered, ...silent.map(({ name }) => name)]);
   const down = rootProxies.filter(({ name, notAfterMs }) => !asked.has(name) && notAfterMs >= timeOfId(id));
-  return [...silent.map(({ detail }) => detail), ...down.map(({ name }) => `root proxy ${name} is down`)];
+  return [
+    ...silent.map(({ detail }) => detail),
+    ...down.map(({ name }) => `root proxy ${name} is not connected to the root cluster`),
+  ];
 }
 
 function readUnsigned(

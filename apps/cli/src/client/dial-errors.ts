@@ -62,5 +62,5 @@ export const OUTCOME_TEXT = {
   invalid: 'is not a valid request',
   overloaded: 'is temporarily unavailable',
   unreachable: 'is unreachable from its agent',
-  'tunnel-lost': 'could not be reached because its agent disconnected from the root proxy',
+  'tunnel-lost': 'could not be reached because the route to its agent failed',
 } as const;

@@ -160,7 +160,7 @@ export function toRootProxyError(error: unknown): unknown {
     const { reason, address, cause } = error;
     if (reason === 'no-descriptors') return new OverloadError(error.message, { cause: error });
     if (cause instanceof Error && 'code' in cause && cause.code === OVERLOAD_ALERT) {
-      const text = `the root proxy at ${address} is overloaded; try again later, or see its log for the cause`;
+      const text = `${address} refused the TLS handshake with an internal error, as a root proxy does when it is overloaded; try again later, or see its log for the cause`;
       return new OverloadError(text, { cause: error });
     }
     const remedy = reason === 'untrusted-ca' ? 'if the CA was rotated, run xylem login; otherwise try' : 'try';

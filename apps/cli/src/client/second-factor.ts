@@ -149,15 +149,23 @@ async function obtainAnswer(
  *   already have completed the challenge.
  */
 export async function awaitApproval(send: SendAnswer, signal: AbortSignal, canType: boolean): Promise<MfaAnswer> {
+  const lastPoll: { failure?: string | undefined } = {};
   while (!signal.aborted) {
+    lastPoll.failure = undefined;
     const answer = await send().catch((error: unknown) => {
-      if (!canType && error instanceof EnrolmentError && error.final) throw error;
+      if (error instanceof EnrolmentError && error.final) {
+        if (!canType) throw error;
+      } else lastPoll.failure = errorMessage(error);
       return undefined;
     });
     if (answer !== undefined && answer.isPending !== true) return answer;
     await sleep(POLL_MS, undefined, { signal }).catch(() => undefined);
   }
-  throw new CommandError(STATUS.denied, 'no second factor was given within 5 minutes; try again');
+  const problem =
+    lastPoll.failure === undefined
+      ? 'no second factor was given within 5 minutes'
+      : `no second factor was confirmed within 5 minutes, and the last check failed: ${lastPoll.failure}`;
+  throw new CommandError(STATUS.denied, `${problem}; try again`);
 }
 
 async function promptForCode(question: string, send: SendAnswer, note: Note, signal: AbortSignal): Promise<MfaAnswer> {

@@ -124,7 +124,8 @@ export class SearchIndex {
     try {
       await file.truncate(position);
       const { bytesWritten } = await file.write(record, 0, record.length, position);
-      if (bytesWritten < record.length) throw new Error(`cannot write ${this.#path}: the disk is full`);
+      if (bytesWritten < record.length)
+        throw new Error(`cannot write ${this.#path}: the write was incomplete; check the disk's free space`);
     } finally {
       await file.close();
     }

@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
 import { posix } from 'node:path';
+import { toPrintableAscii } from '@xylem/base';
 import type { Listing, RemoteEntry, UploadState } from '@xylem/web';
 import type { Client, FileEntryWithStats, SFTPWrapper, Stats } from 'ssh2';
 import { HttpStatusError } from '../../../net/http-error.ts';
@@ -67,7 +68,7 @@ export class RemoteFiles {
       client.once('close', () => reject(lost()));
       client.sftp((error, sftp) => {
         if (error === undefined) return resolve(new RemoteFiles(client, sftp));
-        reject(new HttpStatusError(409, 'This node does not support SFTP.'));
+        reject(new HttpStatusError(409, `SFTP could not be started on this node: ${toPrintableAscii(error.message)}`));
         client.destroy();
       });
     });
