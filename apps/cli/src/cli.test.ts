@@ -279,7 +279,7 @@ describe('xylem', LIMIT, () => {
       [
         ['--root', `127.0.0.1:${talks}`, '--identity-dir', user, 'status'],
         '',
-        /the server does not support TLS; is the port right\? \(tls\)/,
+        /the server did not answer with TLS; is the port right\? \(tls\)/,
       ],
       [
         ['--root', `127.0.0.1:${closes}`, '--identity-dir', user, 'status'],
@@ -289,12 +289,12 @@ describe('xylem', LIMIT, () => {
       [
         [...joining, `127.0.0.1:${talks}`],
         token,
-        /the server does not support TLS; is the port right\? \(agents and users connect to port 7200/,
+        /the server did not answer with TLS; is the port right\? \(agents and users connect to port 7200/,
       ],
       [
         [...joining, `127.0.0.1:${closes}`],
         token,
-        /the server closed the connection; this happens when the root proxy cannot reach a registry/,
+        /the server closed the connection; check that a root proxy is running there and can reach a registry/,
       ],
       [
         [...joining, proxy.address],

@@ -6,7 +6,7 @@ for (const [cause, reason, detail] of [
   [new Error('connect ECONNREFUSED 127.0.0.1:1'), 'refused', 'connection refused; is the server running there?'],
   [new Error('read ECONNRESET'), 'server-closed', 'the server closed the connection'],
   [serverClosedError(), 'server-closed', 'the server closed the connection'],
-  [new Error('wrong version number'), 'not-tls', 'the server does not support TLS; is the port right?'],
+  [new Error('wrong version number'), 'not-tls', 'the server did not answer with TLS; is the port right?'],
   [new Error('self-signed certificate'), 'untrusted-ca', "the server's certificate is not signed by a trusted CA"],
   [new Error('invalid CA certificate'), 'bad-certificate', 'invalid CA certificate'],
   [new Error('something else'), 'other', 'something else'],
@@ -31,6 +31,20 @@ test('a certificate outside its validity is blamed on the server first', () => {
     'bad-certificate',
     "the server's certificate is not valid yet; the server's clock is ahead, or this machine's is behind",
   ]);
+});
+
+test('only macOS suggests its Local Network permission, and only for an unreachable host', (t) => {
+  const { platform } = process;
+  t.after(() => Object.defineProperty(process, 'platform', { value: platform }));
+  const explain = (value: string, code: string): string => {
+    Object.defineProperty(process, 'platform', { value });
+    const error = toConnectError('tcp', '192.168.1.5:7200', new Error(`connect ${code} 192.168.1.5:7200`));
+    assert.equal(error.reason, 'no-route');
+    return error.detail;
+  };
+  assert.match(explain('darwin', 'EHOSTUNREACH'), /^no route to the host; .*Privacy & Security > Local Network\?$/);
+  assert.equal(explain('darwin', 'ENETUNREACH'), 'no route to the host');
+  assert.equal(explain('linux', 'EHOSTUNREACH'), 'no route to the host');
 });
 
 test('a TCP timeout and a handshake timeout have different messages', () => {

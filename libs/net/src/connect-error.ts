@@ -14,6 +14,8 @@ export type ConnectReason =
   /** The server speaks TLS, but none of the requested application protocols. */
   | 'other-service'
   | 'not-tls'
+  /** Small packets reach the server and come back, but large ones do not. */
+  | 'packet-size'
   | 'untrusted-ca'
   /** Any other problem with a certificate, such as its validity period or its names. */
   | 'bad-certificate'
@@ -95,19 +97,23 @@ export function serverClosedError(): Error {
 const CHECK_PORT = 'is the port right?';
 const NOT_RENEWED = "the server has not renewed it, unless this machine's clock is ahead";
 const CLOCKS_DIFFER = "the server's clock is ahead, or this machine's is behind";
+const NO_ROUTE = ['no-route', 'no route to the host'] as const;
+/** From macOS 15, a program without this permission gets EHOSTUNREACH for hosts on its own link (Apple's TN3179). */
+const LOCAL_NETWORK =
+  'if it is on the local network, is this program allowed under System Settings > Privacy & Security > Local Network?';
 
 /** The patterns match the messages of Node and OpenSSL. */
 const DIAGNOSES: readonly (readonly [RegExp, Diagnosis])[] = [
   [/ECONNREFUSED/, ['refused', 'connection refused', 'is the server running there?']],
   [/ENOTFOUND|ENODATA/, ['unknown-host', 'the host name is unknown']],
   [/EAI_AGAIN/, ['dns-unavailable', 'the host name cannot be resolved now', 'is DNS reachable?']],
-  [/EHOSTUNREACH|ENETUNREACH/, ['no-route', 'no route to the host']],
+  [/EHOSTUNREACH|ENETUNREACH/, NO_ROUTE],
   [/ECONNRESET|socket disconnected before secure TLS/, SERVER_CLOSED],
   [
     /alert no application protocol|\bALPN\b/,
     ['other-service', 'a different service is listening on this port', CHECK_PORT],
   ],
-  [/wrong version number|packet length too long/, ['not-tls', 'the server does not support TLS', CHECK_PORT]],
+  [/wrong version number|packet length too long/, ['not-tls', 'the server did not answer with TLS', CHECK_PORT]],
   [/certificate has expired/, ['bad-certificate', "the server's certificate has expired", NOT_RENEWED]],
   [/certificate is not yet valid/, ['bad-certificate', "the server's certificate is not valid yet", CLOCKS_DIFFER]],
   [
@@ -125,6 +131,7 @@ const OTHER_NAME = /does not match certificate's altnames: Host: (\S+?)\.? is no
 const OPENSSL = /\berror:[0-9A-F]{8}:[^:]*:[^:]*:([^:\n]+)/;
 
 function diagnose(text: string): Diagnosis {
+  if (process.platform === 'darwin' && text.includes('EHOSTUNREACH')) return [...NO_ROUTE, LOCAL_NETWORK];
   const known = DIAGNOSES.find(([pattern]) => pattern.test(text))?.[1];
   if (known !== undefined) return known;
   const [, wanted, names = ''] = OTHER_NAME.exec(text) ?? [];

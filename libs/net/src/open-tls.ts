@@ -4,6 +4,9 @@ import type { Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { errorMessage } from '@xylem/base';
 import { toConnectError, ConnectError, connectTimeoutError, serverClosedError } from './connect-error.ts';
+import type { ConnectReason } from './connect-error.ts';
+import { packetLossError, PathProbes, probePacketLoss } from './path-mtu.ts';
+import type { PathDial } from './path-mtu.ts';
 import type { Preconnector } from './preconnector.ts';
 import { raceConnections } from './race-connections.ts';
 import { SilentEndpoints } from './silent-endpoints.ts';
@@ -39,6 +42,11 @@ export interface TlsDialOptions {
   readonly onConnected?: (address: string) => void;
   /** Learns where this dial succeeds. A single-use dial also takes a connection that it has started. */
   readonly preconnector?: Preconnector | undefined;
+  /**
+   * How long a stalled handshake waits, beyond `timeoutMs`, for the probes that look for its cause. Their result then
+   * explains a later dial. By default it waits until they end, which takes about 2 s.
+   */
+  readonly probeWaitMs?: number;
   /** Aborts the attempt. */
   readonly signal?: AbortSignal;
 }
@@ -59,7 +67,11 @@ const NOT_REACHED: ReadonlySet<unknown> = new Set([
   'EADDRNOTAVAIL',
   'EAFNOSUPPORT',
 ]);
+/** How a handshake fails if the server never receives it. A root proxy greets a silent client as an SSH server. */
+const STALLED: ReadonlySet<ConnectReason> = new Set(['timeout', 'server-closed', 'not-tls']);
+const LOOPBACK = /^(?:127\.|::1$)/;
 
+const pathProbes = new PathProbes();
 const silentAddresses = new SilentEndpoints<HostPort>(formatHostPort);
 /** The same for the IP addresses of one host name. */
 const silentRoutes = new SilentEndpoints<Route>(({ at }) => formatHostPort(at));
@@ -83,6 +95,7 @@ export async function openTls<Started extends Socket>(
   const routeMemory = proxy === undefined ? silentRoutes : undefined;
   const { preconnector } = options;
   const preconnected = options.isSingleUse === true ? preconnector : undefined;
+  const reached: Route[] = [];
   try {
     const dialAddress = async (named: HostPort): Promise<Started> => {
       const hosts = await resolveHost(proxy ?? named, options.resolve, signal);
@@ -97,10 +110,12 @@ export async function openTls<Started extends Socket>(
           startTls,
           verify,
           preconnected,
+          onReached: (route: Route) => void reached.push(route),
           websocket: transport === 'websocket' ? { onUpgraded } : undefined,
         };
         const attempt = async (route: Route): Promise<Started> => {
           const started = await dialRoute(route, handshake, signal);
+          pathProbes.markWorking(formatHostPort(route.at));
           preconnector?.remember({ at: route.at, connect: connectTcp.bind(undefined, route.at) });
           return started;
         };
@@ -113,10 +128,31 @@ export async function openTls<Started extends Socket>(
       return socket;
     };
     return await raceConnections(addresses, silentMs, dialAddress, undefined, silentAddresses);
+  } catch (error) {
+    throw await explainStall(error, reached, options);
   } finally {
     clearTimeout(deadline);
     done.abort();
   }
+}
+
+/**
+ * Returns the error of a failed dial, or a better one if the path that it names turns out to drop large packets.
+ *
+ * @param reached The routes on which a handshake was started.
+ */
+async function explainStall(error: unknown, reached: readonly Route[], options: TlsDialOptions): Promise<unknown> {
+  const { signal, isSingleUse, probeWaitMs } = options;
+  if (!(error instanceof ConnectError) || !STALLED.has(error.reason)) return error;
+  // A single-use dial has alternatives that are tried at once.
+  if (isSingleUse === true || signal?.aborted === true) return error;
+  const route = reached.find(({ at, named, via }) => formatHostPort(via ? named : at) === error.address);
+  if (route === undefined || LOOPBACK.test(route.at.host)) return error;
+  const dialPath: PathDial = (startTls, until) => dialRoute(route, { startTls }, until);
+  const probe = () =>
+    probePacketLoss(dialPath, tlsServerIdentity(route.named.host), probeWaitMs === undefined ? signal : undefined);
+  const direction = await pathProbes.explainStall(formatHostPort(route.at), probe, probeWaitMs);
+  return direction === undefined ? error : packetLossError(error, direction);
 }
 
 /**
@@ -177,10 +213,12 @@ interface ProxyHop {
 /** The steps that follow once a route is connected. */
 interface Handshake<Started extends Socket> {
   readonly startTls: StartTls<Started>;
-  readonly verify: ((socket: Started) => void) | undefined;
-  readonly preconnected: Preconnector | undefined;
+  readonly verify?: ((socket: Started) => void) | undefined;
+  readonly preconnected?: Preconnector | undefined;
+  /** Called when the server has accepted the connection. */
+  readonly onReached?: (route: Route) => void;
   /** Set if TLS runs inside a WebSocket. */
-  readonly websocket: { readonly onUpgraded: () => void } | undefined;
+  readonly websocket?: { readonly onUpgraded: () => void } | undefined;
 }
 
 /**
@@ -205,7 +243,7 @@ async function dialRoute<Started extends Socket>(
 /** Connects over one route and completes the TLS handshake. Rejects with a ConnectError. */
 function dial<Started extends Socket>(
   { at, named, via }: Route,
-  { startTls, verify, preconnected, websocket }: Handshake<Started>,
+  { startTls, verify, preconnected, onReached, websocket }: Handshake<Started>,
   signal: AbortSignal,
 ): Promise<Started> {
   const target = formatHostPort(named);
@@ -237,6 +275,7 @@ function dial<Started extends Socket>(
     };
     const secure = (transport: Socket): void => {
       stage = 'tls';
+      onReached?.({ at, named, via });
       if (websocket === undefined) return handshake(transport);
       openWebSocket(transport, named, address, websocket.onUpgraded).then(handshake).catch(fail);
     };

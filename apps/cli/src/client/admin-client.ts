@@ -93,6 +93,7 @@ export function toAdminError(error: unknown, route: RouteKind): unknown {
 }
 
 function connectRemedy({ stage, reason }: ConnectError, { adminDir, isRelayed }: RouteKind): string {
+  if (reason === 'packet-size') return 'then run this command again';
   if (isRelayed) {
     return stage === 'tls'
       ? 'the registry may be down, or too old to accept administration commands from a logged-in user; try xylem doctor, or run this command on the server'

@@ -31,6 +31,13 @@ test('logs an outage with a remedy on the 1st, 10th and 100th failure, and logs 
   );
   assert.equal(said[1].level, 'error');
   assert.match(said[1].remedy, /firewall allows its port/);
-  outage.dialFailed('handshake', "the certificate has expired; is this machine's clock right? (tls)", true);
+  outage.dialFailed('handshake', "the certificate has expired; is this machine's clock right? (tls)", {
+    reason: 'bad-certificate',
+    hint: "is this machine's clock right?",
+  });
   assert.equal(JSON.parse(lines.at(-1) ?? '').remedy, undefined, 'one remedy is enough');
+  const before = lines.length;
+  for (let count = 0; count < 3; count += 1)
+    outage.dialFailed('timeout', 'lost', { reason: 'packet-size', hint: 'MTU?' });
+  assert.equal(lines.length, before + 1, 'lost packets are logged as soon as they are found, and only once');
 });

@@ -26,6 +26,7 @@
  *   drain.finished                 info   (the agent has closed all tunnels)
  *   peer.silent                    warn   tunnel, proxy, silentMs
  */
+import type { ConnectError } from '@xylem/net';
 import type { LeafEffect, LeafEvent, LeafStatus, PoolEntryStatus, DialFailure } from '@xylem/control';
 import type { ProxyId, TunnelId } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
@@ -84,10 +85,10 @@ export class DiscoveryRecorder {
   dialFailed(
     { dial, reason, retryAfterMs }: EventOf<'dialFailed'>,
     details: DiscoveryDialDetails,
-    { detail, hasHint }: { readonly detail: string; readonly hasHint?: boolean },
+    { detail, error }: { readonly detail: string; readonly error?: ConnectDiagnosis },
   ): void {
     this.metrics.dialFailed(reason);
-    if (this.#tunnels.size === 0) this.#outage.dialFailed(reason, detail, hasHint);
+    if (this.#tunnels.size === 0) this.#outage.dialFailed(reason, detail, error);
     this.#dial(EVENT.dialFailed, { dial, ...toLogFields(details), reason, detail, retryAfterMs });
   }
 
@@ -249,10 +250,12 @@ function toLogFields({ target, tookMs, traceparent }: DiscoveryDialDetails): Log
 /** An outage is logged on the 1st, 10th, 100th... consecutive failure. */
 const LOG_BACKOFF_FACTOR = 10;
 
+type ConnectDiagnosis = Pick<ConnectError, 'reason' | 'hint'>;
+
 /** Suggested fix for each kind of dial failure, logged when no root proxy is reachable. */
 const REMEDY: Partial<Readonly<Record<DialFailure, string>>> = {
   unreachable: 'check that the address (root) is correct and that the firewall allows its port',
-  timeout: 'check that the firewall allows the port; packets are being dropped',
+  timeout: 'check that the firewall allows the port, and that the root proxy is running and not overloaded',
   handshake: "check that this is a root proxy's public port (7200) and that ca.pem is from the same root cluster",
 };
 
@@ -263,6 +266,7 @@ export class OutageLogger {
   #failures = 0;
   #nextLogAt = 1;
   #hasReached = false;
+  #hasLoggedPacketSize = false;
 
   /** @param root The load balancer's host:port. */
   constructor(log: Log, root: string) {
@@ -275,13 +279,16 @@ export class OutageLogger {
     return this.#failures > 0;
   }
 
-  /** @param hasHint Set if the detail already suggests the cause, so that it needs no generic remedy. */
-  dialFailed(reason: DialFailure, detail: string, hasHint = false): void {
+  /** @param error If it has a hint, the detail already suggests the cause and needs no generic remedy. */
+  dialFailed(reason: DialFailure, detail: string, error?: ConnectDiagnosis): void {
     this.#failures += 1;
-    if (this.#failures < this.#nextLogAt) return;
-    this.#nextLogAt *= LOG_BACKOFF_FACTOR;
+    // Probes find lost packets only after the first failures, and the next line may be minutes away.
+    const isNews = error?.reason === 'packet-size' && !this.#hasLoggedPacketSize;
+    this.#hasLoggedPacketSize ||= isNews;
+    if (this.#failures >= this.#nextLogAt) this.#nextLogAt *= LOG_BACKOFF_FACTOR;
+    else if (!isNews) return;
     const attempts = this.#failures;
-    const remedy = hasHint ? undefined : REMEDY[reason];
+    const remedy = error?.hint === undefined ? REMEDY[reason] : undefined;
     this.#log.error(EVENT.rootUnreachable, { root: this.#root, attempts, detail, remedy });
   }
 
@@ -291,5 +298,6 @@ export class OutageLogger {
     this.#hasReached = true;
     this.#failures = 0;
     this.#nextLogAt = 1;
+    this.#hasLoggedPacketSize = false;
   }
 }

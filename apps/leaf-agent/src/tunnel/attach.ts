@@ -37,8 +37,8 @@ export interface AttachFailure {
   readonly reason: DialFailure;
   readonly retryAfterMs: number;
   readonly detail: string;
-  /** Set if `detail` already suggests the cause. */
-  readonly hasHint?: boolean;
+  /** Set if the connection itself failed. */
+  readonly error?: Pick<ConnectError, 'reason' | 'hint'>;
 }
 
 export interface AttachOptions {
@@ -65,6 +65,10 @@ export interface AttachOptions {
 const PERMISSION_DENIED = 7;
 /** Fraction of the timeout allowed for connecting. The rest is left for the root proxy's welcome. */
 const CONNECT_SHARE = 0.75;
+/** The wait for the cause of a stalled handshake, relative to the connect timeout. Both fit into the dial's timeout. */
+const PROBE_SHARE = 0.3;
+/** A load balancer that terminates TLS and has no certificate for the name may send the same alert. */
+const BUSY = 'the TLS handshake was refused with an internal error, as by an overloaded root proxy; retrying later';
 /**
  * Retry delay after a root proxy reports overload, jittered up to 2x. An overloaded root proxy has 5 s of handshakes
  * queued and would reject an earlier retry.
@@ -110,6 +114,7 @@ export function createRootChannel(
     tls: options.tls,
     // This resolver avoids getaddrinfo, so a slow DNS server cannot block the thread pool used for file I/O and crypto.
     resolve: systemResolver,
+    probeWaitMs: timeoutMs * PROBE_SHARE,
     serverName: wantedProxy === '' ? options.domain : `${wantedProxy}.${options.domain}`,
     timeoutMs,
   });
@@ -184,16 +189,13 @@ function refusedBy({ reason, detail, retryAfterMs }: tunnel.Refused): AttachResu
 
 function connectFailure(error: unknown): AttachResult {
   if (!(error instanceof ConnectError)) throw error;
-  const hasHint = error.hint !== undefined;
-  const failure = (reason: DialFailure): AttachFailure => ({ ...failed(reason, error.message), hasHint });
+  const failure = (reason: DialFailure): AttachFailure => ({ ...failed(reason, error.message), error });
   switch (error.stage) {
     case 'resolve':
     case 'tcp':
       return failure('unreachable');
     case 'tls':
-      return isBusy(error.cause)
-        ? failed('refused', 'the root proxy is overloaded with agent handshakes; retrying later', BUSY_RETRY_MS)
-        : failure('handshake');
+      return isBusy(error.cause) ? failed('refused', BUSY, BUSY_RETRY_MS) : failure('handshake');
     case 'http2':
       return failure('handshake');
     case 'deadline':

@@ -139,7 +139,7 @@ function pinMismatchError({ by }: Pinned): EnrolmentError {
   const { which, remedy } = PIN_MISMATCH[by];
   return new EnrolmentError(`the registry's root certificate does not match ${which}`, {
     stage: 'tls',
-    remedy: `${remedy}; if that does not help, another server is intercepting connections to the registry`,
+    remedy: `${remedy}; if that does not help, another server may be intercepting connections to the registry`,
   });
 }
 
@@ -202,7 +202,7 @@ function addDefaultPort(detail: string, reason: ConnectReason): string {
 }
 
 function suggestRemedy(reason: ConnectReason): string {
-  return reason === 'server-closed' ? 'this happens when the root proxy cannot reach a registry' : '';
+  return reason === 'server-closed' ? 'check that a root proxy is running there and can reach a registry' : '';
 }
 
 /** Prefixes the message of an EnrolmentError with the address. */
