@@ -113,7 +113,8 @@ test('a path that drops large packets', { timeout: 560_000 }, async (t) => {
     drop('meta length > 9000');
     process.kill(server.pid, 'SIGSTOP');
     for (const output of [dropped, await machine.run(['doctor'])]) {
-      assert.match(output, /the server accepted the connection but did not respond/);
+      // Both ends give up on the handshake after 5 s.
+      assert.match(output, /the server (?:accepted the connection but did not respond|closed the connection)/);
       assert.doesNotMatch(output, /MTU/);
     }
   });
