@@ -54,6 +54,7 @@ export {
   LOGOUT_PATH,
   PASSKEYS_PATH,
   PASSKEY_PATH,
+  authenticate,
   isCaPin,
   isSuccessorRoot,
   logIn,
@@ -64,7 +65,7 @@ export {
   fetchLoginMethods,
 } from './users/login.ts';
 export type { LoginProof, StoredLogin } from './users/login.ts';
-export { MFA_PATH, mfaAnswerSchema, mfaChallengeSchema, readMfaProof } from './users/mfa.ts';
+export { MFA_PATH, mfaAnswerSchema, mfaChallengeSchema, readMfaProof, storeMfaProof } from './users/mfa.ts';
 export type { MfaAnswer, MfaChallenge, MfaPrompt } from './users/mfa.ts';
 export { APPROVE_PASSKEY_PATH, approvePasskey } from './users/passkeys.ts';
 export { PUBLISH_PATH, sendPublishRequest, publishRequestSchema, publicationLoginId } from './users/publish.ts';

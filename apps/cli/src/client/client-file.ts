@@ -1,6 +1,7 @@
 import { existsSync, mkdirSync, statSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import type { TransportMode } from '@xylem/net';
+import { expandHome } from '@xylem/pki';
 import { editForeignFile } from '@xylem/platform';
 import { domainName } from '@xylem/service';
 import { Document, isMap, parseDocument } from 'yaml';
@@ -8,6 +9,8 @@ import * as z from 'zod';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { normalizeAddress, ROOT_PORT } from '../terminal/normalize-input.ts';
 import { readInputFile } from '../terminal/text-file.ts';
+
+const FILE_OPTIONS = { mode: 0o644, backup: false } as const;
 
 const remembered = z.object({
   root: z
@@ -68,6 +71,19 @@ export function writeClientFile(directory: string, login: RememberedLogin, path 
   writeClientDocument(path, document);
 }
 
+/** Copies a directory's client.yaml. If its `identityDir` is that directory, the copy has `identityDir` instead. */
+export function copyClientFile(from: string, to: string, identityDir: string): void {
+  const path = clientFile(from);
+  const named = peekSettings(path).identityDir;
+  let text = readInputFile(path);
+  if (named !== identityDir && resolve(expandHome(named ?? from)) === from) {
+    const document = readClientDocument(path);
+    document.set('identityDir', identityDir);
+    text = String(document);
+  }
+  editForeignFile(clientFile(to), () => text, FILE_OPTIONS);
+}
+
 /** Saves the transport mode to an existing client.yaml. `auto` is left out, because older releases reject the key. */
 export function saveTransportMode(directory: string, mode: TransportMode): void {
   const path = clientFile(directory);
@@ -79,7 +95,7 @@ export function saveTransportMode(directory: string, mode: TransportMode): void 
 }
 
 function writeClientDocument(path: string, document: Document): void {
-  editForeignFile(path, () => String(document), { mode: 0o644, backup: false });
+  editForeignFile(path, () => String(document), FILE_OPTIONS);
 }
 
 /** Parses client.yaml. Throws a CommandError for invalid YAML, so that the user's edits are not overwritten. */

@@ -13,8 +13,8 @@ import { CommandError, STATUS } from '../terminal/exit.ts';
 import { normalizeAddress, REGISTRY_PORT } from '../terminal/normalize-input.ts';
 import { variable } from '../terminal/config.ts';
 import { warnOnce } from '../terminal/warn-once.ts';
-import { peekSettings } from './client-file.ts';
-import { DEFAULT_PROFILE, listProfiles, missingProfileError, selectLogin } from './profiles.ts';
+import { clientFile, peekSettings } from './client-file.ts';
+import { DEFAULT_PROFILE, listProfiles, missingProfileError, permanentDirectory, selectLogin } from './profiles.ts';
 import type { Profile, ProfileFlags } from './profiles.ts';
 
 export { configDirectory } from './profiles.ts';
@@ -64,6 +64,7 @@ export interface ClientConfig {
   readonly isRootGiven: boolean;
   readonly domain: string;
   readonly timeoutMs: number;
+  /** Follows the default profile when a login moves it, so a running command must not keep the value. */
   readonly identityDir: string;
 }
 
@@ -108,14 +109,19 @@ function loadSettings(flags: ConnectionFlags, env: NodeJS.ProcessEnv): ClientCon
   const argv = [...(file === undefined ? [] : [`--config=${file}`]), ...settingArguments(flags)];
   const outcome = loadConfig(CLIENT_CONFIG, { argv, env });
   switch (outcome.kind) {
-    case 'loaded':
+    case 'loaded': {
       for (const warning of outcome.warnings ?? []) warnOnce(warning);
+      // `selectLogin` does not read a configuration from a pipe.
+      const directory = selected.named === 'nothing' ? (outcome.config.identityDir ?? identityDir) : identityDir;
+      const owner = directory === profile?.directory ? profile : { directory };
       return {
         ...outcome.config,
-        // `selectLogin` does not read a configuration from a pipe.
-        identityDir: selected.named === 'nothing' ? (outcome.config.identityDir ?? identityDir) : identityDir,
+        get identityDir() {
+          return owner.directory;
+        },
         isRootGiven: flags.root !== undefined,
       };
+    }
     case 'invalid':
       if (file === undefined && flags.root === undefined && (env['XYLEM_ROOT'] ?? '').trim() === '') {
         const isFirstUse = profile === undefined || (profile.name === DEFAULT_PROFILE && listProfiles().length === 0);
@@ -163,16 +169,26 @@ export function searchPath(): readonly string[] {
 /**
  * Converts flags back to arguments for another `xylem` process. They name the selected profile or absolute paths, so
  * that they keep their meaning when another profile becomes current.
+ *
+ * @param nameProfile Returns the argument that names a profile.
  */
-export function flagArguments(flags: ConnectionFlags): readonly string[] {
+export function flagArguments(
+  flags: ConnectionFlags,
+  nameProfile = ({ name }: Profile): string => `--profile=${name}`,
+): readonly string[] {
   const { profile, identityDir, file, isFileGiven } = selectLogin(flags);
   const isProfile =
     profile !== undefined && !isFileGiven && selectLogin({ profile: profile.name }).identityDir === identityDir;
   return [
     ...(isFileGiven ? [`--config=${file}`] : []),
     ...settingArguments(flags),
-    isProfile ? `--profile=${profile.name}` : `--identity-dir=${identityDir}`,
+    isProfile ? nameProfile(profile) : `--identity-dir=${identityDir}`,
   ];
+}
+
+/** Like `flagArguments`, for a saved command line that releases without `--profile` must understand too. */
+export function portableFlagArguments(flags: ConnectionFlags): readonly string[] {
+  return flagArguments(flags, (profile) => `--config=${clientFile(permanentDirectory(profile))}`);
 }
 
 function settingArguments(flags: ConnectionFlags): string[] {

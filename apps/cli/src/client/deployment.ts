@@ -1,8 +1,12 @@
 /** Records which deployment a login directory belongs to. A deployment is identified by its root CAs, not its address. */
-import { existsSync, readFileSync, rmSync } from 'node:fs';
+import { cpSync, existsSync, readFileSync, rmSync } from 'node:fs';
+import { isIP } from 'node:net';
 import { join } from 'node:path';
+import { foldCase } from '@xylem/base';
 import { certificateFingerprint, pemToDer, writeCertificateFile } from '@xylem/pki';
 import { clientFile, peekSettings } from './client-file.ts';
+import { DEFAULT_PROFILE, MAX_PROFILE_NAME, profileNamed } from './profiles.ts';
+import type { Profile } from './profiles.ts';
 
 /** The pins of all roots that the deployment was seen with. The file outlives a logout and the profile's removal. */
 const PINS_FILE = 'deployment';
@@ -23,6 +27,9 @@ const DEPLOYMENT_FILES = [
   'unsealed-targets',
 ];
 
+/** Labels of a host name that do not tell deployments apart. */
+const GENERIC_LABELS: ReadonlySet<string> = new Set(['', 'xylem', 'root', 'www', DEFAULT_PROFILE]);
+
 /** Returns the CA pins of a directory's deployment, those in use first, or none if nobody has logged in there. */
 export function readDeploymentPins(directory: string): readonly string[] {
   const read = (name: string): string =>
@@ -41,6 +48,38 @@ export function readDeploymentPins(directory: string): readonly string[] {
 export function recordDeployment(directory: string, earlier: readonly string[] = []): void {
   const pins = [...new Set([...readDeploymentPins(directory), ...earlier])];
   if (pins.length > 0) writeCertificateFile(join(directory, PINS_FILE), `${pins.join('\n')}\n`);
+}
+
+export function forgetDeployment(directory: string): void {
+  rmSync(join(directory, PINS_FILE), { force: true });
+}
+
+/** Returns the default profile if no deployment has it, or else a free one that is named after the host. */
+export function chooseUnusedProfile(host: string): Profile {
+  const isUnused = ({ directory }: Profile): boolean => readDeploymentPins(directory).length === 0;
+  const stem = suggestProfileName(host);
+  let profile = profileNamed(DEFAULT_PROFILE);
+  for (let count = 1; !isUnused(profile); count += 1) profile = profileNamed(count === 1 ? stem : `${stem}-${count}`);
+  return profile;
+}
+
+/** Returns `staging` for xylem.staging.example.com, and `192-0-2-1` for that address. Leaves room for a number. */
+export function suggestProfileName(host: string): string {
+  const labels = isIP(host) === 0 ? foldCase(host).split('.') : [foldCase(host)];
+  const names = labels.map((label) =>
+    label
+      .replaceAll(/[^a-z0-9]+/g, '-')
+      .replace(/^xylem-/, '')
+      .slice(0, MAX_PROFILE_NAME - '-9999'.length)
+      .replaceAll(/^-|-$/g, ''),
+  );
+  return names.find((name) => !GENERIC_LABELS.has(name)) ?? 'other';
+}
+
+/** Copies what `deleteDeploymentFiles` deletes, except the SSH files, which are written again for each connection. */
+export function copyDeploymentFiles(from: string, to: string): void {
+  for (const name of DEPLOYMENT_FILES.filter((each) => each !== 'ssh' && existsSync(join(from, each))))
+    cpSync(join(from, name), join(to, name), { recursive: true });
 }
 
 /** Deletes a directory's caches, SSH certificates and saved forwards and endpoints. Other files stay. */

@@ -125,11 +125,11 @@ export class Dialler {
     this.#dialsOnce = dialsOnce;
     this.#note = note;
     this.#tls = openIdentity(config);
-    this.#factorPrompt = factorPrompt ?? new DialFactorPrompt(config.identityDir, note, isWatched);
+    this.#factorPrompt = factorPrompt ?? new DialFactorPrompt(config, note, isWatched);
     const listRequests = async () => (await sendAccess(config, { action: 'list' })).requests;
     this.#temporaryAccess = new TemporaryAccessWatch(listRequests, note);
     this.#lanes = new ClientLanes(config, this.#tls);
-    const downgrades = new DowngradeGuard(config.identityDir, note, mustSeal);
+    const downgrades = new DowngradeGuard(config, note, mustSeal);
     this.#requests = new DialRequests({
       config,
       tls: this.#tls,

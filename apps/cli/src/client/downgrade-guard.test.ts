@@ -10,7 +10,7 @@ test('checks are dropped from memory after a minute, whichever target is dialled
   t.after(() => rmSync(directory, { recursive: true }));
   let now = 0;
   t.mock.method(performance, 'now', () => now);
-  const guard = new DowngradeGuard(directory, () => undefined);
+  const guard = new DowngradeGuard({ identityDir: directory }, () => undefined);
   for (let port = 1; port <= 100; port += 1, now += 1_000) await guard.allow({ leaf: 'berlin', node: 'db', port });
   assert.equal(guard.size, 61);
   now += 60_000;

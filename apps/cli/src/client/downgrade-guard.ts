@@ -5,6 +5,7 @@ import type { Target } from '@xylem/base';
 import { readIdentityMetadata } from '@xylem/pki';
 import { fetchSealRule } from '@xylem/api';
 import { CommandError, STATUS } from '../terminal/exit.ts';
+import type { ClientConfig } from './config.ts';
 import { DATABASES_FILE, findDatabaseProtocol } from './databases/known-databases.ts';
 import { proxyTo } from './root-proxy-client.ts';
 
@@ -23,7 +24,7 @@ const VALID_MS = 15 * 60_000;
  * whether the policy allows the unsealed connection.
  */
 export class DowngradeGuard {
-  readonly #directory: string;
+  readonly #login: Pick<ClientConfig, 'identityDir'>;
   readonly #mustSeal: boolean;
   readonly #note: (text: string) => void;
   /** Recent checks by target, oldest first. */
@@ -31,9 +32,9 @@ export class DowngradeGuard {
   readonly #warned = new Set<string>();
 
   /** @param mustSeal Refuses every unsealed connection. */
-  constructor(identityDir: string, note: (text: string) => void, mustSeal = false) {
+  constructor(login: Pick<ClientConfig, 'identityDir'>, note: (text: string) => void, mustSeal = false) {
     this.#mustSeal = mustSeal;
-    this.#directory = identityDir;
+    this.#login = login;
     this.#note = note;
   }
 
@@ -50,9 +51,9 @@ export class DowngradeGuard {
       const problem = `the root proxy offers no end-to-end encryption for the connection to ${name}, which always needs it`;
       throw new CommandError(STATUS.denied, `${problem}; upgrade the root proxies, or notify your administrator`);
     }
-    if (findDatabaseProtocol(this.#directory, target) !== undefined) {
+    if (findDatabaseProtocol(this.#login.identityDir, target) !== undefined) {
       const problem = `the root proxy offers no end-to-end encryption for the connection to ${name}, which a database always needs`;
-      const remedy = `notify your administrator; if it is no longer a database, delete its line in ${join(this.#directory, DATABASES_FILE)}`;
+      const remedy = `notify your administrator; if it is no longer a database, delete its line in ${join(this.#login.identityDir, DATABASES_FILE)}`;
       throw new CommandError(STATUS.denied, `${problem}; ${remedy}`);
     }
     let check = this.#checks.get(name);
@@ -73,7 +74,7 @@ export class DowngradeGuard {
 
   async #ask(target: Target, name: string): Promise<void> {
     // With a certificate from an external CA, the client has no registry address to query.
-    if (readIdentityMetadata(this.#directory) === undefined) return;
+    if (readIdentityMetadata(this.#login.identityDir) === undefined) return;
     const ageMs = Date.now() - (this.#readCache().get(name) ?? 0);
     if (ageMs < 0 || ageMs > FRESH_MS) await this.#askRegistry(target, name, ageMs >= 0 && ageMs <= VALID_MS);
     if (this.#warned.has(target.leaf)) return;
@@ -86,7 +87,7 @@ export class DowngradeGuard {
   async #askRegistry(target: Target, name: string, hasValidAnswer: boolean): Promise<void> {
     const problem = `the root proxy offers no end-to-end encryption for the connection to ${name}`;
     const remedy = `upgrade the root proxies and the agent that serves ${name}; if they are already up to date, notify your administrator`;
-    const rule = await fetchSealRule(this.#directory, target, proxyTo).catch((error: unknown) => {
+    const rule = await fetchSealRule(this.#login.identityDir, target, proxyTo).catch((error: unknown) => {
       if (hasValidAnswer) return undefined;
       const cause = `no registry confirmed that the policy allows connecting without it (${errorMessage(error)})`;
       throw new CommandError(STATUS.unavailable, `${problem}, and ${cause}; ${remedy}`);
@@ -99,7 +100,7 @@ export class DowngradeGuard {
 
   #readCache(): Map<string, number> {
     try {
-      const lines = readFileSync(join(this.#directory, CACHE_FILE), 'utf8').matchAll(/^(\S+) (\d+)$/gm);
+      const lines = readFileSync(join(this.#login.identityDir, CACHE_FILE), 'utf8').matchAll(/^(\S+) (\d+)$/gm);
       return new Map([...lines].map(([, name = '', at]) => [name, Number(at)]));
     } catch {
       return new Map();
@@ -110,7 +111,7 @@ export class DowngradeGuard {
     const valid = [...this.#readCache().set(name, answeredAtMs)].filter(([, at]) => Date.now() - at <= VALID_MS);
     try {
       const text = valid.map((entry) => `${entry.join(' ')}\n`).join('');
-      writeFileSync(join(this.#directory, CACHE_FILE), text, { mode: 0o600 });
+      writeFileSync(join(this.#login.identityDir, CACHE_FILE), text, { mode: 0o600 });
     } catch {
       // The directory may be read-only. The cache is optional.
     }

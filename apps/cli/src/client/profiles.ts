@@ -1,9 +1,10 @@
 /**
  * Profiles: one saved login for each deployment, and the rules that select one for a command.
  *
- *     ~/.config/xylem/                  the default profile, which is the only one that earlier releases read
- *     ~/.config/xylem/profiles/NAME/    another profile, with the same layout
- *     ~/.config/xylem/current-profile   the name of the current profile, unless it is the default one
+ *     ~/.config/xylem/                    the standard directory: the default profile, or a copy of another's login
+ *     ~/.config/xylem/profiles/NAME/      another profile, with the same layout
+ *     ~/.config/xylem/profiles/.default/  the default profile, while the standard directory holds such a copy
+ *     ~/.config/xylem/current-profile     the name of the current profile, unless it is the default one
  */
 import { existsSync, readdirSync, realpathSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
@@ -22,6 +23,7 @@ export const MAX_PROFILE_NAME = 57;
 
 export interface Profile {
   readonly name: string;
+  /** The default profile's can change at any login, so a running command must not keep the value. */
   readonly directory: string;
   /** The DNS suffix of the profile's nodes, without a leading dot. */
   readonly suffix: string;
@@ -48,6 +50,8 @@ export interface LoginSelection {
   readonly isFileGiven: boolean;
   /** What the user named, in a flag, a variable or the given file. */
   readonly named: 'profile' | 'directory' | 'nothing';
+  /** Whether the named directory is the standard one, which stands for a profile that may be stored elsewhere. */
+  readonly namesStandardDirectory?: boolean;
 }
 
 /** Returns `$XDG_CONFIG_HOME/xylem`, or else this system's default, such as `~/.config/xylem`. */
@@ -56,14 +60,49 @@ export function configDirectory(): string {
   return base === undefined ? userConfigDirectory() : join(expandHome(base), 'xylem');
 }
 
+export function standardDirectory(): string {
+  return resolve(configDirectory());
+}
+
+export function movedDefaultDirectory(): string {
+  return join(standardDirectory(), 'profiles', '.default');
+}
+
+export function isDefaultMoved(): boolean {
+  return existsSync(movedDefaultDirectory());
+}
+
+/** Returns the profile whose login the standard directory holds a copy of. */
+export function findCopiedProfile(): Profile | undefined {
+  if (!isDefaultMoved()) return undefined;
+  // Only the end of the path counts, because a container may mount the directory elsewhere.
+  const { identityDir = '' } = peekSettings(clientFile(standardDirectory()));
+  const [, name = ''] = /[\\/]xylem[\\/]profiles[\\/]([^\\/]+)$/.exec(identityDir) ?? [];
+  return isProfileName(name) && name !== DEFAULT_PROFILE ? profileNamed(name) : undefined;
+}
+
+/** Returns the directory by which other programs' files name a profile, even while the default one is moved. */
+export function permanentDirectory({ name, directory }: Profile): string {
+  return name === DEFAULT_PROFILE ? standardDirectory() : directory;
+}
+
 function isProfileName(name: string): boolean {
   return isName(name) && name.length <= MAX_PROFILE_NAME;
 }
 
 /** Returns the profile with this name, which need not exist. Throws a CommandError if the name is invalid. */
 export function profileNamed(text: string, source = 'profile name'): Profile {
-  const [name, base] = [foldCase(text.trim()), resolve(configDirectory())];
-  if (name === DEFAULT_PROFILE) return { name, directory: base, suffix: 'xylem.internal' };
+  const [name, base] = [foldCase(text.trim()), standardDirectory()];
+  if (name === DEFAULT_PROFILE) {
+    const moved = movedDefaultDirectory();
+    return {
+      name,
+      get directory() {
+        return existsSync(moved) ? moved : base;
+      },
+      suffix: 'xylem.internal',
+    };
+  }
   if (isProfileName(name)) return { name, directory: join(base, 'profiles', name), suffix: `xylem-${name}.internal` };
   const remedy = `use up to ${MAX_PROFILE_NAME} characters of a-z, 0-9 and -`;
   throw new CommandError(STATUS.usage, `invalid ${source} ${JSON.stringify(text)}; ${remedy}`);
@@ -143,9 +182,13 @@ export function selectLogin(flags: ProfileFlags): LoginSelection {
     const other = flags.config === undefined ? '--identity-dir' : '--config';
     throw new CommandError(STATUS.usage, `--profile and ${other} both select a login; use only one of them`);
   }
+  const saved = flags.isSaved === true ? findSavedProfile(flags) : undefined;
+  if (saved !== undefined) return selectionOf(saved, 'profile', undefined);
   const file = flags.config === '-' ? '-' : toAbsolute(flags.config ?? variable('XYLEM_CONFIG'));
   const settings = file === undefined ? undefined : peekSettings(file);
-  const identityDir = toAbsolute(flags.identityDir ?? variable('XYLEM_IDENTITY_DIR') ?? settings?.identityDir);
+  const root = flags.root ?? settings?.root;
+  const given = toAbsolute(flags.identityDir ?? variable('XYLEM_IDENTITY_DIR') ?? settings?.identityDir);
+  const identityDir = given === undefined ? undefined : locateLogin(given, flags, root);
   const name = hasPathFlag || flags.isSaved === true ? undefined : variable('XYLEM_PROFILE');
   const named = name === undefined ? undefined : profileNamed(name, 'XYLEM_PROFILE');
   if (named !== undefined) {
@@ -154,16 +197,39 @@ export function selectLogin(flags: ProfileFlags): LoginSelection {
     const other = variable('XYLEM_IDENTITY_DIR') === undefined ? 'XYLEM_CONFIG' : 'XYLEM_IDENTITY_DIR';
     throw new CommandError(STATUS.usage, `XYLEM_PROFILE and ${other} select different logins; unset one of them`);
   }
-  if (identityDir !== undefined) {
+  if (given !== undefined && identityDir !== undefined) {
     const [profile, isFileGiven] = [profileAt(identityDir), file !== undefined];
-    const own = profile === undefined ? settingsFileFor(identityDir) : clientFile(profile.directory);
-    return { profile, identityDir, file: file ?? own, isFileGiven, named: 'directory' };
+    const own = profile === undefined ? settingsFileFor(identityDir, flags) : clientFile(profile.directory);
+    const namesStandardDirectory = isSamePath(given, standardDirectory());
+    return { profile, identityDir, file: file ?? own, isFileGiven, named: 'directory', namesStandardDirectory };
   }
   if (flags.isSaved === true) return selectionOf(profileNamed(DEFAULT_PROFILE), 'nothing', file);
   const current = flags.currentAtStart ?? currentProfile();
-  const root = flags.root ?? settings?.root;
   const addressed = root && [current, ...listProfiles()].find((profile) => hasAddress(profile, root));
   return selectionOf(addressed ?? current, 'nothing', file);
+}
+
+/** Returns the profile whose client.yaml a saved command line names. */
+function findSavedProfile({ config, identityDir }: ProfileFlags): Profile | undefined {
+  const file = toAbsolute(config);
+  if (file === undefined) return undefined;
+  return listProfileDirectories().find((profile) => {
+    const directory = permanentDirectory(profile);
+    return file === clientFile(directory) && (toAbsolute(identityDir) ?? directory) === directory;
+  });
+}
+
+/**
+ * Returns where the login is stored that a directory stands for. The standard directory stands for the copied profile,
+ * except in a saved command line, or with an address that only the default profile has.
+ */
+function locateLogin(directory: string, { isSaved }: ProfileFlags, root: readonly string[] = []): string {
+  const usual = profileNamed(DEFAULT_PROFILE);
+  if (directory === movedDefaultDirectory()) return usual.directory;
+  if (!isDefaultMoved() || !isSamePath(directory, standardDirectory())) return directory;
+  const copied = isSaved === true ? undefined : findCopiedProfile();
+  if (copied === undefined) return usual.directory;
+  return (hasAddress(usual, root) && !hasAddress(copied, root) ? usual : copied).directory;
 }
 
 /** Reports whether a profile connects to any of these addresses. */
@@ -181,9 +247,9 @@ function selectionOf(profile: Profile, named: LoginSelection['named'], given: st
   return { profile, identityDir, file, isFileGiven: given !== undefined, named };
 }
 
-/** A directory outside the profiles shares the default profile's settings, unless those are for another deployment. */
-function settingsFileFor(directory: string): string {
-  const [own, shared] = [clientFile(directory), clientFile(resolve(configDirectory()))];
+/** A directory outside the profiles shares the standard one's settings, unless those are for another deployment. */
+function settingsFileFor(directory: string, flags: ProfileFlags): string {
+  const [own, shared] = [clientFile(directory), clientFile(locateLogin(standardDirectory(), flags))];
   if (!existsSync(own)) return shared;
   const { pin } = peekSettings(shared);
   return existsSync(shared) && (pin === undefined || pin === peekSettings(own).pin) ? shared : own;

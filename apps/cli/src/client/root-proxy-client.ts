@@ -42,7 +42,7 @@ export function identityFiles(directory: string): TlsFiles {
 
 /** Loads the user's credentials. Throws a CommandError if they are missing or expired. */
 export function openIdentity(config: ClientConfig): FileTlsSource {
-  const tls = readLogin(config.identityDir);
+  const tls = readLogin(config);
   try {
     assertLoggedIn(tls, config.identityDir);
     return tls;
@@ -52,8 +52,20 @@ export function openIdentity(config: ClientConfig): FileTlsSource {
   }
 }
 
-function readLogin(directory: string): FileTlsSource {
-  const files = identityFiles(directory);
+function readLogin(config: ClientConfig): FileTlsSource {
+  const directory = config.identityDir;
+  // Each reload looks the directory up again.
+  const files: TlsFiles = {
+    get ca() {
+      return identityFiles(config.identityDir).ca;
+    },
+    get cert() {
+      return identityFiles(config.identityDir).cert;
+    },
+    get key() {
+      return identityFiles(config.identityDir).key;
+    },
+  };
   if (!existsSync(files.cert)) {
     throw new LoginRequiredError(directory, `you are not logged in: no certificate in ${directory}`);
   }

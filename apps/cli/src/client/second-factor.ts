@@ -14,6 +14,7 @@ import { EnrolmentError, answerMfaChallenge, readMfaProof, startMfaChallenge } f
 import type { MfaAnswer, MfaChallenge, MfaPrompt } from '@xylem/api';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { readSecretInput } from '../terminal/prompt.ts';
+import type { ClientConfig } from './config.ts';
 import { promptInBackground } from './background-control.ts';
 import { commandFor } from './profiles.ts';
 import { proxyTo } from './root-proxy-client.ts';
@@ -49,15 +50,15 @@ export async function verifySecondFactor(directory: string, prompt: MfaPrompt): 
 
 /** Prompts for a second factor when a dial requires one. Concurrent dials share one prompt. */
 export class DialFactorPrompt {
-  readonly #directory: string;
+  readonly #login: Pick<ClientConfig, 'identityDir'>;
   readonly #note: Note;
   readonly #isWatched: boolean;
   #pending: Promise<boolean> | undefined;
 
   /** @param isWatched Whether the user waits at this terminal, unlike at that of a forward. */
-  constructor(directory: string, note: Note, isWatched: boolean) {
+  constructor(login: Pick<ClientConfig, 'identityDir'>, note: Note, isWatched: boolean) {
     this.#isWatched = isWatched;
-    this.#directory = directory;
+    this.#login = login;
     this.#note = note;
   }
 
@@ -68,14 +69,14 @@ export class DialFactorPrompt {
    * @param refused The second-factor statement that was sent with the rejected dial.
    */
   async renew(target: Target, refused: string | undefined): Promise<boolean> {
-    if (readMfaProof(this.#directory) !== refused) return true;
+    if (readMfaProof(this.#login.identityDir) !== refused) return true;
     this.#pending ??= this.#obtain(target, refused).finally(() => (this.#pending = undefined));
     return this.#pending;
   }
 
   async #obtain(target: Target, refused: string | undefined): Promise<boolean> {
     if (!this.#isWatched || !canPromptForCode()) {
-      const [directory, name] = [resolve(this.#directory), formatTarget(target)];
+      const [directory, name] = [resolve(this.#login.identityDir), formatTarget(target)];
       const isGiven = await promptInBackground({ kind: 'factor', directory, target: name, refused }, () =>
         this.#note(`xylem: ${name} is waiting for a second factor; run: ${commandFor(directory, 'mfa verify')}\n`),
       );
@@ -87,7 +88,7 @@ export class DialFactorPrompt {
 
   async #verify(target: Target): Promise<void> {
     this.#note(`${formatTarget(target)} requires a second factor\n`);
-    await verifySecondFactor(this.#directory, createMfaPrompt(this.#note)).catch((error: unknown) => {
+    await verifySecondFactor(this.#login.identityDir, createMfaPrompt(this.#note)).catch((error: unknown) => {
       const remedy = error instanceof EnrolmentError && error.remedy !== '' ? `; ${error.remedy}` : '';
       throw new CommandError(STATUS.denied, `${errorMessage(error)}${remedy}`, { cause: error });
     });

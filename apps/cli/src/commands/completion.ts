@@ -20,16 +20,17 @@ interface Entry {
  */
 const FIND_NODES = [
   'base="${XDG_CONFIG_HOME:-$HOME/.config}/xylem"',
+  'usual="$base/profiles/.default"; [ -d "$usual" ] || usual="$base"',
   'profile="${given:-${XYLEM_PROFILE:-$(cat "$base/current-profile" 2>/dev/null)}}"',
   'if [ -z "$given" ] && [ -n "${XYLEM_IDENTITY_DIR:-}" ]; then nodes="$XYLEM_IDENTITY_DIR/nodes"',
-  'elif [ "${profile:-default}" = default ]; then nodes="$base/nodes"',
+  'elif [ "${profile:-default}" = default ]; then nodes="$usual/nodes"',
   'else nodes="$base/profiles/$profile/nodes"; fi',
 ].join('; ');
 /** Updates the cache in the background when it is ten minutes old. */
 const REFRESH =
   '[ -n "$(find "$nodes" -mmin -10 2>/dev/null)" ] || { touch "$nodes" 2>/dev/null; (xylem ls ${given:+"--profile=$given"} >/dev/null 2>&1 &); }';
 /** Shell command that prints the names of the profiles. */
-const READ_PROFILES = `{ [ -f "$base/client.yaml" ] && echo default; ls "$base/profiles" 2>/dev/null | LC_ALL=C grep -Eax "${NAME_SYNTAX}" | while read -r each; do [ -f "$base/profiles/$each/client.yaml" ] && echo "$each"; done; }`;
+const READ_PROFILES = `{ [ -f "$usual/client.yaml" ] && echo default; ls "$base/profiles" 2>/dev/null | LC_ALL=C grep -Eax "${NAME_SYNTAX}" | while read -r each; do [ -f "$base/profiles/$each/client.yaml" ] && echo "$each"; done; }`;
 /**
  * Shell statements that scan the words before the cursor, in "$@". They set `given`, `command` and `wants`, which is
  * `profile` or `database` if the name of one comes next. bash makes a word of the `=` in `--profile=NAME`.
@@ -103,7 +104,7 @@ function posixWords(entries: readonly Entry[], before: string): string {
     const names = takesNodes ? `$(${READ_NODES}) ` : '';
     return `    ${name}) offered="${names}${words.join(' ')}" ;;`;
   });
-  return `local offered nodes base profile given command wants last each
+  return `local offered nodes base usual profile given command wants last each
   set -- "${before}"
   ${SCAN_WORDS}
   ${FIND_NODES}
@@ -163,7 +164,8 @@ ${entries.map(({ name, words }) => `    '${name}' = ${list(words)}`).join('\n')}
   }
   $current = Get-Content -LiteralPath "$base/current-profile" -ErrorAction Ignore
   $name = $given, $env:XYLEM_PROFILE, $current, 'default' | Where-Object { $_ } | Select-Object -First 1
-  $directory = if ($name -eq 'default') { $base } else { "$base/profiles/$name" }
+  $usual = if (Test-Path -LiteralPath "$base/profiles/.default") { "$base/profiles/.default" } else { $base }
+  $directory = if ($name -eq 'default') { $usual } else { "$base/profiles/$name" }
   if ($env:XYLEM_IDENTITY_DIR -and -not $given) { $directory = $env:XYLEM_IDENTITY_DIR }
   $nodes = Join-Path $directory 'nodes'
   $nodeName = '^${NAME_SYNTAX}[.]${NAME_SYNTAX}$'
@@ -175,7 +177,7 @@ ${entries.map(({ name, words }) => `    '${name}' = ${list(words)}`).join('\n')}
     $null = $refresh.BeginInvoke()
   }
   if ($last -eq '--profile' -or ($command -eq 'profiles' -and $last -in 'use', 'rm')) {
-    $offered = @(if (Test-Path -LiteralPath "$base/client.yaml") { 'default' })
+    $offered = @(if (Test-Path -LiteralPath "$usual/client.yaml") { 'default' })
     $offered += Get-ChildItem -LiteralPath "$base/profiles" -Name -ErrorAction Ignore |
       Where-Object { $_ -cmatch '^${NAME_SYNTAX}$' -and (Test-Path -LiteralPath "$base/profiles/$_/client.yaml") }
   }

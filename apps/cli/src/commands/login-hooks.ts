@@ -1,8 +1,11 @@
 /** What all commands do about their login, before they start and after they end. */
 import type { Command } from 'commander';
+import { errorMessage } from '@xylem/base';
 import { connectToBackground, sendControlRequest } from '../client/background-control.ts';
-import { currentProfile, nameProfileInRemedies, selectProfile } from '../client/profiles.ts';
+import { currentProfile, nameProfileInRemedies, selectProfile, standardDirectory } from '../client/profiles.ts';
+import { updateStandardDirectory } from '../client/standard-directory.ts';
 import { CommandError } from '../terminal/exit.ts';
+import { warnOnce } from '../terminal/warn-once.ts';
 import { offerLogin } from './account/login-offer.ts';
 import { connectionFlags } from './options.ts';
 
@@ -11,20 +14,29 @@ const RELOAD_TIMEOUT_MS = 5_000;
 /** Adds the hooks, and returns a function that names the command's profile in the remedies of a failure message. */
 export function addLoginHooks(program: Command, note: (text: string) => void): (message: string) => string {
   let running: Command | undefined;
-  program.hook('preAction', (_, command) => {
+  program.hook('preAction', async (_, command) => {
     running = command;
+    await refreshCopy();
     program.setOptionValue('currentAtStart', unlessInvalid(currentProfile));
     return offerLogin(command, note);
   });
   program.hook('postAction', async (_, command) => {
+    await refreshCopy();
     const path = `${command.parent?.name()} ${command.name()}`;
-    const changesLogins = ['xylem login', 'xylem logout', 'profiles rm'].includes(path);
+    const changesLogins = ['xylem login', 'xylem logout', 'profiles rm', 'profiles use'].includes(path);
     if (changesLogins && command.getOptionValue('printToken') !== true) await reloadBackgroundClient();
   });
   return (message) => {
     const profile = unlessInvalid(() => running && selectProfile(connectionFlags(running)));
     return profile === undefined ? message : nameProfileInRemedies(message, profile.directory);
   };
+}
+
+/** Commands read the profile itself, so they work even if its copy cannot be updated. */
+function refreshCopy(): Promise<void> {
+  return updateStandardDirectory().catch((error: unknown) =>
+    warnOnce(`cannot update the login in ${standardDirectory()}: ${errorMessage(error)}`),
+  );
 }
 
 /** Lets `xylem up`, if it runs, apply a change before the user's next command. */

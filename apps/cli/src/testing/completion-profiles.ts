@@ -16,7 +16,7 @@ export const PROFILE_COMPLETIONS = [
 export function writeCompletionProfiles(home: string): void {
   const base = join(home, '.config', 'xylem');
   for (const name of ['default', 'lab', 'staging', 'removed']) {
-    const directory = name === 'default' ? base : join(base, 'profiles', name);
+    const directory = join(base, 'profiles', name === 'default' ? '.default' : name);
     mkdirSync(directory, { recursive: true });
     writeFileSync(join(directory, 'nodes'), `web.${name}\n`);
     writeFileSync(join(directory, 'databases'), `orders.${name} 5432 postgres\na.b;c 3306 mysql\n`);

@@ -169,6 +169,11 @@ export function fetchLoginMethods(
  * or with a KeyFileError if the directory is unusable; any previous login is then preserved.
  */
 export async function logIn(options: LoginOptions): Promise<StoredLogin> {
+  return (await authenticate(options))(options.directory);
+}
+
+/** Like `logIn`, but resolves with a function that stores the login, so that the caller can choose when and where. */
+export async function authenticate(options: LoginOptions): Promise<(directory: string) => StoredLogin> {
   const { directory, addresses, domain, trust, promptMfa } = options;
   prepareIdentityDirectory(directory);
   const csr = createCsr(await getOrCreateNextKey(directory));
@@ -183,7 +188,7 @@ export async function logIn(options: LoginOptions): Promise<StoredLogin> {
     });
     return ENROLMENT_RESPONSE_SCHEMAS.loggedIn.parse(answered);
   });
-  return storeLogin(options, answer, csr);
+  return (destination) => storeLogin({ ...options, directory: destination }, answer, csr);
 }
 
 async function presentFirstFactor(options: LoginOptions, request: string): Promise<LoginResponseBody> {

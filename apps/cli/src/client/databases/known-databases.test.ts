@@ -12,7 +12,7 @@ test('a database is never reached unsealed, whatever a root proxy lists later, u
   const directory = mkdtempSync(join(tmpdir(), 'xylem-databases-'));
   t.after(() => rmSync(directory, { recursive: true }));
   const target = { node: 'orders', leaf: 'berlin', port: 5432 };
-  const guard = new DowngradeGuard(directory, () => undefined);
+  const guard = new DowngradeGuard({ identityDir: directory }, () => undefined);
   await guard.allow(target);
   for (const listed of [
     { ports: [5432], databaseProtocol: 'postgres' },

@@ -1,16 +1,21 @@
 /** Decides where a login is stored, so that it never replaces the login to another deployment by accident. */
 import { existsSync } from 'node:fs';
-import { isIP } from 'node:net';
-import { foldCase } from '@xylem/base';
+import { formatCaPin } from '@xylem/api';
 import { formatHostPort } from '@xylem/net';
 import { readIdentityMetadata } from '@xylem/pki';
-import { clientFile, peekSettings, writeClientFile } from '../../client/client-file.ts';
+import { clientFile, copyClientFile, peekSettings, writeClientFile } from '../../client/client-file.ts';
 import type { RememberedLogin } from '../../client/client-file.ts';
-import { deleteDeploymentFiles, readDeploymentPins, recordDeployment } from '../../client/deployment.ts';
-import { DEFAULT_PROFILE, MAX_PROFILE_NAME, findImplicitLogin, hasAddress } from '../../client/profiles.ts';
-import { listProfileDirectories, listProfiles, profileExists, profileNamed } from '../../client/profiles.ts';
-import { selectLogin, setCurrentProfile } from '../../client/profiles.ts';
+import {
+  chooseUnusedProfile,
+  deleteDeploymentFiles,
+  readDeploymentPins,
+  recordDeployment,
+} from '../../client/deployment.ts';
+import { DEFAULT_PROFILE, findImplicitLogin, hasAddress } from '../../client/profiles.ts';
+import { listProfileDirectories, listProfiles, profileExists } from '../../client/profiles.ts';
+import { selectLogin, setCurrentProfile, standardDirectory } from '../../client/profiles.ts';
 import type { LoginSelection, Profile, ProfileFlags } from '../../client/profiles.ts';
+import { hasExternalCredentials, placeInStandardDirectory } from '../../client/standard-directory.ts';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
 import { isDeployment } from './login-trust.ts';
 import type { TrustedDeployment } from './login-trust.ts';
@@ -23,9 +28,6 @@ export interface LoginDestination {
   /** Whether the directory belonged to another deployment. */
   readonly replaces: boolean;
 }
-
-/** Labels of a host name that do not tell deployments apart. */
-const GENERIC_LABELS: ReadonlySet<string> = new Set(['', 'xylem', 'root', 'www', DEFAULT_PROFILE]);
 
 /** Like `selectLogin`, for the commands that write or delete credentials. */
 export function selectOwnLogin(flags: ProfileFlags): LoginSelection {
@@ -46,10 +48,12 @@ export async function chooseDestination(
   { replace, user }: { readonly replace?: boolean; readonly user?: string },
 ): Promise<LoginDestination> {
   if (selected.named === 'nothing' && replace !== true) {
-    const profile = (await findProfile(selected, deployment, user)) ?? chooseUnusedProfile(deployment);
+    const profile =
+      (await findProfile(selected, deployment, user)) ?? chooseUnusedProfile(deployment.addresses[0]?.host ?? '');
     return { directory: profile.directory, profile, knownPins: readDeploymentPins(profile.directory), replaces: false };
   }
-  const { identityDir: directory, profile } = selected;
+  const { profile } = selected;
+  const directory = profile?.directory ?? selected.identityDir;
   const pins = readDeploymentPins(directory);
   if (pins.length === 0 || (await isDeployment(pins, deployment)))
     return { directory, profile, knownPins: pins, replaces: false };
@@ -61,6 +65,18 @@ export async function chooseDestination(
     `profile ${profile.name} ${belongs} to a deployment with another CA (${pins[0]}); choose another name with --profile, ` +
       "or add --replace to let the profile's host names and SSH configuration reach this deployment instead",
   );
+}
+
+/** Returns where the destination is now, or undefined if a concurrent login to another deployment has taken it. */
+export function confirmDestination(
+  destination: LoginDestination,
+  { trust }: TrustedDeployment,
+): LoginDestination | undefined {
+  const { profile, knownPins, replaces } = destination;
+  if (profile === undefined) return destination;
+  const [pins, own] = [readDeploymentPins(profile.directory), [formatCaPin(trust), ...knownPins]];
+  const isFree = replaces || pins.length === 0 || pins.some((pin) => own.includes(pin));
+  return isFree ? { ...destination, directory: profile.directory } : undefined;
 }
 
 /** Returns the deployment's profile. It has several if the user has named one for each of their accounts. */
@@ -82,32 +98,15 @@ async function findProfile(
   return undefined;
 }
 
-function chooseUnusedProfile({ addresses }: TrustedDeployment): Profile {
-  const isUnused = ({ directory }: Profile): boolean => readDeploymentPins(directory).length === 0;
-  const stem = suggestProfileName(addresses[0]?.host ?? '');
-  let profile = profileNamed(DEFAULT_PROFILE);
-  for (let count = 1; !isUnused(profile); count += 1) profile = profileNamed(count === 1 ? stem : `${stem}-${count}`);
-  return profile;
-}
-
-/** Returns `staging` for xylem.staging.example.com, and `192-0-2-1` for that address. Leaves room for a number. */
-export function suggestProfileName(host: string): string {
-  const labels = isIP(host) === 0 ? foldCase(host).split('.') : [foldCase(host)];
-  const names = labels.map((label) =>
-    label
-      .replaceAll(/[^a-z0-9]+/g, '-')
-      .replace(/^xylem-/, '')
-      .slice(0, MAX_PROFILE_NAME - '-9999'.length)
-      .replaceAll(/^-|-$/g, ''),
-  );
-  return names.find((name) => !GENERIC_LABELS.has(name)) ?? 'other';
-}
-
 /** Saves the settings of a successful login, and returns lines that tell the user what happened to their profiles. */
 export function saveLogin(selected: LoginSelection, destination: LoginDestination, login: RememberedLogin): string {
   const { directory, profile, knownPins, replaces } = destination;
   const before = listProfiles();
   if (replaces) deleteDeploymentFiles(directory);
+  // A new profile inherits the settings, such as `transport`, with which this login succeeded.
+  const origin = selected.named === 'nothing' && !selected.isFileGiven ? selected.profile : undefined;
+  if (origin !== undefined && profileExists(origin) && !existsSync(clientFile(directory)))
+    copyClientFile(origin.directory, directory, directory);
   writeClientFile(directory, login);
   recordDeployment(directory, knownPins);
   if (selected.isFileGiven && !existsSync(selected.file)) writeClientFile(directory, login, selected.file);
@@ -115,6 +114,21 @@ export function saveLogin(selected: LoginSelection, destination: LoginDestinatio
     ? `replaced the login to a deployment with another CA in ${directory}; add its kubectl contexts and saved forwards again\n`
     : '';
   return profile === undefined ? replaced : replaced + activateProfile(selected, profile, before, login.root);
+}
+
+/** Puts a login that named no profile in the standard directory, and returns where its files are. */
+export function exposeLogin(
+  { named, namesStandardDirectory }: LoginSelection,
+  { profile, directory }: LoginDestination,
+  note: (text: string) => void,
+): string {
+  if (profile === undefined || (named !== 'nothing' && namesStandardDirectory !== true)) return directory;
+  if (hasExternalCredentials()) {
+    note(`warning: ${standardDirectory()} keeps its certificates, which xylem login did not create\n`);
+    return directory;
+  }
+  placeInStandardDirectory(profile);
+  return standardDirectory();
 }
 
 /** Makes the profile current unless the user selected a login, so that the next command reaches the same deployment. */

@@ -1,16 +1,17 @@
 /** Offers to renew an expired login before a command starts, so that the command runs once and keeps its input. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { closeSync, openSync, readFileSync, rmSync } from 'node:fs';
+import { closeSync, openSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { createKeyFile, KeyFileError, readIdentityMetadata } from '@xylem/pki';
+import { KeyFileError, readIdentityMetadata } from '@xylem/pki';
 import { terminalDevice } from '@xylem/platform';
 import { formatApproximateDuration } from '@xylem/status';
 import type { Command } from 'commander';
 import { selectAdminDirectory } from '../../client/admin-route.ts';
 import { promptInBackground } from '../../client/background-control.ts';
 import { clientFile } from '../../client/client-file.ts';
+import { isHeld, tryLock } from '../../client/pid-lock.ts';
 import { commandFor, listProfiles, selectLogin } from '../../client/profiles.ts';
 import type { LoginSelection } from '../../client/profiles.ts';
 import { selfCommand } from '../../host/systemd.ts';
@@ -56,7 +57,7 @@ function isRunByOtherProgram(command: Command): boolean {
 async function offerOnTerminal(login: LoginSelection, command: Command, note: Note): Promise<void> {
   const lock = join(login.identityDir, LOCK_FILE);
   // The commands of a pipeline share one terminal, so that a second prompt could read the password.
-  if (isHeld(lock) || !tryLock(lock)) return waitForOtherLogin(login, lock, note);
+  if (!tryOfferLock(lock)) return waitForOtherLogin(login, lock, note);
   try {
     const which = login.profile !== undefined && listProfiles().length > 1 ? ` to profile ${login.profile.name}` : '';
     const question = `your login${which} expired ${formatApproximateDuration(expiredForMs(login))} ago; log in now?`;
@@ -99,19 +100,9 @@ function needsLogin(command: Command): boolean {
   return has('--profile') && !(has('--admin-dir') && selectAdminDirectory(adminFlags(command)) !== undefined);
 }
 
-/** Reports whether a running process holds the lock, and removes a lock that an interrupted one left. */
-function isHeld(lock: string): boolean {
+function tryOfferLock(lock: string): boolean {
   try {
-    return process.kill(Number(readFileSync(lock, 'utf8')), 0);
-  } catch (error) {
-    if (error instanceof Error && 'code' in error && error.code !== 'ENOENT') rmSync(lock, { force: true });
-    return false;
-  }
-}
-
-function tryLock(lock: string): boolean {
-  try {
-    return createKeyFile(lock, `${process.pid}\n`);
+    return tryLock(lock);
   } catch {
     // A login could not be stored in this directory either.
     return false;

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseHostPort } from '@xylem/net';
 import { formatApproximateDuration } from '@xylem/status';
-import { EnrolmentError, ACCESS_TOKEN_FILE, logIn, logOut, formatCaPin, fetchLoginMethods } from '@xylem/api';
+import { EnrolmentError, ACCESS_TOKEN_FILE, authenticate, logOut, formatCaPin, fetchLoginMethods } from '@xylem/api';
 import { KeyFileError, hasIdentity } from '@xylem/pki';
 import type { EnrolmentAddress, Secret } from '@xylem/pki';
 import type { LoginMethods, LoginProof, MfaPrompt, StoredLogin } from '@xylem/api';
@@ -18,6 +18,7 @@ import type { ConnectionFlags } from '../../client/config.ts';
 import { readDeploymentPins, recordDeployment } from '../../client/deployment.ts';
 import { listProfiles, missingProfileError, nameProfileInRemedies, profileExists } from '../../client/profiles.ts';
 import type { LoginSelection } from '../../client/profiles.ts';
+import { changeProfiles, updateStandardDirectory } from '../../client/standard-directory.ts';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
 import { DEFAULT_DOMAIN, PROFILE_OPTION, append, connectionFlags } from '../options.ts';
 import { withProgress } from '../../terminal/progress.ts';
@@ -25,7 +26,7 @@ import { promptSecret, canPrompt, canPromptSecret, readSecretInput } from '../..
 import type { Terminal } from '../../terminal/terminal.ts';
 import { githubActionsEnvironment, lacksLocalBrowser } from '../../terminal/config.ts';
 import { approvalInBrowser } from './device-login.ts';
-import { chooseDestination, saveLogin, selectOwnLogin } from './login-destination.ts';
+import { chooseDestination, confirmDestination, exposeLogin, saveLogin, selectOwnLogin } from './login-destination.ts';
 import { establishTrust } from './login-trust.ts';
 import type { TrustedDeployment } from './login-trust.ts';
 import { browserSignOn } from './single-sign-on.ts';
@@ -60,8 +61,11 @@ const MAX_LISTED = 5;
 /** The error codes of a registry that is too old for device login, or has it turned off. */
 const NO_DEVICE_LOGIN: ReadonlySet<string> = new Set(['unknown', 'device-login-off']);
 
-/** Logs in and saves the credentials. */
-async function loginUser(options: LoginCommandOptions, ports: LoginPrompts): Promise<StoredLogin> {
+/** Logs in, and resolves with a function that stores the credentials in a directory. */
+async function loginUser(
+  options: LoginCommandOptions,
+  ports: LoginPrompts,
+): Promise<(directory: string) => StoredLogin> {
   const { directory, addresses, domain, trust } = options;
   const proof = await obtainLoginProof(options, ports);
   const challenged = Promise.withResolvers<void>();
@@ -70,7 +74,8 @@ async function loginUser(options: LoginCommandOptions, ports: LoginPrompts): Pro
     await progress;
     return ports.secondFactor(...args);
   };
-  const attempt = (chosen: LoginProof) => logIn({ directory, addresses, domain, trust, proof: chosen, promptMfa });
+  const attempt = (chosen: LoginProof) =>
+    authenticate({ directory, addresses, domain, trust, proof: chosen, promptMfa });
   const pending =
     proof.kind === 'singleSignOn' && ports.prefersDevice
       ? attempt(approvalInBrowser(options.root[0] ?? '', undefined, ports.note)).catch((error: unknown) => {
@@ -137,6 +142,7 @@ function timeText(ms: number): string {
 /** Logs out and returns the confirmation message. Rejects with a CommandError if the login could not be revoked. */
 export async function logOutUser(directory: string): Promise<string> {
   const outcome = await logOut(directory, proxyTo);
+  await updateStandardDirectory();
   switch (outcome.kind) {
     case 'nobody':
       return 'you were not logged in\n';
@@ -276,23 +282,34 @@ async function runLogin(flags: LoginFlags, terminal: Terminal): Promise<void> {
   for (const address of flags.access ?? []) parseRootAddress(address);
 
   const deployment = await trustDeployment(flags, selected, last, note);
-  const destination = await chooseDestination(selected, deployment, flags);
-  const [{ directory }, { domain, trust }] = [destination, deployment];
-  const own = readClientFile(directory, givenFile);
+  const planned = await chooseDestination(selected, deployment, flags);
+  const { domain, trust } = deployment;
+  const own = readClientFile(planned.directory, givenFile);
   const { name, method } = chooseLoginMethod(flags, own.user !== undefined || own.pin !== undefined ? own : last);
   const user = name === undefined ? undefined : readUserName(name);
-  const options = { ...deployment, root, directory, user, method };
-  const login = await loginUser(options, createLoginPrompts(flags, options, note));
+  const options = { ...deployment, root, directory: planned.directory, user, method };
+  const store = await loginUser(options, createLoginPrompts(flags, options, note));
 
   const saved = flags.access ?? (flags.renew === true && last.root.length > 0 ? last.root : root);
   const how = method === undefined ? { user, oidc: user === undefined } : { user: undefined, oidc: false };
-  const changes = saveLogin(selected, destination, { root: saved, domain, ...how, pin: formatCaPin(trust) });
+  const save = async () => {
+    const destination =
+      confirmDestination(planned, deployment) ?? (await chooseDestination(selected, deployment, flags));
+    const login = store(destination.directory);
+    const changes = saveLogin(selected, destination, { root: saved, domain, ...how, pin: formatCaPin(trust) });
+    if (flags.renew === true) return { destination, login, changes, location: destination.directory };
+    if (flags.transport !== undefined) saveTransportMode(destination.directory, flags.transport);
+    return { destination, login, changes, location: exposeLogin(selected, destination, note) };
+  };
+  const { destination, login, changes, location } = await (planned.profile === undefined
+    ? save()
+    : changeProfiles(save));
   const { notAfterMs } = login.facts;
   const done = `logged in as ${login.user} for ${formatApproximateDuration(notAfterMs - Date.now())}, until ${timeText(notAfterMs)}`;
   if (flags.renew === true) return note(`${done}\n`);
-  if (flags.transport !== undefined) saveTransportMode(directory, flags.transport);
+  const { directory } = destination.profile ?? destination;
   const nodes = nameProfileInRemedies(await describeNodes(directory, saved, domain), directory);
-  note(`${done}; certificate, key and access token are in ${directory}\n${changes}${nodes}`);
+  note(`${done}; certificate, key and access token are in ${location}\n${changes}${nodes}`);
 }
 
 /** Returns the directory of the profile that `--pin` identifies, if that is not the selected one. */

@@ -5,9 +5,10 @@ import { formatApproximateDuration, formatColumns } from '@xylem/status';
 import type { Command } from 'commander';
 import { clientFile, peekSettings } from '../../client/client-file.ts';
 import { deleteDeploymentFiles, readDeploymentPins, recordDeployment } from '../../client/deployment.ts';
-import { findImplicitLogin, listProfiles, missingProfileError } from '../../client/profiles.ts';
+import { DEFAULT_PROFILE, findImplicitLogin, listProfiles, missingProfileError } from '../../client/profiles.ts';
 import { profileExists, profileNamed, setCurrentProfile } from '../../client/profiles.ts';
 import type { Profile } from '../../client/profiles.ts';
+import { changeProfiles, hasExternalCredentials, placeInStandardDirectory } from '../../client/standard-directory.ts';
 import { formatJsonOutput, JSON_OPTION } from '../../terminal/json.ts';
 import type { JsonFlag } from '../../terminal/json.ts';
 import type { Terminal } from '../../terminal/terminal.ts';
@@ -95,8 +96,11 @@ function formatProfiles(summaries: readonly ProfileSummary[]): string {
   return `${formatColumns([['  PROFILE', 'ROOT', 'USER', 'LOGIN', 'DNS SUFFIX'], ...rows]).join('\n')}\n`;
 }
 
-function useProfile(profile: Profile, terminal: Terminal): void {
-  setCurrentProfile(profile);
+async function useProfile(profile: Profile, terminal: Terminal): Promise<void> {
+  await changeProfiles(() => {
+    setCurrentProfile(profile);
+    if (profile.name === DEFAULT_PROFILE && !hasExternalCredentials()) placeInStandardDirectory(profile);
+  });
   terminal.out(`switched to profile ${profile.name}\n`);
   if (findImplicitLogin()?.profile?.name === profile.name) return;
   terminal.note('warning: XYLEM_PROFILE, XYLEM_IDENTITY_DIR or XYLEM_CONFIG selects another login in this shell\n');

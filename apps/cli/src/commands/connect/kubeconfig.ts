@@ -4,14 +4,14 @@ import { escapeUnprintable, foldCase, isName } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { KUBERNETES_NODE, KUBERNETES_PORT } from '@xylem/policy';
 import type { Command } from 'commander';
-import { flagArguments, kubeconfigFiles, loadClientConfig } from '../../client/config.ts';
+import { flagArguments, kubeconfigFiles, loadClientConfig, portableFlagArguments } from '../../client/config.ts';
 import type { ClientConfig } from '../../client/config.ts';
 import { formatSuggestion } from '../../client/name-cache.ts';
-import { profileExists, selectLogin, selectProfile } from '../../client/profiles.ts';
+import { DEFAULT_PROFILE, findCopiedProfile, hasAddress, profileExists, selectLogin } from '../../client/profiles.ts';
 import type { Profile } from '../../client/profiles.ts';
 import { fetchNames, openIdentity } from '../../client/root-proxy-client.ts';
 import { selfCommand } from '../../host/systemd.ts';
-import { defaultContextName, findContextProfile } from '../../local/kubernetes/context-profile.ts';
+import { defaultContextName, findContextProfile, hasContext } from '../../local/kubernetes/context-profile.ts';
 import { helperEndpointFile, prepareHelperEndpoint } from '../../local/kubernetes/loopback-endpoint.ts';
 import {
   ensureHelper,
@@ -32,7 +32,7 @@ import type { JsonFlag } from '../../terminal/json.ts';
 import { shellCommand } from '../../terminal/quoting.ts';
 import type { Terminal } from '../../terminal/terminal.ts';
 import { addClientCommand, connectionFlags, savedConnectionFlags, withConnectionOptions } from '../options.ts';
-import { loadSshSetup } from './ssh-setup.ts';
+import { ownCommand } from './ssh-setup.ts';
 
 interface KubeconfigFlags extends JsonFlag {
   readonly context?: string;
@@ -68,8 +68,10 @@ export function addKubeconfigCommand(program: Command, terminal: Terminal): void
     .option(...JSON_OPTION)
     .addHelpText('after', EXAMPLES)
     .action(async (text: string, flags: KubeconfigFlags, self: Command) => {
-      const run = flags.remove === true ? removeContext : addContext;
-      terminal.out(await run(readSite(text), flags, self));
+      const site = readSite(text);
+      terminal.out(
+        flags.remove === true ? removeContext(site, flags, self) : await addContext(site, flags, self, terminal),
+      );
     });
   withConnectionOptions(program.command(`${CREDENTIAL_COMMAND} <site>`, { hidden: true })).action(
     async (text: string, _: unknown, self: Command) => terminal.out(await issueCredential(readSite(text), self)),
@@ -98,24 +100,48 @@ function selectContext(
   return { context, files: kubeconfig === undefined ? kubeconfigFiles() : ([resolve(kubeconfig)] as const) };
 }
 
-async function addContext(site: string, flags: KubeconfigFlags, self: Command): Promise<string> {
+async function addContext(site: string, flags: KubeconfigFlags, self: Command, terminal: Terminal): Promise<string> {
   const { namespace, use, json } = flags;
-  const profile = selectProfile(connectionFlags(self));
+  const { profile, named } = selectLogin(connectionFlags(self));
   const { context, files } = selectContext(site, profile, flags);
-  for (const file of files) assertContextAvailable(file, context, site, profile);
+  const plain = defaultContextName(site, undefined);
+  // Another profile only borrows the default profile's name for the context.
+  if (context !== plain || profile?.name !== DEFAULT_PROFILE || !isBorrowed(files, site))
+    for (const file of files) assertContextAvailable(file, context, site, profile);
   if (namespace !== undefined && !isName(namespace))
     throw new CommandError(STATUS.usage, `invalid namespace ${JSON.stringify(namespace)}; use a-z, 0-9 and -`);
-  const { config, xylem } = loadSshSetup(self);
+  const config = loadClientConfig(connectionFlags(self));
   await assertClusterOffered(config, site);
   const { port, cert } = await prepareHelperEndpoint(config.identityDir, site);
   const server = `https://${LOOPBACK}:${port}`;
-  const command = [...xylem, CREDENTIAL_COMMAND, site];
-  putKubeconfigEntry(files, { name: context, server, ca: cert, command, namespace, makesCurrent: use });
+  const command = [...ownCommand(), ...portableFlagArguments(connectionFlags(self)), CREDENTIAL_COMMAND, site];
+  const entry = { server, ca: cert, command, namespace };
+  putKubeconfigEntry(files, { ...entry, name: context, makesCurrent: use });
+  // A script that knows nothing of profiles logs in, adds the context, and then uses it by its plain name.
+  if (flags.context === undefined && named !== 'profile' && profile && findCopiedProfile()?.name === profile.name) {
+    if (files.every((file) => mayBorrow(file, plain, config)))
+      putKubeconfigEntry(files, { ...entry, name: plain, makesCurrent: false });
+    else terminal.note(`warning: context ${plain} belongs to another login and is unchanged; use ${context}\n`);
+  }
   if (json === true)
     return formatJsonOutput({ site, context, file: files[0], server, current: use, profile: profile?.name });
   return use
     ? `added context ${context} to ${files[0]} and switched to it; try: kubectl auth whoami\n`
     : `added context ${context} to ${files[0]}\n`;
+}
+
+/** Reports whether the context is free, or was added for this address, perhaps before the deployment was rebuilt. */
+function mayBorrow(file: string, context: string, { root }: ClientConfig): boolean {
+  const owner = findContextProfile(file, context);
+  return owner === undefined ? !hasContext(file, context) : !profileExists(owner) || hasAddress(owner, root);
+}
+
+/** Reports whether a site's plain context name is a second name for another profile's context. */
+function isBorrowed(files: readonly string[], site: string): boolean {
+  return files.some((file) => {
+    const owner = findContextProfile(file, defaultContextName(site, undefined));
+    return owner !== undefined && owner.name !== DEFAULT_PROFILE && hasContext(file, defaultContextName(site, owner));
+  });
 }
 
 function assertContextAvailable(file: string, context: string, site: string, profile: Profile | undefined): void {
@@ -136,11 +162,14 @@ async function assertClusterOffered(config: ClientConfig, site: string): Promise
   throw new CommandError(STATUS.noHost, problem + formatSuggestion(site, sites, 'xylem ls'));
 }
 
-async function removeContext(site: string, flags: KubeconfigFlags, self: Command): Promise<string> {
+function removeContext(site: string, flags: KubeconfigFlags, self: Command): string {
   const { identityDir, profile } = selectLogin(connectionFlags(self));
   const { context, files } = selectContext(site, profile, flags);
   const changed = removeKubeconfigEntry(files, context);
   if (changed.length === 0) throw new CommandError(STATUS.failed, `found no context ${context} in ${files.join(', ')}`);
+  const plain = defaultContextName(site, undefined);
+  const borrowing = files.filter((file) => profile && findContextProfile(file, plain)?.name === profile.name);
+  if (flags.context === undefined) removeKubeconfigEntry(borrowing, plain);
   // The helper exits when this file is gone. A context with another name or in another file may share it.
   if (flags.context === undefined && flags.kubeconfig === undefined)
     rmSync(helperEndpointFile(identityDir, site), { force: true });

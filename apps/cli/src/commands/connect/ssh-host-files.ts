@@ -4,6 +4,7 @@ import { readdirSync, rmSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { makePrivateDirectory, writeKeyFile } from '@xylem/pki';
 import type { ClientConfig } from '../../client/config.ts';
+import { permanentDirectory, profileAt } from '../../client/profiles.ts';
 import { sshInstallationPath } from '../../client/ssh-installation.ts';
 import { sshMatchCommand } from '../../terminal/quoting.ts';
 import type { SshOption } from './ssh-options.ts';
@@ -20,7 +21,9 @@ export const REFUSAL: readonly SshOption[] = [
 
 /** @param config The login of a printed configuration, or undefined for the installed one. */
 export function hostFilesDirectory(config: ClientConfig | undefined): string {
-  return config === undefined ? sshInstallationPath('hosts') : resolve(config.identityDir, 'ssh', 'hosts');
+  if (config === undefined) return sshInstallationPath('hosts');
+  const profile = profileAt(config.identityDir);
+  return resolve(profile === undefined ? config.identityDir : permanentDirectory(profile), 'ssh', 'hosts');
 }
 
 /** Returns the start of a `Match exec` command that fails silently if one of the files has been removed. */

@@ -31,7 +31,7 @@ import { CommandError, STATUS } from '../../terminal/exit.ts';
 import type { Terminal } from '../../terminal/terminal.ts';
 import { savedConnectionFlags, withConnectionOptions } from '../options.ts';
 import { assertLoginAllowed, sshLogin } from './ssh-certificates.ts';
-import { normalizeTarget } from './ssh-files.ts';
+import { linkMovedFiles, normalizeTarget } from './ssh-files.ts';
 import {
   hostFilesDirectory,
   REFUSAL,
@@ -246,6 +246,7 @@ async function prepareCertificate(config: ClientConfig, text: string, note: Requ
   openIdentity(config).close();
   const at = text.lastIndexOf('@');
   const target = text.slice(at + 1);
+  linkMovedFiles(config, normalizeTarget(target));
   const login = await sshLogin(config, target, note, at > 0 ? text.slice(0, at) : undefined);
   if (login === undefined) throw new CommandError(STATUS.unavailable, 'falling back to your own SSH keys');
   if (at === -1) return;

@@ -80,14 +80,14 @@ export class LoginKeeper {
   /** Resolves with whether a statement of a second factor other than `refused` has been stored. */
   async obtainFactor(subject: string, refused: string | undefined): Promise<boolean> {
     if (this.#options.workloadProof !== undefined) return false;
-    const { identityDir } = this.#options.config;
+    const { config } = this.#options;
     return this.#wait({
       kind: 'second-factor',
       reason: `${subject} needs a second factor`,
-      command: commandFor(identityDir, 'mfa verify'),
+      command: commandFor(config.identityDir, 'mfa verify'),
       lifetimeMs: FACTOR_PROMPT_MS,
-      isAnswered: () => readMfaProof(identityDir) !== refused,
-      askInBrowser: (offer, signal) => verifyFromBrowser(identityDir, offer, signal),
+      isAnswered: () => readMfaProof(config.identityDir) !== refused,
+      askInBrowser: (offer, signal) => verifyFromBrowser(config.identityDir, offer, signal),
     });
   }
 

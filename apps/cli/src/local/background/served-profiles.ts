@@ -126,7 +126,9 @@ export class ServedProfiles {
 
   #configure({ profile, running }: Served): Running {
     const [config, transport] = [loadProfileConfig(profile), loadTransportSettings({ profile: profile.name })];
-    const settings = JSON.stringify([config.root, config.domain, config.timeoutMs, config.identityDir, transport.mode]);
+    // A session follows its profile's directory when that moves.
+    const otherDirectory = config.identityDir === profile.directory ? undefined : config.identityDir;
+    const settings = JSON.stringify([config.root, config.domain, config.timeoutMs, otherDirectory, transport.mode]);
     if (running?.settings === settings) return running;
     running?.listeners.close();
     if (running !== undefined) this.#draining.add(running.session);

@@ -1,9 +1,10 @@
-import { logIn } from '@xylem/api';
+import { authenticate } from '@xylem/api';
 import type { LoginProof } from '@xylem/api';
 import { readHostPort } from '@xylem/net';
 import { KeyFileError, hasIdentity, readIdentityDirectory } from '@xylem/pki';
 import type { ClientConfig } from '../../client/config.ts';
 import { proxyTo } from '../../client/root-proxy-client.ts';
+import { changeProfiles } from '../../client/standard-directory.ts';
 
 export interface StoredLoginFacts {
   readonly user: string;
@@ -25,10 +26,10 @@ export function readStoredLogin(directory: string): StoredLoginFacts | undefined
 }
 
 /** Replaces the stored login with a new one of the same deployment. Rejects with an EnrolmentError or a KeyFileError. */
-export async function renewLogin(
-  { identityDir: directory, root, domain }: ClientConfig,
-  proof: LoginProof,
-): Promise<void> {
+export async function renewLogin(config: ClientConfig, proof: LoginProof): Promise<void> {
+  const { identityDir: directory, root, domain } = config;
   const addresses = root.map((address) => ({ ...readHostPort(address), via: proxyTo(address) }));
-  await logIn({ directory, addresses, domain, trust: readIdentityDirectory(directory).material.ca, proof });
+  const trust = readIdentityDirectory(directory).material.ca;
+  const store = await authenticate({ directory, addresses, domain, trust, proof });
+  await changeProfiles(() => store(config.identityDir));
 }

@@ -8,10 +8,18 @@ import { CREDENTIAL_COMMAND } from './kubeconfig-file.ts';
 
 const pluginUser = z.object({ name: z.string(), user: z.object({ exec: z.object({ args: z.array(z.string()) }) }) });
 const pluginUsers = z.array(pluginUser.optional().catch(undefined));
+const namedItems = z.array(z.object({ name: z.unknown() })).catch([]);
 
 /** Neither a site's nor a profile's name contains a dot, so no two pairs of them get the same context. */
 export function defaultContextName(site: string, profile: Profile | undefined): string {
   return profile === undefined || profile.name === DEFAULT_PROFILE ? `xylem-${site}` : `xylem-${site}.${profile.name}`;
+}
+
+export function hasContext(file: string, context: string): boolean {
+  const config = new YamlText(readForeignFile(file) ?? '');
+  return ['clusters', 'users', 'contexts'].some((list) =>
+    namedItems.parse(config.get([list])).some(({ name }) => name === context),
+  );
 }
 
 /** Returns the profile that a context reaches, if the file has such a context of Xylem's. */

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { suggestProfileName } from './login-destination.ts';
+import { suggestProfileName } from './deployment.ts';
 
 test('a new profile is named after the part of the host that tells deployments apart', () => {
   for (const [host, name] of [

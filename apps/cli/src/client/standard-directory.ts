@@ -1,0 +1,170 @@
+/**
+ * Keeps the last login that named no profile in the standard directory, ~/.config/xylem, where scripts read it.
+ *
+ * If that login is not the default profile's, the default profile is moved aside and keeps its name. The standard
+ * directory then holds a copy of the other profile's credentials and client.yaml, whose `identityDir` marks it as a copy.
+ * Nothing is overwritten before it exists elsewhere, and the next command repairs what an interrupted one left.
+ */
+import { existsSync, renameSync, rmSync, statSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { ACCESS_TOKEN_FILE, readMfaProof, storeMfaProof } from '@xylem/api';
+import { parseHostPort } from '@xylem/net';
+import { deleteIdentity, deleteInactiveKeys, hasIdentity, installIdentity } from '@xylem/pki';
+import { makePrivateDirectory, readIdentityDirectory, writeKeyFile } from '@xylem/pki';
+import { readForeignFile } from '@xylem/platform';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import { clientFile, copyClientFile, peekSettings } from './client-file.ts';
+import { chooseUnusedProfile, copyDeploymentFiles, deleteDeploymentFiles } from './deployment.ts';
+import { forgetDeployment, readDeploymentPins, recordDeployment } from './deployment.ts';
+import { tryLock } from './pid-lock.ts';
+import { DEFAULT_PROFILE, findCopiedProfile, isDefaultMoved, listProfileDirectories } from './profiles.ts';
+import { movedDefaultDirectory, profileExists, setCurrentProfile, standardDirectory } from './profiles.ts';
+import type { Profile } from './profiles.ts';
+
+const LOCK_WAIT_MS = 30_000;
+const LOCK_POLL_MS = 50;
+
+/** Runs `change` while no other process stores a login or moves a profile, and then updates the copy. */
+export async function changeProfiles<Result>(change: () => Result | Promise<Result>): Promise<Result> {
+  const lock = join(standardDirectory(), 'profiles.pid');
+  if (!existsSync(standardDirectory())) makePrivateDirectory(standardDirectory());
+  for (const deadline = performance.now() + LOCK_WAIT_MS; !tryLock(lock); await sleep(LOCK_POLL_MS)) {
+    if (performance.now() < deadline) continue;
+    const remedy = `try again, or delete ${lock} if the process that it names is not xylem`;
+    throw new CommandError(STATUS.temporary, `another command is still changing your profiles; ${remedy}`);
+  }
+  try {
+    reconcile();
+    const result = await change();
+    reconcile();
+    return result;
+  } finally {
+    rmSync(lock, { force: true });
+  }
+}
+
+/** Brings the copy up to date after a renewal, a logout, an edit, or a login by an earlier release. */
+export async function updateStandardDirectory(): Promise<void> {
+  if (!isDefaultMoved()) return;
+  const [standard, source] = [standardDirectory(), findCopiedProfile()?.directory];
+  const isCurrent =
+    source === undefined
+      ? !existsSync(clientFile(standard)) && !hasIdentity(standard)
+      : hasSameSettings(source, standard) && hasSameCredentials(source, standard);
+  if (!isCurrent) await changeProfiles(() => undefined);
+}
+
+/** Reports whether the standard directory has certificates from an external CA, which no login could restore. */
+export function hasExternalCredentials(): boolean {
+  const standard = standardDirectory();
+  return !hasIdentity(standard) && ['ca.pem', 'cert.pem', 'key.pem'].some((name) => existsSync(join(standard, name)));
+}
+
+/** Puts a profile's login in the standard directory. Call it inside `changeProfiles`. */
+export function placeInStandardDirectory(profile: Profile): void {
+  if (profile.name === DEFAULT_PROFILE) return moveDefaultBack();
+  if (findCopiedProfile()?.name === profile.name) return;
+  if (!isDefaultMoved()) moveDefaultAside();
+  const standard = standardDirectory();
+  // The mark comes first, so that a mixture of two logins is never taken for a login of its own.
+  copyClientFile(profile.directory, standard, profile.directory);
+  deleteDeploymentFiles(standard);
+  forgetDeployment(standard);
+  copyCredentials(profile.directory, standard);
+}
+
+function reconcile(): void {
+  if (!isDefaultMoved()) return;
+  const standard = standardDirectory();
+  if (findCopiedProfile() === undefined && existsSync(clientFile(standard))) adoptLogin();
+  if (!isDefaultMoved()) return;
+  const source = findCopiedProfile();
+  if (source !== undefined && profileExists(source)) mergeSettings(source.directory, standard);
+  // The settings may now name credentials outside the profile, of which there is no copy.
+  if (source === undefined || !profileExists(source) || findCopiedProfile() === undefined) {
+    deleteCredentials(standard);
+    rmSync(clientFile(standard), { force: true });
+  } else if (!hasExternalCredentials()) copyCredentials(source.directory, standard);
+}
+
+/** The user may edit either client.yaml, and the later edit applies to both. */
+function mergeSettings(directory: string, standard: string): void {
+  if (hasSameSettings(directory, standard)) return;
+  const isCopyNewer = statSync(clientFile(standard)).mtimeMs > statSync(clientFile(directory)).mtimeMs;
+  if (isCopyNewer) copyClientFile(standard, directory, directory);
+  else copyClientFile(directory, standard, directory);
+}
+
+/** Takes a login that an earlier release has stored over the copy into the profile of its deployment. */
+function adoptLogin(): void {
+  const standard = standardDirectory();
+  const [pins, { root, user }] = [readDeploymentPins(standard), peekSettings(clientFile(standard))];
+  const known = listProfileDirectories().filter(({ directory }) =>
+    readDeploymentPins(directory).some((pin) => pins.includes(pin)),
+  );
+  const profile =
+    known.find(({ directory }) => peekSettings(clientFile(directory)).user === user) ??
+    known[0] ??
+    chooseUnusedProfile(parseHostPort(root[0] ?? '')?.host ?? '');
+  copyProfile(standard, profile.directory);
+  setCurrentProfile(profile);
+  placeInStandardDirectory(profile);
+}
+
+function moveDefaultAside(): void {
+  const [moved, partial] = [movedDefaultDirectory(), `${movedDefaultDirectory()}.partial`];
+  rmSync(partial, { recursive: true, force: true });
+  copyProfile(standardDirectory(), partial, moved);
+  renameSync(partial, moved);
+}
+
+function moveDefaultBack(): void {
+  if (!isDefaultMoved()) return;
+  const [standard, moved] = [standardDirectory(), movedDefaultDirectory()];
+  deleteDeploymentFiles(standard);
+  copyProfile(moved, standard);
+  const partial = `${moved}.partial`;
+  rmSync(partial, { recursive: true, force: true });
+  renameSync(moved, partial);
+  rmSync(partial, { recursive: true });
+}
+
+/** client.yaml comes last, because it says whose the other files are. */
+function copyProfile(from: string, to: string, identityDir = to): void {
+  const pins = readDeploymentPins(from);
+  makePrivateDirectory(to);
+  copyCredentials(from, to);
+  copyDeploymentFiles(from, to);
+  if (existsSync(clientFile(from))) copyClientFile(from, to, identityDir);
+  else rmSync(clientFile(to), { force: true });
+  recordDeployment(to, pins);
+}
+
+function copyCredentials(from: string, to: string): void {
+  if (hasSameCredentials(from, to)) return;
+  if (!hasIdentity(from)) return deleteCredentials(to);
+  installIdentity(to, readIdentityDirectory(from));
+  deleteInactiveKeys(to);
+  const token = readForeignFile(join(from, ACCESS_TOKEN_FILE));
+  if (token === undefined) rmSync(join(to, ACCESS_TOKEN_FILE), { force: true });
+  else writeKeyFile(join(to, ACCESS_TOKEN_FILE), token);
+  storeMfaProof(to, readMfaProof(from));
+}
+
+function deleteCredentials(directory: string): void {
+  rmSync(join(directory, ACCESS_TOKEN_FILE), { force: true });
+  storeMfaProof(directory, undefined);
+  if (hasIdentity(directory)) deleteIdentity(directory);
+}
+
+function hasSameSettings(left: string, right: string): boolean {
+  return readForeignFile(clientFile(left)) === readForeignFile(clientFile(right));
+}
+
+function hasSameCredentials(left: string, right: string): boolean {
+  const isSame = (name: string): boolean => readForeignFile(join(left, name)) === readForeignFile(join(right, name));
+  return (
+    ['ca.pem', 'cert.pem', 'key.pem', ACCESS_TOKEN_FILE].every(isSame) && readMfaProof(left) === readMfaProof(right)
+  );
+}
