@@ -1,4 +1,5 @@
 /** Evaluates filters (RFC 7644, section 3.4.2.2). The parser's own evaluator knows neither attributes nor their case. */
+import { parseJson } from '@xylem/base';
 import { parse } from 'scim2-parse-filter';
 import type { Compare, Filter } from 'scim2-parse-filter';
 import * as z from 'zod';
@@ -10,6 +11,9 @@ export type Attributes = Record<string, unknown>;
 export type Predicate = (value: Attributes) => boolean;
 
 const MAX_FILTER_CHARACTERS = 1_024;
+const STRING = /"(?:[^"\\]|\\.)*"/gs;
+/** Such as `"CORP\tom"`, which is valid JSON by accident. */
+const UNESCAPED_ACCOUNT = /^"[\w.-]+\\[bfnrt][^\\]*"$/;
 const dateTime = z.iso.datetime({ offset: true });
 
 export function isAttributes(value: unknown): value is Attributes {
@@ -18,12 +22,29 @@ export function isAttributes(value: unknown): value is Attributes {
 
 /** Throws a ScimError. */
 export function parseFilter(text: string): Filter {
+  const strings: string[] = [];
+  // The parser does not decode JSON escapes, so it gets the index of each string instead.
+  const toIndex = (string: string): string => `"${strings.push(string) - 1}"`;
   try {
-    if (text.length <= MAX_FILTER_CHARACTERS) return parse(text);
+    if (text.length <= MAX_FILTER_CHARACTERS) return decodeStrings(parse(text.replaceAll(STRING, toIndex)), strings);
   } catch {
     // The parser's messages describe its tokens.
   }
   throw new ScimError('invalidFilter', `invalid filter ${quote(text)}; write one such as: userName eq "alice"`);
+}
+
+/** Replaces each index with its string. A backslash that the client has not escaped stands for itself. */
+function decodeStrings(filter: Filter, strings: readonly string[]): Filter {
+  if (filter.op === 'not') return { ...filter, filter: decodeStrings(filter.filter, strings) };
+  if (filter.op === '[]') return { ...filter, valFilter: decodeStrings(filter.valFilter, strings) };
+  if ('filters' in filter) return { ...filter, filters: filter.filters.map((part) => decodeStrings(part, strings)) };
+  if (!('compValue' in filter) || typeof filter.compValue !== 'string') return filter;
+  const string = strings[Number(filter.compValue)] ?? '';
+  const verbatim = { ...filter, compValue: string.slice(1, -1).replaceAll('\\"', '"') };
+  const compValue = parseJson(string);
+  if (typeof compValue !== 'string') return verbatim;
+  const decoded = { ...filter, compValue };
+  return filter.op === 'eq' && UNESCAPED_ACCOUNT.test(string) ? { op: 'or', filters: [decoded, verbatim] } : decoded;
 }
 
 /** Throws a ScimError if the filter names an unknown attribute, so that a mistake never looks like an empty result. */

@@ -34,16 +34,36 @@ export class ScimGroups implements ResourceKind<ScimGroupRecord> {
   readonly #users: UserStore;
   readonly #scimUsers: ScimUsers;
   readonly #people: Collection<ScimUserRecord>;
+  readonly #groups: Collection<ScimGroupRecord>;
 
   constructor(store: RegistryStore, users: UserStore, scimUsers: ScimUsers) {
     this.#store = store;
     this.#users = users;
     this.#scimUsers = scimUsers;
     this.#people = new Collection(store, scimUsers.prefix, scimUsers.decode);
+    this.#groups = new Collection(store, this.prefix, this.decode);
   }
 
-  complete(next: Pick<ScimGroupRecord, keyof Resource>, before: ScimGroupRecord | undefined): Promise<ScimGroupRecord> {
-    return Promise.resolve({ ...next, formerNames: listFormerNames(before, next.attributes) });
+  /** Leaves out the members that are groups, which Entra ID sends together with the users. */
+  async complete(
+    next: Pick<ScimGroupRecord, keyof Resource>,
+    before: ScimGroupRecord | undefined,
+  ): Promise<ScimGroupRecord> {
+    const nested = new Set<string>();
+    for (const id of listAbsent(listMembers(next), before)) {
+      if (await this.#isPerson(id)) continue;
+      // `enforce` refuses an unknown member, after it has applied the removals.
+      if ((await this.#groups.find(id)) === undefined) break;
+      nested.add(id);
+    }
+    const members = next.attributes.members?.filter(({ value }) => !nested.has(value));
+    const attributes = { ...next.attributes, ...(members && { members }) };
+    return { ...next, attributes, formerNames: listFormerNames(before, attributes) };
+  }
+
+  /** Entra ID allows equal names, and tells the groups apart by their object IDs. */
+  mayShareName({ attributes: one }: ScimGroupRecord, { attributes: other }: ScimGroupRecord): boolean {
+    return Boolean(one.externalId) && Boolean(other.externalId) && one.externalId !== other.externalId;
   }
 
   describe(change: ResourceChange<ScimGroupRecord>): NonNullable<ChangeEntry['details']> {
@@ -71,12 +91,16 @@ export class ScimGroups implements ResourceKind<ScimGroupRecord> {
     return { plans: [], entries: [] };
   }
 
+  async #isPerson(id: string): Promise<boolean> {
+    return this.#people.peek(id) !== undefined || (await this.#people.find(id)) !== undefined;
+  }
+
   async #checkAdditions(ids: readonly string[]): Promise<void> {
     for (const id of ids)
-      if (this.#people.peek(id) === undefined && (await this.#people.find(id)) === undefined)
+      if (!(await this.#isPerson(id)))
         throw new ScimError(
           'invalidValue',
-          `the member ${quote(id)} is not a provisioned user; provision the user first`,
+          `the member ${quote(id)} is not a provisioned user or group; provision it first`,
         );
     const bytes = this.#store.mirror.under(this.prefix).reduce((sum, text) => sum + text.length, 0);
     if (ids.length > 0 && bytes > MAX_STORED_BYTES)
@@ -103,7 +127,7 @@ export class ScimGroups implements ResourceKind<ScimGroupRecord> {
   }
 }
 
-function listMembers(group: ScimGroupRecord | undefined): Set<string> {
+function listMembers(group: Pick<ScimGroupRecord, 'attributes'> | undefined): Set<string> {
   return new Set(group?.attributes.members?.map(({ value }) => value));
 }
 

@@ -137,6 +137,36 @@ describe('removing a member', () => {
     assert.deepEqual(await groupsOf(at), ['dev']);
   });
 
+  it('works for a user who was added together with a nested group', async (t) => {
+    const at = await open(t);
+    const { create, patch, send } = at.scim;
+    await signOn(at, SAM, ['dev', 'ops']);
+    const sam = member(await create('/Users', { userName: SAM }));
+    const nested = member(await create('/Groups', { displayName: 'nested' }));
+    const dev = await create('/Groups', { displayName: 'dev' });
+    await patch(dev, { op: 'Add', path: 'members', value: [nested, sam] });
+    const ops = await create('/Groups', { displayName: 'ops', members: [sam, nested] });
+    for (const group of [dev, ops]) {
+      assert.equal((await patch(group, { op: 'Remove', path: 'members', value: [nested] })).scimType, undefined);
+      assert.deepEqual(
+        (await send('GET', group)).members.map(({ value }) => value),
+        [sam.value],
+      );
+      await send('DELETE', group);
+    }
+    assert.deepEqual(await groupsOf(at), []);
+  });
+
+  it("withdraws a name that two groups share, but not the other group's object ID", async (t) => {
+    const at = await open(t);
+    await signOn(at, SAM, ['ops', 'guid-1', 'guid-2']);
+    const members = [member(await at.scim.create('/Users', { userName: SAM }))];
+    await at.scim.create('/Groups', { displayName: 'ops', externalId: 'guid-1', members });
+    const second = await at.scim.create('/Groups', { displayName: 'ops', externalId: 'guid-2', members });
+    await at.scim.patch(second, { op: 'Remove', path: 'members', value: members });
+    assert.deepEqual(await groupsOf(at), ['guid-1']);
+  });
+
   it('is refused unless the member is named by ID', async (t) => {
     const { create, patch } = (await open(t)).scim;
     const group = await create('/Groups', { displayName: 'dev' });
@@ -253,6 +283,51 @@ test('lists are filtered and paged, and names are unique', async (t) => {
   assert.equal((await patch(a, { op: 'replace', path: 'userName', value: 'B' })).scimType, 'uniqueness');
   for (const body of ['{', '[]', '{}', { userName: 'x'.repeat(257) }])
     assert.equal((await send('POST', '/Users', body)).code, 400);
+});
+
+test('groups share a name only if their external IDs differ, also after a restore', async (t) => {
+  const bench = await openRestoreBench(t, STORES[0]);
+  const scim = await connectScim(t, bench.r1);
+  const post = async (externalId?: string) =>
+    (await scim.send('POST', '/Groups', { displayName: 'Ops', externalId })).code;
+  const find = async ({ send } = scim) =>
+    (await send('GET', '/Groups?filter=displayName+eq+%22ops%22')).Resources.map((each) => each.externalId).toSorted();
+  const first = await scim.create('/Groups', { displayName: 'ops', externalId: '1' });
+  const backup = await bench.r1.takeBackup();
+  assert.deepEqual([await post('1'), await post()], [409, 409]);
+  assert.deepEqual((await Promise.all([post('2'), post('2')])).toSorted(), [201, 409]);
+  const third = await scim.create('/Groups', { displayName: 'other', externalId: '3' });
+  await scim.patch(third, { op: 'replace', path: 'displayName', value: 'ops' });
+  assert.deepEqual(await find(), ['1', '2', '3']);
+  await scim.patch(third, { op: 'replace', path: 'displayName', value: 'other' });
+  assert.deepEqual(await find(), ['1', '2']);
+  await scim.send('DELETE', first);
+  assert.deepEqual([await post('2'), await post('4'), await find()], [409, 201, ['2', '4']]);
+  await bench.stop();
+  assert.deepEqual(await find(await connectScim(t, await bench.restore(backup, [bench.logs]), scim.token)), ['2', '4']);
+});
+
+test('strings in filters and paths are JSON, and may have an unescaped backslash', async (t) => {
+  const { create, send, patch } = (await open(t)).scim;
+  const cases = [
+    [String.raw`"CORP\\dana"`, String.raw`CORP\dana`],
+    [String.raw`"CORP\erik"`, String.raw`CORP\erik`],
+    [String.raw`"CORP\tom"`, String.raw`CORP\tom`],
+    [String.raw`"CORP\\nina"`, String.raw`CORP\nina`],
+    [String.raw`"j\u00f6rg@example.com"`, 'jörg@example.com'],
+    [String.raw`"a\/\"b\" \ud83d\ude00]\\"`, 'a/"b" 😀]\\'],
+    [String.raw`"tab\there"`, 'tab\there'],
+  ];
+  for (const [written, value] of cases) {
+    const user = await create('/Users', { userName: value, emails: [{ value }, { value: 'kept' }] });
+    for (const filter of [`userName eq ${written}`, `not (userName eq "0") and emails[value eq ${written}]`]) {
+      const { Resources } = await send('GET', `/Users?filter=${encodeURIComponent(filter)}`);
+      assert.deepEqual([filter, Resources?.map(({ userName }) => userName)], [filter, [value]]);
+    }
+    assert.deepEqual((await patch(user, { op: 'remove', path: `emails[value eq ${written}]` })).emails, [
+      { value: 'kept' },
+    ]);
+  }
 });
 
 test('filters compare times as instants', async (t) => {

@@ -90,7 +90,10 @@ export const decodeDeletedUser = jsonDecoder(deletedUser);
 export const decodeScimGroup = jsonDecoder(scimGroup);
 export const decodeScimToken = jsonDecoder(scimToken);
 
-/** Returns the key whose value is the ID of the user or group with this name. Names are unique, ignoring case. */
+/**
+ * Returns the key whose value is the ID of the user or group with this name, ignoring case. Each further group of that
+ * name has the key `<key>/<ID>`.
+ */
 export function scimNameKey(type: 'User' | 'Group', name: string): string {
   return `${AUTHORITY_PREFIX}scim/names/${type}/${hashSecret(name.toLowerCase())}`;
 }

@@ -38,6 +38,8 @@ export interface ResourceKind<Record extends Resource> {
   readonly maxCount: number;
   /** Completes the record that replaces `before`. */
   complete(next: Pick<Record, keyof Resource>, before: Record | undefined): Promise<Record>;
+  /** Whether two resources may have the same name. By default they may not. */
+  mayShareName?(one: Record, other: Record): boolean;
   /** Withdraws the access that a change takes away, or plans to. `after` is undefined for a deletion. */
   enforce(change: ResourceChange<Record>): Promise<Effects>;
   /** The details of the change's audit event, from which a restore rebuilds the resource. */
@@ -73,9 +75,8 @@ export class ResourceStore<Record extends Resource> {
   }
 
   async listNamed(name: string): Promise<readonly Record[]> {
-    const { record: id } = await this.#store.read(scimNameKey(this.type.name, name), String);
-    const read = id === undefined ? undefined : await this.#records.find(id);
-    return read === undefined ? [] : [read.record];
+    const found = await this.#findNamed(name, await this.#readEntries(name));
+    return found.sort((a, b) => a.createdAtMs - b.createdAtMs);
   }
 
   async get(id: string): Promise<Record> {
@@ -104,7 +105,7 @@ export class ResourceStore<Record extends Resource> {
     await retryOnConflict(async () => {
       const read = await this.#require(id);
       const change = { before: read.record, after: undefined, removed: [], actor };
-      return (await this.#commit(id, read, change, planDeletion(this.#nameKey(read.record)))) || undefined;
+      return (await this.#commit(id, read, change, await this.#planUnnaming(read.record))) || undefined;
     });
   }
 
@@ -122,14 +123,46 @@ export class ResourceStore<Record extends Resource> {
     const next = { id, createdAtMs: before?.createdAtMs ?? nowMs, changedAtMs: nowMs, attributes };
     const isSame = before !== undefined && isDeepStrictEqual(attributes, before.attributes);
     const after = isSame ? before : await this.#kind.complete(next, before);
-    const name = await this.#store.read(this.#nameKey(after), String);
-    if (name.record !== undefined && name.record !== id)
-      throw new ScimError('uniqueness', `another ${this.type.name} has this ${this.type.attributes[0].name}`);
-    const oldNames = before === undefined || this.#nameKey(before) === name.key ? [] : [this.#nameKey(before)];
-    const naming = name.record === id ? [] : [planWrite(name, id), planDeletion(...oldNames)];
+    const isRenamed = before !== undefined && this.#nameKey(before) !== this.#nameKey(after);
+    const naming = [
+      ...(await this.#planNaming(after, before === undefined || isRenamed)),
+      ...(isRenamed ? [await this.#planUnnaming(before)] : []),
+    ];
     return (await this.#commit(id, read, { before, after, removed: edit.removed, actor }, ...naming))
       ? after
       : undefined;
+  }
+
+  /** Plans the entry by which `listNamed` finds a resource. Only a new name is refused, so a removal never fails here. */
+  async #planNaming(record: Record, isNewName: boolean): Promise<readonly TransactionPlan[]> {
+    const entries = await this.#readEntries(this.#nameOf(record));
+    const [first] = entries;
+    if (entries.some((entry) => entry.record === record.id)) return [];
+    const others = isNewName ? await this.#findNamed(this.#nameOf(record), entries) : [];
+    if (others.some((other) => this.#kind.mayShareName?.(record, other) !== true))
+      throw new ScimError('uniqueness', `another ${this.type.name} has this ${this.type.attributes[0].name}`);
+    if (first.record === undefined || (isNewName && others.length === 0)) return [planWrite(first, record.id)];
+    const further = await this.#store.read(`${first.key}/${record.id}`, String);
+    // Rewriting the first entry makes concurrent requests for this name conflict.
+    return [planWrite(first, first.record), planWrite(further, record.id)];
+  }
+
+  async #planUnnaming(record: Record): Promise<TransactionPlan> {
+    const entries = await this.#readEntries(this.#nameOf(record));
+    return planDeletion(...entries.filter((entry) => entry.record === record.id).map(({ key }) => key));
+  }
+
+  /** Reads the index entries of a name. The first may be vacant. */
+  async #readEntries(name: string): Promise<readonly [VersionedRecord<string>, ...VersionedRecord<string>[]]> {
+    const first = await this.#store.read(scimNameKey(this.type.name, name), String);
+    return [first, ...(this.#kind.mayShareName === undefined ? [] : await this.#store.list(`${first.key}/`, String))];
+  }
+
+  /** Skips stale entries, which a registry of release 0.4 leaves when it renames or deletes a group with a shared name. */
+  async #findNamed(name: string, entries: readonly VersionedRecord<string>[]): Promise<Record[]> {
+    const reads = await Promise.all(entries.flatMap(({ record }) => record ?? []).map((id) => this.#records.find(id)));
+    const key = scimNameKey(this.type.name, name);
+    return reads.flatMap((read) => (read !== undefined && this.#nameKey(read.record) === key ? [read.record] : []));
   }
 
   async #commit(

@@ -18,7 +18,7 @@ export interface ResourceType {
   readonly name: 'User' | 'Group';
   readonly endpoint: string;
   readonly schema: string;
-  /** The first attribute is the unique name. */
+  /** The first attribute is the name. */
   readonly attributes: readonly [Attribute, ...Attribute[]];
   /** Standard attributes that clients send by default and that are not stored, in lower case. */
   readonly ignored: ReadonlySet<string>;
@@ -70,7 +70,7 @@ export const GROUP: ResourceType = {
   endpoint: 'Groups',
   schema: `${CORE}:Group`,
   attributes: [
-    { name: 'displayName', description: 'The name of the group.', required: true, uniqueness: 'server' },
+    { name: 'displayName', description: 'The name. Groups with different externalIds may share it.', required: true },
     {
       name: 'members',
       description: 'Removing a member withdraws the group. Adding one grants nothing.',

@@ -108,8 +108,14 @@ function write(
   event: ScimEvent,
   record: ScimUserRecord | ScimGroupRecord,
 ): void {
-  if (savedName !== undefined) store.delete(scimNameKey(type, savedName));
+  if (savedName !== undefined) {
+    const savedKey = scimNameKey(type, savedName);
+    if (store.get(savedKey, String) === record.id) store.delete(savedKey);
+    store.delete(`${savedKey}/${record.id}`);
+  }
   if (readText(event, 'action') === 'deleted') return void store.delete(key);
   store.put(key, JSON.stringify(record));
-  store.put(scimNameKey(type, event.subject), record.id);
+  const nameKey = scimNameKey(type, event.subject);
+  const isShared = type === 'Group' && store.get(nameKey, String) !== undefined;
+  store.put(isShared ? `${nameKey}/${record.id}` : nameKey, record.id);
 }
