@@ -165,7 +165,7 @@ for (const protocol of ['v4.channel.k8s.io', 'v5.channel.k8s.io'])
 
 test('a command over SPDY is recorded with the size and hash of its input', async () => {
   const { send, play } = await createAgent(['command']);
-  const { client, server } = await send(COMMAND, SPDY, 'POST');
+  const { client, server } = await send(COMMAND, `${SPDY}User-Agent: kubectl.exe/v1.33.0 (windows/amd64)\r\n`, 'POST');
   client.write(...openSpdyStreams('error', 'stdin', 'stdout', 'stderr'), spdyFrame(3, 'secret'));
   await server.until(/secret/);
   server.write(spdyFrame(0x80_03_00_02, Buffer.of(0, 0, 0, 7)), spdyFrame(5, 'private'), spdyFrame(1, EXIT_3));
@@ -175,6 +175,18 @@ test('a command over SPDY is recorded with the size and hash of its input', asyn
   const hash = createHash('sha256').update('secret').digest('hex');
   assert.match(text, new RegExp(`-i -- sh -c 'a b'[^]*exit status 3, input 6 bytes, SHA-256 ${hash}, output 7 bytes`));
   assert.doesNotMatch(text, /secret|private/);
+});
+
+test("a client library's command is recorded without a notice on standard error", async () => {
+  for (const agent of ['', 'User-Agent: OpenAPI-Generator/33.1.0/python\r\n']) {
+    const { send, play } = await createAgent(['command']);
+    const { client, server, response } = await send(COMMAND, websocket() + agent);
+    const frames = [message(1, 'archive'), message(3, EXIT_3)];
+    server.write(...frames);
+    assert.equal(await client.until(/ExitCode.*}}/), response + Buffer.concat(frames).toString('latin1'));
+    client.write(Buffer.of(0x83, 0));
+    assert.match((await play()).text, /exit status 3, .*output 7 bytes/);
+  }
 });
 
 test('channels decides what is admitted, and a refusal names it', async () => {

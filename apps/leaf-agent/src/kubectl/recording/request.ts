@@ -8,6 +8,8 @@ export interface SessionRequest {
   readonly kind: 'session';
   readonly channel: 'terminal' | 'command';
   readonly transport: 'websocket' | 'spdy';
+  /** Whether kubectl sent the request, rather than a program that uses a client library. */
+  readonly isKubectl: boolean;
   /** Rebuilt from the values that are recorded, so that the API server cannot read other ones. */
   readonly target: string;
   /** `namespace/pod/container`. */
@@ -123,6 +125,7 @@ function readSession(
     kind: 'session',
     channel: flags.includes('tty') ? 'terminal' : 'command',
     transport,
+    isKubectl: headerTokens(fields, 'user-agent').some((agent) => /^kubectl\b/.test(agent)),
     target: `/api/v1/namespaces/${encodeURIComponent(namespace)}/pods/${encodeURIComponent(pod)}/${verb}?${sent.toString()}`,
     subject: [namespace, pod, ...(container === '' ? [] : [container])].join('/'),
     command: words.map(quoteShellWord).join(' '),

@@ -24,7 +24,7 @@ export class RecordedExec {
   readonly #framing: Framing;
   readonly #hasTerminal: boolean;
   #peers: { readonly client: Duplex; readonly upstream: Duplex } | undefined;
-  #isNoticeDue = true;
+  #isNoticeDue: boolean;
   /** Whether the client has received a part of a frame, so that no other frame can be sent. */
   #isInFrame = false;
   #isClosed = false;
@@ -35,6 +35,8 @@ export class RecordedExec {
     this.#transcript = new SessionTranscript(recording, request);
     this.#framing = request.transport === 'spdy' ? new SpdyFraming() : new WebSocketFraming();
     this.#hasTerminal = request.channel === 'terminal';
+    // To client libraries, any output on standard error means that a copy has failed.
+    this.#isNoticeDue = this.#hasTerminal || request.isKubectl;
     void recording.failed.then((detail) => this.close(detail));
   }
 
