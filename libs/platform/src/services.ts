@@ -5,7 +5,7 @@ import { THIS_SYSTEM } from './config.ts';
 import { LaunchdDaemons } from './launchd.ts';
 
 export type { BootServiceManager } from './boot-service.ts';
-export { routeDnsSuffixes, setLoopbackAlias } from './split-dns.ts';
+export { flushDnsCache, routeDnsSuffixes, setLoopbackAlias } from './split-dns.ts';
 export { superviseProgram } from './supervisor.ts';
 
 /** Returns the service manager of macOS or Windows, or undefined on other systems, which use systemd. */

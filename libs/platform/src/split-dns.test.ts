@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { routeDnsSuffixes, setLoopbackAlias } from './split-dns.ts';
+import { flushDnsCache, routeDnsSuffixes, setLoopbackAlias } from './split-dns.ts';
 import { failedProgram, fakeSystem } from './testing/fake-system.ts';
 
 const SERVER = '127.89.0.53';
@@ -28,4 +28,13 @@ test('on Windows, replaces only its own NRPT rules, and passes only DNS names to
   await assert.rejects(routeDnsSuffixes(["a'; b"], SERVER, system), /not a DNS name/);
   const denying = fakeSystem('win32', () => failedProgram('Access denied'));
   await assert.rejects(routeDnsSuffixes([], SERVER, denying), /powershell failed: Access denied/);
+});
+
+test('flushes the DNS cache of macOS and Windows', async () => {
+  const systems = [fakeSystem('darwin'), fakeSystem('win32'), fakeSystem('linux')];
+  for (const system of systems) await flushDnsCache(system);
+  assert.deepEqual(
+    systems.map(({ commands }) => commands),
+    [['dscacheutil -flushcache', 'killall -HUP mDNSResponder'], ['ipconfig /flushdns'], []],
+  );
 });

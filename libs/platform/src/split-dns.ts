@@ -52,3 +52,12 @@ export async function setLoopbackAlias(address: string, isPresent: boolean, syst
   const args = isPresent ? ['alias', address, 'netmask', '255.255.255.255'] : ['-alias', address];
   requireProgramSuccess('ifconfig', await system.run('/sbin/ifconfig', ['lo0', ...args]));
 }
+
+/** Makes macOS or Windows forget its cached DNS answers, including those that a name does not exist. */
+export async function flushDnsCache(system = THIS_SYSTEM): Promise<void> {
+  if (system.platform === 'win32')
+    requireProgramSuccess('ipconfig', await system.run(windowsProgram('ipconfig', system), ['/flushdns']));
+  if (system.platform !== 'darwin') return;
+  requireProgramSuccess('dscacheutil', await system.run('/usr/bin/dscacheutil', ['-flushcache']));
+  requireProgramSuccess('killall', await system.run('/usr/bin/killall', ['-HUP', 'mDNSResponder']));
+}

@@ -25,8 +25,7 @@ import { ListenerDelivery } from './listener-delivery.ts';
 
 const WEB = 'web.berlin.xylem.internal';
 
-function createSession(directory: string, port: number) {
-  const nodes = ['web.berlin', 'denied.berlin'];
+function createSession(directory: string, port: number, nodes = ['web.berlin', 'denied.berlin']) {
   const listing = { nodes, ports: new Map(nodes.map((name) => [name, [port]])), networks: [] };
   return {
     profile: { name: 'default', suffix: 'xylem.internal', directory },
@@ -45,7 +44,7 @@ function createSession(directory: string, port: number) {
 
 async function start(t: TestContext) {
   const directory = mkdtempSync(join(tmpdir(), 'xylem-helper-'));
-  const seen = { requests: 0, account: String(process.geteuid()) };
+  const seen = { requests: 0, flushes: 0, account: String(process.geteuid()) };
   const web = createServer((_, response) => response.end(`request ${(seen.requests += 1)}`)).listen(0, '127.0.0.1');
   await once(web, 'listening');
   const { port } = web.address();
@@ -53,7 +52,11 @@ async function start(t: TestContext) {
   const helper = new NameReconciler({
     table,
     delivery: new ListenerDelivery(table, () => Promise.resolve(seen.account)),
-    resolver: { update: () => Promise.resolve('a test'), close: () => Promise.resolve() },
+    resolver: {
+      update: () => Promise.resolve('a test'),
+      flushCache: async () => void (seen.flushes += 1),
+      close: () => Promise.resolve(),
+    },
     listingsFile: join(directory, 'listings'),
     log: () => undefined,
   });
@@ -114,13 +117,31 @@ test("resets another account's connection", async (t) => {
   await assert.rejects(request(WEB), { code: 'ECONNRESET' });
 });
 
+test("flushes the system's cache once when a refused name becomes available", async (t) => {
+  const { directory, port, seen, helper, client, resolver } = await start(t);
+  const late = 'late.berlin.xylem.internal';
+  await assert.rejects(resolver.resolve4(late), { code: 'ENOTFOUND' });
+  await helper.reconcile();
+  assert.equal(seen.flushes, 0);
+  client.update([createSession(directory, port, ['late.berlin'])]);
+  while (seen.flushes === 0) await delay(5, undefined, { signal: t.signal });
+  assert.equal((await resolver.resolve4(late)).length, 1);
+  await helper.reconcile();
+  assert.equal(seen.flushes, 1);
+});
+
 test('withholds a name while another program listens on its port', async (t) => {
-  const { table, port, helper, client, request } = await start(t);
+  const { table, port, seen, helper, client, request } = await start(t);
   const other = createServer().listen(port, table.assign(WEB, 'test'));
   await once(other, 'listening');
-  await assert.rejects(request(WEB), { code: 'ENOTFOUND' }).finally(() => other.close());
+  await assert.rejects(request(WEB), { code: 'ENOTFOUND' });
+  t.after(() => other.close());
   await helper.reconcile();
   while (!/withheld.*EADDRINUSE/.test(client.status().detail)) await delay(5, undefined, { signal: t.signal });
+  assert.equal(seen.flushes, 0);
+  await once(other.close(), 'close');
+  await helper.reconcile();
+  assert.equal(seen.flushes, 1);
   assert.equal(await request(WEB), '200 request 1');
 });
 

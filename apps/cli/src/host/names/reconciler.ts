@@ -15,6 +15,7 @@ export const MAX_ROUTED_DOMAINS = 200;
 /** Listed names are assigned again this often, so that they count as used. */
 const REASSIGN_MS = 3_600_000;
 const MAX_PENDING_LOOKUPS = 4_096;
+const MAX_REFUSED_NAMES = 1_024;
 const SAVED_LISTINGS = z.array(z.tuple([z.string(), LISTINGS]));
 
 export interface HelperParts {
@@ -36,6 +37,8 @@ export class NameReconciler {
   readonly #sentStates = new WeakMap<Client, string>();
   /** The accounts whose names do not all fit. */
   readonly #truncated = new Set<string>();
+  /** The names that the system may have cached as nonexistent, oldest first. */
+  readonly #refused = new Set<string>();
   #names: (PublishedNames & { readonly at: number }) | undefined;
   #resolver = 'no resolver';
   #failure: string | undefined;
@@ -46,14 +49,14 @@ export class NameReconciler {
     this.#listings = new Map(readStateFile(parts.listingsFile, SAVED_LISTINGS));
   }
 
-  /** Answers a DNS query. Any web page can cause one, so names that nobody offers have a quota of their own. */
+  /** Answers a DNS query. */
   async addressOf(host: string): Promise<string | undefined> {
-    const { table, delivery } = this.#parts;
-    const name = parseNodeName(host);
-    const isOffered = name !== undefined && listOfferedRanges([...this.#listings.values()].flat(), name).length > 0;
-    const address = table.assign(host, isOffered ? 'offered' : 'queried');
-    if (address === undefined || host === `${PROBE_HOST}.${name?.suffix}`) return address;
-    return (await delivery.prepare?.(host, address)) === false ? undefined : address;
+    const address = await this.#prepare(host);
+    if (address !== undefined || this.#parts.resolver.flushCache === undefined) return address;
+    this.#refused.delete(host);
+    const [oldest = host] = this.#refused.add(host);
+    if (this.#refused.size > MAX_REFUSED_NAMES) this.#refused.delete(oldest);
+    return undefined;
   }
 
   /** Serves one connection. It becomes its account's client when it publishes, which `xylem doctor` does not. */
@@ -92,6 +95,23 @@ export class NameReconciler {
     }
   }
 
+  /** Any web page can cause a query, so names that nobody offers have a quota of their own. */
+  async #prepare(host: string): Promise<string | undefined> {
+    const { table, delivery } = this.#parts;
+    const address = table.assign(host, isOffered([...this.#listings.values()].flat(), host) ? 'offered' : 'queried');
+    if (address === undefined || host === `${PROBE_HOST}.${parseNodeName(host)?.suffix}`) return address;
+    return (await delivery.prepare?.(host, address)) === false ? undefined : address;
+  }
+
+  /** Flushes the system's cache once a refused name resolves. macOS would keep the refusal for up to an hour. */
+  async #flushRefusals(listings: readonly Listing[]): Promise<void> {
+    for (const host of [...this.#refused].filter((each) => isOffered(listings, each))) {
+      if ((await this.#prepare(host)) === undefined) continue;
+      this.#refused.clear();
+      return this.#parts.resolver.flushCache?.();
+    }
+  }
+
   #publish(client: Client, listings: readonly Listing[]): void {
     if ((this.#clients.get(client.account) ?? client) !== client)
       throw new Error('another xylem up of this account already provides its names; stop that one with xylem down');
@@ -127,6 +147,9 @@ export class NameReconciler {
       if (errorMessage(error) !== this.#failure) log(errorMessage(error));
       this.#failure = errorMessage(error);
     }
+    await this.#flushRefusals([...applied.values()].flat()).catch((error: unknown) =>
+      log(`cannot flush the DNS cache: ${errorMessage(error)}`),
+    );
     for (const [client, listings] of applied) {
       const state = this.#stateOf(client.account);
       if (client.listings !== listings || JSON.stringify(state) === this.#sentStates.get(client)) continue;
@@ -164,4 +187,9 @@ export class NameReconciler {
     const suffixes = client?.listings.map(({ suffix }) => suffix) ?? [];
     return { resolver: this.#resolver, suffixes, failure: this.#failure, warnings };
   }
+}
+
+function isOffered(listings: readonly Listing[], host: string): boolean {
+  const name = parseNodeName(host);
+  return name !== undefined && listOfferedRanges(listings, name).length > 0;
 }

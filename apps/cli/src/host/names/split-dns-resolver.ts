@@ -1,5 +1,5 @@
 import { Resolver } from 'node:dns';
-import { routeDnsSuffixes } from '@xylem/platform/services';
+import { flushDnsCache, routeDnsSuffixes } from '@xylem/platform/services';
 import { DNS_ADDRESS } from './dns-server.ts';
 import type { PublishedNames, SystemResolver } from './system.ts';
 
@@ -11,6 +11,10 @@ export class SplitDnsResolver implements SystemResolver {
     if (suffixes.join() !== this.#routed) await routeDnsSuffixes(suffixes, DNS_ADDRESS);
     this.#routed = suffixes.join();
     return process.platform === 'win32' ? 'the Name Resolution Policy Table' : '/etc/resolver';
+  }
+
+  flushCache(): Promise<void> {
+    return flushDnsCache();
   }
 
   upstreamServers(): Promise<readonly string[]> {

@@ -35,6 +35,8 @@ export interface PublishedNames {
 export interface SystemResolver {
   /** Applies the names, and resolves with what to call the mechanism. The object is replaced when they change. */
   update(names: PublishedNames): Promise<string>;
+  /** Makes the system forget that it was refused a name. */
+  flushCache?(): Promise<void>;
   upstreamServers(): Promise<readonly string[]>;
   close(): Promise<void>;
 }
