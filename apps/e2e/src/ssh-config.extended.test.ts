@@ -80,7 +80,9 @@ describe('plain ssh with two deployments', { timeout: 1_200_000 }, () => {
 
   async function startDeployment(name: string, profile: string) {
     const deployment = await JoinedDeployment.create({ certificateTtlMs: 3_600_000, policy: POLICY });
-    const sshd = await startSshd({ program: path('sshd'), config: [`SetEnv DEPLOYMENT=${name}`] });
+    // As usual, the server has a host key of each type.
+    const hostKeys = ['ecdsa', 'rsa'].map((type) => `HostKey ${path(`host_${type}`)}`);
+    const sshd = await startSshd({ program: path('sshd'), config: [`SetEnv DEPLOYMENT=${name}`, ...hostKeys] });
     started.push({ deployment, sshd });
     await deployment.startRegistry();
     const root = (await deployment.startProxy('p1')).addresses.public;
@@ -115,6 +117,7 @@ describe('plain ssh with two deployments', { timeout: 1_200_000 }, () => {
     script('enter', `for f in passwd hosts nsswitch.conf ssh; do mount --bind ${home}/$f /etc/$f; done; exec "$@"`);
     script('sshd', `exec unshare --mount ${path('enter')} /usr/sbin/sshd "$@"`);
     script('bin/xylem', `echo "$*" >> ${path('calls')}; exec ${xylemCommand().join(' ')} "$@"`);
+    await run(`for type in ecdsa rsa; do ssh-keygen -q -t $type -N '' -f host_$type; done`);
     production = await startDeployment('production', 'default');
     await production.addSite('berlin', 'prod', ['web', 'db']);
     await production.addSite('dev', 'staging', ['web']);
@@ -206,6 +209,14 @@ Host *
     await reaches('ssh -p 22 deploy@web.dev', 'deploy@production');
     assert.match(await run('ssh -G web.dev'), /^proxycommand .* web\.dev:2222$/m);
     assert.match(await run('ssh -G -p 22 web.dev'), /^proxycommand .* web\.dev:22$/m);
+  });
+
+  test("the user's host key settings do not apply, whether or not the node is recorded", LIMIT, async () => {
+    configure('Host web.*\nHostKeyAlgorithms ecdsa-sha2-nistp256,ssh-ed25519\nKnownHostsCommand /bin/false\n');
+    for (const command of ['ssh web.dev', 'xylem ssh web.dev']) await reaches(command, 'deploy@production');
+    assert.equal((await run(`xylem exec --all -- ${WHERE}`)).match(/deploy@production/g)?.length, 3);
+    configure('HostKeyAlgorithms ssh-ed25519\n');
+    for (const command of ['ssh web.berlin', 'xylem ssh web.berlin']) await reaches(command, 'deploy@production');
   });
 
   test('a machine that joins later is reached at once, and by the name of its site', LIMIT, async () => {

@@ -8,6 +8,7 @@ import type { ClientConfig } from '../../client/config.ts';
 import { identityFiles } from '../../client/root-proxy-client.ts';
 import { writeAccountCertificate } from '../../client/ssh-certificate-file.ts';
 import type { CachedSshLogin } from '../../client/ssh-certificate-file.ts';
+import { isOpenSshBefore } from '../../client/ssh-program.ts';
 import type { SshSettings } from '../../client/ssh-program.ts';
 import { sshConfigPath, sshProxyCommand } from '../../terminal/quoting.ts';
 import { knownHostName, linkKey } from './ssh-files.ts';
@@ -44,6 +45,18 @@ export function routeOptions({ config, xylem }: SshSetup, target: string, loginF
     ['StrictHostKeyChecking', 'yes'],
     ['UpdateHostKeys', 'no'],
     ...own.map((path) => ['IdentityFile', `~/${path}`] as const),
+  ];
+}
+
+/** Overrides the user's settings with which ssh would ask for another host key than the one that the agent attests. */
+export function hostKeyOptions(settings: SshSettings): readonly SshOption[] {
+  const legacy = (settings('hostkeyalgorithms') ?? '').split(',').filter((name) => /^ssh-(?:rsa|dss)$/.test(name));
+  return [
+    // Since OpenSSH 8.2, a list that only extends the default makes ssh prefer the type of the key in known_hosts.
+    ...(isOpenSshBefore(8, 2) ? [] : [['HostKeyAlgorithms', ['+ssh-ed25519', ...legacy].join()] as const]),
+    // OpenSSH before 8.5 rejects this keyword.
+    ...(settings('knownhostscommand') === undefined ? [] : [['KnownHostsCommand', 'none'] as const]),
+    ['VerifyHostKeyDNS', 'no'],
   ];
 }
 

@@ -39,7 +39,7 @@ import {
   writeDefaultPort,
   writeHostOptions,
 } from './ssh-host-files.ts';
-import { certificateOptions, controlOptions, routeOptions, userOption } from './ssh-options.ts';
+import { certificateOptions, controlOptions, hostKeyOptions, routeOptions, userOption } from './ssh-options.ts';
 import type { SshOption, SshSetup } from './ssh-options.ts';
 import { withConfigHome } from './ssh-setup.ts';
 
@@ -194,6 +194,7 @@ async function listOptions(
     ...(suffix === undefined ? [] : [['HostName', `${name}.${suffix}`] as const]),
     ...login,
     ...routeOptions(setup, target, formatLoginFlags(login)),
+    ...hostKeyOptions(request.settings),
     ...controlOptions(config, target, request.settings('controlpath')),
     ...REQUIRED_OPTIONS,
     ...(methods === undefined || methods.includes('publickey')

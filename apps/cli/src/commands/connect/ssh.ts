@@ -34,6 +34,7 @@ import {
   certificateFirstOptions,
   certificateOptions,
   controlOptions,
+  hostKeyOptions,
   routeOptions,
   userOption,
 } from './ssh-options.ts';
@@ -78,6 +79,7 @@ async function runSsh(self: Command, args: readonly string[], note: (text: strin
   const hasLiteralControlPath = args.some((arg) => /^(?:-o *)?ControlPath[ =][^%]*$/i.test(arg));
   const options = [
     ...loginOptions,
+    ...hostKeyOptions(asked.settings),
     ...(login === undefined || login.portBound !== undefined
       ? []
       : certificateFirstOptions(setup.config, target, asked.settings)),
@@ -182,10 +184,12 @@ export async function prepareUnattendedSsh(
     note,
   );
   const noRemoteCommand = isOpenSshBefore(7, 6) ? [] : [['RemoteCommand', 'none'] as const];
-  const options = [...loginOptions, ...UNATTENDED_OPTIONS, ...noRemoteCommand].flatMap(([name, value]) => [
-    '-o',
-    `${name}=${value}`,
-  ]);
+  const options = [
+    ...loginOptions,
+    ...hostKeyOptions(readUserSshSettings(host)),
+    ...UNATTENDED_OPTIONS,
+    ...noRemoteCommand,
+  ].flatMap(([name, value]) => ['-o', `${name}=${value}`]);
   return [findSshProgram('ssh'), ...options, '-T', '-p', String(port), '--', host];
 }
 
