@@ -1,7 +1,7 @@
 /** Obtains and checks the identity of an agent that joins with a fleet token. See docs/operate/fleet-tokens.md. */
 import { existsSync, realpathSync, rmSync } from 'node:fs';
-import { hostname } from 'node:os';
-import { errorMessage, isName } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
+import { deriveHostLabel } from '@xylem/platform';
 import { EVENT } from '@xylem/service';
 import type { Log } from '@xylem/service';
 import {
@@ -85,7 +85,7 @@ async function join(config: AgentConfig, token: JoinToken, deps: FleetIdentityDe
     addresses: await deps.addresses(),
     domain,
     token,
-    name: agent || readHostLabel(),
+    name: agent || deriveHostLabel(),
     leaf: leaf || undefined,
     hardware: primary,
     secondaryHardware: secondary,
@@ -130,10 +130,4 @@ function describeClone(directory: string, identity: string): CredentialError {
   return new CredentialError(
     `identity.dir: ${directory} holds ${identity}, which joined on other hardware, so this disk is probably a clone; to join as a new device, run xylem join with a fleet token or put one in identity.tokenFile; if the disk was moved and the old machine is gone, delete ${deviceFilePath(directory)}`,
   );
-}
-
-/** Returns the first label of the host name as a valid agent name. */
-function readHostLabel(): string {
-  const label = (hostname().split('.')[0] ?? '').toLowerCase().replaceAll('_', '-').slice(0, 63);
-  return isName(label) ? label : 'host';
 }

@@ -2,7 +2,8 @@ import { hostname } from 'node:os';
 import { foldCase, formatPortRange, isName, portNumber, parsePortRange, formatPort } from '@xylem/base';
 import { formatHostPort, parseAddress } from '@xylem/net';
 import { parseServiceAddress } from '@xylem/service';
-import { expandHome } from '@xylem/pki';
+import { expandHome, readIdentityMetadata } from '@xylem/pki';
+import { deriveHostLabel } from '@xylem/platform';
 import { checkAddressPath } from '../terminal/address-paths.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 
@@ -108,7 +109,7 @@ export function buildPortPrompt(ports: readonly number[]): PortPrompt {
 
 /** Returns one node, named after this host, that exposes the given local ports. */
 export function localHostNode(ports: readonly number[]): readonly NodeEntry[] {
-  const name = defaultMemberName();
+  const name = deriveHostLabel();
   return [{ name, ports: ports.map((port) => ({ port: formatPort(port), address: `localhost:${portNumber(port)}` })) }];
 }
 
@@ -124,8 +125,11 @@ export function readPorts(answer: string): readonly number[] {
   throw new CommandError(STATUS.usage, `${what}; to expose a service, add --node web=127.0.0.1:22`);
 }
 
-/** Returns the first label of the host name, normalized for use as an agent, root proxy or node name. */
-export function defaultMemberName(): string {
-  const name = (hostname().split('.')[0] ?? '').toLowerCase().replaceAll('_', '-').slice(0, 63);
-  return isName(name) ? name : 'host';
+/**
+ * Returns the default name of an agent or root proxy. Up to release 0.4, a machine whose host name is not a valid name
+ * joined as `host`, and it keeps that name if its identity is in `directory`.
+ */
+export function defaultMemberName(directory: string): string {
+  const hasJoinedAsHost = readIdentityMetadata(directory)?.identity.endsWith('/host') === true;
+  return deriveHostLabel(hostname(), hasJoinedAsHost ? 'host' : undefined);
 }

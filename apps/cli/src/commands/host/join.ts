@@ -3,7 +3,7 @@ import { dirname, join, resolve } from 'node:path';
 import { isName, isProxyName } from '@xylem/base';
 import { parseHostPort, formatHostPort, setClientTransport, TransportSelector } from '@xylem/net';
 import type { TransportMode } from '@xylem/net';
-import { listListeningPorts } from '@xylem/platform';
+import { deriveHostLabel, listListeningPorts } from '@xylem/platform';
 import { httpProxyUrlFor, MAX_CONFIG_BYTES, reachableHost, readYamlDocument } from '@xylem/service';
 import { EnrolmentError, isFleetSecret, joinByToken } from '@xylem/api';
 import { KeyFileError, parseFullJoinToken, readIdentityMetadata, writeKeyFile } from '@xylem/pki';
@@ -210,9 +210,11 @@ async function planJoin(line: JoinPlan['line'], flags: JoinFlags, note: Note): P
   if (role !== 'agent' && flags.metered === true)
     throw new CommandError(STATUS.usage, '--metered applies only to agents, but this token is for a root proxy');
   const address = withProxy(enrolmentAddress(line, flags.root?.[0]), note);
-  const name = memberName(role, flags.name);
   const directory = resolve(flags.dir ?? join(stateDirectory(), SERVICES[role]));
   assertDirectoryUsable(directory, role);
+  // A fleet device keeps its identity whatever name it asks for, and a clone must not ask for the original's.
+  const isFleet = 'token' in line && isFleetSecret(line.token.secret.reveal());
+  const name = checkMemberName(role, flags.name ?? (isFleet ? deriveHostLabel() : defaultMemberName(directory)));
   const file = join(directory, 'leaf-agent.yaml');
   if (role === 'agent') await assertExistingConfigValid(file);
   const network = role === 'agent' ? await readNetworkFlags(flags, readExistingConfig(file)) : {};
@@ -244,8 +246,7 @@ function withProxy(address: EnrolmentAddress, note: Note): EnrolmentAddress {
   return { ...address, via };
 }
 
-function memberName(role: FullJoinToken['role'], override: string | undefined): string {
-  const name = override ?? defaultMemberName();
+function checkMemberName(role: FullJoinToken['role'], name: string): string {
   if (role === 'proxy' ? isProxyName(name) : isName(name)) return name;
   const rule =
     'use 1 to 63 letters, digits or hyphens, starting and ending with a letter or digit; a root proxy cannot be named enrol, join or registry';

@@ -5,6 +5,7 @@ import { parseHostPort } from '@xylem/net';
 import { EnrolmentError, joinByToken } from '@xylem/api';
 import { KeyFileError, parseFullJoinToken, parseJoinToken, readIdentityMetadata } from '@xylem/pki';
 import type { EnrolmentAddress, StoredIdentity } from '@xylem/pki';
+import { deriveHostLabel } from '@xylem/platform';
 import { proxyTo } from '../../client/root-proxy-client.ts';
 import { SYSTEM_STATE } from '../../client/config.ts';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
@@ -34,7 +35,8 @@ export async function joinService(role: Role, flags: LegacyJoinFlags, note: (tex
   if (addresses === undefined) {
     throw new CommandError(STATUS.usage, 'the join token contains no address; add --root <load balancer>:7200');
   }
-  const name = readName(role, role === 'agent' ? flags.agent : flags.name);
+  const given = role === 'agent' ? flags.agent : flags.name;
+  const name = checkName(role, given ?? defaultMemberName(flags.identityDir ?? join(SYSTEM_STATE, 'host')));
   const directory = resolve(flags.identityDir ?? join(SYSTEM_STATE, name));
   if (flags.tokenFile === '-' && process.stdin.isTTY) note('paste the join token, then press Enter and Ctrl-D\n');
   const text = (await readSecretInput(flags.tokenFile, 'join token')).reveal();
@@ -56,11 +58,10 @@ export async function joinService(role: Role, flags: LegacyJoinFlags, note: (tex
 /** Returns the configuration of an additional registry. Drains a piped token so that its writer does not get EPIPE. */
 export async function skipRegistryJoin({ tokenFile, name }: LegacyJoinFlags): Promise<string> {
   if (tokenFile === '-' && !process.stdin.isTTY) await readAll(process.stdin);
-  return `a registry does not need to join\n\nid: ${name ?? defaultMemberName()}\n`;
+  return `a registry does not need to join\n\nid: ${name ?? deriveHostLabel()}\n`;
 }
 
-function readName(role: Role, given: string | undefined): string {
-  const name = given ?? defaultMemberName();
+function checkName(role: Role, name: string): string {
   if (role === 'proxy' ? isProxyName(name) : isName(name)) return name;
   const rule =
     'use 1 to 63 letters, digits or hyphens, starting and ending with a letter or digit; a root proxy cannot be named enrol, join or registry';
