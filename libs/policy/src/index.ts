@@ -23,6 +23,7 @@ export {
   toPortablePolicy,
   withoutDatabaseKeys,
   withoutExtendedNameRules,
+  withoutPostQuantumRecipients,
 } from './file/portable-text.ts';
 export type { PolicyKey, RuleKey } from './file/schema.ts';
 export { findUserMentions } from './file/warnings.ts';

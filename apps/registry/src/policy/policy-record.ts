@@ -1,5 +1,11 @@
 import { AUTHORITY_PREFIX } from '@xylem/pki';
-import { applyTextEdits, toPortablePolicy, withoutDatabaseKeys, withoutExtendedNameRules } from '@xylem/policy';
+import {
+  applyTextEdits,
+  toPortablePolicy,
+  withoutDatabaseKeys,
+  withoutExtendedNameRules,
+  withoutPostQuantumRecipients,
+} from '@xylem/policy';
 import * as z from 'zod';
 import { jsonDecoder } from '../store/collection.ts';
 
@@ -23,10 +29,13 @@ const edits = z.array(z.tuple([z.int().nonnegative(), z.int().nonnegative(), z.s
 
 /** In the store, `yaml` is in the spellings that every release reads. The edits, in this order, restore the text. */
 const storedRecord = policyRecord
-  .extend({ undo: edits, databaseUndo: edits, namesUndo: edits })
-  .transform(({ undo, databaseUndo, namesUndo, ...record }) => ({
+  .extend({ undo: edits, databaseUndo: edits, namesUndo: edits, recipientsUndo: edits })
+  .transform(({ undo, databaseUndo, namesUndo, recipientsUndo, ...record }) => ({
     ...record,
-    yaml: [undo, databaseUndo, namesUndo].reduce((text, each) => applyTextEdits(text, each), record.yaml),
+    yaml: [undo, databaseUndo, namesUndo, recipientsUndo].reduce(
+      (text, each) => applyTextEdits(text, each),
+      record.yaml,
+    ),
   }));
 
 /** One version of the policy, without its text. */
@@ -46,7 +55,8 @@ export function policyTextKey(text: string): string {
 }
 
 export function encodePolicyRecord(record: PolicyRecord): string {
-  const { yaml: withoutNames, undo: namesUndo } = withoutExtendedNameRules(record.yaml);
+  const { yaml: withoutRecipients, undo: recipientsUndo } = withoutPostQuantumRecipients(record.yaml);
+  const { yaml: withoutNames, undo: namesUndo } = withoutExtendedNameRules(withoutRecipients);
   const { yaml: withoutDatabases, undo: databaseUndo } = withoutDatabaseKeys(withoutNames);
   const { yaml, undo } = toPortablePolicy(withoutDatabases);
   return JSON.stringify({
@@ -55,6 +65,7 @@ export function encodePolicyRecord(record: PolicyRecord): string {
     ...(undo.length > 0 && { undo }),
     ...(databaseUndo.length > 0 && { databaseUndo }),
     ...(namesUndo.length > 0 && { namesUndo }),
+    ...(recipientsUndo.length > 0 && { recipientsUndo }),
   });
 }
 

@@ -109,11 +109,11 @@ export function diffPolicyAccess(
       if (before !== after) list.add(subject, parents, [after === true ? setting.added : setting.removed]);
     }
   }
-  const [readersBefore, readers] = policies.map(({ recordingRecipients = [] }) =>
+  const [readersBefore, readers = ''] = policies.map(({ recordingRecipients = [] }) =>
     recordingRecipients.toSorted().join(', '),
   );
   if (readersBefore !== readers) {
-    const conditions = readers === '' ? 'no longer encrypted' : `now encrypted to ${readers}`;
+    const conditions = readers === '' ? 'no longer encrypted' : `now encrypted to ${shortenKeys(readers)}`;
     list.add(EVERYONE, [], [{ kind: 'changes', access: 'new recordings', conditions }]);
   }
   try {
@@ -211,4 +211,9 @@ class SubjectComparer {
       }),
     );
   }
+}
+
+/** A post-quantum key has almost 2,000 characters. Its last ones are a checksum. */
+function shortenKeys(keys: string): string {
+  return keys.replaceAll(/(age1pq1\w{24})\w+(\w{24})/g, '$1...$2');
 }

@@ -13,6 +13,7 @@ import { isRestrictingRule } from '../rules/networks.ts';
 import { RECORDED_CHANNELS } from '../rules/types.ts';
 import type { Policy, RecordedChannel, Rule } from '../rules/types.ts';
 import { formatAppTarget, formatPublishLocation, formatSubject, formatTargetPattern } from './grammar.ts';
+import { isPostQuantumRecipient, toUnrecordableFallback } from './recordings.ts';
 import { formatRuleLabels } from './rule-labels.ts';
 import { canonicalSchema, policySchema, ruleSchema } from './schema.ts';
 import { formatTemporaryKeys } from './temporary.ts';
@@ -37,6 +38,8 @@ const distributedPolicy = z.object({
   /** The names of the record rules with `parameters`. A reader without this key serves no database. */
   parameters: texts.optional(),
   rules: z.array(distributedRule),
+  /** Recipients that release 0.4 rejects, and the record rules. `rules` has a deny rule of the same name for each. */
+  postQuantum: z.object({ recipients: texts, rules: z.array(distributedRule) }).optional(),
 });
 
 /** Serializes a policy. It omits `requireMfa`, which only registries enforce, and the apps with options. */
@@ -52,6 +55,9 @@ export function encodeDistributedPolicy({
 }: Policy): string {
   const channels = new Map(rules.flatMap((rule) => (rule.channels ? [[rule.name, rule.channels] as const] : [])));
   const parameters = rules.flatMap((rule) => (rule.parameters === true ? rule.name : []));
+  const isPostQuantum = recipients?.some(isPostQuantumRecipient) === true;
+  const isReplaced = ({ effect }: Rule): boolean => isPostQuantum && effect === 'record';
+  const encode = (rule: Rule): object => encodeRule(rule, recipients !== undefined);
   return JSON.stringify({
     admins: admins.map(formatSubject),
     auditors: auditors?.map(formatSubject),
@@ -59,10 +65,11 @@ export function encodeDistributedPolicy({
     cutOpenConnections,
     groups: [...groups].map(([group, members]) => [group, members.map(escapeUserName)]),
     userLogins: userLogins && [...userLogins],
-    recordings: recipients && { recipients },
+    recordings: isPostQuantum ? undefined : recipients && { recipients },
     channels: channels.size === 0 ? undefined : [...channels],
     parameters: parameters.length === 0 ? undefined : parameters,
-    rules: rules.map((rule) => encodeRule(rule, recipients !== undefined)),
+    rules: rules.map((rule) => encode(isReplaced(rule) ? toUnrecordableFallback(rule) : rule)),
+    postQuantum: isPostQuantum ? { recipients, rules: rules.filter(isReplaced).map(encode) } : undefined,
   });
 }
 
@@ -103,11 +110,15 @@ export function decodeDistributedPolicy(text: string, capabilities = CAPABILITIE
   if (plain === undefined) return undefined;
   const { data } = distributedPolicy.safeParse(plain);
   if (data === undefined) return undefined;
-  const { admins, auditors, apps, cutOpenConnections, groups, userLogins, recordings } = data;
+  const { admins, auditors, apps, cutOpenConnections, groups, userLogins, postQuantum } = data;
+  const recordings = postQuantum === undefined ? data.recordings : { recipients: postQuantum.recipients };
+  const recordRules = new Map(postQuantum?.rules.map((rule) => [rule['name'], rule]));
   const document = { admins, cutOpenConnections, groups: {}, ...(apps && { apps: Object.fromEntries(apps) }) };
   const frame = policySchema.safeParse({ ...canonicalSchema.parse(document), groups, auditors, recordings }).data;
   // The rules are parsed separately, because with approved requests they can exceed the limit of a document.
-  const rules = data.rules.flatMap((rule) => decodeRule(rule, capabilities));
+  const rules = data.rules.flatMap((rule) =>
+    decodeRule((rule.effect === 'deny' ? recordRules.get(rule['name']) : undefined) ?? rule, capabilities),
+  );
   if (frame === undefined || !rules.every((rule) => rule !== undefined)) return undefined;
   const channels = new Map(data.channels);
   const parameters = new Set(data.parameters);

@@ -8,6 +8,7 @@ import { toExtendedNamesFallback, usesExtendedNames } from '../rules/extended-na
 import { PolicyDocument } from './document.ts';
 import type { ScalarSource, YamlPath } from './document.ts';
 import { formatSubject, formatTargetPattern } from './grammar.ts';
+import { isPostQuantumRecipient, toUnrecordableFallback } from './recordings.ts';
 import { ruleSchema } from './schema.ts';
 import { expandPlainDate } from './temporary.ts';
 
@@ -20,6 +21,10 @@ export interface PortablePolicy {
   readonly undo: readonly TextEdit[];
 }
 
+const ENCRYPTING_POLICY = z.object({
+  recordings: z.object({ recipients: z.array(z.string()) }),
+  rules: z.array(z.looseObject({})).default([]),
+});
 const INERT_RULE = 'deny: [xylem-nobody], leaves: [xylem-database-rule], nodes: [xylem-database-rule]';
 
 /**
@@ -76,6 +81,29 @@ export function withoutExtendedNameRules(text: string, parsed?: PolicyDocument):
   return editReversibly(
     text,
     edits.sort(([a], [b]) => a - b),
+  );
+}
+
+/**
+ * Removes post-quantum recipients, and replaces each record rule by its fallback. This comes before
+ * `withoutExtendedNameRules`, for the reason given there.
+ */
+export function withoutPostQuantumRecipients(text: string, parsed?: PolicyDocument): PortablePolicy {
+  if (!/age1pq1|\\/i.test(text)) return { yaml: text, undo: [] };
+  const document = parsed ?? new PolicyDocument(text);
+  const { data } = ENCRYPTING_POLICY.safeParse(document.plain());
+  if (data?.recordings.recipients.some(isPostQuantumRecipient) !== true) return { yaml: text, undo: [] };
+  const edits = data.rules.flatMap((written, index) => {
+    const rule = ruleSchema.safeParse(written).data;
+    if (rule?.effect !== 'record') return [];
+    const { record: deny, channels: _channels, parameters: _parameters, ...keys } = written;
+    const targets = toUnrecordableFallback(rule).targets.map(formatTargetPattern);
+    const { nodes, networks } = Object.groupBy(targets, (each) => (isNetworkPattern(each) ? 'networks' : 'nodes'));
+    return [replaceRule(text, document, ['rules', index], JSON.stringify({ ...keys, deny, nodes, networks }))];
+  });
+  return editReversibly(
+    text,
+    [...edits, ...removeEntry(text, document, [], 'recordings')].sort(([a], [b]) => a - b),
   );
 }
 

@@ -7,7 +7,12 @@ import type { YamlValue, PolicyProblem } from './document.ts';
 import { canonicalPolicy } from './canonical.ts';
 import { decodeKubernetesGroups } from './kubernetes-groups.ts';
 import { decodeNetworkRules } from './networks.ts';
-import { toPortablePolicy, withoutDatabaseKeys, withoutExtendedNameRules } from './portable-text.ts';
+import {
+  toPortablePolicy,
+  withoutDatabaseKeys,
+  withoutExtendedNameRules,
+  withoutPostQuantumRecipients,
+} from './portable-text.ts';
 import { POLICY_LIMITS, canonicalSchema, formatSchemaIssue, policySchema } from './schema.ts';
 import { findStrayPorts, withStrayPorts } from './stray-ports.ts';
 import { pathInRule, subjectPathsInRule } from './warning-paths.ts';
@@ -101,10 +106,11 @@ function omittedLabelValues(plain: unknown, document: PolicyDocument): readonly 
 
 /** Returns the size of the longest form in which an older registry may read the text. */
 function measureStoredText(text: string, document: PolicyDocument): number {
-  const basic = withoutExtendedNameRules(text, document).yaml;
+  const classic = withoutPostQuantumRecipients(text, document).yaml;
+  const basic = withoutExtendedNameRules(classic, classic === text ? document : undefined).yaml;
   const { yaml } = withoutDatabaseKeys(basic, basic === text ? document : undefined);
   const portable = toPortablePolicy(yaml, yaml === text ? document : undefined);
-  return Math.max(Buffer.byteLength(basic), Buffer.byteLength(yaml), Buffer.byteLength(portable.yaml));
+  return Math.max(...[classic, basic, yaml, portable.yaml].map((form) => Buffer.byteLength(form)));
 }
 
 function messagesOf(warnings: readonly PolicyWarning[]): readonly string[] {

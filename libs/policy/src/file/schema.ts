@@ -21,7 +21,12 @@ import {
 import type { PolicyParseResult } from './grammar.ts';
 import { KUBERNETES_TARGETS, MAX_KUBERNETES_GROUPS, parseKubernetesGroup } from './kubernetes-groups.ts';
 import { encodeNetworkTargets, parseNetworkTarget } from './networks.ts';
-import { MAX_RECORDING_RECIPIENTS, parseRecordedChannel, parseRecordingRecipient } from './recordings.ts';
+import {
+  isPostQuantumRecipient,
+  MAX_RECORDING_RECIPIENTS,
+  parseRecordedChannel,
+  parseRecordingRecipient,
+} from './recordings.ts';
 import { ruleLabelsSchema } from './rule-labels.ts';
 import { REQUESTABLE_KEYS, parseApprover, parseMaxDuration, parseUntil } from './temporary.ts';
 
@@ -217,6 +222,9 @@ export const policySchema = z
       .optional(),
     recordings: z
       .strictObject({ recipients: z.array(parsed(parseRecordingRecipient)).min(1).max(MAX_RECORDING_RECIPIENTS) })
+      .refine(({ recipients }) => new Set(recipients.map(isPostQuantumRecipient)).size <= 1, {
+        message: 'mixes post-quantum and X25519 recipients, which defeats the post-quantum keys; list only one kind',
+      })
       .optional(),
     cutOpenConnections: flag.optional(),
   })

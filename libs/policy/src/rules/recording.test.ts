@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { bech32 } from '@scure/base';
 import { decodeDistributedPolicy, encodeDistributedPolicy } from '../file/distribution.ts';
-import { applyTextEdits, toPortablePolicy } from '../file/portable-text.ts';
+import { applyTextEdits, toPortablePolicy, withoutPostQuantumRecipients } from '../file/portable-text.ts';
 import { readPolicy } from '../file/read-policy.ts';
 import { CAPABILITIES, RECORDING_RECIPIENTS } from './capabilities.ts';
 import { evaluateGrant } from './grant.ts';
@@ -83,4 +84,30 @@ test('the stored text has only the keys that older registries know, and restores
     assert.equal(read(yaml).rules.at(-1)?.effect, effect);
     assert.equal(applyTextEdits(yaml, undo), text);
   }
+});
+
+const POST_QUANTUM = bech32.encode('age1pq', bech32.toWords(new Uint8Array(1_216)), false);
+
+test('post-quantum recipients are accepted, unless they are cut short or mixed with X25519 keys', () => {
+  const withKeys = (keys: string) => RULES + RECIPIENTS.replace(RECIPIENT, keys);
+  assert.deepEqual(read(withKeys(POST_QUANTUM.toUpperCase())).recordingRecipients, [POST_QUANTUM]);
+  const short = bech32.encode('age1pq', bech32.toWords(new Uint8Array(32)));
+  for (const key of [POST_QUANTUM.slice(0, -1), short])
+    assert.match(JSON.stringify(readPolicy(withKeys(key))), /copy the whole line/);
+  assert.match(JSON.stringify(readPolicy(withKeys(`${POST_QUANTUM}, ${RECIPIENT}`))), /list only one kind/);
+});
+
+test('a reader without post-quantum recipients denies every port of the recorded nodes, and nothing else', () => {
+  const rule = (keys: string) => `${RULES}  - name: prod\n    labels: { env: prod }\n${keys}`;
+  const record = "    record: [bob]\n    parameters: true\n    nodes: ['db:22']\n    networks: ['10.0.0.0/8:22']\n";
+  const text = rule(record) + RECIPIENTS.replace(RECIPIENT, POST_QUANTUM);
+  const deny = rule('    deny: [bob]\n    nodes: [db]\n    networks: [10.0.0.0/8]\n');
+  const fallback = read(deny.replace('record: [everyone], channels: [terminal, files]', 'deny: [everyone]'));
+  const distributed = encodeDistributedPolicy(read(text));
+  assert.deepEqual(decodeDistributedPolicy(distributed), read(text));
+  const older = JSON.stringify({ ...JSON.parse(distributed), postQuantum: undefined });
+  assert.deepEqual(decodeDistributedPolicy(older), fallback);
+  const { yaml, undo } = withoutPostQuantumRecipients(text);
+  assert.deepEqual(read(yaml), fallback);
+  assert.equal(applyTextEdits(yaml, undo), text);
 });
