@@ -1,5 +1,4 @@
 /** Tests that an expired rule restricts nothing in earlier releases, which receive many restrictions as deny rules. */
-import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
