@@ -15,7 +15,7 @@ export { parseDuration } from './duration.ts';
 export { decodeText, EncodingError } from './encoding.ts';
 export { PreAuthLimiter } from './pre-auth-limiter.ts';
 export { Heap } from './heap.ts';
-export { parseJson } from './json.ts';
+export { findJsonExcess, MAX_REQUEST_VALUES, parseJson } from './json.ts';
 export { lineDiff } from './line-diff.ts';
 export {
   NAME_SYNTAX,
@@ -75,3 +75,4 @@ export { MAX_TIMER_MS, roundDown, truncateToSeconds } from './time.ts';
 export type { Clock, Instant, Random } from './time.ts';
 export { upgradeRequiredMessage } from './upgrade.ts';
 export type { RateLimits } from './quotas.ts';
+export { findStrayCharacter, removeByteOrderMarks } from './yaml-characters.ts';

@@ -6,3 +6,38 @@ export function parseJson(text: string): unknown {
     return undefined;
   }
 }
+
+/** No request nests more than a few levels. */
+const MAX_JSON_DEPTH = 32;
+/** The most values in a request, unless its operation sets a limit of its own. */
+export const MAX_REQUEST_VALUES = 10_000;
+
+/**
+ * Returns why untrusted JSON is too expensive to parse, or undefined if it is not. A parsed value can take a hundred
+ * times the memory of its text. The text need not be valid.
+ */
+export function findJsonExcess(text: string, maxValues = MAX_REQUEST_VALUES): string | undefined {
+  let depth = 0;
+  let values = 0;
+  for (let at = 0; at < text.length; at += 1) {
+    const character = text[at];
+    if (character === '"') at = findEndOfString(text, at);
+    else if (character === ']' || character === '}') depth -= 1;
+    else if (character === '[' || character === '{' || character === ',') {
+      values += 1;
+      if (character !== ',') depth += 1;
+      if (depth > MAX_JSON_DEPTH) return `nests deeper than ${MAX_JSON_DEPTH} levels`;
+      if (values > maxValues) return `has more than ${maxValues} values`;
+    }
+  }
+  return undefined;
+}
+
+function findEndOfString(text: string, start: number): number {
+  for (let at = text.indexOf('"', start + 1); at !== -1; at = text.indexOf('"', at + 1)) {
+    let backslashes = 0;
+    while (text[at - backslashes - 1] === '\\') backslashes += 1;
+    if (backslashes % 2 === 0) return at;
+  }
+  return text.length;
+}

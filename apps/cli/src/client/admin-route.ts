@@ -1,6 +1,7 @@
 /** Chooses the credentials and the address with which a command administers a registry. */
 import { existsSync, readdirSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { removeByteOrderMarks } from '@xylem/base';
 import { formatHostPort, localHostFor, parseHostPort } from '@xylem/net';
 import type { HttpProxy } from '@xylem/net';
 import { KeyFileError, fileTlsSource, readIdentityMetadata } from '@xylem/pki';
@@ -104,7 +105,9 @@ export function readLocalAddress(file: string, key: string): string | undefined 
 
 /** Reads a string from a service's configuration file. Returns undefined if the file or the key is missing. */
 export function readServiceSetting(file: string, path: readonly string[]): string | undefined {
-  const value: unknown = existsSync(file) ? parseDocument(readInputFile(file)).getIn(path) : undefined;
+  const value: unknown = existsSync(file)
+    ? parseDocument(removeByteOrderMarks(readInputFile(file))).getIn(path)
+    : undefined;
   return typeof value === 'string' ? value : undefined;
 }
 

@@ -1,5 +1,6 @@
 import { existsSync, mkdirSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
+import { findStrayCharacter, removeByteOrderMarks } from '@xylem/base';
 import type { TransportMode } from '@xylem/net';
 import { expandHome } from '@xylem/pki';
 import { editForeignFile } from '@xylem/platform';
@@ -48,7 +49,7 @@ export function clientFile(directory: string): string {
 export function peekSettings(file: string): z.output<typeof peeked> {
   try {
     // A pipe can be read only once.
-    return peeked.parse(statSync(file).isFile() ? parseDocument(readInputFile(file)).toJS() : {});
+    return peeked.parse(statSync(file).isFile() ? parseDocument(removeByteOrderMarks(readInputFile(file))).toJS() : {});
   } catch {
     return { root: [], oidc: false };
   }
@@ -101,8 +102,13 @@ function writeClientDocument(path: string, document: Document): void {
 /** Parses client.yaml. Throws a CommandError for invalid YAML, so that the user's edits are not overwritten. */
 function readClientDocument(path: string): Document {
   if (!existsSync(path)) return new Document({});
-  const document = parseDocument(readInputFile(path));
+  const text = removeByteOrderMarks(readInputFile(path));
+  const document = parseDocument(text);
   const [problem] = document.errors;
+  const stray =
+    problem !== undefined || !isMap(document.contents) ? findStrayCharacter(text, problem?.pos[0]) : undefined;
+  if (stray !== undefined)
+    throw new CommandError(STATUS.usage, `${path}:${stray.line}:${stray.column} is not valid YAML: ${stray.message}`);
   if (problem === undefined && document.toJS() !== null && !isMap(document.contents))
     throw new CommandError(STATUS.usage, `${path} is not a mapping of settings; fix or delete it`);
   if (problem === undefined) return document;

@@ -1,6 +1,6 @@
 /** Edits the `nodes` list in an agent's configuration file and leaves the rest of the file unchanged. */
 import { isDeepStrictEqual } from 'node:util';
-import { errorMessage, foldCase, parsePortRange } from '@xylem/base';
+import { errorMessage, foldCase, parsePortRange, removeByteOrderMarks } from '@xylem/base';
 import { parse } from 'yaml';
 import { readForeignFile } from '@xylem/platform';
 import { CommandError, STATUS } from '../terminal/exit.ts';
@@ -44,7 +44,10 @@ function toNodeList(text = ''): NodeListText {
 
 function parseConfig(text: string): NetworkSettings & { readonly nodes: readonly NodeEntry[] } {
   // An agent that offers networks or discovers services needs no `nodes`.
-  return { nodes: [], ...(parse(text, { merge: true }) as { readonly nodes?: readonly NodeEntry[] }) };
+  return {
+    nodes: [],
+    ...(parse(removeByteOrderMarks(text), { merge: true }) as { readonly nodes?: readonly NodeEntry[] }),
+  };
 }
 
 /** Adds a node, or adds its ports to the existing node of that name. Ports that are already listed are skipped. */

@@ -1,4 +1,5 @@
 import { createHash, randomBytes } from 'node:crypto';
+import { removeByteOrderMarks } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import { IDENTITIES_PREFIX, POLICY_KEY, USERS_PREFIX, decodeIdentity, compareUnchanged } from '@xylem/pki';
 import type { VersionedRecord } from '@xylem/pki';
@@ -108,7 +109,9 @@ export class PolicyStore {
     }
   }
 
-  async #replace(read: VersionedRecord<PolicyRecord>, yaml: string, actor: string): Promise<number> {
+  async #replace(read: VersionedRecord<PolicyRecord>, written: string, actor: string): Promise<number> {
+    // Earlier releases read the stored text too, and reject a byte order mark after its start.
+    const yaml = removeByteOrderMarks(written);
     const { store, audit, now } = this.#deps;
     const before = read.record;
     const version = (before?.version ?? 0) + 1;

@@ -36,6 +36,20 @@ for (const [form, text] of Object.entries({
   });
 }
 
+test('accepts a byte order mark at the start of every document', async () => {
+  const user = (name: string): string => `kind: User\r\nname: ${name}\r\n`;
+  const joined = `\ufeff${user('a')}\ufeff---\r\n${user('b')}---\n\ufeff${user('c')}\ufeff# d\n---\n${user('d')}`;
+  const { resources, problems } = await read(joined);
+  assert.deepEqual([resources.map(({ name }) => name), problems], [['a', 'b', 'c', 'd'], []]);
+});
+
+test('reads a long list in parts, and keeps its line numbers', async () => {
+  const list = `# users\n---\n${Array.from({ length: 2_000 }, (_, i) => `- kind: User\n  name: u${i}\n`).join('')}`;
+  const { resources, problems } = await read(`${list}- kind: User\n  name: u1500\n`);
+  assert.equal(resources.length, 2_000);
+  assert.deepEqual(problems, ['0.yaml:4003: User u1500 is also declared at 0.yaml:3003; keep one']);
+});
+
 test('takes a policy file as it is, without the header of xylem policy get', async () => {
   const { resources } = await read(`# xylem policy version 7: a note\n# ours\n---\n${POLICY}`);
   assert.deepEqual(resources, [{ kind: 'Policy', name: 'policy', text: `# ours\n---\n${POLICY}` }]);
@@ -51,7 +65,10 @@ for (const [text, expected] of [
   ['{"kind": "User",\n"name": null}', /^0.yaml:2: null is not a value/],
   ['name: a\ngroups: [x]\n', /^0.yaml:1: the key "kind" is missing/],
   ['name: a\nkind: constructor\n', /^0.yaml:2: unknown kind "constructor"/],
-  ['kind: User\nname: a\n---\nkind: User\n\tname: b\n', /^0.yaml:5: invalid YAML/],
+  ['kind: User\nname: a\n---\nkind: User\n\tname: b\n', /^0.yaml:5: the line is indented with a tab/],
+  ['kind: User\nname: a\n---\nkind: User\nname:\u00a0b\n', /^0.yaml:5: the line contains a no-break space/],
+  ['kind: User\nname: a\ngroups:\n\u00a0\u00a0- b\n', /^0.yaml:4: the line contains a no-break space/],
+  ['kind: User\nname: a\ufeffb\n', /^0.yaml:2: the line contains a byte order mark/],
   [
     '- kind: User\n  name: a\n- kind: Labels\n  name: x\n  labels: {env: "a|b"}\n',
     /^0.yaml:5: Labels: labels: invalid/,

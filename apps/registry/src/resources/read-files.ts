@@ -1,5 +1,6 @@
 /** Parses resource files, and reports every problem with its file and line. */
-import { PolicyDocument, readNewPolicy } from '@xylem/policy';
+import { removeByteOrderMarks } from '@xylem/base';
+import { POLICY_LIMITS, PolicyDocument, readNewPolicy } from '@xylem/policy';
 import type { YamlValue } from '@xylem/policy';
 import type * as z from 'zod';
 import { createPacer } from './pacer.ts';
@@ -29,10 +30,19 @@ type Mapping = Readonly<Record<string, YamlValue>>;
 /** A document is parsed without a pause, so its size bounds how long the registry does nothing else. */
 const MAX_DOCUMENT_CHARACTERS = 1_500_000;
 const MAX_RESOURCES = 50_000;
+/** Leaves room for groups and for empty documents. */
+const MAX_DOCUMENTS = 100_000;
+const LIST_PART_CHARACTERS = 16_384;
+/** How much is still parsed after the first problem, to report further ones. */
+const MAX_CHARACTERS_AFTER_PROBLEM = 65_536;
 /** Parsing stops after this many. */
 export const MAX_PROBLEMS = 50;
 /** YAML allows these three hyphens at the start of a line only as the start of a document. */
-const DOCUMENT_START = /^(?=---(?:\s|$))/m;
+const DOCUMENT_START = /(?<=[\r\n])\ufeff*---(?:\s|$)/g;
+/** Likewise, a hyphen there can only start an entry of the outermost list. */
+const LIST_ITEM = /(?<=\n)-[ \n]/g;
+/** The first line with a value. The group matches if it starts a list. */
+const CONTENT = /^(?:(-[ \n])|(?!---[ \t]*(?:#.*)?$)[ \t]*[^#%\s])/m;
 /** The first line that `xylem policy get` writes. */
 const POLICY_HEADER = /^# xylem policy version [0-9]+\b.*\n/;
 const POLICY_KEYS = ['rules', 'admins'];
@@ -47,7 +57,17 @@ export async function readResourceFiles(files: readonly ResourceFile[]): Promise
 
 /** Removes the differences that editors and version control introduce. */
 export function normalizeText(text: string): string {
-  return text.replace(/^\ufeff/, '').replaceAll(/\r\n?/g, '\n');
+  return removeByteOrderMarks(text).replaceAll(/\r\n?/g, '\n');
+}
+
+/** Splits before matches of a global pattern, into pieces of at least `minLength`. Finds only those that are asked for. */
+function* splitBefore(text: string, pattern: RegExp, minLength = 1): Generator<string> {
+  for (let start = 0; start < text.length;) {
+    pattern.lastIndex = start + minLength;
+    const end = pattern.exec(text)?.index ?? text.length;
+    yield text.slice(start, end);
+    start = end;
+  }
 }
 
 class FileReader {
@@ -55,23 +75,51 @@ class FileReader {
   readonly #groups: (GroupDeclaration & { readonly source: Source })[] = [];
   readonly #problems: Problem[] = [];
   readonly #pace = createPacer();
+  #documents = 0;
+  #spareCharacters = MAX_CHARACTERS_AFTER_PROBLEM;
 
   async read({ path, text }: ResourceFile): Promise<void> {
     let line = 1;
     let preamble = '';
-    for (const piece of normalizeText(text).split(DOCUMENT_START)) {
-      if (this.#problems.length >= MAX_PROBLEMS) return;
-      const document = preamble + piece;
+    for (const piece of splitBefore(text, DOCUMENT_START)) {
+      if (this.#isStopped) return;
+      // Even if every line ends with CRLF, such a piece is too long.
+      const document = piece.length > 2 * MAX_DOCUMENT_CHARACTERS ? piece : preamble + normalizeText(piece);
       // Comments and directives before the first `---` belong to the document that follows.
-      preamble = line === 1 && !/^[ \t]*[^#%\s]/m.test(document) ? document : '';
+      preamble =
+        line === 1 && document.length <= MAX_DOCUMENT_CHARACTERS && !/^[ \t]*[^#%\s]/m.test(document) ? document : '';
       if (preamble !== '') continue;
-      await this.#readDocument(document, { path, line });
-      line += document.split('\n').length - 1;
-      await this.#pace();
+      if (document.length > MAX_DOCUMENT_CHARACTERS) {
+        const problem = `the document is longer than ${MAX_DOCUMENT_CHARACTERS} characters; divide it with ---`;
+        return this.#report({ path, line }, problem);
+      }
+      // Only a part of a long list is in memory at a time.
+      const isBlockList = CONTENT.exec(document)?.[1] !== undefined;
+      for (const part of isBlockList ? splitBefore(document, LIST_ITEM, LIST_PART_CHARACTERS) : [document]) {
+        if (!this.#admit(part)) return;
+        if (!/^---\s*$/.test(part)) await this.#readDocument(part, { path, line });
+        line += part.split('\n').length - 1;
+        await this.#pace();
+      }
     }
   }
 
+  get #isStopped(): boolean {
+    return this.#problems.length >= MAX_PROBLEMS || this.#spareCharacters < 0 || this.#documents > MAX_DOCUMENTS;
+  }
+
+  /** Whether to parse a document. Once the files are known to be invalid, little more is spent on them. */
+  #admit(text: string): boolean {
+    this.#documents += 1;
+    if (this.#problems.length > 0) this.#spareCharacters -= text.length;
+    return !this.#isStopped && this.#declarations.size <= MAX_RESOURCES;
+  }
+
   finish(): ParsedFiles {
+    if (this.#declarations.size > MAX_RESOURCES)
+      this.#report(NO_SOURCE, `the files have more than ${MAX_RESOURCES} resources; divide them among several owners`);
+    if (this.#documents > MAX_DOCUMENTS)
+      this.#report(NO_SOURCE, `the files have more than ${MAX_DOCUMENTS} documents; divide them among several owners`);
     for (const { name, members, source } of this.#groups) {
       for (const member of members) {
         const id = getResourceId({ kind: 'User', name: member });
@@ -85,30 +133,32 @@ class FileReader {
         }
       }
     }
-    if (this.#declarations.size > MAX_RESOURCES)
-      this.#report(NO_SOURCE, `the files have more than ${MAX_RESOURCES} resources; divide them among several owners`);
     return { declarations: this.#declarations, problems: this.#problems };
   }
 
   async #readDocument(text: string, start: Source): Promise<void> {
-    if (text.length > MAX_DOCUMENT_CHARACTERS)
-      return this.#report(
-        start,
-        `the document is longer than ${MAX_DOCUMENT_CHARACTERS} characters; divide it with ---`,
-      );
-    const document = new PolicyDocument(text);
+    const document = new PolicyDocument(text, POLICY_LIMITS.tokens);
     const value = document.plain();
+    const earlier = this.#problems.length;
+    const isPolicy = isMapping(value) && !('kind' in value) && POLICY_KEYS.some((key) => key in value);
+    if (isPolicy && document.problems.length === 0) return this.#addPolicy(text, start);
+    await this.#readValue(value, document, start);
+    if (this.#problems.length === earlier) return;
+    for (const { line, message } of document.findStrayCharacters())
+      this.#problems.splice(earlier, 0, { ...shift(start, line), message });
+  }
+
+  async #readValue(value: YamlValue, document: PolicyDocument, start: Source): Promise<void> {
     for (const { line, message } of document.problems) this.#report(shift(start, line), message);
     if (document.problems.length > 0 || value === '') return;
     if (isMapping(value) && Object.keys(value).length === 0) return;
-    if (isMapping(value) && !('kind' in value) && POLICY_KEYS.some((key) => key in value))
-      return this.#addPolicy(text, start);
     const nulls = document.findNullLines();
     for (const line of nulls)
       this.#report(shift(start, line), 'null is not a value; remove it, or quote it if it is a name');
     if (nulls.length > 0) return;
     if (!isList(value)) return this.#readResource(value, new Locator(document, start, []));
     for (const [index, item] of value.entries()) {
+      if (this.#isStopped) return;
       await this.#readResource(item, new Locator(document, start, [index]));
       await this.#pace();
     }
@@ -124,7 +174,7 @@ class FileReader {
     const parsed = await SCHEMAS[kind ?? '']?.safeParseAsync(fields);
     if (parsed === undefined)
       return this.#report(locator.find(['kind']), `unknown kind ${quote(written)}; ${expected}`);
-    for (const issue of parsed.error?.issues ?? []) this.#reportIssue(issue, `${kind}`, locator);
+    for (const issue of parsed.error?.issues.slice(0, MAX_PROBLEMS) ?? []) this.#reportIssue(issue, `${kind}`, locator);
     const { data } = parsed;
     if (data?.kind === 'Group') this.#groups.push({ ...data, source });
     // The text of a block scalar starts on the line after its indicator.
@@ -136,7 +186,7 @@ class FileReader {
   #reportIssue(issue: z.core.$ZodIssue, kind: string, locator: Locator): void {
     const { path } = issue;
     if (issue.code === 'unrecognized_keys') {
-      for (const key of issue.keys) {
+      for (const key of issue.keys.slice(0, MAX_PROBLEMS)) {
         const remedy = SECRET_KEY.test(key)
           ? 'secrets do not belong in these files; remove it, and use xylem users reset or xylem api-keys add'
           : 'check its spelling in docs/operate/configuration-as-code.md';
@@ -155,7 +205,7 @@ class FileReader {
     const outcome = readNewPolicy(written);
     for (const { line, message } of outcome.ok ? [] : outcome.problems) this.#report(shift(start, line), message);
     this.#add({
-      resource: { kind: 'Policy', name: 'policy', text: written.replace(POLICY_HEADER, '') },
+      resource: { kind: 'Policy', name: 'policy', text: removeByteOrderMarks(written).replace(POLICY_HEADER, '') },
       source: start,
     });
   }
@@ -169,7 +219,7 @@ class FileReader {
   }
 
   #report(source: Source, message: string): void {
-    this.#problems.push({ ...source, message });
+    if (this.#problems.length < MAX_PROBLEMS) this.#problems.push({ ...source, message });
   }
 }
 

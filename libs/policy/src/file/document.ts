@@ -1,6 +1,7 @@
-import { escapeUnprintable } from '@xylem/base';
-import { isAlias, isMap, isNode, isScalar, isSeq, LineCounter, parseAllDocuments, visit } from 'yaml';
+import { escapeUnprintable, findStrayCharacter } from '@xylem/base';
+import { isAlias, isMap, isNode, isScalar, isSeq, LineCounter, visit } from 'yaml';
 import type { Pair } from 'yaml';
+import { parseBoundedYaml } from './bounded-yaml.ts';
 import { quoteUntrusted } from './grammar.ts';
 
 /** An error in a policy document. Lines and columns start at 1. */
@@ -25,16 +26,24 @@ export interface ScalarSource {
 
 /** Maximum nesting depth, which exceeds that of any valid policy. */
 const MAX_DEPTH = 8;
+/** Locating and describing a problem costs more than finding it, so further ones are dropped. */
+export const MAX_COLLECTED_PROBLEMS = 1_000;
+/** The parser's messages can quote the input. */
+const MAX_MESSAGE_LENGTH = 200;
 
 /** A parsed YAML document with source positions. Invalid input is reported in `problems`, never thrown. */
 export class PolicyDocument {
   readonly #lines = new LineCounter();
+  readonly #text: string;
   readonly #root: unknown;
+  #errorOffset: number | undefined;
   /** YAML syntax errors, and uses of YAML features that policies do not allow. */
   readonly problems: PolicyProblem[] = [];
 
-  constructor(text: string) {
-    this.#root = this.#parse(text);
+  /** @param maxTokens See `parseBoundedYaml`. Text that is not yet stored needs a limit. */
+  constructor(text: string, maxTokens = Infinity) {
+    this.#text = text;
+    this.#root = this.#parse(maxTokens);
   }
 
   /** The document's values; an empty document is an empty mapping. */
@@ -107,34 +116,30 @@ export class PolicyDocument {
     return lines;
   }
 
-  #parse(text: string): unknown {
-    try {
-      const [document, ...more] = parseAllDocuments(text, {
-        // Parse every scalar as a string, so that names that look like numbers or booleans are preserved.
-        schema: 'failsafe',
-        merge: false,
-        // `plain` detects duplicate keys in linear time.
-        uniqueKeys: false,
-        prettyErrors: false,
-        logLevel: 'silent',
-        lineCounter: this.#lines,
-      });
-      if (document === undefined) return null;
-      if (more.length > 0)
-        this.#report(more[0]?.range[0] ?? 0, 'a policy must be a single YAML document; remove the --- separator');
-      for (const { pos, message } of [...document.errors, ...document.warnings]) {
-        this.#report(pos[0], `invalid YAML: ${message.split('\n')[0] ?? ''}`);
-      }
-      return document.contents;
-    } catch (error) {
-      // Thousands of brackets overflow the parser's stack.
-      if (!(error instanceof RangeError)) throw error;
-      this.#report(0, 'the document nests too deeply');
+  /** Returns the invisible character that may explain the problems with this document, if there is one. */
+  findStrayCharacters(): readonly PolicyProblem[] {
+    const stray = findStrayCharacter(this.#text, this.#errorOffset);
+    return stray === undefined ? [] : [stray];
+  }
+
+  #parse(maxTokens: number): unknown {
+    const parsed = parseBoundedYaml(this.#text, this.#lines, maxTokens);
+    if (parsed.kind === 'refused') {
+      this.#report(parsed.offset, parsed.message);
       return null;
     }
+    const [document, second] = parsed.documents;
+    if (document === undefined) return null;
+    if (second !== undefined)
+      this.#report(second.range[0], 'a policy must be a single YAML document; remove the --- separator');
+    this.#errorOffset = document.errors[0]?.pos[0];
+    for (const { pos, message } of [...document.errors, ...document.warnings].slice(0, MAX_COLLECTED_PROBLEMS))
+      this.#report(pos[0], `invalid YAML: ${message.split('\n', 1).join().slice(0, MAX_MESSAGE_LENGTH)}`);
+    return document.contents;
   }
 
   #toValue(node: unknown, depth: number): YamlValue {
+    if (this.problems.length >= MAX_COLLECTED_PROBLEMS) return '';
     if (depth > MAX_DEPTH) {
       this.#reportAt(node, `nests deeper than ${MAX_DEPTH} levels`);
       return '';
@@ -172,7 +177,7 @@ export class PolicyDocument {
   }
 
   #reportAt(node: unknown, message: string): void {
-    this.problems.push({ ...this.#place(node), message });
+    if (this.problems.length < MAX_COLLECTED_PROBLEMS) this.problems.push({ ...this.#place(node), message });
   }
 
   #report(offset: number, message: string): void {

@@ -1,3 +1,4 @@
+import { removeByteOrderMarks } from '@xylem/base';
 import { PolicyDocument } from './document.ts';
 import type { PolicyProblem, YamlPath } from './document.ts';
 import type { PolicyWarning, WarningPath, WarningStep } from './warning-paths.ts';
@@ -9,7 +10,7 @@ import type { PolicyWarning, WarningPath, WarningStep } from './warning-paths.ts
  */
 export function locatePolicyWarnings(text: string, warnings: readonly PolicyWarning[]): readonly PolicyProblem[] {
   if (warnings.length === 0) return [];
-  const document = new PolicyDocument(text);
+  const document = new PolicyDocument(removeByteOrderMarks(text));
   const plain = document.plain();
   return warnings.map(({ message, paths }) => {
     const path = paths.map((each) => resolvePath(plain, each)).find((each) => each !== undefined && document.has(each));

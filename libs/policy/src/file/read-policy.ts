@@ -1,8 +1,8 @@
-import { parseJson } from '@xylem/base';
+import { parseJson, removeByteOrderMarks } from '@xylem/base';
 import { decodeSealRules } from '../rules/sealing.ts';
 import type { Policy } from '../rules/types.ts';
 import * as z from 'zod';
-import { PolicyDocument, mappingToEntries } from './document.ts';
+import { MAX_COLLECTED_PROBLEMS, PolicyDocument, mappingToEntries } from './document.ts';
 import type { YamlValue, PolicyProblem } from './document.ts';
 import { canonicalPolicy } from './canonical.ts';
 import { decodeKubernetesGroups } from './kubernetes-groups.ts';
@@ -68,20 +68,23 @@ export function readNewPolicy(text: string, known?: KnownNames): ReadPolicyResul
   return read(text, known, true);
 }
 
-function read(text: string, known: KnownNames | undefined, isNew: boolean): ReadPolicyResult {
-  if (Buffer.byteLength(text) > POLICY_LIMITS.bytes) return TOO_LONG;
-  const document = new PolicyDocument(text);
+function read(written: string, known: KnownNames | undefined, isNew: boolean): ReadPolicyResult {
+  if (Buffer.byteLength(written) > POLICY_LIMITS.bytes) return TOO_LONG;
+  const text = removeByteOrderMarks(written);
+  const document = new PolicyDocument(text, isNew ? POLICY_LIMITS.tokens : Infinity);
   const isYaml = document.problems.length === 0;
   const plain = document.plain();
   // After a syntax error, schema errors such as missing keys would be misleading.
-  if (!isYaml) return { ok: false, problems: ordered(document.problems) };
+  if (!isYaml || document.problems.length >= MAX_COLLECTED_PROBLEMS) return refuse(document.problems, document);
   const problems = [...document.problems];
   const parsed = policySchema.safeParse(withPairs(plain));
-  for (const issue of parsed.error?.issues ?? []) problems.push(issueToProblem(issue, document));
+  for (const issue of parsed.error?.issues.slice(0, MAX_COLLECTED_PROBLEMS) ?? [])
+    problems.push(issueToProblem(issue, document));
+  if (problems.length >= MAX_COLLECTED_PROBLEMS) return refuse(problems, document);
   problems.push(...duplicateNames(plain, document));
-  problems.push(...omittedLabelValues(plain, document));
-  if (isNew || !parsed.success) problems.push(...strayPortProblems(plain, document));
-  if (problems.length > 0 || !parsed.success) return { ok: false, problems: ordered(problems) };
+  problems.push(...omittedLabelValues(plain, document).slice(0, MAX_COLLECTED_PROBLEMS));
+  if (isNew || !parsed.success) problems.push(...strayPortProblems(plain, document).slice(0, MAX_COLLECTED_PROBLEMS));
+  if (problems.length > 0 || !parsed.success) return refuse(problems, document);
   if (isNew && measureStoredText(text, document) > POLICY_LIMITS.bytes) return TOO_LONG;
   const strays = coverStrayPorts(parsed.data, plain);
   const { policy } = strays;
@@ -93,14 +96,16 @@ function read(text: string, known: KnownNames | undefined, isNew: boolean): Read
 /** YAML reads `env:` like `env: ''`, but a deny rule with a forgotten value would deny nothing. */
 function omittedLabelValues(plain: unknown, document: PolicyDocument): readonly PolicyProblem[] {
   return (labelledRules.safeParse(plain).data?.rules ?? []).flatMap(({ labels = {} }, index) =>
-    Object.keys(labels).flatMap((key) => {
-      const path = ['rules', index, 'labels'];
-      if (labels[key] !== '') return [];
-      const { value } = document.findEntry(path, key);
-      if (value !== undefined && value.end > value.start) return [];
-      const message = "a label has no value; write '*' for any value, or '' for the empty value";
-      return issueToProblem({ code: 'custom', path, message }, document);
-    }),
+    Object.keys(labels)
+      .slice(0, MAX_PROBLEMS)
+      .flatMap((key) => {
+        const path = ['rules', index, 'labels'];
+        if (labels[key] !== '') return [];
+        const { value } = document.findEntry(path, key);
+        if (value !== undefined && value.end > value.start) return [];
+        const message = "a label has no value; write '*' for any value, or '' for the empty value";
+        return issueToProblem({ code: 'custom', path, message }, document);
+      }),
   );
 }
 
@@ -239,10 +244,15 @@ function isList(plain: YamlValue): plain is readonly YamlValue[] {
   return Array.isArray(plain);
 }
 
+function refuse(problems: readonly PolicyProblem[], document: PolicyDocument): ReadPolicyResult {
+  return { ok: false, problems: [...document.findStrayCharacters(), ...ordered(problems)] };
+}
+
 function ordered(problems: readonly PolicyProblem[]): readonly PolicyProblem[] {
   const sorted = [...problems].sort((a, b) => a.line - b.line || a.column - b.column);
   const more = sorted.length - MAX_PROBLEMS;
   const last = sorted[MAX_PROBLEMS];
   if (last === undefined) return sorted;
-  return [...sorted.slice(0, MAX_PROBLEMS), { ...last, message: `and ${more} more problems` }];
+  const count = sorted.length < MAX_COLLECTED_PROBLEMS ? more : `at least ${more}`;
+  return [...sorted.slice(0, MAX_PROBLEMS), { ...last, message: `and ${count} more problems` }];
 }

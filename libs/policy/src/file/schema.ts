@@ -33,6 +33,8 @@ import { REQUESTABLE_KEYS, parseApprover, parseMaxDuration, parseUntil } from '.
 /** Size limits of a policy document (docs/reference/limits.md). */
 export const POLICY_LIMITS = {
   bytes: 1_048_576,
+  /** YAML tokens in a new policy. One of the maximum size has about 300,000. */
+  tokens: 400_000,
   rules: 10_000,
   /** Maximum entries in each list of a rule. */
   names: 256,

@@ -97,6 +97,8 @@ export function loadConfig<Schema extends z.ZodType>(
     const extras = { ...(path && { file: path }), ...(warnings.length > 0 && { warnings }) };
     return { kind: 'loaded', config: parsed.data, ...extras, exitOnStdinEnd: flags.exitOnStdinEnd };
   }
+  if (file.stray !== undefined && problems.some(({ source }) => source === '' || source.startsWith(`${path}:`)))
+    problems.unshift(file.stray);
   return { kind: 'invalid', text: formatProblems(spec.service, problems), problems };
 }
 

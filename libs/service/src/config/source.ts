@@ -1,5 +1,5 @@
 import { parseArgs } from 'node:util';
-import { escapeUnprintable } from '@xylem/base';
+import { escapeUnprintable, findStrayCharacter, removeByteOrderMarks } from '@xylem/base';
 import type { ConfigLayer } from './layer.ts';
 import type { ConfigKey } from './key.ts';
 import { findClosestName } from './problem.ts';
@@ -11,6 +11,8 @@ import type { YamlDocument } from './yaml.ts';
 export interface ConfigSourceResult {
   readonly layer: ConfigLayer;
   readonly problems: ConfigProblem[];
+  /** An invisible character in the file. It is reported only if the file's settings are invalid. */
+  readonly stray?: ConfigProblem;
 }
 
 /** Variables that Kubernetes injects for a Service named `xylem` or `xylem-*`. They are not reported as unknown. */
@@ -28,7 +30,10 @@ export function readYaml(text: string, file: string, keys: readonly ConfigKey[])
     const detail = 'must be a YAML mapping, such as `domain: xylem.internal`';
     reading.problems.push({ key: file, source: `${file}:1`, detail });
   }
-  return reading;
+  const stray = document.ok ? findStrayCharacter(removeByteOrderMarks(text)) : undefined;
+  if (stray === undefined) return reading;
+  const source = `${file}:${stray.line}:${stray.column}`;
+  return { ...reading, stray: { key: file, source, detail: `is not valid: ${stray.message}` } };
 }
 
 interface Walk {

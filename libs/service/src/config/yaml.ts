@@ -1,4 +1,4 @@
-import { errorMessage } from '@xylem/base';
+import { errorMessage, findStrayCharacter, removeByteOrderMarks } from '@xylem/base';
 import { LineCounter, isMap, isScalar, parseDocument, visit } from 'yaml';
 import type { Document, Pair } from 'yaml';
 
@@ -21,13 +21,16 @@ export type YamlDocument =
   | { readonly ok: false; readonly errors: readonly { readonly position: string; readonly message: string }[] };
 
 /** Parses a YAML configuration. Never throws. */
-export function readYamlDocument(text: string): YamlDocument {
+export function readYamlDocument(written: string): YamlDocument {
+  const text = removeByteOrderMarks(written);
   const lines = new LineCounter();
   const document = parseDocument(text, { lineCounter: lines, prettyErrors: false, uniqueKeys: true, merge: true });
   const errors = document.errors.map(({ pos, message }) => {
     const { line, col } = lines.linePos(pos[0]);
     return { position: `:${line}:${col}`, message };
   });
+  const stray = errors.length > 0 ? findStrayCharacter(text, document.errors[0]?.pos[0]) : undefined;
+  if (stray !== undefined) errors.unshift({ position: `:${stray.line}:${stray.column}`, message: stray.message });
   if (errors.length > 0) return { ok: false, errors };
   try {
     keepNamesAsText(document);

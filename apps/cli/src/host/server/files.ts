@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs';
 import { isIP, isIPv4 } from 'node:net';
 import { join } from 'node:path';
 import { formatHostPort, parseAddress, parseHostPort } from '@xylem/net';
-import { errorMessage, parsePort, isUdp } from '@xylem/base';
+import { errorMessage, parsePort, isUdp, removeByteOrderMarks } from '@xylem/base';
 import { reachableHost } from '@xylem/service';
 import { parseDocument } from 'yaml';
 import { checkAddressPath } from '../../terminal/address-paths.ts';
@@ -170,7 +170,7 @@ function exposeToPeers({ registry, proxy }: ServerFiles, host: string): void {
 }
 
 function readText(file: string, path: readonly string[]): string {
-  const value: unknown = parseDocument(readInputFile(file)).getIn(path);
+  const value: unknown = parseDocument(removeByteOrderMarks(readInputFile(file))).getIn(path);
   return typeof value === 'string' ? value : '';
 }
 

@@ -1,5 +1,6 @@
 import { existsSync, readFileSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
+import { removeByteOrderMarks } from '@xylem/base';
 import type { Backup } from '@xylem/registry/backup';
 import { writeKeyFile } from '@xylem/pki';
 import { parseDocument, visit } from 'yaml';
@@ -50,7 +51,7 @@ function writeUnlessPresent(file: string, text: string): readonly string[] {
 
 /** Rewrites paths under the original directory to point to the new one, preserving comments. */
 function relocated(text: string, from: string, to: string): Document {
-  const document = parseDocument(text);
+  const document = parseDocument(removeByteOrderMarks(text));
   visit(document, {
     Scalar(_key, node) {
       const { value } = node;

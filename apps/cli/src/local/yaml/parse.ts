@@ -1,4 +1,5 @@
 /** Reads YAML as kubectl does. Its parser, go-yaml, accepts more than the specification allows. */
+import { findStrayCharacter } from '@xylem/base';
 import { CST, Lexer, isAlias, isMap, isScalar, isSeq, parseDocument } from 'yaml';
 import type { Document, ParsedNode, YAMLMap } from 'yaml';
 
@@ -21,6 +22,8 @@ export function parseLeniently(text: string): Document.Parsed {
     ({ code, pos }) => code !== 'MULTIPLE_DOCS' && !(code === 'MISSING_CHAR' && source[pos[0]] === '#'),
   );
   if (error === undefined) return document;
+  const stray = findStrayCharacter(text, error.pos[0]);
+  if (stray !== undefined) throw new Error(`line ${stray.line}: ${stray.message}`);
   const line = text.slice(0, error.pos[0]).split('\n').length;
   throw new Error(`${error.message.replace(/: .*/s, '')} at line ${line}`);
 }

@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
+import { removeByteOrderMarks } from '@xylem/base';
 import { isAlias, isCollection, isMap, isNode, isSeq, visit } from 'yaml';
 import type { Document } from 'yaml';
 import { effectivePairs, parseLeniently, readValues, resolveAlias } from './parse.ts';
@@ -19,8 +20,9 @@ export class YamlText {
 
   /** Throws if the text is not YAML. */
   constructor(text: string) {
-    this.text = text;
-    this.#document = parseLeniently(text);
+    // The parser understands a byte order mark only at the start of the file.
+    this.text = text.slice(0, 1) + removeByteOrderMarks(text.slice(1));
+    this.#document = parseLeniently(this.text);
     this.#values = readValues(this.#document);
   }
 

@@ -1,0 +1,68 @@
+/** Parses untrusted YAML within limits. The parser takes about 600 bytes for each token, and has no limits of its own. */
+import { Composer, Lexer, Parser } from 'yaml';
+import type { CST, Document, LineCounter } from 'yaml';
+
+export type BoundedYaml =
+  /** Parsing stops after the second document. */
+  | { readonly kind: 'parsed'; readonly documents: readonly Document.Parsed[] }
+  | { readonly kind: 'refused'; readonly offset: number; readonly message: string };
+
+/** Far more than any valid document needs, and far less than overflows the stack. */
+const MAX_NESTING = 64;
+/** Parsing stops after this many tokens that belong to no value. */
+const MAX_STRAY_TOKENS = 50;
+/**
+ * A quoted word, a word, or any other character but a blank. This finds about as many tokens as the lexer does, in a
+ * twentieth of the time. It also finds escapes, each of which can cause an error.
+ */
+const TOKEN = /"[^\s,[\]{}\\"']*"|'[^\s,[\]{}\\"']*'|[^\s,[\]{}\\"']+|[^ \t\r]/g;
+
+/** @param maxTokens Limits the words, punctuation marks and line breaks together. */
+export function parseBoundedYaml(text: string, lines: LineCounter, maxTokens: number): BoundedYaml {
+  lines.addNewLine(0);
+  if (hasMoreTokens(text, maxTokens)) {
+    const message = `the document has more than ${maxTokens} words, punctuation marks and lines; make it shorter`;
+    return { kind: 'refused', offset: 0, message };
+  }
+  const parser = new Parser(lines.addNewLine);
+  const tokens: CST.Token[] = [];
+  let [documents, strays] = [0, 0];
+  for (const lexeme of new Lexer().lex(text)) {
+    for (const token of parser.next(lexeme)) {
+      tokens.push(token);
+      if (token.type === 'document') documents += 1;
+      else if (token.type === 'error') strays += 1;
+    }
+    if (parser.stack.length > MAX_NESTING)
+      return { kind: 'refused', offset: parser.offset, message: 'the document nests too deeply' };
+    if (documents > 1 || strays > MAX_STRAY_TOKENS) break;
+  }
+  tokens.push(...parser.end());
+  return { kind: 'parsed', documents: compose(tokens) };
+}
+
+function hasMoreTokens(text: string, maxTokens: number): boolean {
+  if (text.length <= maxTokens) return false;
+  let count = 0;
+  for (TOKEN.lastIndex = 0; count <= maxTokens && TOKEN.test(text);) count += 1;
+  return count > maxTokens;
+}
+
+function compose(tokens: readonly CST.Token[]): readonly Document.Parsed[] {
+  const composer = new Composer({
+    // Parse every scalar as a string, so that names that look like numbers or booleans are preserved.
+    schema: 'failsafe',
+    merge: false,
+    // `PolicyDocument` detects duplicate keys in linear time.
+    uniqueKeys: false,
+    logLevel: 'silent',
+  });
+  // The composer creates an Error for each mistake, and a stack trace would cost more than the token that caused it.
+  const stackTraceLimit: unknown = Reflect.get(Error, 'stackTraceLimit');
+  Reflect.set(Error, 'stackTraceLimit', 0);
+  try {
+    return [...composer.compose(tokens)];
+  } finally {
+    Reflect.set(Error, 'stackTraceLimit', stackTraceLimit);
+  }
+}
