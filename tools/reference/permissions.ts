@@ -26,10 +26,12 @@ export function permissionsPage(): readonly string[] {
   const methods = OPERATIONS.flatMap((each) => {
     if (each.kind === 'enrolment') return [];
     const route = each.kind === 'unary' ? (each.route ?? '') : '';
-    return [[code(each.path.replace(/^.*\./, '')), code(route), ...describePermission(each)]];
+    return [[code(each.path.replace(/^.*\./, '')), code(route), ...describePermission(each), describeSize(each)]];
   });
   const routes = OPERATIONS.flatMap((each) =>
-    each.kind === 'enrolment' ? [[code(each.path), each.method ?? 'POST', ...describePermission(each)]] : [],
+    each.kind === 'enrolment'
+      ? [[code(each.path), each.method ?? 'POST', ...describePermission(each), describeSize(each)]]
+      : [],
   );
   return [
     '# Permissions',
@@ -38,15 +40,21 @@ export function permissionsPage(): readonly string[] {
     '"Web UI" says whether a root proxy may make the call for a signed-in user. A recent login is at most 15 minutes old.',
     '## gRPC methods and JSON routes',
     'The caller presents a client certificate. See the [API](api.md).',
-    table(['Method', 'JSON route', 'Callers', 'Web UI'], methods),
+    table(['Method', 'JSON route', 'Callers', 'Web UI', 'Largest request'], methods),
     '## Enrolment routes',
     'The caller has no client certificate. A user proves a login within the request. Where anyone may call, the operation\n' +
       'checks the token, password or link that it is sent. See the [protocol](protocol.md#enrolment).',
-    table(['Path', 'Verb', 'Callers', 'Web UI'], routes),
+    table(['Path', 'Verb', 'Callers', 'Web UI', 'Largest request'], routes),
   ];
 }
 
 function describePermission({ caller, viaRootProxy, except }: Operation): readonly string[] {
   const exception = except === undefined ? '' : `; to ${except.what}: ${WEB_UI[except.viaRootProxy]}`;
   return [CALLERS[caller], WEB_UI[viaRootProxy] + exception];
+}
+
+function describeSize(operation: Operation): string {
+  if (operation.kind === 'stream') return '';
+  const kibibytes = operation.maxBodyBytes / 1_024;
+  return kibibytes % 1_024 === 0 ? `${kibibytes / 1_024} MiB` : `${kibibytes.toLocaleString('en')} KiB`;
 }

@@ -182,6 +182,8 @@ interface BuildContext {
 const LIVENESS: LivenessConfig = { intervalMs: 5_000, deadAfterMs: 10_000 };
 const ATTACH_TIMEOUT_MS = 10_000;
 const MAX_TUNNELS = 20_000;
+/** Twice the limit of a user's request, which a root proxy may pass on with additions. */
+const MAX_PEER_REQUEST_BYTES = 256 * 1_024;
 const MAX_OPEN = 20_000;
 /** Maximum number of unauthenticated connections. Each uses a file descriptor. */
 const MAX_UNAUTHENTICATED = 4_096;
@@ -588,6 +590,7 @@ function makeServers(
   const peer = new GrpcServer({
     ...base('peer'),
     maxMessageBytes: MAX_ANSWER_BYTES,
+    maxRequestBytes: MAX_PEER_REQUEST_BYTES,
     services: peerServices(deps),
   });
   return { public: publicServer, peer };

@@ -113,20 +113,20 @@ export class CountQuota {
     return this.#held.get(key) ?? 0;
   }
 
-  /** Acquires a permit. If it is granted, the caller must release it exactly once. */
-  acquire(key: string): QuotaResult {
+  /** Acquires permits, such as one for each byte. If they are granted, the caller must release them exactly once. */
+  acquire(key: string, count = 1): QuotaResult {
     const held = this.held(key);
-    if (held >= this.#max) return { kind: 'refused', retryAfterMs: 0 };
-    this.#held.set(key, held + 1);
+    if (held + count > this.#max) return { kind: 'refused', retryAfterMs: 0 };
+    this.#held.set(key, held + count);
     return GRANTED;
   }
 
-  /** Releases a permit. Throws if the key holds none, which indicates a double release. */
-  release(key: string): void {
+  /** Releases permits. Throws if the key holds fewer, which indicates a double release. */
+  release(key: string, count = 1): void {
     const held = this.held(key);
-    if (held === 0)
+    if (held < count)
       throw new Error(`assertion failed: ${key} released more of its concurrency quota than it had acquired`);
-    if (held === 1) this.#held.delete(key);
-    else this.#held.set(key, held - 1);
+    if (held === count) this.#held.delete(key);
+    else this.#held.set(key, held - count);
   }
 }

@@ -224,6 +224,37 @@ for (const [what, encoding, bytes] of MESSAGES) {
   });
 }
 
+const GZIP = { 'grpc-encoding': 'gzip' };
+const BOMB = message(1, gzipSync(Buffer.alloc(60_000)));
+const FRAMES: readonly (readonly [what: string, path: string, frames: readonly Buffer[]])[] = [
+  [
+    'a request in frames of one byte',
+    Echo.unary.path,
+    [...message(0, Buffer.alloc(1_000))].map((byte) => Buffer.of(byte)),
+  ],
+  ['many compressed requests in one unary call', Echo.unary.path, [many(100, () => BOMB)]],
+  ['a compressed message in a stream', Echo.stream.path, [many(100, () => BOMB)]],
+];
+for (const [what, path, frames] of FRAMES) {
+  test(`A232: ${what} ends the call`, async (t) => {
+    const { raw, target } = await attack(t);
+    const refused = raw.streamEnds(1);
+    const data = frames.map((each) => frame(FRAME.data, 0, 1, each));
+    raw.greet().write(frame(FRAME.headers, END_HEADERS, 1, callHeaders(path, GZIP)), ...data);
+    await refused;
+    await alive(t, target);
+  });
+}
+
+test('a compressed unary request is served', async (t) => {
+  const { raw } = await attack(t);
+  const [before, answered] = [calls, raw.streamEnds(1)];
+  const headers = frame(FRAME.headers, END_HEADERS, 1, callHeaders(Echo.unary.path, GZIP));
+  raw.greet().write(headers, frame(FRAME.data, END_STREAM, 1, BOMB));
+  await answered;
+  assert.equal(calls, before + 1);
+});
+
 for (const path of [
   'echo.Echo/Unary',
   `/${Echo.unary.path}`,

@@ -1,5 +1,6 @@
 import type { SecuredConnection, PeerRefusal, StreamPeer, MutualTlsOptions } from '@xylem/connection';
 import type { Server } from '@grpc/grpc-js';
+import type { CountQuota } from '@xylem/base';
 import type { TlsSource } from '@xylem/pki';
 
 export interface SessionLifetimeOptions {
@@ -28,6 +29,8 @@ export interface GrpcServerOptions {
   readonly takesPayload?: boolean;
   /** Maximum message size. Default 128 KiB. */
   readonly maxMessageBytes?: number;
+  /** Maximum size of a received message, for methods without a limit of their own. Defaults to `maxMessageBytes`. */
+  readonly maxRequestBytes?: number;
   /** Maximum size of a unary response. Defaults to `maxMessageBytes`. */
   readonly maxAnswerBytes?: number;
   /**
@@ -62,6 +65,9 @@ export interface ServerFault {
 /** Server settings that are passed to each method binding. */
 export interface HandlerContext {
   readonly maxMessageBytes: number;
+  readonly maxRequestBytes: number;
+  /** The bytes of unary requests that are still being received, by the peer's identity. */
+  readonly arrivingBytes: CountQuota;
   readonly queueLimitBytes: number;
   readonly onFault: (fault: ServerFault) => void;
 }

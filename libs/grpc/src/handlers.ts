@@ -1,17 +1,21 @@
+import { BinaryReader } from '@bufbuild/protobuf/wire';
 import { Metadata, status as Status } from '@grpc/grpc-js';
 import type {
   handleBidiStreamingCall,
+  handleClientStreamingCall,
   MethodDefinition,
   sendUnaryData,
   Server,
   ServerDuplexStream,
-  ServerUnaryCall,
+  ServerReadableStream,
 } from '@grpc/grpc-js';
 import { FairScheduler, START_BUDGET } from '@xylem/connection';
 import type { StreamPeer } from '@xylem/connection';
 import type { HandlerContext, MethodBinding, UnaryContext } from './api.ts';
 import { REASON_TRAILER, StatusError } from './errors.ts';
 import { MessageStream } from './message-stream.ts';
+import { guardStream, readRequest, TOO_LARGE } from './request-guard.ts';
+import type { RequestReader } from './request-guard.ts';
 import { getAdmittedPeer, failCall, createServerTransport } from './server-stream.ts';
 
 /**
@@ -23,11 +27,13 @@ import { getAdmittedPeer, failCall, createServerTransport } from './server-strea
 const starts = new FairScheduler(START_BUDGET);
 
 /** Waits until the call is scheduled and returns its peer. Rejects with a StatusError if the peer was refused. */
-async function admitCall(call: ServerDuplexStream<unknown, unknown> | ServerUnaryCall<unknown, unknown>) {
+async function admitCall(call: object) {
   const peer = getAdmittedPeer(call);
   await starts.turn(peer.uris.join());
   return peer;
 }
+
+const UNKNOWN_FIELD_WEIGHT = 8;
 
 const unchanged = (bytes: Buffer): Buffer => bytes;
 
@@ -66,7 +72,7 @@ export function handleStream<In, Out>(
           stream.cancel(detail, code);
         }
       };
-      return registerBidi(server, path, unchanged, unchanged, (call) => void run(call));
+      return registerBidi(server, context, path, unchanged, unchanged, (call) => void run(call));
     },
   };
 }
@@ -92,19 +98,31 @@ export function handleDuplex<In, Out>(
           failCall(call, code, detail);
         }
       };
-      return registerBidi(server, path, method.responseSerialize, method.requestDeserialize, (call) => void run(call));
+      return registerBidi(
+        server,
+        context,
+        path,
+        method.responseSerialize,
+        method.requestDeserialize,
+        (call) => void run(call),
+      );
     },
   };
 }
 
 function registerBidi<In, Out>(
   server: Server,
+  context: HandlerContext,
   path: string,
   serialize: (message: Out) => Buffer,
   deserialize: (bytes: Buffer) => In,
   start: handleBidiStreamingCall<In, Out>,
 ): boolean {
-  return server.register(path, start, serialize, deserialize, 'bidi');
+  const guarded: handleBidiStreamingCall<In, Out> = (call) => {
+    guardStream(call, context);
+    start(call);
+  };
+  return server.register(path, guarded, serialize, deserialize, 'bidi');
 }
 
 /** Defines a unary method whose messages stay encoded. */
@@ -113,40 +131,95 @@ export function encodedMethod(path: string): MethodDefinition<Buffer, Buffer> {
   return { path, ...requests, responseStream: false, responseSerialize: unchanged, responseDeserialize: unchanged };
 }
 
-/** Throws INVALID_ARGUMENT if the bytes are not a request of the method. */
-export function decodeRequest<In, Out>(method: MethodDefinition<In, Out>, bytes: Buffer): In {
+/**
+ * Throws INVALID_ARGUMENT if the bytes are not a request of the method.
+ *
+ * @param maxValues Limits the fields, at any depth, of a generated message. Two bytes can decode to a whole object.
+ */
+export function decodeRequest<In, Out>(method: MethodDefinition<In, Out>, bytes: Buffer, maxValues?: number): In {
   try {
-    return method.requestDeserialize(bytes);
-  } catch {
+    if (maxValues === undefined) return method.requestDeserialize(bytes);
+    // The generated decoders take a reader in place of the bytes.
+    return Reflect.apply(method.requestDeserialize, method, [createCountingReader(bytes, maxValues)]) as In;
+  } catch (error) {
+    if (error instanceof StatusError) throw error;
     throw new StatusError(Status.INVALID_ARGUMENT, 'the request is not a valid protobuf message');
   }
 }
 
-/** Binds a handler for a unary method. */
+function createCountingReader(bytes: Buffer, maxValues: number): BinaryReader {
+  const reader = new BinaryReader(bytes);
+  const [readInteger, skip] = [reader.uint32.bind(reader), reader.skip.bind(reader)];
+  let integers = 0;
+  const count = (more: number): void => {
+    integers += more;
+    // A field is two integers: its tag, and its length or value.
+    if (integers <= 2 * maxValues) return;
+    throw new StatusError(Status.RESOURCE_EXHAUSTED, `the request has more than ${maxValues} values`, TOO_LARGE);
+  };
+  reader.uint32 = () => {
+    count(1);
+    return readInteger();
+  };
+  // An unknown field is kept as a Buffer, in a list of its own.
+  reader.skip = (...field) => {
+    count(UNKNOWN_FIELD_WEIGHT);
+    return skip(...field);
+  };
+  return reader;
+}
+
+/**
+ * Binds a handler for a unary method.
+ *
+ * @param limits For a method whose requests may exceed `maxRequestBytes` of the server.
+ */
 export function handleUnary<In, Out>(
   method: MethodDefinition<In, Out>,
   handler: (request: In, context: UnaryContext) => Promise<Out>,
+  limits?: { readonly maxBytes: number; readonly maxValues: number },
 ): MethodBinding {
-  const { path } = method;
+  const call = async (request: Buffer, context: UnaryContext): Promise<Buffer> =>
+    method.responseSerialize(await handler(decodeRequest(method, request, limits?.maxValues), context));
+  return {
+    ...handleUnreadUnary(method.path, limits?.maxBytes, async (read, context) => call(await read(), context)),
+    call,
+  };
+}
+
+/**
+ * Binds a handler that starts before the request is read, so that it can refuse a caller at no cost.
+ *
+ * @param maxBytes Replaces `maxRequestBytes` of the server.
+ */
+export function handleUnreadUnary(
+  path: string,
+  maxBytes: number | undefined,
+  handler: (read: RequestReader, context: UnaryContext) => Promise<Buffer>,
+): MethodBinding {
   return {
     path,
-    call: async (request, context) => method.responseSerialize(await handler(decodeRequest(method, request), context)),
     bind(server, context) {
-      const run = async (call: ServerUnaryCall<In, Out>, answer: sendUnaryData<Out>): Promise<void> => {
-        try {
-          const peer = await admitCall(call);
-          if (call.cancelled) return;
-          const metadata = (key: string): string | undefined => call.metadata.get(key)[0]?.toString();
-          answer(null, await handler(call.request, { peer, metadata }));
-        } catch (error) {
+      const run = async (call: ServerReadableStream<Buffer, Buffer>, answer: sendUnaryData<Buffer>): Promise<void> => {
+        const fail = (error: unknown): void => {
           const { code, detail, reason } = toStatusError(error, path, context);
           const metadata = new Metadata();
           if (reason !== undefined) metadata.set(REASON_TRAILER, reason);
           answer({ code, details: detail, metadata });
+        };
+        try {
+          const peer = await admitCall(call);
+          if (call.cancelled) return;
+          const metadata = (key: string): string | undefined => call.metadata.get(key)[0]?.toString();
+          const reading = { maxBytes: maxBytes ?? context.maxRequestBytes, peer, context, fail };
+          answer(null, await handler((onLength) => readRequest(call, reading, onLength), { peer, metadata }));
+        } catch (error) {
+          fail(error);
         }
       };
-      const start = (call: ServerUnaryCall<In, Out>, answer: sendUnaryData<Out>): void => void run(call, answer);
-      return server.register(path, start, method.responseSerialize, method.requestDeserialize, 'unary');
+      const start: handleClientStreamingCall<Buffer, Buffer> = (call, answer) => void run(call, answer);
+      // The wire format is the same, but grpc-js reads the whole request before it starts a unary handler.
+      return server.register(path, start, unchanged, unchanged, 'clientStream');
     },
   };
 }

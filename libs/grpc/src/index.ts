@@ -5,7 +5,15 @@
 export type { SessionLifetimeOptions, MethodBinding, ServerFault, GrpcServerOptions, StreamEnd } from './api.ts';
 export { GrpcChannel } from './channel.ts';
 export { StatusError } from './errors.ts';
-export { decodeRequest, encodedMethod, handleDuplex, handleStream, handleUnary } from './handlers.ts';
+export {
+  decodeRequest,
+  encodedMethod,
+  handleDuplex,
+  handleStream,
+  handleUnary,
+  handleUnreadUnary,
+} from './handlers.ts';
 export { MessageStream } from './message-stream.ts';
+export { checkRequestSize } from './request-guard.ts';
 export { GrpcServer } from './server.ts';
 export { SessionLifetime } from './session-lifetime.ts';

@@ -18,6 +18,8 @@ export const DEFAULTS = {
    * 0.1 ms.
    */
   maxConcurrentStreams: 100,
+  /** How much of one peer's unary requests may be arriving at a time, besides one message of the maximum size. */
+  spareArrivingBytes: 16 * MIB,
   queueLimitBytes: MIB,
   /** Handshakes that take longer are aborted. */
   handshakeTimeoutMs: 10_000,

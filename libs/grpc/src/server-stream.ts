@@ -8,11 +8,10 @@ import type { StreamEnd } from './api.ts';
 import { StatusError } from './errors.ts';
 import { getHttp2Stream } from './grpc-internals.ts';
 import type { StreamTransport } from './message-stream.ts';
+import { PREFIX_BYTES } from './request-guard.ts';
 
 /** Time allowed for a peer to read the status and close its side of the stream before the stream is reset. */
 const CLOSE_GRACE_MS = 1_000;
-/** Length of the gRPC message prefix: a compression flag and a four-byte length. */
-const PREFIX_BYTES = 5;
 
 const peersBySession = new WeakMap<Http2Session, SessionPeer>();
 

@@ -1,6 +1,7 @@
 import { createServer } from 'node:net';
 import type { Server as NetServer, Socket } from 'node:net';
 import { Server } from '@grpc/grpc-js';
+import { CountQuota } from '@xylem/base';
 import { bindServer, checkDescriptorReserve, formatRemoteAddress, TCP_KEEPALIVE } from '@xylem/net';
 import { HTTP1_PROTOCOL, HTTP2_PROTOCOL, TlsServer } from '@xylem/connection';
 import type { StreamPeer, SecuredConnection } from '@xylem/connection';
@@ -101,8 +102,11 @@ function bindServices(
   health: Health,
   onFault: (fault: ServerFault) => void,
 ): void {
+  const { maxMessageBytes = DEFAULTS.maxMessageBytes, maxRequestBytes = maxMessageBytes } = options;
   const context: HandlerContext = {
-    maxMessageBytes: options.maxMessageBytes ?? DEFAULTS.maxMessageBytes,
+    maxMessageBytes,
+    maxRequestBytes,
+    arrivingBytes: new CountQuota(maxMessageBytes + DEFAULTS.spareArrivingBytes),
     queueLimitBytes: options.queueLimitBytes ?? DEFAULTS.queueLimitBytes,
     onFault,
   };

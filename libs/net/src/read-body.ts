@@ -1,3 +1,6 @@
+/** Each chunk costs far more than a byte, so a peer that sends tiny ones must not have them all kept. */
+const MAX_CHUNKS = 1_024;
+
 /**
  * Reads a whole stream into memory. If it holds more than `maxBytes`, stops iterating, which destroys a Node stream, and
  * rejects with the result of `tooLarge`.
@@ -9,12 +12,13 @@ export async function readBody(
   maxBytes: number,
   tooLarge = (): Error => new Error(`the response is longer than ${maxBytes} bytes`),
 ): Promise<Buffer> {
+  const joined: Uint8Array[] = [];
   const read: Uint8Array[] = [];
   let bytes = 0;
   for await (const chunk of chunks ?? []) {
     bytes += chunk.length;
     if (bytes > maxBytes) throw tooLarge();
-    read.push(chunk);
+    if (read.push(chunk) === MAX_CHUNKS) joined.push(Buffer.concat(read.splice(0)));
   }
-  return Buffer.concat(read, bytes);
+  return Buffer.concat([...joined, ...read], bytes);
 }

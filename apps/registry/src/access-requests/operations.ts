@@ -1,6 +1,5 @@
 import { ACCESS_REQUESTS_PATH, accessCommandSchema } from '@xylem/api';
 import type { AccessCommand, AccessRequestList, AccessRequestView, AccessSummary } from '@xylem/api';
-import { parseJson } from '@xylem/base';
 import { UserService, descendingKey, selectPage } from '@xylem/wire/admin';
 import type { user as wire } from '@xylem/wire/admin';
 import * as z from 'zod';
@@ -8,7 +7,7 @@ import { enrolmentOperation, operation } from '../api/operation.ts';
 import type { CallContext, EnrolmentContext, Operation } from '../api/operation.ts';
 import { authenticateSignature, authenticateToken } from '../api/proofs.ts';
 import type { SignedLogin, TokenLogin } from '../api/proofs.ts';
-import { accessTokenField, parseBody, signedBody } from '../api/request-body.ts';
+import { accessTokenField, parseBody, parseRequestJson, signedBody } from '../api/request-body.ts';
 import type { RegistryServices } from '../api/services.ts';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
 import { RegistryRequestError } from '../errors.ts';
@@ -37,7 +36,8 @@ export const ACCESS_REQUEST_OPERATIONS: readonly Operation[] = [
       },
       proof: identifyRequester,
       handle: async (body, context, { user }) => {
-        const command = 'command' in body ? body.command : parseBody(accessCommandSchema, parseJson(body.request));
+        const command =
+          'command' in body ? body.command : parseBody(accessCommandSchema, parseRequestJson(body.request));
         await context.access.activePolicy.catchUp();
         if (user.startsWith(ADMIN_PREFIX))
           throw new RegistryRequestError('denied', 'a local administrator has no access requests', 'run: xylem login');

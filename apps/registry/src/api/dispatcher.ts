@@ -1,6 +1,5 @@
-import { parseJson } from '@xylem/base';
 import type { StreamPeer } from '@xylem/connection';
-import { encodedMethod, handleUnary } from '@xylem/grpc';
+import { handleUnreadUnary } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
 import type { EncodedCall, JsonRoute } from '@xylem/grpc/json';
 import { parseHostPort } from '@xylem/net';
@@ -21,11 +20,12 @@ import type {
   StreamOperation,
   UnaryOperation,
 } from './operation.ts';
+import { bodyTooLarge, parseRequestJson } from './request-body.ts';
+import { LargeBodyQuota } from './request-limits.ts';
 import type { RegistryServices } from './services.ts';
 
 /** Deadline for handling an enrolment request. Clients time out after 6 s. */
 export const RESPONSE_TIMEOUT_MS = 5_000;
-const MAX_BODY_BYTES = 8 * 1024;
 
 export interface DispatcherHooks {
   /** Called with internal errors, which are never sent to clients. */
@@ -43,6 +43,7 @@ export interface EnrolmentRequest extends Pick<EnrolmentContext, 'path' | 'addre
 
 /** Runs operations for every transport: it authenticates the caller, applies the declared permission, and maps errors. */
 export class Dispatcher implements Relay {
+  readonly largeBodies = new LargeBodyQuota();
   readonly #operations: readonly Operation[];
   readonly #services: RegistryServices;
   readonly #hooks: DispatcherHooks;
@@ -60,8 +61,13 @@ export class Dispatcher implements Relay {
     return this.#operations.flatMap((each) => {
       if (each.kind === 'enrolment' || (port === 'public' && each.caller === 'root-proxy')) return [];
       if (each.kind === 'stream') return this.#bindStream(each);
-      // Decoding is left to the operation, so that nothing is decoded for a caller who is refused.
-      return handleUnary(encodedMethod(each.path), async (bytes, { peer }) => this.open(each.path, peer)(bytes));
+      return handleUnreadUnary(each.path, each.maxBodyBytes, (read, { peer }) =>
+        this.largeBodies.during(async (reserve) => {
+          // Nothing is read for a caller who is refused.
+          const call = this.open(each.path, peer);
+          return call(await read((bytes) => reserve(each.caller, bytes)));
+        }),
+      );
     });
   }
 
@@ -75,11 +81,11 @@ export class Dispatcher implements Relay {
   /** Authorizes a call of a unary method, and returns the function that makes it. Both fail with a StatusError. */
   open(path: string, peer: StreamPeer): EncodedCall {
     try {
-      const operation = this.#findUnary(path);
+      const operation = this.findUnary(path);
       const context = this.#authorize(operation, peer);
       return (request) =>
         withStatusErrors(() => {
-          // An HTTP client can hold its body back for minutes, and may have lost its access meanwhile.
+          // A client can hold its body back for minutes, and may have lost its access meanwhile.
           this.#authorizer.identify(operation, peer);
           return operation.prepare(request).run(context);
         });
@@ -101,7 +107,7 @@ export class Dispatcher implements Relay {
       const message = 'an SSH key or service account login cannot be used for administration in the web UI';
       throw new RegistryRequestError('denied', message);
     }
-    const operation = this.#findUnary(method);
+    const operation = this.findUnary(method);
     const uris = [identityUri({ kind: 'user', user: content.user }, domain)];
     // Certificates are backdated, so backdate this time equally to match the certificate of the same login.
     const peer = { ...proxy, uris, notBeforeMs: issuedAtMs - BACKDATE_MS, notAfterMs, certificate: undefined };
@@ -115,7 +121,11 @@ export class Dispatcher implements Relay {
     if (isRelayed && !this.#findEnrolment(path).some(({ viaRootProxy }) => viaRootProxy !== 'never'))
       throw new RegistryRequestError('invalid', 'invalid login path');
     const method = isRelayed && body === '' ? 'GET' : 'POST';
-    return this.answer({ method, path, address, origin: undefined, isRelayed, body: async () => parseJson(body) });
+    const read = async (maxBytes: number): Promise<unknown> => {
+      if (Buffer.byteLength(body) > maxBytes) throw bodyTooLarge(maxBytes);
+      return parseRequestJson(body);
+    };
+    return this.answer({ method, path, address, origin: undefined, isRelayed, body: read });
   }
 
   servesEnrolment(path: string): boolean {
@@ -142,7 +152,7 @@ export class Dispatcher implements Relay {
     if (routes.length === 0) throw new RegistryRequestError('unknown', 'path not found');
     const operation = routes.find((each) => (each.method ?? 'POST') === method);
     if (operation === undefined) throw new RegistryRequestError('unknown', 'method not allowed', '', { status: 405 });
-    const input = method === 'POST' ? await body(operation.maxBodyBytes ?? MAX_BODY_BYTES) : undefined;
+    const input = method === 'POST' ? await body(operation.maxBodyBytes) : undefined;
     const work = async (): Promise<object> => {
       const { viaRootProxy, login, run } = await operation.prepare(input, { ...this.#services, ...from });
       // A root proxy may hold an access token, whoever connects. It cannot sign with the key of a command line login.
@@ -185,7 +195,7 @@ export class Dispatcher implements Relay {
     return { ...this.#services, ...this.#authorizer.authorize(operation, peer), peer, address, relay: this };
   }
 
-  #findUnary(path: string): UnaryOperation {
+  findUnary(path: string): UnaryOperation {
     const found = this.#operations.find((each) => each.path === path);
     if (found?.kind === 'unary') return found;
     throw new RegistryRequestError('unknown', 'unknown method');

@@ -3,14 +3,16 @@
  * declarations, and `dispatcher.ts` enforces them. See "Add an operation" in CONTRIBUTING.md.
  */
 import type { MethodDefinition } from '@grpc/grpc-js';
+import { MAX_REQUEST_VALUES } from '@xylem/base';
 import type { RateLimits } from '@xylem/base';
 import type { StreamPeer } from '@xylem/connection';
-import { decodeRequest, handleStream } from '@xylem/grpc';
+import { checkRequestSize, decodeRequest, handleStream } from '@xylem/grpc';
 import type { MessageStream, MethodBinding } from '@xylem/grpc';
 import type { JsonRoute } from '@xylem/grpc/json';
 import type * as z from 'zod';
 import type { JoinOrigin } from '../ca/token-sources.ts';
 import { parseBody } from './request-body.ts';
+import { DEFAULT_BODY_BYTES } from './request-limits.ts';
 import type { RegistryServices } from './services.ts';
 
 /**
@@ -67,9 +69,11 @@ export interface EnrolmentResponse {
 }
 
 interface UnaryDeclaration<Request, Response>
-  extends Permission<Role, Request>, Partial<Pick<JsonRoute, 'route' | 'creates' | 'problemsIn'>> {
+  extends Permission<Role, Request>, Partial<Pick<JsonRoute, 'route' | 'creates' | 'problemsIn' | 'maxValues'>> {
   /** A field of the response. If it is false, the JSON API answers 404. */
   readonly foundIf?: keyof Response & string;
+  /** Raises the limit on the size of a request, in protobuf as in JSON. */
+  readonly maxBodyBytes?: number;
   /** Replaces the usual limit per caller. */
   readonly rateLimit?: RateLimits;
   readonly handle: (request: Request, context: CallContext) => Response | Promise<Response>;
@@ -84,6 +88,8 @@ export interface PreparedCall<Run> {
 export interface UnaryOperation extends Permission<Role, never>, Partial<JsonRoute> {
   readonly kind: 'unary';
   readonly path: string;
+  readonly maxBodyBytes: number;
+  readonly maxValues: number;
   readonly rateLimit?: RateLimits;
   readonly prepare: (request: Buffer) => PreparedCall<(context: CallContext) => Promise<Buffer>>;
 }
@@ -93,14 +99,16 @@ export function operation<Request, Response>(
   method: MethodDefinition<Request, Response>,
   { handle, ...declared }: NoInfer<UnaryDeclaration<Request, Response>>,
 ): UnaryOperation {
+  const { maxBodyBytes = DEFAULT_BODY_BYTES.unary, maxValues = MAX_REQUEST_VALUES } = declared;
   const prepare: UnaryOperation['prepare'] = (bytes) => {
-    const request = decodeRequest(method, bytes);
+    checkRequestSize(bytes.length, maxBodyBytes);
+    const request = decodeRequest(method, bytes, maxValues);
     return {
       viaRootProxy: findRootProxyAccess(declared, request),
       run: async (context) => method.responseSerialize(await handle(request, context)),
     };
   };
-  return { ...declared, kind: 'unary', path: method.path, prepare };
+  return { ...declared, kind: 'unary', path: method.path, maxBodyBytes, maxValues, prepare };
 }
 
 function findRootProxyAccess<Request>(
@@ -193,6 +201,7 @@ type EnrolmentDeclaration<Body, Login> = Permission<'anyone' | 'user' | 'agent' 
 export interface EnrolmentOperation
   extends Permission<'anyone' | 'user' | 'agent' | 'user-or-agent', never>, Omit<EnrolmentContract<unknown>, 'body'> {
   readonly kind: 'enrolment';
+  readonly maxBodyBytes: number;
   /** Validates the body and authenticates the caller. */
   readonly prepare: (
     body: unknown,
@@ -215,7 +224,7 @@ export function enrolmentOperation<Body, Login extends ProvenLogin>(
     const login = await declared.proof(body, context);
     return { viaRootProxy, login, run: () => declared.handle(body, context, login) };
   };
-  return { ...declared, ...contract, kind: 'enrolment', prepare };
+  return { maxBodyBytes: DEFAULT_BODY_BYTES.enrolment, ...declared, ...contract, kind: 'enrolment', prepare };
 }
 
 export type Operation = UnaryOperation | StreamOperation | EnrolmentOperation;

@@ -1,5 +1,5 @@
 /** Validates the JSON bodies of the enrolment API, and holds the fields that several of its routes share. */
-import { isName } from '@xylem/base';
+import { findJsonExcess, isName, parseJson } from '@xylem/base';
 import * as z from 'zod';
 import { RegistryRequestError } from '../errors.ts';
 
@@ -14,6 +14,9 @@ export const deviceField = z.strictObject({ certificate: z.string().max(4_000), 
 /** The limits of a route that carries a provider's code or ID token, which may list hundreds of groups. */
 export const ID_TOKEN_LIMITS = { maxBodyBytes: 64 * 1024, timeoutMs: 10_000 } as const;
 
+/** The limit of a route that carries a WebAuthn registration, which may include a chain of certificates. */
+export const PASSKEY_LIMITS = { maxBodyBytes: 32 * 1024 } as const;
+
 /** A request that is signed with the key of a certificate. */
 export function signedBody<Request extends z.ZodType<string>>(request: Request) {
   return z.strictObject({ certificate: z.string().min(1).max(4_000), request, signature: z.base64().max(100) });
@@ -22,6 +25,17 @@ export function signedBody<Request extends z.ZodType<string>>(request: Request) 
 /** Checks only the basic structure of a WebAuthn response. The WebAuthn library validates the rest. */
 export function webAuthnField<Kind extends object>(): z.ZodType<Kind> {
   return z.custom<Kind>((value) => typeof value === 'object' && value !== null && 'id' in value && 'response' in value);
+}
+
+/** Returns undefined if the text is not JSON. Throws a RegistryRequestError if it is too expensive to parse. */
+export function parseRequestJson(text: string): unknown {
+  const excess = findJsonExcess(text);
+  if (excess !== undefined) throw new RegistryRequestError('invalid', `the body ${excess}`);
+  return parseJson(text);
+}
+
+export function bodyTooLarge(maxBytes: number): RegistryRequestError {
+  return new RegistryRequestError('too-large', `the request body must be at most ${maxBytes} bytes`);
 }
 
 /** Throws a RegistryRequestError that describes the expected shape without echoing values. */

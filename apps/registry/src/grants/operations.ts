@@ -12,7 +12,7 @@ import {
   sshRecordedRequestSchema,
   sshSignRequestSchema,
 } from '@xylem/api';
-import { parseJson, parseTarget } from '@xylem/base';
+import { parseTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { sshGatewayKey, verifyHostKey } from '@xylem/pki';
 import { RegistryService } from '@xylem/wire/registry';
@@ -20,7 +20,7 @@ import * as z from 'zod';
 import { enrolmentOperation, operation } from '../api/operation.ts';
 import type { Operation } from '../api/operation.ts';
 import { authenticateAgent, authenticateSignature, requireUser, verifySignature } from '../api/proofs.ts';
-import { parseBody, signedBody } from '../api/request-body.ts';
+import { parseBody, parseRequestJson, signedBody } from '../api/request-body.ts';
 import { RegistryRequestError } from '../errors.ts';
 import { describeAccounts } from './account-states.ts';
 
@@ -92,7 +92,7 @@ export const GRANT_OPERATIONS: readonly Operation[] = [
       viaRootProxy: 'never',
       proof: authenticateSignature,
       handle: ({ request }, { access }, { user }) => ({
-        logins: parseBody(sshLoginsRequestSchema, parseJson(request)).targets.map(
+        logins: parseBody(sshLoginsRequestSchema, parseRequestJson(request)).targets.map(
           (text) => access.activePolicy.loginsFor({ ...readTarget(parseTarget(text, 'required')), user })[0] ?? '',
         ),
       }),
@@ -106,7 +106,7 @@ export const GRANT_OPERATIONS: readonly Operation[] = [
       viaRootProxy: 'never',
       proof: authenticateSignature,
       handle: (body, { ssh, caService, domain }, { user }) => {
-        const request = parseBody(sshSignRequestSchema, parseJson(body.request));
+        const request = parseBody(sshSignRequestSchema, parseRequestJson(body.request));
         const target = readTarget(parseTarget(request.target, 'required'));
         const dial = { ...target, nonce: Buffer.from(request.nonce, 'base64') };
         const hostKey = verifyHostKey(
@@ -132,7 +132,7 @@ export const GRANT_OPERATIONS: readonly Operation[] = [
       viaRootProxy: 'never',
       proof: authenticateAgent,
       handle: (body, { ssh, callers }, { leaf, agent }) => {
-        const { ticket, login, ...request } = parseBody(sshRecordedRequestSchema, parseJson(body.request));
+        const { ticket, login, ...request } = parseBody(sshRecordedRequestSchema, parseRequestJson(body.request));
         const target = readTarget(parseTarget(request.target, 'required'));
         const user = target.leaf === leaf ? ssh.verifyTicket(target, ticket) : undefined;
         if (user === undefined)
@@ -163,7 +163,7 @@ export const GRANT_OPERATIONS: readonly Operation[] = [
       viaRootProxy: 'never',
       proof: authenticateAgent,
       handle: ({ request }, context, { leaf }) =>
-        describeAccounts(leaf, parseBody(sshAccountsRequestSchema, parseJson(request)), context),
+        describeAccounts(leaf, parseBody(sshAccountsRequestSchema, parseRequestJson(request)), context),
     },
   ),
   // Tells a client whether it may accept an unsealed connection to a target.

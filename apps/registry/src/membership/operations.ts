@@ -2,6 +2,7 @@ import { searchAudit } from '@xylem/audit';
 import { RegistryService } from '@xylem/wire/registry';
 import { operation } from '../api/operation.ts';
 import type { Operation } from '../api/operation.ts';
+import { KIB, MIB } from '../api/request-limits.ts';
 
 const MAX_REPORTED = 500;
 
@@ -18,6 +19,9 @@ export const ROOT_PROXY_OPERATIONS: readonly Operation[] = [
   operation(RegistryService.reportAgents, {
     caller: 'root-proxy',
     viaRootProxy: 'never',
+    // Root proxies up to 0.4 report 500 agents at a time, however many nodes those have.
+    maxBodyBytes: 6 * MIB,
+    maxValues: 250_000,
     handle: async ({ agents }, { inventory, callerName }) => {
       await inventory.report(callerName, agents.slice(0, MAX_REPORTED));
       return {};
@@ -38,17 +42,21 @@ export const ROOT_PROXY_OPERATIONS: readonly Operation[] = [
   operation(RegistryService.searchAudit, {
     caller: 'root-proxy',
     viaRootProxy: 'never',
+    maxBodyBytes: 256 * KIB,
     handle: (request, { settings }) => searchAudit(settings.id, settings.audit.file, request),
   }),
   operation(RegistryService.administer, {
     caller: 'root-proxy',
     viaRootProxy: 'never',
+    // This and the next operation also apply the limit of the operation that they forward.
+    maxBodyBytes: MIB + 64 * KIB,
     handle: async (call, { relay, peer }) => ({ response: await relay.administer(call, peer) }),
   }),
   operation(RegistryService.logIn, {
     caller: 'root-proxy',
     viaRootProxy: 'never',
     needsBuiltInCa: true,
+    maxBodyBytes: 128 * KIB,
     handle: async ({ path, body, address }, { relay }) => {
       const { status, text } = await relay.forward(path, body, address, true);
       return { status, body: text };

@@ -4,7 +4,7 @@ import * as z from 'zod';
 import { enrolmentOperation } from '../api/operation.ts';
 import type { Operation } from '../api/operation.ts';
 import { authenticateSignature, authenticateToken } from '../api/proofs.ts';
-import { accessTokenField, signedBody, webAuthnField } from '../api/request-body.ts';
+import { accessTokenField, PASSKEY_LIMITS, signedBody, webAuthnField } from '../api/request-body.ts';
 import { RegistryRequestError } from '../errors.ts';
 import { checkMayChangeCredentials } from '../users/own-credentials.ts';
 
@@ -17,7 +17,7 @@ const passkeysBody = z.strictObject({
 /** A user's own passkeys. */
 export const PASSKEY_OPERATIONS: readonly Operation[] = [
   enrolmentOperation(
-    { path: PASSKEYS_PATH, body: passkeysBody },
+    { path: PASSKEYS_PATH, body: passkeysBody, ...PASSKEY_LIMITS },
     {
       caller: 'user',
       viaRootProxy: 'any-login',

@@ -12,6 +12,7 @@ import { StoreDownError } from '../store/registry-store.ts';
 import { isMfaRequiredFor } from './unconfirmed-groups.ts';
 import { operation } from '../api/operation.ts';
 import type { Operation } from '../api/operation.ts';
+import { MIB } from '../api/request-limits.ts';
 
 /** The access policy. */
 export const POLICY_OPERATIONS: readonly Operation[] = [
@@ -32,6 +33,8 @@ export const POLICY_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'recent-login',
     // Parsing a policy blocks the event loop for up to 250 ms.
     rateLimit: { perSecond: 1, burst: 60 },
+    // Fits the largest policy with JSON escapes.
+    maxBodyBytes: 4 * MIB,
     handle: async ({ yaml, expectedVersion, checkOnly }, { access: { policies, activePolicy }, actor }) => {
       const outcome = await policies.set(yaml, Number(expectedVersion), actor, checkOnly);
       if (outcome.kind === 'set') await activePolicy.until(({ version }) => version >= outcome.version);

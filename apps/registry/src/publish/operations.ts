@@ -1,12 +1,11 @@
 import { PUBLISH_PATH, publishRequestSchema } from '@xylem/api';
-import { parseJson } from '@xylem/base';
 import { UserService, selectPage } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import * as z from 'zod';
 import { enrolmentOperation, operation } from '../api/operation.ts';
 import type { Operation } from '../api/operation.ts';
 import { authenticateSignature } from '../api/proofs.ts';
-import { parseBody, signedBody } from '../api/request-body.ts';
+import { parseBody, parseRequestJson, signedBody } from '../api/request-body.ts';
 
 /** Published ports and host names, and the certificates of web apps. */
 export const PUBLISH_OPERATIONS: readonly Operation[] = [
@@ -17,7 +16,7 @@ export const PUBLISH_OPERATIONS: readonly Operation[] = [
       viaRootProxy: 'never',
       proof: authenticateSignature,
       handle: ({ request }, { access }, { user, issuedAtMs }) =>
-        access.publications.answer(user, issuedAtMs, parseBody(publishRequestSchema, parseJson(request))),
+        access.publications.answer(user, issuedAtMs, parseBody(publishRequestSchema, parseRequestJson(request))),
     },
   ),
   operation(UserService.listPublications, {

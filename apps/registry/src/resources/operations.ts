@@ -1,6 +1,7 @@
 import { ResourceService, resources as wire } from '@xylem/wire/admin';
 import { operation } from '../api/operation.ts';
 import type { CallContext, Operation } from '../api/operation.ts';
+import { MAX_MESSAGE_BYTES } from '../api/request-limits.ts';
 import { readPage } from '../api/paging.ts';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
 import { RegistryRequestError } from '../errors.ts';
@@ -11,6 +12,8 @@ import type { OwnerRecord } from './resource-records.ts';
 
 /** Each call reads all records, and parses up to two policies. */
 const rateLimit = { perSecond: 1, burst: 60 };
+/** Fits a file for each of the most resources. A file counts as three values. */
+const FILE_LIMITS = { maxBodyBytes: MAX_MESSAGE_BYTES, maxValues: 160_000 } as const;
 const NOTHING = wire.DesiredResources.fromPartial({});
 
 /** Configuration as code. The web UI needs only the owners. */
@@ -29,6 +32,7 @@ export const RESOURCE_OPERATIONS: readonly Operation[] = [
     caller: 'auditor',
     viaRootProxy: 'never',
     rateLimit,
+    ...FILE_LIMITS,
     handle: async ({ desired = NOTHING }, { resources, actor, callerName, access }) => ({
       plan: await resources.diff(desired, actor, choosePolicyView(callerName, access.activePolicy)),
     }),
@@ -39,6 +43,7 @@ export const RESOURCE_OPERATIONS: readonly Operation[] = [
     caller: 'admin',
     viaRootProxy: 'never',
     rateLimit,
+    ...FILE_LIMITS,
     handle: ({ desired = NOTHING, expectedRevision }, context) =>
       context.resources.apply(desired, expectedRevision, context.actor, () => checkStillAdmin(context)),
   }),

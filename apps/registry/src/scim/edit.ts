@@ -28,6 +28,9 @@ interface Operation {
 }
 
 const MAX_OPERATIONS = 1_000;
+/** Each operation copies the list that it changes. Only members are stored in greater numbers. */
+const MAX_OTHER_ENTRIES = 50;
+const MAX_ATTRIBUTES = 1_000;
 /** `attribute`, `attribute.sub`, `attribute[filter]` or `attribute[filter].sub`. */
 const PATH = /^([\w-]+)(?:\[(.+)\])?(?:\.([\w$-]+))?$/s;
 const ACCESS_ATTRIBUTE = /(?:^|[^a-z])(?:active|members)(?:[^a-z]|$)/i;
@@ -74,6 +77,9 @@ function readOperation(type: ResourceType, operation: unknown): Operation[] {
 
 /** Returns one operation for each attribute of an object, including those that are nested under a schema's URN. */
 function splitValue(type: ResourceType, verb: Verb, attributes: Attributes): Operation[] {
+  const nested = Object.keys(attributes).map((key) => (/^urn:/i.test(key) ? attributes[key] : undefined));
+  if (nested.length + nested.filter(isAttributes).flatMap(Object.keys).length > MAX_ATTRIBUTES)
+    throw new ScimError('invalidSyntax', `an object has more than ${MAX_ATTRIBUTES} attributes`);
   const operations = Object.entries(attributes)
     .flatMap(([key, value]): [string, unknown][] =>
       /^urn:/i.test(key) && isAttributes(value)
@@ -116,6 +122,8 @@ function applyOperation(type: ResourceType, edit: Edit, operation: Operation): v
     const after = isWhole
       ? editList(attribute, entries, operation, edit)
       : editEntries(attribute, entries, { filter, isRemoval: verb === 'remove' && sub === undefined, given }, edit);
+    if (attribute.name !== 'members' && after.length > MAX_OTHER_ENTRIES)
+      throw new ScimError('invalidValue', `${attribute.name} has more than ${MAX_OTHER_ENTRIES} entries`);
     attributes[attribute.name] = after.length === 0 ? undefined : after;
   } else if ((verb === 'remove' && sub === undefined) || given === null) {
     if (attribute.required) throw new ScimError('mutability', `${attribute.name} is required, so it cannot be removed`);

@@ -3,6 +3,7 @@ import type { scim } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import { operation } from '../api/operation.ts';
 import type { Operation } from '../api/operation.ts';
+import { KIB, MIB } from '../api/request-limits.ts';
 import type { ScimTokenRecord } from './records.ts';
 
 /** The holders of an external CA's certificates need no sign-on, so there a reactivation would grant access. */
@@ -13,6 +14,8 @@ export const SCIM_OPERATIONS: readonly Operation[] = [
   operation(RegistryService.scim, {
     ...SCIM,
     caller: 'root-proxy',
+    // Fits the largest body that a root proxy forwards.
+    maxBodyBytes: 4 * MIB + 128 * KIB,
     handle: (request, { access }) => access.scim.answer(request),
   }),
   operation(ScimService.addScimToken, {

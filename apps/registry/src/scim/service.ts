@@ -2,7 +2,7 @@
  * Serves SCIM 2.0 (RFC 7644) to identity providers. The requests pass through a root proxy, which can read the token, so
  * SCIM can only take access away: see users.ts and groups.ts.
  */
-import { RateQuota, parseJson } from '@xylem/base';
+import { RateQuota, findJsonExcess, parseJson } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import type { registry as wire } from '@xylem/wire/registry';
 import { RegistryRequestError, toRequestError } from '../errors.ts';
@@ -52,6 +52,8 @@ interface Answer {
 
 /** For each token and replica. Entra ID expects an endpoint to take 25 requests a second. */
 const RATE = { perSecond: 50, burst: 1_000 } as const;
+/** Fits the largest group, with four attributes for each member. */
+const MAX_BODY_VALUES = 110_000;
 const MAX_RATE_LIMITED_TOKENS = 100;
 
 export class ScimService {
@@ -137,6 +139,8 @@ export class ScimService {
   async #route({ method, path, query, body: text, baseUrl: base }: wire.ScimRequest, actor: string): Promise<Answer> {
     const [endpoint = '', id, ...rest] = path.split('/').filter(Boolean).map(decodeSegment);
     const isSearch = (id ?? endpoint) === '.search';
+    const excess = findJsonExcess(text, MAX_BODY_VALUES);
+    if (excess !== undefined) throw new ScimError('invalidSyntax', `the request body ${excess}`);
     const body = parseJson(text);
     const parameters = readParameters(isSearch ? body : Object.fromEntries(new URLSearchParams(query)));
     const stores = [this.#users, this.#groups];

@@ -1,3 +1,4 @@
+import { isUtf8 } from 'node:buffer';
 import { STATUS_CODES, createServer } from 'node:http';
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
@@ -6,13 +7,14 @@ import { JSON_ERROR_STATUS, JsonApiError, JsonGateway, writeJsonResponse, toJson
 import type { JsonResponse } from '@xylem/grpc/json';
 import { readBody } from '@xylem/net';
 import type { Dispatcher } from '../api/dispatcher.ts';
+import type { UnaryOperation } from '../api/operation.ts';
+import { bodyTooLarge, parseRequestJson } from '../api/request-body.ts';
+import type { ReserveBody } from '../api/request-limits.ts';
 import type { JoinOrigin } from '../ca/token-sources.ts';
 import { RegistryRequestError } from '../errors.ts';
 
 /** Time allowed for the handshake and request together, and also for reading the body of an enrolment request. */
 export const REQUEST_MS = 5_000;
-/** The largest request or response, in gRPC as in JSON. It fits a view with the maximum of 100,000 claims. */
-export const MAX_MESSAGE_BYTES = 16 * 1024 * 1024;
 const MAX_HEADER_BYTES = 8 * 1024;
 const MAX_HEADERS = 32;
 /** Closing a socket with unread data resets it, which can discard a response that the client has not read yet. */
@@ -96,15 +98,17 @@ export class RegistryHttpServer {
     const { peer = 'the connection has closed', origin } = this.#clients.get(socket) ?? {};
     const isEnrolment = typeof peer === 'string' ? !this.#gateway.serves(url) : this.#dispatcher.servesEnrolment(url);
     if (origin === undefined || !isEnrolment) {
-      const answer = await this.#gateway.answer(
-        toJsonRequest(request, () => readApiBody(request, response)),
-        (path) => {
-          const call = this.#dispatcher.open(path, requireCertificate(peer));
-          return (bytes) => {
-            requireCertificate(peer);
-            return call(bytes);
-          };
-        },
+      const answer = await this.#dispatcher.largeBodies.during((reserve) =>
+        this.#gateway.answer(
+          toJsonRequest(request, (path) => readApiBody(request, response, this.#dispatcher.findUnary(path), reserve)),
+          (path) => {
+            const call = this.#dispatcher.open(path, requireCertificate(peer));
+            return (bytes) => {
+              requireCertificate(peer);
+              return call(bytes);
+            };
+          },
+        ),
       );
       return answer.status === 401 ? { ...answer, headers: { ...answer.headers, ...CHALLENGE } } : answer;
     }
@@ -125,11 +129,18 @@ function requireCertificate(peer: HttpClient['peer']): StreamPeer {
 }
 
 /** Reads the body for an authorized caller. The connection's deadline applies. */
-async function readApiBody(request: IncomingMessage, response: ServerResponse): Promise<Buffer> {
-  const tooLarge = new JsonApiError('too-large', `the body must be at most ${MAX_MESSAGE_BYTES} bytes`);
-  if (Number(request.headers['content-length']) > MAX_MESSAGE_BYTES) throw tooLarge;
+async function readApiBody(
+  request: IncomingMessage,
+  response: ServerResponse,
+  { caller, maxBodyBytes }: UnaryOperation,
+  reserve: ReserveBody,
+): Promise<Buffer> {
+  const tooLarge = new JsonApiError('too-large', `the body must be at most ${maxBodyBytes} bytes`);
+  const { 'content-length': length = 0, 'transfer-encoding': encoding } = request.headers;
+  if (Number(length) > maxBodyBytes) throw tooLarge;
+  reserve(caller, encoding === undefined ? Number(length) : maxBodyBytes);
   if (request.headers.expect?.toLowerCase() === '100-continue') response.writeContinue();
-  return readBody(request, MAX_MESSAGE_BYTES, () => tooLarge).catch((error: unknown) => {
+  return readBody(request, maxBodyBytes, () => tooLarge).catch((error: unknown) => {
     throw error === tooLarge ? tooLarge : new JsonApiError('invalid', 'the body ended early');
   });
 }
@@ -149,14 +160,11 @@ async function readJson(request: IncomingMessage, maxBytes: number): Promise<unk
     throw new RegistryRequestError('invalid', 'missing or invalid Content-Length', remedy);
   }
   if (expect !== undefined) throw new RegistryRequestError('invalid', 'the Expect header is not supported', 'omit it');
-  if (Number(length) > maxBytes)
-    throw new RegistryRequestError('too-large', `the request body must be at most ${maxBytes} bytes`);
+  if (Number(length) > maxBytes) throw bodyTooLarge(maxBytes);
   const timer = setTimeout(() => request.destroy(), REQUEST_MS);
-  try {
-    return JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(await readBody(request, maxBytes)));
-  } catch {
-    throw new RegistryRequestError('invalid', 'the body is not JSON');
-  } finally {
-    clearTimeout(timer);
-  }
+  const bytes = await readBody(request, maxBytes).catch(() => undefined);
+  clearTimeout(timer);
+  const body = bytes !== undefined && isUtf8(bytes) ? parseRequestJson(new TextDecoder().decode(bytes)) : undefined;
+  if (body === undefined) throw new RegistryRequestError('invalid', 'the body is not JSON');
+  return body;
 }

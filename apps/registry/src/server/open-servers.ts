@@ -8,10 +8,11 @@ import { EVENT, METRIC, unmapIpv4Address } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import { Dispatcher } from '../api/dispatcher.ts';
 import type { DispatcherHooks } from '../api/dispatcher.ts';
+import { MAX_MESSAGE_BYTES, MAX_STREAM_MESSAGE_BYTES } from '../api/request-limits.ts';
 import type { RegistryServices } from '../api/services.ts';
 import { OPERATIONS } from '../api/table.ts';
 import { RemoteAdminServer } from './admin-listener.ts';
-import { MAX_MESSAGE_BYTES, RegistryHttpServer } from './http-server.ts';
+import { RegistryHttpServer } from './http-server.ts';
 import { EnrolmentListener, USER_CONNECTION_MS } from './listener.ts';
 import type { EnrolmentListenerOptions } from './listener.ts';
 
@@ -37,6 +38,7 @@ export function openServers(
   const common = {
     tls,
     maxMessageBytes: MAX_MESSAGE_BYTES,
+    maxRequestBytes: MAX_STREAM_MESSAGE_BYTES,
     queueLimitBytes: QUEUE_LIMIT_BYTES,
     onError: ({ kind, where, cause }: ServerFault): void =>
       kind === 'handler'

@@ -14,7 +14,7 @@ import * as z from 'zod';
 import { enrolmentOperation, operation } from '../api/operation.ts';
 import type { CallContext, Operation } from '../api/operation.ts';
 import { authenticateToken } from '../api/proofs.ts';
-import { accessTokenField, webAuthnField } from '../api/request-body.ts';
+import { accessTokenField, PASSKEY_LIMITS, webAuthnField } from '../api/request-body.ts';
 import type { RegistryServices } from '../api/services.ts';
 import { RegistryRequestError } from '../errors.ts';
 import type { PresentedToken } from '../mfa/mfa.ts';
@@ -61,7 +61,7 @@ const invitationBody = z
 
 export const ACCOUNT_OPERATIONS: readonly Operation[] = [
   enrolmentOperation(
-    { path: ACCOUNT_PATH, body: accountBody },
+    { path: ACCOUNT_PATH, body: accountBody, ...PASSKEY_LIMITS },
     {
       caller: 'user',
       viaRootProxy: 'any-login',
@@ -84,7 +84,7 @@ export const ACCOUNT_OPERATIONS: readonly Operation[] = [
   ),
   // A request without a credential only verifies the link, so that opening the link does not use it up.
   enrolmentOperation(
-    { path: INVITATION_PATH, body: invitationBody },
+    { path: INVITATION_PATH, body: invitationBody, ...PASSKEY_LIMITS },
     {
       caller: 'anyone',
       viaRootProxy: 'any-login',

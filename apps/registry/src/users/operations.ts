@@ -16,9 +16,13 @@ import { decodeUser, getUserGroups, hasUsablePassword } from './user-record.ts';
 import type { UserRecord } from './user-record.ts';
 import { operation } from '../api/operation.ts';
 import type { Operation } from '../api/operation.ts';
+import { KIB } from '../api/request-limits.ts';
 import type { RegistryServices } from '../api/services.ts';
 import { notFoundError } from '../errors.ts';
 import { readPage } from '../api/paging.ts';
+
+/** Fits the most SSH keys and groups, both added and removed. */
+const MAX_USER_BYTES = 256 * KIB;
 
 /** The administration of users. */
 export const USER_OPERATIONS: readonly Operation[] = [
@@ -26,6 +30,7 @@ export const USER_OPERATIONS: readonly Operation[] = [
     route: 'POST /v1/users',
     caller: 'admin',
     viaRootProxy: 'recent-login',
+    maxBodyBytes: MAX_USER_BYTES,
     handle: async (request, { access, root, pin, actor }) => {
       const { password, replace, keepGroups, sshKeys, logins } = request;
       const disabled = request.keepDisabled === true ? undefined : request.disabled;
@@ -42,6 +47,7 @@ export const USER_OPERATIONS: readonly Operation[] = [
     route: 'PATCH /v1/users/{name}',
     caller: 'admin',
     viaRootProxy: 'recent-login',
+    maxBodyBytes: MAX_USER_BYTES,
     handle: async (request, { store, access, actor }) => {
       const record = await access.users.edit(editFromWire(request), actor);
       return { user: userToWire(record, store, access), warnings: warningsAfterChange(access, record, false) };

@@ -10,6 +10,7 @@ import type { UserRecord } from '../users/user-record.ts';
 import type { ApiKeyRecord } from './workload-records.ts';
 import { operation } from '../api/operation.ts';
 import type { Operation } from '../api/operation.ts';
+import { KIB } from '../api/request-limits.ts';
 import type { RegistryServices } from '../api/services.ts';
 
 /** Service accounts, their API keys, and workload rules. They give lasting access, so the web UI only lists them. */
@@ -103,6 +104,8 @@ export const WORKLOAD_OPERATIONS: readonly Operation[] = [
     caller: 'admin',
     viaRootProxy: 'never',
     needsBuiltInCa: true,
+    // A pasted key set may include certificates, which are not stored.
+    maxBodyBytes: 256 * KIB,
     handle: async ({ rule, replace }, context) => {
       if (rule === undefined) throw new RegistryRequestError('invalid', 'the request contains no rule');
       // Dropping a field from a newer client could drop a restriction.

@@ -1,7 +1,7 @@
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import type { Readable, Transform } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
-import { parseJson } from '@xylem/base';
+import { CountQuota, findJsonExcess, parseJson } from '@xylem/base';
 import { readBody } from '@xylem/net';
 import { status as Status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
@@ -39,10 +39,11 @@ const HEADERS: OutgoingHttpHeaders = {
   'Cache-Control': 'no-store',
 };
 
-/** Size limit for API request bodies. File uploads are streamed separately. */
-const MAX_BODY_BYTES = 1_048_576;
-/** Size limit for unauthenticated requests, of which thousands can be open at a time. */
+/** The usual size limit of a request body. Thousands can be open at a time. File uploads are streamed separately. */
 export const MAX_FORM_BYTES = 65_536;
+/** The most that one caller's larger bodies may take together. */
+const MAX_LARGE_BYTES_PER_CALLER = 16 * 1_048_576;
+const largeBodies = new CountQuota(MAX_LARGE_BYTES_PER_CALLER);
 const BODY_MS = 30_000;
 
 const HTTP_OF_STATUS: ReadonlyMap<number, number> = new Map([
@@ -109,14 +110,36 @@ function refusalOf(error: unknown): HttpStatusError | undefined {
 }
 
 /** Reads the whole body. Rejects with HttpStatusError if it is too large, and with another error on timeout. */
-export function readRequestBody(request: IncomingMessage, mostBytes = MAX_BODY_BYTES): Promise<Buffer> {
+export function readRequestBody(request: IncomingMessage, mostBytes = MAX_FORM_BYTES): Promise<Buffer> {
   const late = setTimeout(() => request.destroy(), BODY_MS);
   return readBody(request, mostBytes, () => bodyTooLarge(mostBytes)).finally(() => clearTimeout(late));
 }
 
+/** Like `readRequestBody`, for a limit above the usual one. The body counts against `caller` until `use` settles. */
+export async function withLargeBody<Result>(
+  request: IncomingMessage,
+  { caller, mostBytes }: { readonly caller: string; readonly mostBytes: number },
+  use: (body: Buffer) => Promise<Result>,
+): Promise<Result> {
+  const { 'content-length': length = 0, 'transfer-encoding': encoding } = request.headers;
+  const bytes = encoding === undefined ? Number(length) : mostBytes;
+  if (bytes > mostBytes) throw bodyTooLarge(mostBytes);
+  if (bytes <= MAX_FORM_BYTES) return use(await readRequestBody(request));
+  if (largeBodies.acquire(caller, bytes).kind === 'refused')
+    throw new HttpStatusError(429, 'Too many large requests are in progress. Try again.', { 'Retry-After': 1 });
+  try {
+    return await use(await readRequestBody(request, mostBytes));
+  } finally {
+    largeBodies.release(caller, bytes);
+  }
+}
+
 /** Like `readRequestBody`, but parses the body. Resolves with undefined if it is not valid JSON. */
-export async function readJsonBody(request: IncomingMessage, mostBytes?: number): Promise<unknown> {
-  return parseJson(String(await readRequestBody(request, mostBytes)));
+export async function readJsonBody(request: IncomingMessage): Promise<unknown> {
+  const text = String(await readRequestBody(request));
+  const excess = findJsonExcess(text);
+  if (excess !== undefined) throw new HttpStatusError(400, `The request body ${excess}.`);
+  return parseJson(text);
 }
 
 export function bodyTooLarge(mostBytes: number): HttpStatusError {

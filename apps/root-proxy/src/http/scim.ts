@@ -7,7 +7,7 @@ import { StatusError } from '@xylem/grpc';
 import type { registry as wire } from '@xylem/wire/registry';
 import { HttpStatusError } from '../net/http-error.ts';
 import { extractHost } from '../net/listen.ts';
-import { enforceRateLimit, readRequestBody, sendResponse } from './respond.ts';
+import { enforceRateLimit, sendResponse, withLargeBody } from './respond.ts';
 
 /** Calls the current registry. Rejects with a StatusError if there is none. */
 type Forward = (request: wire.ScimRequest, deadlineMs: number) => Promise<wire.ScimResponse>;
@@ -76,8 +76,9 @@ export class ScimEndpoint {
       if (check.status !== 200) return check;
     }
     const query = url.includes('?') ? url.slice(url.indexOf('?') + 1) : '';
-    const body = String(await readRequestBody(request, MAX_BODY_BYTES));
-    return call({ method, path: path.slice(BASE_PATH.length), query, body });
+    return withLargeBody(request, { caller: `scim/${hash}`, mostBytes: MAX_BODY_BYTES }, (body) =>
+      call({ method, path: path.slice(BASE_PATH.length), query, body: String(body) }),
+    );
   }
 }
 

@@ -2,6 +2,7 @@
 import { status } from '@grpc/grpc-js';
 import { handleUnary, StatusError } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
+import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { RecordingPeerService, RecordingService } from '@xylem/wire/recording';
 import type { recording as wire } from '@xylem/wire/recording';
 import type { DialAuthorizer } from '../auth/authorizer.ts';
@@ -11,6 +12,8 @@ import { NO_FILTER } from '../recordings/filter.ts';
 import type { RecordingViewer } from '../recordings/local-files.ts';
 import type { Playback } from '../recordings/open-playback.ts';
 
+/** A search names each recording of a list. */
+const SEARCH_LIMITS = { maxBytes: MAX_ANSWER_BYTES, maxValues: 150_000 } as const;
 export interface RecordingServiceDeps {
   readonly guard: RoleGuard;
   readonly authorizer: Pick<DialAuthorizer, 'mayAudit'>;
@@ -51,11 +54,15 @@ export function peerRecordingServices({ guard, playback: { local } }: RecordingS
       const { proxy } = authorise('/xylem.recording.v1.RecordingPeerService/ListOwnFiles', peer, guard);
       return local.listDisk(readViewer(viewer, proxy), filter);
     }),
-    handleUnary(RecordingPeerService.searchOwnFiles, async ({ viewer, ids, text }, { peer }) => {
-      const { proxy } = authorise('/xylem.recording.v1.RecordingPeerService/SearchOwnFiles', peer, guard);
-      const { recordings, isComplete } = await local.searchDisk(readViewer(viewer, proxy), ids, text);
-      return { matches: recordings.map(({ id, lines }) => ({ id, lines: [...lines] })), isComplete };
-    }),
+    handleUnary(
+      RecordingPeerService.searchOwnFiles,
+      async ({ viewer, ids, text }, { peer }) => {
+        const { proxy } = authorise('/xylem.recording.v1.RecordingPeerService/SearchOwnFiles', peer, guard);
+        const { recordings, isComplete } = await local.searchDisk(readViewer(viewer, proxy), ids, text);
+        return { matches: recordings.map(({ id, lines }) => ({ id, lines: [...lines] })), isComplete };
+      },
+      SEARCH_LIMITS,
+    ),
     handleUnary(RecordingPeerService.readOwnFile, async ({ viewer, id, offset }, { peer }) => {
       const { proxy } = authorise('/xylem.recording.v1.RecordingPeerService/ReadOwnFile', peer, guard);
       return { data: await local.readDisk(readViewer(viewer, proxy), id, Number(offset)) };

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { AgentId, LeafId } from '@xylem/base';
+import { tunnel } from '@xylem/wire';
 import type { access } from '@xylem/wire/access';
 import { AgentInventory } from './agent-inventory.ts';
 
@@ -31,4 +32,23 @@ test('does not count the connected time of an agent as absence after its root pr
     assert.ok(agent !== undefined && agent.absentMs < 60_000n);
     assert.equal(agent.detail, 'no root proxy observed the disconnect');
   }
+});
+
+test('divides the report of agents with long node lists, so that a registry accepts each part', async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const nodes = Array.from({ length: 2_000 }, (_, i) => tunnel.Node.fromPartial({ name: `node-${i}`.padEnd(40, 'x') }));
+  const reported: number[] = [];
+  const link = { unary: async (_method: unknown, { agents }) => void reported.push(agents.length) };
+  const inventory = new AgentInventory({ link, isAttached: () => false });
+  for (const agent of ['a1', 'a2', 'a3', 'a4', 'a5'])
+    inventory.agentDisconnected(
+      { leaf: 'berlin', agent, nodes },
+      { cause: 'goodbye', detail: 'leaving', graceful: true },
+    );
+  for (const ms of [5_000, 100, 100]) {
+    t.mock.timers.tick(ms);
+    await new Promise(setImmediate);
+  }
+  assert.deepEqual(reported, [2, 2, 1]);
+  inventory.close();
 });

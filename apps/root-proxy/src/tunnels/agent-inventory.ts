@@ -1,4 +1,4 @@
-import type { access } from '@xylem/wire/access';
+import { access } from '@xylem/wire/access';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry as wire } from '@xylem/wire/registry';
 import { now } from '../clock.ts';
@@ -21,6 +21,8 @@ interface PendingReport {
 /** Reports are delayed this long, so that an agent that reconnects quickly causes no write. */
 const REPORT_MS = 5_000;
 const MAX_REPORTED = 500;
+/** A report ends with the agent that exceeds this size, so that it stays within the registry's limit on values. */
+const MAX_REPORT_BYTES = 128 * 1_024;
 const MAX_DUE = 20_000;
 
 /** The close causes that suggest that the agent is offline, with their descriptions. */
@@ -82,15 +84,27 @@ export class AgentInventory {
   }
 
   async #report(): Promise<void> {
-    const batch = [...this.#pending].slice(0, MAX_REPORTED);
-    const agents = batch.flatMap(([, due]) => this.#message(due) ?? []);
+    const batch = new Map<string, PendingReport>();
+    const agents: access.KnownAgent[] = [];
+    let bytes = 0;
+    for (const [key, due] of this.#pending) {
+      if (batch.size === MAX_REPORTED || bytes > MAX_REPORT_BYTES) break;
+      batch.set(key, due);
+      const agent = this.#message(due);
+      if (agent === undefined) continue;
+      agents.push(agent);
+      bytes += access.KnownAgent.encode(agent).finish().length;
+    }
+    let delayMs = REPORT_MS;
     try {
       if (agents.length > 0) await this.#deps.link.unary(RegistryService.reportAgents, { agents });
       for (const [key, due] of batch) if (this.#pending.get(key) === due) this.#pending.delete(key);
+      // Large node lists must not slow the reports below the usual number of agents per interval.
+      if (bytes > MAX_REPORT_BYTES) delayMs *= batch.size / MAX_REPORTED;
     } catch {
       // The registry or its store is unavailable. The next report retries.
     }
-    this.#timer = this.#pending.size === 0 ? undefined : setTimeout(() => void this.#report(), REPORT_MS).unref();
+    this.#timer = this.#pending.size === 0 ? undefined : setTimeout(() => void this.#report(), delayMs).unref();
   }
 
   /**

@@ -51,6 +51,7 @@ const CODE_OF_STATUS: ReadonlyMap<number, JsonErrorCode> = new Map([
 const CODE_OF_REASON: ReadonlyMap<string | undefined, JsonErrorCode> = new Map([
   ['not-found', 'not-found'],
   ['too-many', 'too-many'],
+  ['too-large', 'too-large'],
   ['revoked', 'unauthenticated'],
   ['deactivated', 'unauthenticated'],
 ]);

@@ -8,8 +8,8 @@ export interface JsonRequest {
   readonly method: string;
   /** The path and the query. */
   readonly url: string;
-  /** Reads the body. It is called only once the caller is authorized. */
-  readonly body: () => Promise<Buffer>;
+  /** Reads the body for the gRPC method at `path`. It is called only once the caller is authorized. */
+  readonly body: (path: string) => Promise<Buffer>;
 }
 
 export interface JsonResponse {
@@ -57,7 +57,7 @@ export class JsonGateway {
       const { route, values } = this.#find(request.method, path);
       where = route.route;
       const call = await authorize(route.path);
-      const sent = await request.body();
+      const sent = await request.body(route.path);
       const body = parseRoute(route.route).hasBody ? sent : undefined;
       // A body may be meant to narrow a deletion, so it is never ignored.
       if (body === undefined && sent.length > 0)
@@ -66,7 +66,10 @@ export class JsonGateway {
       const { decodeResponse, encodeRequest, findMethod } = await import('./transcoding.ts');
       const method = findMethod(route.path);
       const query = new URLSearchParams(request.url.slice(path.length));
-      const response = decodeResponse(method, await call(encodeRequest(method, { path: values, query, body })));
+      const response = decodeResponse(
+        method,
+        await call(encodeRequest(method, { path: values, query, body }, route.maxValues)),
+      );
       if (readField(response, route.foundIf) === false) throw new JsonApiError('not-found', `${path} does not exist`);
       const problems = readField(response, route.problemsIn);
       if (Array.isArray(problems) && problems.length > 0) {
@@ -103,10 +106,10 @@ function readField(message: unknown, path: string | undefined): unknown {
 /** Adapts a request of Node's HTTP server. `read` reads the body, within the server's limits. */
 export function toJsonRequest(
   { method = '', url = '', headers }: IncomingMessage,
-  read: () => Promise<Buffer>,
+  read: JsonRequest['body'],
 ): JsonRequest {
-  const body = async (): Promise<Buffer> => {
-    const bytes = await read();
+  const body = async (path: string): Promise<Buffer> => {
+    const bytes = await read(path);
     if (bytes.length === 0 || /^application\/json\s*(;|$)/i.test(headers['content-type'] ?? '')) return bytes;
     throw new JsonApiError('unsupported-media-type', 'the body is not JSON; send Content-Type: application/json');
   };

@@ -13,6 +13,8 @@ export interface JsonRoute {
   readonly foundIf?: string | undefined;
   /** A list in the response, such as `plan.problems`. If it has entries, the answer is 400 and contains them. */
   readonly problemsIn?: string | undefined;
+  /** Raises the limit on the number of values in a request. */
+  readonly maxValues?: number | undefined;
 }
 
 export interface ParsedRoute {

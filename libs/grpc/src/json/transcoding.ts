@@ -1,9 +1,10 @@
 /** Converts between HTTP requests and protobuf messages, by the ProtoJSON mapping. */
+import { isUtf8 } from 'node:buffer';
 import { create, createFileRegistry, fromBinary, fromJson, toBinary, toJson } from '@bufbuild/protobuf';
 import type { DescField, DescMessage, DescMethod, JsonObject, JsonValue, Registry } from '@bufbuild/protobuf';
 import { FileDescriptorProtoSchema, FileDescriptorSetSchema } from '@bufbuild/protobuf/wkt';
 import type { FileDescriptorProto } from '@bufbuild/protobuf/wkt';
-import { errorMessage, toPrintableAscii } from '@xylem/base';
+import { errorMessage, findJsonExcess, parseJson, toPrintableAscii } from '@xylem/base';
 import { descriptors } from '@xylem/wire/reflection';
 import { JsonApiError } from './errors.ts';
 import { getJsonType } from './field-types.ts';
@@ -49,8 +50,12 @@ function loadRegistry(): Registry {
 export function encodeRequest(
   { name: list, input: message }: DescMethod,
   { path, query, body }: RequestFields,
+  maxValues?: number,
 ): Buffer {
-  const fields = new Map(Object.entries(body === undefined ? {} : parseBody(body)));
+  const sent = body === undefined ? {} : parseBody(body, maxValues);
+  // Checked first, so that thousands of unknown fields are not copied.
+  for (const name of Object.keys(sent)) requireField(message, name);
+  const fields = new Map(Object.entries(sent));
   const [first] = query.keys();
   if (body !== undefined && first !== undefined)
     throw invalid(`unexpected query parameter ${JSON.stringify(first)}; send the fields in the body`);
@@ -64,7 +69,8 @@ export function encodeRequest(
   checkMessage(message, json, '');
   if (typeof json['pageToken'] === 'string') json['pageToken'] = decodePageToken(list, json['pageToken']);
   try {
-    return Buffer.from(toBinary(message, fromJson(message, json)));
+    const { buffer, byteOffset, length } = toBinary(message, fromJson(message, json));
+    return Buffer.from(buffer, byteOffset, length);
   } catch (error) {
     throw invalid(errorMessage(error).replaceAll(/\bxylem\.\w+\.v1\./g, ''));
   }
@@ -76,15 +82,13 @@ export function decodeResponse({ name: list, output: message }: DescMethod, byte
   return { ...json, nextPageToken: encodePageToken(list, json['nextPageToken']) };
 }
 
-function parseBody(body: Buffer): JsonObject {
+function parseBody(body: Buffer, maxValues: number | undefined): JsonObject {
   if (body.length === 0) return {};
-  let parsed: JsonValue;
-  try {
-    parsed = JSON.parse(new TextDecoder('utf-8', { fatal: true }).decode(body)) as JsonValue;
-  } catch {
-    // The parser's message quotes the input, which may contain a password.
-    throw invalid('the body is not valid JSON in UTF-8');
-  }
+  const text = isUtf8(body) ? new TextDecoder().decode(body) : '';
+  const excess = findJsonExcess(text, maxValues);
+  if (excess !== undefined) throw invalid(`the body ${excess}`);
+  const parsed = parseJson(text) as JsonValue | undefined;
+  if (parsed === undefined) throw invalid('the body is not valid JSON in UTF-8');
   if (!isObject(parsed)) throw invalid('the body must be a JSON object');
   return parsed;
 }

@@ -48,7 +48,7 @@ export async function createJoinSecret(local: GrpcChannel, role: 'agent' | 'prox
   return secretOf((await callOnce(local, AdminService.addToken, admin.AddTokenRequest.fromPartial(terms))).token);
 }
 
-async function enrol(wire: RegistryWire, name: string, path: string, proof: object): Promise<Caller> {
+export async function enrol(wire: RegistryWire, name: string, path: string, proof: object): Promise<Caller> {
   const key = generatePrivateKey();
   const { status, body } = await wire.json(path, { ...proof, request: createCsr(key).request });
   assert.equal(status, 200, JSON.stringify(body));
@@ -66,7 +66,7 @@ async function addUser(wire: RegistryWire, local: GrpcChannel, name: string): Pr
   return enrol(wire, name, '/v1/login', { user: name, password: PASSWORD });
 }
 
-async function addServiceAccount(wire: RegistryWire, local: GrpcChannel, name: string): Promise<Caller> {
+export async function addServiceAccount(wire: RegistryWire, local: GrpcChannel, name: string): Promise<Caller> {
   await callOnce(local, WorkloadService.addServiceAccount, { name, groups: [] });
   const { secret } = await callOnce(local, WorkloadService.addApiKey, { account: name, ttlSeconds: 0 });
   return { ...(await enrol(wire, name, '/v1/login/api-key', { key: secret })), apiKey: secret };

@@ -6,7 +6,7 @@ import { SecondFactorChallengeError } from '../../auth/sign-in.ts';
 import type { SignInClient, SignInFailure, SignInSuccess, WebSignIn } from '../../auth/sign-in.ts';
 import { HttpStatusError } from '../../net/http-error.ts';
 import { extractHost } from '../../net/listen.ts';
-import { MAX_FORM_BYTES, readJsonBody, sendJsonResponse, sendResponse } from '../respond.ts';
+import { readJsonBody, sendJsonResponse, sendResponse } from '../respond.ts';
 
 const proofSchema = z.union([
   z.strictObject({ user: z.string().min(1).max(256), password: z.string().min(1).max(1_024) }),
@@ -31,7 +31,7 @@ export async function serveDeviceApproval(
   response: ServerResponse,
   source: string,
 ): Promise<void> {
-  const body = bodySchema.safeParse(await readJsonBody(request, MAX_FORM_BYTES)).data;
+  const body = bodySchema.safeParse(await readJsonBody(request)).data;
   if (body === undefined) throw new HttpStatusError(400, 'Invalid request. Check the code, then try again.');
   const address = extractHost(source);
   const review = (decision: object): Promise<object> =>

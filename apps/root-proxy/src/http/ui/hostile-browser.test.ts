@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict';
 import { generateKeyPairSync } from 'node:crypto';
 import { once } from 'node:events';
+import { request as httpRequest } from 'node:http';
 import { afterEach, beforeEach, test } from 'node:test';
+import { AdminService } from '@xylem/wire/admin';
 import ssh2 from 'ssh2';
 import { WebSocket } from 'ws';
 import { claimedBy, eventually, World } from '../../testing/world.ts';
@@ -86,4 +88,21 @@ test('A43: a directory path that exceeds the file system limit is rejected', LIM
   offer('/x'.repeat(15_000), []);
   await logIn();
   assert.equal((await askFiles('list')).status, 409);
+});
+
+test('A233: nested JSON and large calls are refused before they are parsed or forwarded', LIMIT, async (t) => {
+  const origin = `http://127.0.0.1:${p1.ports.public}`;
+  const nested = await askFiles('log-in', { method: 'POST', body: '['.repeat(30_000) + ']'.repeat(30_000) });
+  assert.deepEqual(await nested.json(), { error: 'The request body nests deeper than 32 levels.' });
+
+  /** Announces a body, and never sends it. */
+  const announce = async ({ path }: { readonly path: string }, length: number): Promise<number> => {
+    const options = { method: 'POST', headers: { ...headers, 'content-length': length }, agent: false };
+    const sending = httpRequest(`${origin}/rpc${path}`, options).on('error', () => undefined);
+    t.after(() => sending.destroy());
+    sending.flushHeaders();
+    return new Promise((resolve) => sending.once('response', ({ statusCode }) => resolve(statusCode)));
+  };
+  assert.equal(await announce(AdminService.listUsers, 2 ** 17 + 1), 413);
+  assert.equal(await Promise.race(Array.from({ length: 17 }, () => announce(AdminService.setPolicy, 2 ** 20))), 429);
 });

@@ -3,6 +3,7 @@ import type { Duplex } from 'node:stream';
 import { gunzipSync } from 'node:zlib';
 import { loadWebAssets } from '@xylem/web';
 import type { WebAsset } from '@xylem/web';
+import { AdminService } from '@xylem/wire/admin';
 import { WebSocketServer } from 'ws';
 import type { WebSocket } from 'ws';
 import * as z from 'zod';
@@ -21,12 +22,11 @@ import type { WebAppProxy } from '../apps/apps.ts';
 import {
   contentSecurityPolicy,
   enforceRateLimit,
-  MAX_FORM_BYTES,
   readJsonBody,
-  readRequestBody,
   sendErrorResponse,
   sendJsonResponse,
   sendResponse,
+  withLargeBody,
 } from '../respond.ts';
 import { isScimPath } from '../scim.ts';
 import type { ScimEndpoint } from '../scim.ts';
@@ -85,6 +85,9 @@ const PROGRAM = '/xylem/';
 const LIVE = '/live';
 /** Maximum size of a WebSocket message, which holds keystrokes or a chunk of pasted text. */
 const MAX_MESSAGE_BYTES = 65_536;
+/** The limit of the same methods over gRPC. */
+const MAX_CALL_BYTES = 131_072;
+const MAX_POLICY_CALL_BYTES = 1_048_576;
 const UNAUTHENTICATED_ROUTES: ReadonlySet<string> = new Set([
   'GET /api/ways',
   'POST /api/leave',
@@ -267,7 +270,10 @@ export class WebUiServer {
           415,
           'This path takes protobuf. For JSON, use the API under /v1; see xylem api --help.',
         );
-      const body = await this.#deps.calls.call(path.slice(RPC.length), await readRequestBody(request), principal);
+      const method = path.slice(RPC.length);
+      const mostBytes = method === AdminService.setPolicy.path ? MAX_POLICY_CALL_BYTES : MAX_CALL_BYTES;
+      const limit = { caller: `user/${principal.user}`, mostBytes };
+      const body = await withLargeBody(request, limit, (sent) => this.#deps.calls.call(method, sent, principal));
       return sendResponse(response, 200, body, { 'Content-Type': 'application/octet-stream' });
     }
     if (isReading && !path.startsWith('/api/')) return sendFile(path, request, response, this.#formsTo(path, request));
@@ -325,7 +331,7 @@ export class WebUiServer {
   async #secondFactor(path: string, request: IncomingMessage, response: ServerResponse, source: string): Promise<void> {
     const forwarded = path.endsWith('/start')
       ? { accessToken: (await this.#enter(request, source)).token }
-      : await readJsonBody(request, MAX_FORM_BYTES);
+      : await readJsonBody(request);
     const { status, body } = await this.#deps.signIn.secondFactor(forwarded, extractHost(source));
     const answer = status === 200 ? body : JSON.stringify({ ...JSON.parse(body), error: formatFactorRefusal(body) });
     sendResponse(response, status, answer, { 'Content-Type': 'application/json' });
@@ -339,7 +345,7 @@ export class WebUiServer {
   }
 
   async #signIn(request: IncomingMessage, response: ServerResponse, source: string): Promise<void> {
-    const parsed = credentials.safeParse(await readJsonBody(request, MAX_FORM_BYTES));
+    const parsed = credentials.safeParse(await readJsonBody(request));
     if (!parsed.success) throw new HttpStatusError(400, 'Enter your name and your password.');
     const { proxy, browsers } = this.#deps;
     const login = await this.#signedIn(parsed.data, request, source).catch((error: unknown) => {
@@ -398,7 +404,7 @@ export class WebUiServer {
   /** Inspects or redeems an invitation. The holder of a valid one also learns where to download the client. */
   async #invitation(request: IncomingMessage, response: ServerResponse, source: string): Promise<void> {
     const { signIn, program, proxy } = this.#deps;
-    const asked = await readJsonBody(request, MAX_FORM_BYTES);
+    const asked = await readJsonBody(request);
     const issuedAtMs = Date.now();
     const { status, body } = await signIn.invitation(asked, extractHost(source));
     if (status !== 200) return sendResponse(response, status, body, { 'Content-Type': 'application/json' });
