@@ -219,6 +219,12 @@ Host *
     for (const command of ['ssh web.berlin', 'xylem ssh web.berlin']) await reaches(command, 'deploy@production');
   });
 
+  test("the certificate logs in although the user's key types exclude ECDSA", LIMIT, async () => {
+    configure('PubkeyAcceptedAlgorithms ssh-ed25519,rsa-sha2-512\n');
+    for (const host of ['web.dev', 'web.berlin'])
+      for (const command of ['ssh', 'xylem ssh']) await reaches(`${command} ${host}`, 'deploy@production');
+  });
+
   test('a machine that joins later is reached at once, and by the name of its site', LIMIT, async () => {
     configure(USER_CONFIG);
     await fails('ssh shell.prod-web-1 true', /Could not resolve/);

@@ -22,6 +22,8 @@ export interface SshSetup {
 
 export type SshOption = readonly [name: string, value: string];
 
+const CERTIFICATE_TYPE = 'ecdsa-sha2-nistp256-cert-v01@openssh.com';
+
 /** ssh's default identity files, which it stops trying once any IdentityFile is configured. */
 const OWN_KEYS = ['rsa', 'ecdsa', 'ecdsa_sk', 'ed25519', 'ed25519_sk'].map((kind) => `.ssh/id_${kind}`);
 const SYSTEM_KNOWN_HOSTS =
@@ -79,10 +81,18 @@ export function certificateOptions(
     name = writeAccountCertificate(identityDir, target, login, account);
     linkKey(identityDir, join(directory, name));
   }
-  const key: SshOption = ['IdentityFile', sshConfigPath(directory, name)];
+  const key: readonly SshOption[] = [['IdentityFile', sshConfigPath(directory, name)], ...keyTypeOptions(settings)];
   // ssh looks for a certificate next to each key only as long as no CertificateFile is set.
-  if (settings('certificatefile') === undefined) return [key];
-  return [key, ['CertificateFile', sshConfigPath(directory, `${name}-cert.pub`)]];
+  if (settings('certificatefile') === undefined) return key;
+  return [...key, ['CertificateFile', sshConfigPath(directory, `${name}-cert.pub`)]];
+}
+
+/** Adds the type of Xylem's certificate to a user's list that lacks it, such as one with only Ed25519 and RSA. */
+function keyTypeOptions(settings: SshSettings): readonly SshOption[] {
+  const accepted = settings('pubkeyacceptedalgorithms') ?? settings('pubkeyacceptedkeytypes');
+  if (accepted === undefined || accepted.split(',').includes(CERTIFICATE_TYPE)) return [];
+  // OpenSSH 8.5 renamed the keyword, and still accepts this name.
+  return [['PubkeyAcceptedKeyTypes', `${accepted},${CERTIFICATE_TYPE}`]];
 }
 
 /**
