@@ -9,6 +9,8 @@ export type BoundedYaml =
 
 /** Far more than any valid document needs, and far less than overflows the stack. */
 const MAX_NESTING = 64;
+/** A valid entry has a key, a value and a separator. An empty one takes as much memory with fewer tokens. */
+const TOKENS_PER_KEY = 3;
 /** Parsing stops after this many tokens that belong to no value. */
 const MAX_STRAY_TOKENS = 50;
 /**
@@ -26,8 +28,11 @@ export function parseBoundedYaml(text: string, lines: LineCounter, maxTokens: nu
   }
   const parser = new Parser(lines.addNewLine);
   const tokens: CST.Token[] = [];
-  let [documents, strays] = [0, 0];
+  let [documents, strays, keys] = [0, 0, 0];
   for (const lexeme of new Lexer().lex(text)) {
+    if (lexeme === ':' || lexeme === '?') keys += 1;
+    if (keys > maxTokens / TOKENS_PER_KEY)
+      return { kind: 'refused', offset: parser.offset, message: 'the document has too many keys; make it shorter' };
     for (const token of parser.next(lexeme)) {
       tokens.push(token);
       if (token.type === 'document') documents += 1;

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { PolicyDocument } from './document.ts';
 import { formatPolicyProblem, readNewPolicy, readPolicy } from './read-policy.ts';
 import { POLICY_LIMITS } from './schema.ts';
 
@@ -38,6 +39,12 @@ test('the limit on tokens does not apply to a stored policy', () => {
   const text = RULES + '\n'.repeat(POLICY_LIMITS.tokens);
   assert.match(listProblems(text).join(), /more than 400000 words, punctuation marks and lines/);
   assert.ok(readPolicy(text).ok);
+});
+
+test('empty keys are limited, although they have few tokens', () => {
+  const document = new PolicyDocument(`[${':,'.repeat(12)}]`, 30);
+  assert.match(document.problems[0]?.message ?? '', /too many keys/);
+  assert.deepEqual(new PolicyDocument('a: b\n'.repeat(10), 30).problems, []);
 });
 
 test('only the first of thousands of problems are described', () => {

@@ -32,9 +32,10 @@ export interface CappedRegistry {
 
 export async function startCappedRegistry(t: TestContext): Promise<CappedRegistry> {
   const dataDir = await createTempDir(t);
-  // In a container, Node limits its heap to half of the memory.
+  // These are the heap sizes that Node chooses in a container with that much memory.
   const node = [
     `--max-old-space-size=${MEMORY_CAP_MB / 2}`,
+    '--max-semi-space-size=1',
     '--expose-gc',
     `--import=data:text/javascript,${COLLECTOR}`,
   ];
