@@ -59,8 +59,10 @@ export function planTests(
     return [{ name: 'extended', files: select([...UNIT, ...END_TO_END]), concurrency: 1, fileDeadlineMs: 1_800_000 }];
   // Tests spend more than half their time waiting, so run more files than there are cores. Long tests wait less.
   const concurrency = cores + (includesLong ? 1 : 2);
+  // On a new machine, some long tests first install their counterpart.
+  const fileDeadlineMs = includesLong ? 600_000 : 300_000;
   return [
-    { name: 'unit', files: select(UNIT), concurrency: cores + 2, fileDeadlineMs: 300_000 },
-    { name: 'end to end', files: select(END_TO_END), concurrency, fileDeadlineMs: 600_000 },
+    { name: 'unit', files: select(UNIT), concurrency: cores + 2, fileDeadlineMs },
+    { name: 'end to end', files: select(END_TO_END), concurrency, fileDeadlineMs: 2 * fileDeadlineMs },
   ];
 }
