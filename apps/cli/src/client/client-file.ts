@@ -1,4 +1,4 @@
-import { existsSync, mkdirSync, statSync } from 'node:fs';
+import { existsSync, mkdirSync, realpathSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { findStrayCharacter, removeByteOrderMarks } from '@xylem/base';
 import type { TransportMode } from '@xylem/net';
@@ -45,6 +45,11 @@ export function clientFile(directory: string): string {
   return join(directory, 'client.yaml');
 }
 
+export function isSamePath(left: string, right: string): boolean {
+  const canonical = (path: string): string => (existsSync(path) ? realpathSync(path) : resolve(path));
+  return canonical(left) === canonical(right);
+}
+
 /** Returns the settings that can be read from a file. Its problems are left for `loadClientConfig` to report. */
 export function peekSettings(file: string): z.output<typeof peeked> {
   try {
@@ -72,12 +77,12 @@ export function writeClientFile(directory: string, login: RememberedLogin, path 
   writeClientDocument(path, document);
 }
 
-/** Copies a directory's client.yaml. If its `identityDir` is that directory, the copy has `identityDir` instead. */
+/** Copies a directory's client.yaml. An `identityDir` key that points to `from` is changed to `identityDir`. */
 export function copyClientFile(from: string, to: string, identityDir: string): void {
   const path = clientFile(from);
   const named = peekSettings(path).identityDir;
   let text = readInputFile(path);
-  if (named !== identityDir && resolve(expandHome(named ?? from)) === from) {
+  if (named !== identityDir && isSamePath(expandHome(named ?? from), from)) {
     const document = readClientDocument(path);
     document.set('identityDir', identityDir);
     text = String(document);

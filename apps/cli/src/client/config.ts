@@ -64,7 +64,7 @@ export interface ClientConfig {
   readonly isRootGiven: boolean;
   readonly domain: string;
   readonly timeoutMs: number;
-  /** Follows the default profile when a login moves it, so a running command must not keep the value. */
+  /** A login can move the default profile, so a running command must not cache this value. */
   readonly identityDir: string;
 }
 

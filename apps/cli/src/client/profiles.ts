@@ -6,7 +6,7 @@
  *     ~/.config/xylem/profiles/.default/  the default profile, while the standard directory holds such a copy
  *     ~/.config/xylem/current-profile     the name of the current profile, unless it is the default one
  */
-import { existsSync, readdirSync, realpathSync, rmSync } from 'node:fs';
+import { existsSync, readdirSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { foldCase, isName } from '@xylem/base';
 import { expandHome, writeCertificateFile } from '@xylem/pki';
@@ -15,7 +15,7 @@ import { variable } from '../terminal/config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { shellCommand } from '../terminal/quoting.ts';
 import { readInputFile } from '../terminal/text-file.ts';
-import { clientFile, peekSettings } from './client-file.ts';
+import { clientFile, isSamePath, peekSettings } from './client-file.ts';
 
 export const DEFAULT_PROFILE = 'default';
 /** `xylem-NAME` must fit in a DNS label. */
@@ -23,7 +23,7 @@ export const MAX_PROFILE_NAME = 57;
 
 export interface Profile {
   readonly name: string;
-  /** The default profile's can change at any login, so a running command must not keep the value. */
+  /** A login can move the default profile, so a running command must not cache this value. */
   readonly directory: string;
   /** The DNS suffix of the profile's nodes, without a leading dot. */
   readonly suffix: string;
@@ -134,11 +134,6 @@ export function profileAt(directory: string): Profile | undefined {
   return listProfileDirectories().find((profile) => isSamePath(profile.directory, directory));
 }
 
-function isSamePath(left: string, right: string): boolean {
-  const canonical = (path: string): string => (existsSync(path) ? realpathSync(path) : resolve(path));
-  return canonical(left) === canonical(right);
-}
-
 export function missingProfileError({ name }: Profile): CommandError {
   const names = listProfiles().map((profile) => profile.name);
   const choice =
@@ -220,16 +215,16 @@ function findSavedProfile({ config, identityDir }: ProfileFlags): Profile | unde
 }
 
 /**
- * Returns where the login is stored that a directory stands for. The standard directory stands for the copied profile,
- * except in a saved command line, or with an address that only the default profile has.
+ * Resolves a directory that the user named to the one that stores its login. The standard directory resolves to the
+ * copied profile, but to the default one in a saved command line, or for an address that only the default one has.
  */
 function locateLogin(directory: string, { isSaved }: ProfileFlags, root: readonly string[] = []): string {
-  const usual = profileNamed(DEFAULT_PROFILE);
-  if (directory === movedDefaultDirectory()) return usual.directory;
+  const defaultProfile = profileNamed(DEFAULT_PROFILE);
+  if (directory === movedDefaultDirectory()) return defaultProfile.directory;
   if (!isDefaultMoved() || !isSamePath(directory, standardDirectory())) return directory;
-  const copied = isSaved === true ? undefined : findCopiedProfile();
-  if (copied === undefined) return usual.directory;
-  return (hasAddress(usual, root) && !hasAddress(copied, root) ? usual : copied).directory;
+  const copied = findCopiedProfile();
+  const isDefaultAddress = hasAddress(defaultProfile, root) && (copied === undefined || !hasAddress(copied, root));
+  return isSaved === true || isDefaultAddress ? defaultProfile.directory : (copied?.directory ?? directory);
 }
 
 /** Reports whether a profile connects to any of these addresses. */

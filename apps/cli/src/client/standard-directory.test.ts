@@ -4,15 +4,18 @@ import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, mock, test } from 'node:test';
+import { CertificateIssuer, createRootCa, installIssuedCertificate } from '@xylem/pki';
 import { runCommand } from '../testing/run.ts';
 import { loadClientConfig, portableFlagArguments } from './config.ts';
 import type { ConnectionFlags } from './config.ts';
+import { readDeploymentPins } from './deployment.ts';
 import { listProfiles, profileNamed } from './profiles.ts';
 import { changeProfiles, placeInStandardDirectory, updateStandardDirectory } from './standard-directory.ts';
 
 const { env } = process;
 let home: string;
 const path = (name: string): string => join(home, 'xylem', name);
+const readKey = (directory: string): string => fs.readFileSync(path(`${directory}/key.pem`), 'utf8');
 const place = (name: string): Promise<void> => changeProfiles(() => placeInStandardDirectory(profileNamed(name)));
 const portOf = (flags: ConnectionFlags): string | undefined => loadClientConfig(flags).root[0]?.split(':')[1];
 
@@ -25,6 +28,15 @@ function writeProfile(directory: string, port: number): void {
   const settings = `root: localhost:${port}\npin: sha256:${String(port).repeat(64)}\nidentityDir: ${path(directory)}\n`;
   write(`${directory}/client.yaml`, settings);
   write(`${directory}/forwards.json`, String(port));
+}
+
+/** Stores a login to a new deployment, and returns its key. */
+async function writeLogin(directory: string): Promise<string> {
+  const [domain, user] = ['xylem.internal', { kind: 'user', user: 'alice' } as const];
+  const issuer = new CertificateIssuer({ domain, root: await createRootCa(domain) });
+  const known = { domain, trustGeneration: 1, enrol: [{ host: '127.0.0.1', port: 1 }] };
+  installIssuedCertificate(path(directory), user, await issuer.issue(user, 3_600_000), known);
+  return readKey(directory);
 }
 
 /** Returns each profile's name, port and saved forwards. */
@@ -81,14 +93,36 @@ test('an edit to either client.yaml applies to both, and removing the profile re
   await updateStandardDirectory();
   assert.equal(fs.existsSync(path('client.yaml')), false);
   assert.deepEqual(describeProfiles(), ['default 1 1']);
+  assert.throws(() => portOf({ identityDir: path('.') }), /log/);
 });
 
 test("an earlier release's login to a third deployment becomes a profile", async () => {
   await place('lab');
   writeProfile('.', 3);
+  const key = await writeLogin('.');
   await updateStandardDirectory();
   assert.deepEqual(describeProfiles(), ['default 1 1', 'lab 2 2', 'localhost 3 3']);
-  assert.equal(portOf({}), '3');
+  assert.deepEqual([portOf({}), readKey('profiles/localhost')], ['3', key]);
+});
+
+test("restoring the default profile's client.yaml over the copy keeps both logins", async () => {
+  const keys = [await writeLogin('.'), await writeLogin('profiles/lab')];
+  const pins = readDeploymentPins(path('.'));
+  for (const settings of [fs.readFileSync(path('client.yaml'), 'utf8'), 'root: localhost:1\n']) {
+    await place('lab');
+    write('client.yaml', settings);
+    await updateStandardDirectory();
+    assert.deepEqual([readKey('.'), readKey('profiles/lab')], keys);
+    assert.deepEqual(describeProfiles(), ['default 1 1', 'lab 2 2']);
+    assert.deepEqual(readDeploymentPins(path('.')), pins);
+  }
+});
+
+test('the default profile keeps its login if identityDir names it through a symbolic link', async () => {
+  fs.symlinkSync(path('.'), join(home, 'link'));
+  write('client.yaml', `root: localhost:1\nidentityDir: ${join(home, 'link')}\n`);
+  await place('lab');
+  assert.equal(loadClientConfig({ profile: 'default' }).identityDir, path('profiles/.default'));
 });
 
 test('no profile is lost or mixed up, wherever a move is interrupted', { timeout: 200_000 }, async () => {
@@ -110,6 +144,9 @@ test('no profile is lost or mixed up, wherever a move is interrupted', { timeout
       fs.rmSync(path('profiles.pid'), { force: true });
       await updateStandardDirectory();
       assert.deepEqual(describeProfiles(), ['default 1 1', 'lab 2 2'], `${target}, step ${interruptions}`);
+      assert.equal(fs.existsSync(path('profiles/.default.partial')), false);
+      if (fs.existsSync(path('profiles/.default')) && target === 'lab')
+        assert.equal(fs.existsSync(path('forwards.json')), false);
     }
     assert.ok(interruptions > 10);
   }

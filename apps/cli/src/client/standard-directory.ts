@@ -18,7 +18,7 @@ import { clientFile, copyClientFile, peekSettings } from './client-file.ts';
 import { chooseUnusedProfile, copyDeploymentFiles, deleteDeploymentFiles } from './deployment.ts';
 import { forgetDeployment, readDeploymentPins, recordDeployment } from './deployment.ts';
 import { tryLock } from './pid-lock.ts';
-import { DEFAULT_PROFILE, findCopiedProfile, isDefaultMoved, listProfileDirectories } from './profiles.ts';
+import { DEFAULT_PROFILE, findCopiedProfile, hasAddress, isDefaultMoved, listProfileDirectories } from './profiles.ts';
 import { movedDefaultDirectory, profileExists, setCurrentProfile, standardDirectory } from './profiles.ts';
 import type { Profile } from './profiles.ts';
 
@@ -46,6 +46,7 @@ export async function changeProfiles<Result>(change: () => Result | Promise<Resu
 
 /** Brings the copy up to date after a renewal, a logout, an edit, or a login by an earlier release. */
 export async function updateStandardDirectory(): Promise<void> {
+  if (existsSync(partialDirectory())) return changeProfiles(() => undefined);
   if (!isDefaultMoved()) return;
   const [standard, source] = [standardDirectory(), findCopiedProfile()?.directory];
   const isCurrent =
@@ -67,14 +68,15 @@ export function placeInStandardDirectory(profile: Profile): void {
   if (findCopiedProfile()?.name === profile.name) return;
   if (!isDefaultMoved()) moveDefaultAside();
   const standard = standardDirectory();
-  // The mark comes first, so that a mixture of two logins is never taken for a login of its own.
-  copyClientFile(profile.directory, standard, profile.directory);
   deleteDeploymentFiles(standard);
+  // client.yaml precedes the credentials, so that a partial copy is never mistaken for a new login.
+  copyClientFile(profile.directory, standard, profile.directory);
   forgetDeployment(standard);
   copyCredentials(profile.directory, standard);
 }
 
 function reconcile(): void {
+  rmSync(partialDirectory(), { recursive: true, force: true });
   if (!isDefaultMoved()) return;
   const standard = standardDirectory();
   if (findCopiedProfile() === undefined && existsSync(clientFile(standard))) adoptLogin();
@@ -96,27 +98,38 @@ function mergeSettings(directory: string, standard: string): void {
   else copyClientFile(directory, standard, directory);
 }
 
-/** Takes a login that an earlier release has stored over the copy into the profile of its deployment. */
+/**
+ * Imports what has replaced the copy into the profile of its deployment: an earlier release's login, or only a
+ * client.yaml, such as one that a dotfile manager restored.
+ */
 function adoptLogin(): void {
-  const standard = standardDirectory();
-  const [pins, { root, user }] = [readDeploymentPins(standard), peekSettings(clientFile(standard))];
-  const known = listProfileDirectories().filter(({ directory }) =>
-    readDeploymentPins(directory).some((pin) => pins.includes(pin)),
+  const [standard, profiles] = [standardDirectory(), listProfileDirectories()];
+  const { root, user, pin } = peekSettings(clientFile(standard));
+  const copied = profiles.find(({ directory }) => hasIdentity(directory) && hasSameCredentials(directory, standard));
+  const isNewLogin = hasIdentity(standard) && copied === undefined;
+  const pins = isNewLogin ? readDeploymentPins(standard) : [pin].filter((each) => each !== undefined);
+  const known = profiles.filter((each) =>
+    pins.length === 0 ? hasAddress(each, root) : readDeploymentPins(each.directory).some((own) => pins.includes(own)),
   );
   const profile =
     known.find(({ directory }) => peekSettings(clientFile(directory)).user === user) ??
     known[0] ??
+    (pins.length === 0 ? copied : undefined) ??
     chooseUnusedProfile(parseHostPort(root[0] ?? '')?.host ?? '');
+  if (!isNewLogin && !hasExternalCredentials()) copyCredentials(profile.directory, standard);
   copyProfile(standard, profile.directory);
   setCurrentProfile(profile);
   placeInStandardDirectory(profile);
 }
 
+/** Holds the default profile while it is copied or deleted, so that the moved one is always complete. */
+function partialDirectory(): string {
+  return `${movedDefaultDirectory()}.partial`;
+}
+
 function moveDefaultAside(): void {
-  const [moved, partial] = [movedDefaultDirectory(), `${movedDefaultDirectory()}.partial`];
-  rmSync(partial, { recursive: true, force: true });
-  copyProfile(standardDirectory(), partial, moved);
-  renameSync(partial, moved);
+  copyProfile(standardDirectory(), partialDirectory(), movedDefaultDirectory());
+  renameSync(partialDirectory(), movedDefaultDirectory());
 }
 
 function moveDefaultBack(): void {
@@ -124,13 +137,11 @@ function moveDefaultBack(): void {
   const [standard, moved] = [standardDirectory(), movedDefaultDirectory()];
   deleteDeploymentFiles(standard);
   copyProfile(moved, standard);
-  const partial = `${moved}.partial`;
-  rmSync(partial, { recursive: true, force: true });
-  renameSync(moved, partial);
-  rmSync(partial, { recursive: true });
+  renameSync(moved, partialDirectory());
+  rmSync(partialDirectory(), { recursive: true });
 }
 
-/** client.yaml comes last, because it says whose the other files are. */
+/** client.yaml comes last, because it identifies the profile that the other files belong to. */
 function copyProfile(from: string, to: string, identityDir = to): void {
   const pins = readDeploymentPins(from);
   makePrivateDirectory(to);

@@ -116,13 +116,18 @@ export function saveLogin(selected: LoginSelection, destination: LoginDestinatio
   return profile === undefined ? replaced : replaced + activateProfile(selected, profile, before, login.root);
 }
 
+/** Naming the standard directory names no profile, because it can hold any profile's login. */
+function isUnnamed({ named, namesStandardDirectory }: LoginSelection): boolean {
+  return named === 'nothing' || namesStandardDirectory === true;
+}
+
 /** Puts a login that named no profile in the standard directory, and returns where its files are. */
 export function exposeLogin(
-  { named, namesStandardDirectory }: LoginSelection,
+  selected: LoginSelection,
   { profile, directory }: LoginDestination,
   note: (text: string) => void,
 ): string {
-  if (profile === undefined || (named !== 'nothing' && namesStandardDirectory !== true)) return directory;
+  if (profile === undefined || !isUnnamed(selected)) return directory;
   if (hasExternalCredentials()) {
     note(`warning: ${standardDirectory()} keeps its certificates, which xylem login did not create\n`);
     return directory;
@@ -140,7 +145,7 @@ function activateProfile(
 ): string {
   const { name } = profile;
   const wasCurrent = findImplicitLogin()?.profile?.name === name;
-  const switches = (selected.named === 'nothing' && !selected.isFileGiven) || before.length === 0;
+  const switches = (isUnnamed(selected) && !selected.isFileGiven) || before.length === 0;
   if (switches) setCurrentProfile(profile);
   if (before.some((each) => each.name === name)) return switches && !wasCurrent ? `switched to profile ${name}\n` : '';
   if (before.length === 0 && name === DEFAULT_PROFILE) return '';
