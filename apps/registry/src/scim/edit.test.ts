@@ -113,3 +113,38 @@ describe('a group', () => {
     assert.deepEqual(listGroupNames({ attributes, formerNames: [' old'] }), ['Caf\u00e9', 'old']);
   });
 });
+
+describe('a PATCH of 1,000 operations', () => {
+  const members = Array.from({ length: 20_000 }, (_, index) => ({ value: `user-${index}` }));
+  const changed = members.slice(0, 1_000).map(({ value }) => value);
+
+  for (const [what, toOperation, count] of [
+    ['listed removals', (value) => ({ op: 'Remove', path: 'members', value: [{ value }] }), 19_000],
+    ['filtered removals', (value) => ({ op: 'remove', path: `members[value eq "${value}"]` }), 19_000],
+    ['additions', (value) => ({ op: 'Add', path: 'members', value: [{ value }] }), 20_000],
+  ] as const)
+    it(`applies ${what} to the largest group within 0.5 s of CPU time`, () => {
+      const before = process.cpuUsage();
+      const edit = applyPatch(GROUP, { displayName: 'all', members }, { Operations: changed.map(toOperation) });
+      const { user, system } = process.cpuUsage(before);
+      assert.deepEqual(edit.attributes.members, members.slice(-count));
+      assert.deepEqual(edit.removed, count === members.length ? [] : changed);
+      assert.ok(user + system < 500_000, `${user + system} µs`);
+    });
+
+  it('is refused if operations without a path multiply them', () => {
+    const value = Object.fromEntries(changed.map((type) => [`emails[type eq "${type}"].value`, null]));
+    const operations = Array.from({ length: 3 }, () => ({ op: 'replace', value }));
+    assert.throws(() => patchUser(...operations), { status: 400, message: /more than 2000 attributes/ });
+  });
+});
+
+it('changes members in the order of the operations', () => {
+  const { attributes, removed } = patchGroup(
+    { op: 'remove', path: 'members[value eq "a"]' },
+    { op: 'add', path: 'members', value: [{ value: 'c' }, { value: 'a' }] },
+    { op: 'remove', path: 'members', value: [{ value: 'c' }] },
+  );
+  assert.deepEqual(attributes.members, [{ value: 'b' }, { value: 'a' }]);
+  assert.deepEqual(removed, ['a', 'c']);
+});

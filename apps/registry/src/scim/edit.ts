@@ -5,6 +5,7 @@
  * Everything that could concern `active` or `members` is therefore either understood or refused.
  */
 import { isDeepStrictEqual } from 'node:util';
+import type { Filter } from 'scim2-parse-filter';
 import { ScimError, quote } from './error.ts';
 import { compileFilter, isAttributes, parseFilter } from './filter.ts';
 import type { Attributes } from './filter.ts';
@@ -15,8 +16,13 @@ import type { Attribute, ResourceType } from './schemas.ts';
 export interface Edit {
   /** The new attributes, with their declared names and types. Their lengths are not checked yet. */
   readonly attributes: Attributes;
-  /** The `value` of each entry that the request removes by name, whether or not the resource had it. */
+  /** The `value` of each member that the request removes by name, whether or not the group had it. */
   readonly removed: unknown[];
+}
+
+/** An edit in progress. Entra ID sends an operation for each member, so members are indexed by their `value`. */
+interface Draft extends Edit {
+  readonly members: Map<unknown, Attributes>;
 }
 
 type Verb = 'add' | 'replace' | 'remove';
@@ -28,7 +34,9 @@ interface Operation {
 }
 
 const MAX_OPERATIONS = 1_000;
-/** Each operation copies the list that it changes. Only members are stored in greater numbers. */
+/** An operation without a path makes one change for each of its attributes. */
+const MAX_CHANGES = 2_000;
+/** Each operation copies the list that it changes, unless that is `members`. */
 const MAX_OTHER_ENTRIES = 50;
 const MAX_ATTRIBUTES = 1_000;
 /** `attribute`, `attribute.sub`, `attribute[filter]` or `attribute[filter].sub`. */
@@ -39,12 +47,10 @@ const READ_ONLY: ReadonlySet<string> = new Set(['id', 'meta', 'schemas']);
 /** Reads a whole resource. Attributes that are not stored are ignored. Throws a ScimError. */
 export function readResource(type: ResourceType, body: unknown): Edit {
   if (!isAttributes(body)) throw new ScimError('invalidSyntax', 'the request body must be a JSON object');
-  const edit: Edit = { attributes: {}, removed: [] };
-  for (const operation of splitValue(type, 'replace', body)) {
-    const isKnown = findTarget(type, PATH.exec(operation.path)?.[1] ?? '') !== undefined;
-    if (isKnown || ACCESS_ATTRIBUTE.test(operation.path)) applyOperation(type, edit, operation);
-  }
-  return edit;
+  const operations = splitValue(type, 'replace', body).filter(
+    ({ path }) => findTarget(type, PATH.exec(path)?.[1] ?? '') !== undefined || ACCESS_ATTRIBUTE.test(path),
+  );
+  return applyOperations(type, {}, operations);
 }
 
 /** Applies all operations to a copy of `current`, or none. Throws a ScimError. */
@@ -52,10 +58,23 @@ export function applyPatch(type: ResourceType, current: Attributes, body: unknow
   const operations = readField(body, 'operations');
   if (!Array.isArray(operations) || operations.length === 0 || operations.length > MAX_OPERATIONS)
     throw new ScimError('invalidSyntax', `the request needs a list of 1 to ${MAX_OPERATIONS} Operations`);
-  const edit: Edit = { attributes: structuredClone(current), removed: [] };
-  for (const operation of operations.flatMap((each) => readOperation(type, each)))
-    applyOperation(type, edit, operation);
-  return edit;
+  const changes = operations.flatMap((each) => readOperation(type, each));
+  if (changes.length > MAX_CHANGES)
+    throw new ScimError('invalidSyntax', `the request changes more than ${MAX_CHANGES} attributes; split it`);
+  return applyOperations(type, current, changes);
+}
+
+function applyOperations(type: ResourceType, current: Attributes, operations: readonly Operation[]): Edit {
+  const { members: before, ...others } = current;
+  const members = new Map(readEntries(before).map((entry) => [entry['value'], entry]));
+  const draft: Draft = { attributes: structuredClone(others), removed: [], members };
+  for (const operation of operations) applyOperation(type, draft, operation);
+  if (members.size > 0) draft.attributes['members'] = [...members.values()];
+  return { attributes: draft.attributes, removed: draft.removed };
+}
+
+function readEntries(list: unknown): Attributes[] {
+  return Array.isArray(list) ? list.filter(isAttributes) : [];
 }
 
 function readOperation(type: ResourceType, operation: unknown): Operation[] {
@@ -99,7 +118,7 @@ function findTarget(type: ResourceType, name: string): Attribute | undefined {
   return findAttribute([...type.attributes, EXTERNAL_ID], name);
 }
 
-function applyOperation(type: ResourceType, edit: Edit, operation: Operation): void {
+function applyOperation(type: ResourceType, draft: Draft, operation: Operation): void {
   const { verb, path, value } = operation;
   const [, name = '', filter, sub] = PATH.exec(path) ?? [];
   const attribute = findTarget(type, name);
@@ -112,17 +131,19 @@ function applyOperation(type: ResourceType, edit: Edit, operation: Operation): v
   if ((filter !== undefined && !attribute.multiValued) || (sub !== undefined && attribute.type !== 'complex'))
     throw new ScimError('invalidPath', `invalid path ${quote(path)}`);
   const given = sub === undefined ? value : { [sub]: verb === 'remove' ? null : value };
-  const { attributes } = edit;
+  const { attributes } = draft;
   const before = attributes[attribute.name];
-  if (attribute.multiValued) {
-    const entries = Array.isArray(before) ? before.filter(isAttributes) : [];
-    const isWhole = filter === undefined && sub === undefined;
-    if (!isWhole && attribute.name === 'members' && (verb !== 'remove' || sub !== undefined))
+  if (attribute.name === 'members') {
+    if (sub !== undefined || (filter !== undefined && verb !== 'remove'))
       throw new ScimError('mutability', `cannot ${verb} ${quote(path)}; add or remove whole members`);
-    const after = isWhole
-      ? editList(attribute, entries, operation, edit)
-      : editEntries(attribute, entries, { filter, isRemoval: verb === 'remove' && sub === undefined, given }, edit);
-    if (attribute.name !== 'members' && after.length > MAX_OTHER_ENTRIES)
+    editMembers(attribute, draft, operation, filter);
+  } else if (attribute.multiValued) {
+    const entries = readEntries(before);
+    const after =
+      filter === undefined && sub === undefined
+        ? editList(attribute, entries, operation)
+        : editEntries(attribute, entries, { filter, isRemoval: verb === 'remove' && sub === undefined, given });
+    if (after.length > MAX_OTHER_ENTRIES)
       throw new ScimError('invalidValue', `${attribute.name} has more than ${MAX_OTHER_ENTRIES} entries`);
     attributes[attribute.name] = after.length === 0 ? undefined : after;
   } else if ((verb === 'remove' && sub === undefined) || given === null) {
@@ -136,27 +157,53 @@ function applyOperation(type: ResourceType, edit: Edit, operation: Operation): v
   }
 }
 
-/** Applies an operation whose path is a whole list. */
-function editList(attribute: Attribute, entries: Attributes[], { verb, value }: Operation, edit: Edit): Attributes[] {
+/** Takes time in proportion to the operation, not to the group. Only a removal has a filter. */
+function editMembers(attribute: Attribute, draft: Draft, operation: Operation, filter: string | undefined): void {
+  const { verb, value } = operation;
+  const listed = filter === undefined ? readListed(attribute, operation) : readNamed(attribute, parseFilter(filter));
+  if (listed.some((entry) => entry['value'] === undefined))
+    throw filter === undefined
+      ? new ScimError('invalidValue', 'each member needs a value, which is the id of a user')
+      : new ScimError('invalidFilter', 'select the members to remove with: value eq "<id>"');
+  const removesAll = verb === 'remove' && filter === undefined && (value === undefined || value === null);
+  if (verb === 'replace' || removesAll) draft.members.clear();
+  for (const entry of listed) {
+    if (verb === 'remove') {
+      draft.members.delete(entry['value']);
+      draft.removed.push(entry['value']);
+    } else draft.members.set(entry['value'], entry);
+  }
+}
+
+/** Returns the entries in the value of an operation whose path is a whole list. */
+function readListed(attribute: Attribute, { verb, value }: Operation): Attributes[] {
   const listed = [value ?? []].flat().map((each) => readComplex(attribute, each));
   if (listed.length > MAX_MEMBERS) throw new ScimError('invalidValue', `a list has at most ${MAX_MEMBERS} entries`);
-  if (attribute.name === 'members' && listed.some((entry) => entry['value'] === undefined))
-    throw new ScimError('invalidValue', 'each member needs a value, which is the id of a user');
   // SCIM 1.1 marks a removal within the entry, which must not pass for an addition.
   if ([value].flat().some((entry) => readField(entry, 'operation') !== undefined))
     throw new ScimError('invalidValue', 'an entry has an operation, as in SCIM 1.1; use the op remove of SCIM 2.0');
+  // Entra ID lists what to remove as the value. Without a value, everything is removed.
+  if (verb === 'remove' && Array.isArray(value) && value.length === 0)
+    throw new ScimError('invalidValue', 'the list of entries to remove is empty; to remove all, omit the value');
+  return listed;
+}
+
+/** Returns the entry that each alternative of a filter names. It is empty unless the alternative is an equality. */
+function readNamed(attribute: Attribute, filter: Filter | undefined): Attributes[] {
+  const terms = filter?.op === 'or' ? filter.filters : [filter];
+  return terms.map((term) => (term?.op === 'eq' ? readComplex(attribute, { [term.attrPath]: term.compValue }) : {}));
+}
+
+/** Applies an operation whose path is a whole list. */
+function editList(attribute: Attribute, entries: Attributes[], operation: Operation): Attributes[] {
+  const { verb, value } = operation;
+  const listed = readListed(attribute, operation);
   if (verb === 'remove') {
-    // Entra ID lists what to remove as the value. Without a value, everything is removed.
-    if (Array.isArray(value) && value.length === 0)
-      throw new ScimError('invalidValue', 'the list of entries to remove is empty; to remove all, omit the value');
     const values = new Set(listed.map((entry) => entry['value']));
-    edit.removed.push(...values);
     return value === undefined || value === null ? [] : entries.filter((entry) => !values.has(entry['value']));
   }
   const all = verb === 'add' ? [...entries, ...listed] : listed;
-  const keyOf = (entry: Attributes): unknown =>
-    attribute.name === 'members' ? entry['value'] : JSON.stringify([entry['value'], entry['type']]);
-  return [...new Map(all.map((entry) => [keyOf(entry), entry])).values()];
+  return [...new Map(all.map((entry) => [JSON.stringify([entry['value'], entry['type']]), entry])).values()];
 }
 
 /** Applies an operation to the entries that a filter selects. */
@@ -164,20 +211,11 @@ function editEntries(
   attribute: Attribute,
   entries: Attributes[],
   { filter, isRemoval, given }: { readonly filter: string | undefined; readonly isRemoval: boolean; given: unknown },
-  edit: Edit,
 ): Attributes[] {
   const parsed = filter === undefined ? undefined : parseFilter(filter);
   const matches = parsed === undefined ? (): boolean => true : compileFilter(parsed, attribute.subAttributes ?? []);
-  const terms = parsed?.op === 'or' ? parsed.filters : [parsed];
-  const named = terms.map((term) =>
-    term?.op === 'eq' ? readComplex(attribute, { [term.attrPath]: term.compValue }) : {},
-  );
-  if (isRemoval) {
-    if (attribute.name === 'members' && named.some((entry) => entry['value'] === undefined))
-      throw new ScimError('invalidFilter', 'select the members to remove with: value eq "<id>"');
-    edit.removed.push(...named.map((entry) => entry['value']));
-    return entries.filter((entry) => !matches(entry));
-  }
+  const named = readNamed(attribute, parsed);
+  if (isRemoval) return entries.filter((entry) => !matches(entry));
   const change = readComplex(attribute, given);
   if (entries.some(matches)) return entries.map((entry) => (matches(entry) ? { ...entry, ...change } : entry));
   if (Object.values(change).every((each) => each === undefined)) return entries;

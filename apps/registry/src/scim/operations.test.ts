@@ -167,6 +167,16 @@ describe('removing a member', () => {
     assert.deepEqual(await groupsOf(at), ['guid-1']);
   });
 
+  it('withdraws the group even if the same request is refused for a name that is taken', async (t) => {
+    const at = await open(t);
+    await signOn(at, SAM, ['dev']);
+    const members = [member(await at.scim.create('/Users', { userName: SAM }))];
+    await at.scim.create('/Groups', { displayName: 'ops' });
+    const dev = await at.scim.create('/Groups', { displayName: 'dev', members });
+    assert.equal((await at.scim.send('PUT', dev, { displayName: 'ops', members: [] })).code, 409);
+    assert.deepEqual(await groupsOf(at), []);
+  });
+
   it('is refused unless the member is named by ID', async (t) => {
     const { create, patch } = (await open(t)).scim;
     const group = await create('/Groups', { displayName: 'dev' });
@@ -328,6 +338,13 @@ test('strings in filters and paths are JSON, and may have an unescaped backslash
       { value: 'kept' },
     ]);
   }
+});
+
+test('an overlong list of attributes is refused before anything is changed', async (t) => {
+  const { send } = (await open(t)).scim;
+  const refusal = await send('POST', `/Users?attributes=${'x'.repeat(8_193)}`, { userName: 'a' });
+  assert.deepEqual([refusal.code, refusal.scimType], [400, 'invalidValue']);
+  assert.equal((await send('GET', '/Users')).totalResults, 0);
 });
 
 test('filters compare times as instants', async (t) => {

@@ -54,9 +54,11 @@ export function project(type: ResourceType, resource: Attributes, parameters: Pa
     (parameters(name) ?? '').split(',').flatMap((path) => stripSchema(type, path.trim()).toLowerCase() || []);
   const [wanted, excluded] = [read('attributes'), read('excludedAttributes')];
   if (wanted.length === 0 && excluded.length === 0) return resource;
-  const isKept = (path: string): boolean =>
+  const isSelected = (path: string): boolean =>
     !excluded.includes(path) &&
     (wanted.length === 0 || wanted.some((each) => `${each}.`.startsWith(`${path}.`) || path.startsWith(`${each}.`)));
+  // Every member of a group has the same paths.
+  const kept = new Map<string, boolean>();
   const narrow = (value: unknown, prefix: string): unknown => {
     if (Array.isArray(value)) return value.map((each) => narrow(each, prefix));
     return isAttributes(value) ? pick(value, prefix) : value;
@@ -65,7 +67,8 @@ export function project(type: ResourceType, resource: Attributes, parameters: Pa
     Object.fromEntries(
       Object.entries(value).flatMap(([key, each]) => {
         const path = `${prefix}${key.toLowerCase()}`;
-        return isKept(path) ? [[key, narrow(each, `${path}.`)]] : [];
+        if (!kept.has(path)) kept.set(path, isSelected(path));
+        return kept.get(path) === true ? [[key, narrow(each, `${path}.`)]] : [];
       }),
     );
   return { schemas: resource['schemas'], id: resource['id'], ...pick(resource, '') };

@@ -105,7 +105,8 @@ export class ResourceStore<Record extends Resource> {
     await retryOnConflict(async () => {
       const read = await this.#require(id);
       const change = { before: read.record, after: undefined, removed: [], actor };
-      return (await this.#commit(id, read, change, await this.#planUnnaming(read.record))) || undefined;
+      const effects = await this.#kind.enforce(change);
+      return (await this.#commit(id, read, change, effects, await this.#planUnnaming(read.record))) || undefined;
     });
   }
 
@@ -123,17 +124,18 @@ export class ResourceStore<Record extends Resource> {
     const next = { id, createdAtMs: before?.createdAtMs ?? nowMs, changedAtMs: nowMs, attributes };
     const isSame = before !== undefined && isDeepStrictEqual(attributes, before.attributes);
     const after = isSame ? before : await this.#kind.complete(next, before);
+    const change = { before, after, removed: edit.removed, actor };
+    // This comes first, so that removed members lose a group even if its new name is refused.
+    const effects = await this.#kind.enforce(change);
     const isRenamed = before !== undefined && this.#nameKey(before) !== this.#nameKey(after);
     const naming = [
       ...(await this.#planNaming(after, before === undefined || isRenamed)),
       ...(isRenamed ? [await this.#planUnnaming(before)] : []),
     ];
-    return (await this.#commit(id, read, { before, after, removed: edit.removed, actor }, ...naming))
-      ? after
-      : undefined;
+    return (await this.#commit(id, read, change, effects, ...naming)) ? after : undefined;
   }
 
-  /** Plans the entry by which `listNamed` finds a resource. Only a new name is refused, so a removal never fails here. */
+  /** Plans the entry by which `listNamed` finds a resource. Only a new name is refused. */
   async #planNaming(record: Record, isNewName: boolean): Promise<readonly TransactionPlan[]> {
     const entries = await this.#readEntries(this.#nameOf(record));
     const [first] = entries;
@@ -169,10 +171,10 @@ export class ResourceStore<Record extends Resource> {
     id: string,
     read: VersionedRecord<Record>,
     change: ResourceChange<Record>,
+    { plans, entries }: Effects,
     ...naming: readonly TransactionPlan[]
   ): Promise<boolean> {
     const { before, after, actor } = change;
-    const { plans, entries } = await this.#kind.enforce(change);
     const isSame = before === after;
     if (isSame && entries.length === 0) return true;
     const own = isSame ? { compares: [compareUnchanged(read)], steps: [] } : planWrite(read, after);

@@ -55,6 +55,8 @@ const RATE = { perSecond: 50, burst: 1_000 } as const;
 /** Fits the largest group, with four attributes for each member. */
 const MAX_BODY_VALUES = 110_000;
 const MAX_RATE_LIMITED_TOKENS = 100;
+/** Fits every standard attribute with its schema's URN. */
+const MAX_PARAMETER_CHARACTERS = 8_192;
 
 export class ScimService {
   readonly tokens: ScimTokenStore;
@@ -200,12 +202,17 @@ function findDiscoveryDocument(endpoint: string, id: string | undefined, base: s
 function readParameters(source: unknown): Parameters {
   if (!isAttributes(source)) throw new ScimError('invalidSyntax', 'the request body must be a JSON object');
   const values = new Map(Object.entries(source).map(([name, value]) => [name.toLowerCase(), value]));
-  return (name) => {
+  const read: Parameters = (name) => {
     const given = [values.get(name.toLowerCase()) ?? []].flat();
     return given.length === 0
       ? undefined
       : given.map((each) => (typeof each === 'string' ? each : quote(each))).join(',');
   };
+  // These are applied to each resource of a response, after any change has been made.
+  for (const name of ['attributes', 'excludedAttributes'])
+    if ((read(name)?.length ?? 0) > MAX_PARAMETER_CHARACTERS)
+      throw new ScimError('invalidValue', `${name} has more than ${MAX_PARAMETER_CHARACTERS} characters; list fewer`);
+  return read;
 }
 
 function decodeSegment(segment: string): string {
