@@ -246,13 +246,20 @@ for (const [what, path, frames] of FRAMES) {
   });
 }
 
-test('a compressed unary request is served', async (t) => {
-  const { raw } = await attack(t);
-  const [before, answered] = [calls, raw.streamEnds(1)];
-  const headers = frame(FRAME.headers, END_HEADERS, 1, callHeaders(Echo.unary.path, GZIP));
-  raw.greet().write(headers, frame(FRAME.data, END_STREAM, 1, BOMB));
+test('concurrent compressed unary requests are served where the largest message is 16 MiB', async (t) => {
+  const { port } = await startServer(t, { tls: world.serverTls, services, maxMessageBytes: 16 * 2 ** 20 });
+  const raw = await RawHttp2.open(t, port, attacker, SERVER_NAME);
+  const ids = [1, 3, 5, 7];
+  const [before, answered] = [calls, Promise.all(ids.map((id) => raw.streamEnds(id)))];
+  const request = message(1, gzipSync('hello'));
+  raw
+    .greet()
+    .write(
+      ...ids.map((id) => frame(FRAME.headers, END_HEADERS, id, callHeaders(Echo.unary.path, GZIP))),
+      ...ids.map((id) => frame(FRAME.data, END_STREAM, id, request)),
+    );
   await answered;
-  assert.equal(calls, before + 1);
+  assert.equal(calls, before + ids.length);
 });
 
 for (const path of [

@@ -15,6 +15,8 @@ export const PREFIX_BYTES = 5;
 /** grpc-js keeps an object for each frame of a message, so frames must average this size after the first few. */
 const MIN_FRAME_BYTES = 256;
 const FREE_FRAMES = 256;
+/** The highest ratio of DEFLATE, on which both algorithms of grpc-js are based. */
+const MAX_COMPRESSION_RATIO = 1_032;
 const REQUEST_TIMEOUT_MS = 10 * 60_000;
 
 export const TOO_LARGE = { reason: 'too-large' } as const;
@@ -58,14 +60,16 @@ export async function readRequest(
   watchMessages(call, refuse, (bytes, isCompressed) => {
     if (heldBytes !== undefined) throw new StatusError(Status.UNIMPLEMENTED, 'the method takes one request message');
     checkRequestSize(bytes, maxBytes);
-    // grpc-js decompresses up to the limit of the server. The added byte gives an empty request a permit too.
-    const needed = (isCompressed ? context.maxMessageBytes : bytes) + 1;
+    // grpc-js decompresses up to the limit of the server.
+    const decodedBytes = isCompressed ? Math.min(bytes * MAX_COMPRESSION_RATIO, context.maxMessageBytes) : bytes;
+    // The added byte gives an empty request a permit too.
+    const needed = decodedBytes + 1;
     if (context.arrivingBytes.acquire(key, needed).kind === 'refused') {
       const detail = 'too many of your requests are still being received; try again';
       throw new StatusError(Status.RESOURCE_EXHAUSTED, detail, { reason: 'too-many' });
     }
     heldBytes = needed;
-    onLength?.(isCompressed ? maxBytes : bytes);
+    onLength?.(Math.min(decodedBytes, maxBytes));
   });
   call.on('data', (message: Buffer) => (request = message));
   call.once('end', () =>
