@@ -102,3 +102,13 @@ for (const [what, changes, reason, detail] of refused) {
     assert.doesNotMatch(check.refusal.detail, /\n/);
   });
 }
+
+test('keeps a host name in any script, and replaces what a terminal would interpret', () => {
+  const readName = (name: string): string | undefined => {
+    const check = checkAgentHello(hello({ host: { name, os: '', addresses: [] } }), IDENTITY, 'p1');
+    return check.ok ? check.hello.host?.name : undefined;
+  };
+  for (const name of ['Kasse-München-2', 'Dana’s MacBook Pro', 'Касса-1']) assert.equal(readName(name), name);
+  assert.equal(readName('a\u001b[2J\u009b\u202e\u2028\nb'), 'a?[2J????b');
+  assert.equal(readName(`${'a'.repeat(127)}😀`), `${'a'.repeat(127)}?`);
+});

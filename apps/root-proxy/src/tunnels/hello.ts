@@ -187,9 +187,11 @@ export function sanitizeUpgradeStatus(status: wire.UpgradeStatus): wire.UpgradeS
 }
 
 function sanitizeHost({ name, os, addresses }: wire.HostInfo): wire.HostInfo {
+  // People choose these names, in any script.
+  const toPrintable = (text: string): string => text.slice(0, MAX_TEXT).replaceAll(/[\p{C}\p{Zl}\p{Zp}]/gu, '?');
   return {
-    name: toPrintableAscii(name, MAX_TEXT),
-    os: toPrintableAscii(os, MAX_TEXT),
+    name: toPrintable(name),
+    os: toPrintable(os),
     addresses: addresses.slice(0, MAX_ADDRESSES).filter((address) => address.length <= MAX_TEXT && isIP(address) !== 0),
   };
 }
