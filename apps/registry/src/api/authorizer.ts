@@ -82,6 +82,12 @@ export class RegistryAuthorizer {
     return { actor, callerName, issuedAtMs };
   }
 
+  /** Checks only the role, and audits nothing. */
+  isAdmin(peer: StreamPeer): boolean {
+    const identity = parseIdentity(peer.uris, this.#deps.domain);
+    return identity.kind !== 'problem' && this.#findName(identity, 'admin') !== undefined;
+  }
+
   /** Returns the caller's name if it has the role. */
   #findName(identity: Identity, role: Role): string | undefined {
     if (role === 'root-proxy') return identity.kind === 'proxy' ? identity.proxy : undefined;

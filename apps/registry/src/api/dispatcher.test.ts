@@ -4,9 +4,10 @@ import { StatusError } from '@xylem/grpc';
 import type { StreamPeer } from '@xylem/connection';
 import { identityUri } from '@xylem/pki';
 import type { AccessToken } from '@xylem/pki/statements';
-import { AdminService, admin } from '@xylem/wire/admin';
+import { AdminService, ResourceService, WorkloadService, admin } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import { Dispatcher } from './dispatcher.ts';
+import { MAX_MESSAGE_BYTES } from './request-limits.ts';
 import { OPERATIONS } from './table.ts';
 
 const DOMAIN = 'xylem.internal';
@@ -91,4 +92,34 @@ test('A39: tokens of non-administrators and tokens from SSH key logins are rejec
 test('A39: the web UI can create join tokens only for agents', async () => {
   const proxy = { ...AGENT, role: admin.Role.ROLE_PROXY, leaf: '' };
   await assert.rejects(administer(AdminService.addToken, proxy), refuses(/cannot create join tokens for root proxies/));
+});
+
+test("an auditor's large bodies do not block an administrator's diff", async () => {
+  const services = {
+    settings: {},
+    domain: DOMAIN,
+    access: { activePolicy: { isAdmin: (name: string) => name === 'root' } },
+  };
+  const dispatcher = new Dispatcher(OPERATIONS, services as never, {
+    onError: assert.ifError,
+    onAnswer: () => undefined,
+  });
+  const diff = dispatcher.findUnary(ResourceService.diffResources.path);
+  const quotaOf = (user: string): string =>
+    dispatcher.chooseQuota(diff, { ...PROXY, uris: [identityUri({ kind: 'user', user }, DOMAIN)] });
+  await dispatcher.largeBodies.during(async (reserve) => {
+    reserve(quotaOf('eve'), MAX_MESSAGE_BYTES);
+    reserve(quotaOf('eve'), MAX_MESSAGE_BYTES);
+    assert.throws(() => reserve(quotaOf('eve'), MAX_MESSAGE_BYTES), { reason: 'too-many' });
+    assert.doesNotThrow(() => reserve(quotaOf('root'), MAX_MESSAGE_BYTES));
+  });
+});
+
+test('the most groups of the longest names fit each request that sets the groups of a user', () => {
+  const groups = Array.from({ length: 256 }, (_, index) => String(index).padEnd(512, 'g'));
+  const fields = { name: 'sam', groups, logins: [], ttlSeconds: 0 };
+  for (const { path, requestSerialize } of [AdminService.inviteUser, WorkloadService.addServiceAccount]) {
+    const operation = OPERATIONS.find((each) => each.path === path);
+    assert.doesNotThrow(() => operation.prepare(requestSerialize(fields)), path);
+  }
 });

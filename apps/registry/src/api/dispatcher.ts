@@ -65,10 +65,18 @@ export class Dispatcher implements Relay {
         this.largeBodies.during(async (reserve) => {
           // Nothing is read for a caller who is refused.
           const call = this.open(each.path, peer);
-          return call(await read((bytes) => reserve(each.caller, bytes)));
+          return call(await read((bytes) => reserve(this.chooseQuota(each, peer), bytes)));
         }),
       );
     });
+  }
+
+  /**
+   * Names the quota for a large body: one for each role that operations require. Administrators have their own, because
+   * `xylem apply` starts with a diff, which auditors could otherwise block.
+   */
+  chooseQuota({ caller }: UnaryOperation, peer: StreamPeer): string {
+    return this.#authorizer.isAdmin(peer) ? `${caller}/admin` : caller;
   }
 
   /** The routes of the public JSON API. */

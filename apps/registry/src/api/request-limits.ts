@@ -7,6 +7,8 @@ export const MIB = 1024 * KIB;
 
 /** The limits of operations that declare none. Anyone can call the enrolment API. */
 export const DEFAULT_BODY_BYTES = { unary: 64 * KIB, enrolment: 8 * KIB } as const;
+/** Fits the most SSH keys and groups that a user can have. */
+export const MAX_USER_BYTES = 256 * KIB;
 /** The limit of every message in a stream, and of health checks and reflection. */
 export const MAX_STREAM_MESSAGE_BYTES = 64 * KIB;
 /** The largest request or response, in gRPC as in JSON. It fits a view with the maximum of 100,000 claims. */
@@ -16,9 +18,9 @@ const MAX_LARGE_BYTES_PER_ROLE = 32 * MIB;
 /**
  * Reserves memory for a body. Throws a StatusError if too much is in use.
  *
- * @param role The role that the operation requires. Each has its own quota, so auditors cannot hold up administrators.
+ * @param quota The result of `Dispatcher.chooseQuota`.
  */
-export type ReserveBody = (role: string, bytes: number) => void;
+type ReserveBody = (quota: string, bytes: number) => void;
 
 /** Counts the bodies above the default size that are being received or handled. */
 export class LargeBodyQuota {
@@ -26,17 +28,17 @@ export class LargeBodyQuota {
 
   /** Holds what `work` reserves until it settles. */
   async during<Result>(work: (reserve: ReserveBody) => Promise<Result>): Promise<Result> {
-    const held: (readonly [role: string, bytes: number])[] = [];
+    const held: (readonly [quota: string, bytes: number])[] = [];
     try {
-      return await work((role, bytes) => {
+      return await work((quota, bytes) => {
         if (bytes <= DEFAULT_BODY_BYTES.unary) return;
-        if (this.#bytes.acquire(role, bytes).kind === 'refused')
+        if (this.#bytes.acquire(quota, bytes).kind === 'refused')
           throw toStatusError(
             new RegistryRequestError('too-many', 'too many large requests are in progress', 'try again', {
               reason: 'too-many',
             }),
           );
-        held.push([role, bytes]);
+        held.push([quota, bytes]);
       });
     } finally {
       for (const each of held) this.#bytes.release(...each);

@@ -7,9 +7,7 @@ import { JSON_ERROR_STATUS, JsonApiError, JsonGateway, writeJsonResponse, toJson
 import type { JsonResponse } from '@xylem/grpc/json';
 import { readBody } from '@xylem/net';
 import type { Dispatcher } from '../api/dispatcher.ts';
-import type { UnaryOperation } from '../api/operation.ts';
 import { bodyTooLarge, parseRequestJson } from '../api/request-body.ts';
-import type { ReserveBody } from '../api/request-limits.ts';
 import type { JoinOrigin } from '../ca/token-sources.ts';
 import { RegistryRequestError } from '../errors.ts';
 
@@ -100,7 +98,11 @@ export class RegistryHttpServer {
     if (origin === undefined || !isEnrolment) {
       const answer = await this.#dispatcher.largeBodies.during((reserve) =>
         this.#gateway.answer(
-          toJsonRequest(request, (path) => readApiBody(request, response, this.#dispatcher.findUnary(path), reserve)),
+          toJsonRequest(request, (path) => {
+            const operation = this.#dispatcher.findUnary(path);
+            const quota = this.#dispatcher.chooseQuota(operation, requireCertificate(peer));
+            return readApiBody(request, response, operation.maxBodyBytes, (bytes) => reserve(quota, bytes));
+          }),
           (path) => {
             const call = this.#dispatcher.open(path, requireCertificate(peer));
             return (bytes) => {
@@ -132,13 +134,13 @@ function requireCertificate(peer: HttpClient['peer']): StreamPeer {
 async function readApiBody(
   request: IncomingMessage,
   response: ServerResponse,
-  { caller, maxBodyBytes }: UnaryOperation,
-  reserve: ReserveBody,
+  maxBodyBytes: number,
+  reserve: (bytes: number) => void,
 ): Promise<Buffer> {
   const tooLarge = new JsonApiError('too-large', `the body must be at most ${maxBodyBytes} bytes`);
   const { 'content-length': length = 0, 'transfer-encoding': encoding } = request.headers;
   if (Number(length) > maxBodyBytes) throw tooLarge;
-  reserve(caller, encoding === undefined ? Number(length) : maxBodyBytes);
+  reserve(encoding === undefined ? Number(length) : maxBodyBytes);
   if (request.headers.expect?.toLowerCase() === '100-continue') response.writeContinue();
   return readBody(request, maxBodyBytes, () => tooLarge).catch((error: unknown) => {
     throw error === tooLarge ? tooLarge : new JsonApiError('invalid', 'the body ended early');

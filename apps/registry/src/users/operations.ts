@@ -16,13 +16,10 @@ import { decodeUser, getUserGroups, hasUsablePassword } from './user-record.ts';
 import type { UserRecord } from './user-record.ts';
 import { operation } from '../api/operation.ts';
 import type { Operation } from '../api/operation.ts';
-import { KIB } from '../api/request-limits.ts';
+import { MAX_USER_BYTES } from '../api/request-limits.ts';
 import type { RegistryServices } from '../api/services.ts';
 import { notFoundError } from '../errors.ts';
 import { readPage } from '../api/paging.ts';
-
-/** Fits the most SSH keys and groups, both added and removed. */
-const MAX_USER_BYTES = 256 * KIB;
 
 /** The administration of users. */
 export const USER_OPERATIONS: readonly Operation[] = [
@@ -113,6 +110,7 @@ export const USER_OPERATIONS: readonly Operation[] = [
     route: 'POST /v1/invitations',
     caller: 'admin',
     viaRootProxy: 'recent-login',
+    maxBodyBytes: MAX_USER_BYTES,
     creates: true,
     handle: async ({ name, groups, logins, ttlSeconds }, context) => {
       const request = {

@@ -10,7 +10,7 @@ import type { UserRecord } from '../users/user-record.ts';
 import type { ApiKeyRecord } from './workload-records.ts';
 import { operation } from '../api/operation.ts';
 import type { Operation } from '../api/operation.ts';
-import { KIB } from '../api/request-limits.ts';
+import { KIB, MAX_USER_BYTES } from '../api/request-limits.ts';
 import type { RegistryServices } from '../api/services.ts';
 
 /** Service accounts, their API keys, and workload rules. They give lasting access, so the web UI only lists them. */
@@ -21,6 +21,7 @@ export const WORKLOAD_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'never',
     creates: true,
     needsBuiltInCa: true,
+    maxBodyBytes: MAX_USER_BYTES,
     handle: async ({ name, groups }, { access: { serviceAccounts, activePolicy, hasSingleSignOn }, actor }) => {
       const normalized = groups.map((group) => normalizeGroupName(group) ?? group);
       const record = await serviceAccounts.add(normalizeAccount(name), normalized, actor);
