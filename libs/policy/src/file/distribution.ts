@@ -112,12 +112,13 @@ export function decodeDistributedPolicy(text: string, capabilities = CAPABILITIE
   if (data === undefined) return undefined;
   const { admins, auditors, apps, cutOpenConnections, groups, userLogins, postQuantum } = data;
   const recordings = postQuantum === undefined ? data.recordings : { recipients: postQuantum.recipients };
-  const recordRules = new Map(postQuantum?.rules.map((rule) => [rule['name'], rule]));
+  // A rule with many nodes is split into several of one name, which replace their deny rules in order.
+  const recordRules = Map.groupBy(postQuantum?.rules ?? [], (rule) => rule['name']);
   const document = { admins, cutOpenConnections, groups: {}, ...(apps && { apps: Object.fromEntries(apps) }) };
   const frame = policySchema.safeParse({ ...canonicalSchema.parse(document), groups, auditors, recordings }).data;
   // The rules are parsed separately, because with approved requests they can exceed the limit of a document.
   const rules = data.rules.flatMap((rule) =>
-    decodeRule((rule.effect === 'deny' ? recordRules.get(rule['name']) : undefined) ?? rule, capabilities),
+    decodeRule((rule.effect === 'deny' ? recordRules.get(rule['name'])?.shift() : undefined) ?? rule, capabilities),
   );
   if (frame === undefined || !rules.every((rule) => rule !== undefined)) return undefined;
   const channels = new Map(data.channels);

@@ -7,6 +7,7 @@ import { readPolicy } from '../file/read-policy.ts';
 import { CAPABILITIES, RECORDING_RECIPIENTS } from './capabilities.ts';
 import { evaluateGrant } from './grant.ts';
 import { findChannelDenial } from './recording.ts';
+import { slicePolicyForLeaf } from './rule-index.ts';
 
 const RECIPIENT = 'age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p';
 const RECIPIENTS = `recordings:\n  recipients: [${RECIPIENT}]\n`;
@@ -110,4 +111,19 @@ test('a reader without post-quantum recipients denies every port of the recorded
   const { yaml, undo } = withoutPostQuantumRecipients(text);
   assert.deepEqual(read(yaml), fallback);
   assert.equal(applyTextEdits(yaml, undo), text);
+});
+
+test('with post-quantum recipients, every part of a record rule that is split for a site reaches its agents', () => {
+  const policy = read(RULES + RECIPIENTS.replace(RECIPIENT, POST_QUANTUM));
+  const targets = Array.from({ length: 600 }, (_, index) => ({ node: `node-${index}`, ports: [22] }));
+  const sliced = slicePolicyForLeaf({ ...policy, rules: [{ ...policy.rules[1], targets }] }, 'berlin');
+  const { rules } = decodeDistributedPolicy(encodeDistributedPolicy(sliced));
+  assert.deepEqual(
+    rules.map(({ effect }) => effect),
+    ['record', 'record', 'record'],
+  );
+  assert.deepEqual(
+    rules.flatMap((rule) => rule.targets),
+    targets,
+  );
 });
