@@ -233,7 +233,7 @@ const FRAMES: readonly (readonly [what: string, path: string, frames: readonly B
     [...message(0, Buffer.alloc(1_000))].map((byte) => Buffer.of(byte)),
   ],
   ['many compressed requests in one unary call', Echo.unary.path, [many(100, () => BOMB)]],
-  ['a compressed message in a stream', Echo.stream.path, [many(100, () => BOMB)]],
+  ['many compressed messages in one frame of a stream', Echo.stream.path, [many(100, () => BOMB)]],
 ];
 for (const [what, path, frames] of FRAMES) {
   test(`A232: ${what} ends the call`, async (t) => {
@@ -245,6 +245,23 @@ for (const [what, path, frames] of FRAMES) {
     await alive(t, target);
   });
 }
+
+test('a stream of compressed messages is served', async (t) => {
+  const received: string[] = [];
+  const collect = handleDuplex(Echo.stream, (call) => {
+    call.on('data', (chunk: Buffer) => received.push(String(chunk)));
+    call.on('end', () => call.end());
+  });
+  const { port } = await startServer(t, { tls: world.serverTls, services: [collect], maxMessageBytes: 64 * 1024 });
+  const raw = await RawHttp2.open(t, port, attacker, SERVER_NAME);
+  const texts = Array.from({ length: 20 }, () => randomBytes(200).toString('hex'));
+  const data = texts.map((text) => frame(FRAME.data, 0, 1, message(1, gzipSync(text))));
+  const ended = raw.streamEnds(1);
+  const headers = frame(FRAME.headers, END_HEADERS, 1, callHeaders(Echo.stream.path, GZIP));
+  raw.greet().write(headers, ...data, frame(FRAME.data, END_STREAM, 1));
+  await ended;
+  assert.deepEqual(received, texts);
+});
 
 test('concurrent compressed unary requests are served where the largest message is 16 MiB', async (t) => {
   const { port } = await startServer(t, { tls: world.serverTls, services, maxMessageBytes: 16 * 2 ** 20 });

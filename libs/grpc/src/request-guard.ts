@@ -17,6 +17,8 @@ const MIN_FRAME_BYTES = 256;
 const FREE_FRAMES = 256;
 /** The highest ratio of DEFLATE, on which both algorithms of grpc-js are based. */
 const MAX_COMPRESSION_RATIO = 1_032;
+/** How many messages of the largest size the compressed messages in one frame of a stream may expand to. */
+const MAX_MESSAGES_PER_FRAME = 8;
 const REQUEST_TIMEOUT_MS = 10 * 60_000;
 
 export const TOO_LARGE = { reason: 'too-large' } as const;
@@ -60,8 +62,7 @@ export async function readRequest(
   watchMessages(call, refuse, (bytes, isCompressed) => {
     if (heldBytes !== undefined) throw new StatusError(Status.UNIMPLEMENTED, 'the method takes one request message');
     checkRequestSize(bytes, maxBytes);
-    // grpc-js decompresses up to the limit of the server.
-    const decodedBytes = isCompressed ? Math.min(bytes * MAX_COMPRESSION_RATIO, context.maxMessageBytes) : bytes;
+    const decodedBytes = isCompressed ? findMostDecodedBytes(bytes, context) : bytes;
     // The added byte gives an empty request a permit too.
     const needed = decodedBytes + 1;
     if (context.arrivingBytes.acquire(key, needed).kind === 'refused') {
@@ -93,23 +94,32 @@ export async function readRequest(
 }
 
 /**
- * Resets a streaming call whose message is too large or compressed. A status would be sent too late to keep grpc-js
- * from decompressing all messages of a frame at once. Clients report the reset as RESOURCE_EXHAUSTED.
+ * Resets a streaming call whose message is too large, or whose frame can expand too far. grpc-js decompresses all
+ * messages of a frame at once, and a status would be sent too late. Clients report the reset as RESOURCE_EXHAUSTED.
  */
-export function guardStream(call: object, { maxRequestBytes, maxMessageBytes }: HandlerContext): void {
+export function guardStream(call: object, context: HandlerContext): void {
+  const { maxRequestBytes, maxMessageBytes } = context;
   const reset = (): void => getHttp2Stream(call).close(constants.NGHTTP2_ENHANCE_YOUR_CALM);
-  watchMessages(call, reset, (bytes, isCompressed) => {
-    if (isCompressed) throw new StatusError(Status.RESOURCE_EXHAUSTED, 'streams cannot be compressed');
+  let decodedBytes = 0;
+  watchMessages(call, reset, (bytes, isCompressed, isFirstInFrame) => {
+    if (isFirstInFrame) decodedBytes = 0;
+    if (isCompressed) decodedBytes += findMostDecodedBytes(bytes, context);
+    checkRequestSize(decodedBytes, MAX_MESSAGES_PER_FRAME * maxRequestBytes);
     // grpc-js refuses a longer message itself, with a status.
     if (bytes <= maxMessageBytes) checkRequestSize(bytes, maxRequestBytes);
   });
+}
+
+/** grpc-js decompresses a message up to the limit of the server. */
+function findMostDecodedBytes(compressedBytes: number, { maxMessageBytes }: HandlerContext): number {
+  return Math.min(compressedBytes * MAX_COMPRESSION_RATIO, maxMessageBytes);
 }
 
 /** Calls `onMessage` for each prefix, until it throws. Must be called before anything is read from the call. */
 function watchMessages(
   call: object,
   refuse: (error: unknown) => void,
-  onMessage: (bytes: number, isCompressed: boolean) => void,
+  onMessage: (bytes: number, isCompressed: boolean, isFirstInFrame: boolean) => void,
 ): void {
   const stream = getHttp2Stream(call);
   const prefix = Buffer.alloc(PREFIX_BYTES);
@@ -120,13 +130,13 @@ function watchMessages(
     if (remainingBytes > 0 && (remainingFrames -= 1) < 0)
       throw new StatusError(Status.RESOURCE_EXHAUSTED, 'the request is split into too many HTTP/2 frames');
     let at = remainingBytes;
-    while (at < frame.length) {
+    for (let isFirst = true; at < frame.length; isFirst = false) {
       const copied = frame.copy(prefix, prefixBytes, at);
       at += copied;
       prefixBytes = (prefixBytes + copied) % PREFIX_BYTES;
       if (prefixBytes > 0) break;
       const bytes = prefix.readUInt32BE(1);
-      onMessage(bytes, prefix[0] === 1);
+      onMessage(bytes, prefix[0] === 1, isFirst);
       remainingFrames = FREE_FRAMES + bytes / MIN_FRAME_BYTES;
       at += bytes;
     }
