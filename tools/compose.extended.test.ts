@@ -1,11 +1,13 @@
 import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { test } from 'node:test';
 
-import { runCheckCommand } from './checks/command.ts';
+/** A new machine builds the base images first. */
+const LIMIT = { timeout: 1_700_000 };
 
-test('docker-compose.yml starts, forwards connections and upgrades under load', { timeout: 1_500_000 }, async () => {
-  const root = join(import.meta.dirname, '..');
-  const { ok, output } = await runCheckCommand(root, process.execPath, [join(root, 'tools', 'compose-check.ts')]);
-  assert.ok(ok, output);
+test('docker-compose.yml starts, forwards connections and upgrades under load', LIMIT, () => {
+  const check = join(import.meta.dirname, 'compose-check.ts');
+  const { status, stdout, stderr } = spawnSync(process.execPath, [check], { encoding: 'utf8', ...LIMIT });
+  assert.equal(status, 0, `${stdout}${stderr}`);
 });
