@@ -65,7 +65,8 @@ const ADAPTATIONS: readonly (readonly [Selector, Partial<Omit<Example, 'command'
   [/subnets\.md: xylem ls/, { before: 'retry is_offered 10.1.0.0/16; accept_key', output: /10-1-0-1\.berlin/ }],
   [/: xylem leaf-agent --config/, { before: 'use_old_agent_key', keepsRunning: true, output: /root\.reached/ }],
   [/: xylem restore /, { before: 'cp $audit_log /run/audit; audit_log=/run/audit; remove_server' }],
-  [/: xylem server --yes/, { add: '&& retry is_offered web.berlin' }],
+  // A restore without an audit log ends every login.
+  [/: xylem server --yes/, { add: '&& retry log_in --user alice && retry is_offered web.berlin' }],
   // A user who has logged in would hold up a rotation for twelve hours.
   [/: xylem ca (?:rotate|distrust)/, { startsDeployment: true, before: 'let_everyone_renew' }],
   [/(?:sites|machines) rm berlin(?!.*--yes)|: sudo xylem uninstall/, { add: '--yes' }],
