@@ -33,7 +33,7 @@ export function readManualPages(): readonly ManualPage[] {
 
 /** Until 0.2 the manual was one file, whose sections count as pages. */
 function toPages(release: string, path: string, markdown: string): readonly ManualPage[] {
-  if (path !== 'docs/OPERATIONS.md') return [toPage(release, path, markdown)];
+  if (!path.endsWith('/OPERATIONS.md')) return [toPage(release, path, markdown)];
   return markdown
     .split(/^## /m)
     .map((section) => toPage(release, `${path} (${section.split('\n', 1).join('')})`, section));
