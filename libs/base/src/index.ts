@@ -75,4 +75,3 @@ export { MAX_TIMER_MS, roundDown, truncateToSeconds } from './time.ts';
 export type { Clock, Instant, Random } from './time.ts';
 export { upgradeRequiredMessage } from './upgrade.ts';
 export type { RateLimits } from './quotas.ts';
-export { findStrayCharacter, removeByteOrderMarks } from './yaml-characters.ts';

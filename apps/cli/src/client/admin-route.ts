@@ -1,7 +1,7 @@
 /** Chooses the credentials and the address with which a command administers a registry. */
 import { existsSync, readdirSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { removeByteOrderMarks } from '@xylem/base';
+import { removeByteOrderMarks } from '@xylem/base/yaml-characters';
 import { formatHostPort, localHostFor, parseHostPort } from '@xylem/net';
 import type { HttpProxy } from '@xylem/net';
 import { KeyFileError, fileTlsSource, readIdentityMetadata } from '@xylem/pki';

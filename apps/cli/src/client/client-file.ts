@@ -1,6 +1,6 @@
 import { existsSync, mkdirSync, realpathSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { findStrayCharacter, removeByteOrderMarks } from '@xylem/base';
+import { findStrayCharacter, removeByteOrderMarks } from '@xylem/base/yaml-characters';
 import type { TransportMode } from '@xylem/net';
 import { expandHome } from '@xylem/pki';
 import { editForeignFile } from '@xylem/platform';

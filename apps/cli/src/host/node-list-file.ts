@@ -1,6 +1,7 @@
 /** Edits the `nodes` list in an agent's configuration file and leaves the rest of the file unchanged. */
 import { isDeepStrictEqual } from 'node:util';
-import { errorMessage, foldCase, parsePortRange, removeByteOrderMarks } from '@xylem/base';
+import { errorMessage, foldCase, parsePortRange } from '@xylem/base';
+import { removeByteOrderMarks } from '@xylem/base/yaml-characters';
 import { parse } from 'yaml';
 import { readForeignFile } from '@xylem/platform';
 import { CommandError, STATUS } from '../terminal/exit.ts';

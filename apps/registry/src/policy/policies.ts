@@ -1,5 +1,5 @@
 import { createHash, randomBytes } from 'node:crypto';
-import { removeByteOrderMarks } from '@xylem/base';
+import { removeByteOrderMarks } from '@xylem/base/yaml-characters';
 import type { AuditLog } from '@xylem/audit';
 import { IDENTITIES_PREFIX, POLICY_KEY, USERS_PREFIX, decodeIdentity, compareUnchanged } from '@xylem/pki';
 import type { VersionedRecord } from '@xylem/pki';

@@ -1,5 +1,5 @@
 /** Parses resource files, and reports every problem with its file and line. */
-import { removeByteOrderMarks } from '@xylem/base';
+import { removeByteOrderMarks } from '@xylem/base/yaml-characters';
 import { POLICY_LIMITS, PolicyDocument, readNewPolicy } from '@xylem/policy';
 import type { YamlValue } from '@xylem/policy';
 import type * as z from 'zod';

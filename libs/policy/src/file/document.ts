@@ -1,4 +1,5 @@
-import { escapeUnprintable, findStrayCharacter } from '@xylem/base';
+import { escapeUnprintable } from '@xylem/base';
+import { findStrayCharacter } from '@xylem/base/yaml-characters';
 import { isAlias, isMap, isNode, isScalar, isSeq, LineCounter, visit } from 'yaml';
 import type { Pair } from 'yaml';
 import { parseBoundedYaml } from './bounded-yaml.ts';

@@ -1,4 +1,4 @@
-import { removeByteOrderMarks } from '@xylem/base';
+import { removeByteOrderMarks } from '@xylem/base/yaml-characters';
 import { PolicyDocument } from './document.ts';
 import type { PolicyProblem, YamlPath } from './document.ts';
 import type { PolicyWarning, WarningPath, WarningStep } from './warning-paths.ts';

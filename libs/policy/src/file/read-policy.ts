@@ -1,4 +1,5 @@
-import { parseJson, removeByteOrderMarks } from '@xylem/base';
+import { parseJson } from '@xylem/base';
+import { removeByteOrderMarks } from '@xylem/base/yaml-characters';
 import { decodeSealRules } from '../rules/sealing.ts';
 import type { Policy } from '../rules/types.ts';
 import * as z from 'zod';

@@ -1,5 +1,6 @@
 import { parseArgs } from 'node:util';
-import { escapeUnprintable, findStrayCharacter, removeByteOrderMarks } from '@xylem/base';
+import { escapeUnprintable } from '@xylem/base';
+import { findStrayCharacter, removeByteOrderMarks } from '@xylem/base/yaml-characters';
 import type { ConfigLayer } from './layer.ts';
 import type { ConfigKey } from './key.ts';
 import { findClosestName } from './problem.ts';

@@ -1,4 +1,5 @@
-import { errorMessage, findStrayCharacter, removeByteOrderMarks } from '@xylem/base';
+import { errorMessage } from '@xylem/base';
+import { findStrayCharacter, removeByteOrderMarks } from '@xylem/base/yaml-characters';
 import { LineCounter, isMap, isScalar, parseDocument, visit } from 'yaml';
 import type { Document, Pair } from 'yaml';
 

@@ -1,6 +1,6 @@
 import { existsSync, readFileSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
-import { removeByteOrderMarks } from '@xylem/base';
+import { removeByteOrderMarks } from '@xylem/base/yaml-characters';
 import type { Backup } from '@xylem/registry/backup';
 import { writeKeyFile } from '@xylem/pki';
 import { parseDocument, visit } from 'yaml';

@@ -1,5 +1,5 @@
 /** Reads YAML as kubectl does. Its parser, go-yaml, accepts more than the specification allows. */
-import { findStrayCharacter } from '@xylem/base';
+import { findStrayCharacter } from '@xylem/base/yaml-characters';
 import { CST, Lexer, isAlias, isMap, isScalar, isSeq, parseDocument } from 'yaml';
 import type { Document, ParsedNode, YAMLMap } from 'yaml';
 

@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import { removeByteOrderMarks } from '@xylem/base';
+import { removeByteOrderMarks } from '@xylem/base/yaml-characters';
 import { isAlias, isCollection, isMap, isNode, isSeq, visit } from 'yaml';
 import type { Document } from 'yaml';
 import { effectivePairs, parseLeniently, readValues, resolveAlias } from './parse.ts';
