@@ -30,7 +30,7 @@ const START_TIMEOUT_MS = 180_000;
 const run = promisify(execFile);
 
 /** Installs MariaDB from Debian or MySQL from conda-forge, and starts it with TLS. */
-export async function startMysql(flavor: Flavor): Promise<MysqlServer> {
+export async function startMysql(flavor: Flavor, extraFlags: readonly string[] = []): Promise<MysqlServer> {
   const programs = await install(flavor);
   const directory = mkdtempSync(join(tmpdir(), 'xylem-mysql-'));
   const options = { cwd: directory, env: { HOME: directory, PATH: '/usr/bin:/bin' }, timeout: START_TIMEOUT_MS };
@@ -50,7 +50,7 @@ export async function startMysql(flavor: Flavor): Promise<MysqlServer> {
   const flags = [
     ...[...common, socket, `--port=${port}`, '--bind-address=127.0.0.1', '--skip-name-resolve', '--loose-mysqlx=0'],
     ...[`--ssl-cert=${caFile}`, `--ssl-key=${directory}/key.pem`, '--max-allowed-packet=256M', '--local-infile=1'],
-    ...['--skip-log-bin', '--innodb-flush-log-at-trx-commit=0'],
+    ...['--skip-log-bin', '--innodb-flush-log-at-trx-commit=0', ...extraFlags],
   ];
   const log = openSync(join(directory, 'log'), 'w');
   const child = spawn(programs.server, flags, { env: options.env, stdio: ['ignore', log, log] });

@@ -12,6 +12,7 @@ const DEBIAN = '/usr/lib/postgresql';
 const NOBODY = 65_534;
 const TIMEOUT_MS = 120_000;
 const ADMIN = { user: 'xylem_admin', password: 'test-admin-password' };
+const INITDB_FLAGS = '-U postgres -A trust -E UTF8 --no-locale --no-sync --data-checksums'.split(' ');
 const SCHEMA = `
   CREATE ROLE ${ADMIN.user} LOGIN CREATEROLE PASSWORD '${ADMIN.password}' IN ROLE pg_signal_backend;
   CREATE ROLE reader ADMIN ${ADMIN.user};
@@ -27,6 +28,7 @@ export interface PostgresOptions {
   readonly version?: number | undefined;
   /** Lines of pg_hba.conf that come before the default, which is SCRAM. */
   readonly hba?: readonly string[];
+  readonly isUpgradable?: boolean;
 }
 
 /** The database `shop` has a table `orders` with three rows, and the roles `reader` and `writer`. */
@@ -46,21 +48,27 @@ export interface PostgresServer {
   sql(statements: string, database?: string): Promise<string>;
   readonly log: () => string;
   /** Starts a read-only copy, which must be stopped first. */
-  startStandby(): Promise<PostgresProcess>;
+  startStandby(): Promise<PostgresProcess & Pick<PostgresServer, 'sql'>>;
+  /** Runs pg_upgrade, and starts the new version on the same port. The server must have `isUpgradable`. */
+  upgrade(version: number): Promise<void>;
   stop(): Promise<void>;
 }
 
 type PostgresProcess = Pick<PostgresServer, 'port' | 'log' | 'stop'>;
 
-export async function startPostgresServer({ version, hba = [] }: PostgresOptions = {}): Promise<PostgresServer> {
+export async function startPostgresServer({
+  version,
+  hba = [],
+  isUpgradable = false,
+}: PostgresOptions = {}): Promise<PostgresServer> {
   const bin = version === undefined ? findSystemPrograms() : await installCondaPackage(`postgresql=${version}`);
   const program = (name: string): string => join(bin, name);
   const directory = mkdtempSync('/tmp/xylem-postgres-');
-  const unprivileged = dropPrivileges(directory, version !== undefined);
+  const unprivileged = dropPrivileges(directory, version !== undefined || isUpgradable);
   const run = async (...command: string[]): Promise<string> =>
     (await promisify(execFile)('env', [...unprivileged, ...command], { cwd: directory, timeout: TIMEOUT_MS })).stdout;
 
-  await run(program('initdb'), ...'-D data -U postgres -A trust -E UTF8 --no-locale --no-sync'.split(' '));
+  await run(program('initdb'), '-D', 'data', ...INITDB_FLAGS);
   await run(
     ...'openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -sha384 -nodes -subj /CN=localhost'.split(' '),
     ...'-addext subjectAltName=DNS:localhost,IP:127.0.0.1 -keyout data/server.key -out data/server.crt'.split(' '),
@@ -73,12 +81,12 @@ export async function startPostgresServer({ version, hba = [] }: PostgresOptions
   ];
   writeFileSync(join(directory, 'data/pg_hba.conf'), `${rules.join('\n')}\n`);
   const postgres = [...unprivileged, program('postgres')];
-  const primary = await launch(postgres, directory, 'data');
+  let primary = await launch(postgres, directory, 'data');
   const { port } = primary;
 
-  const psql = [program('psql'), '-XAtq', '-h', directory, '-p', String(port), '-U', 'postgres'];
-  const sql = async (statements: string, database = 'shop'): Promise<string> =>
-    (await run(...psql, '-d', database, '-c', statements)).trim();
+  const psql = [program('psql'), '-XAtq', '-h', directory, '-U', 'postgres'];
+  const sql = async (statements: string, database = 'shop', at = port): Promise<string> =>
+    (await run(...psql, '-p', String(at), '-d', database, '-c', statements)).trim();
   await sql('CREATE DATABASE shop', 'postgres');
   await sql(SCHEMA);
   const caFile = join(directory, 'data/server.crt');
@@ -90,13 +98,22 @@ export async function startPostgresServer({ version, hba = [] }: PostgresOptions
     ca: readFileSync(caFile, 'utf8'),
     program,
     sql,
-    log: primary.log,
+    log: () => primary.log(),
     async startStandby() {
       await run(
         program('pg_basebackup'),
         ...`-D standby -R -N -c fast -h ${directory} -p ${port} -U postgres`.split(' '),
       );
-      return launch(postgres, directory, 'standby');
+      const standby = await launch(postgres, directory, 'standby');
+      return { ...standby, sql: (statements, database) => sql(statements, database, standby.port) };
+    },
+    async upgrade(newVersion) {
+      const newBin = await installCondaPackage(`postgresql=${newVersion}`);
+      await run(program('pg_ctl'), 'stop', '-D', 'data');
+      await run(join(newBin, 'initdb'), '-D', 'new', ...INITDB_FLAGS);
+      await run(join(newBin, 'pg_upgrade'), '-b', bin, ...'-d data -D new -U postgres --no-sync'.split(' '));
+      await run('cp', '-p', 'data/pg_hba.conf', 'data/server.key', 'data/server.crt', 'new');
+      primary = await launch([...unprivileged, join(newBin, 'postgres')], directory, 'new', port);
     },
     async stop() {
       await primary.stop();
@@ -105,8 +122,13 @@ export async function startPostgresServer({ version, hba = [] }: PostgresOptions
   };
 }
 
-async function launch(postgres: readonly string[], directory: string, data: string): Promise<PostgresProcess> {
-  const [port = 0] = await freePorts(1);
+async function launch(
+  postgres: readonly string[],
+  directory: string,
+  data: string,
+  samePort?: number,
+): Promise<PostgresProcess> {
+  const [port = 0] = samePort === undefined ? await freePorts(1) : [samePort];
   const command = [...postgres, ...`-D ${data} -p ${port} -h 127.0.0.1 -k ${directory} -F -l`.split(' ')];
   const child = spawn('env', command, { cwd: directory, stdio: ['ignore', 'ignore', 'pipe'] });
   guardChild(child, directory);

@@ -1,6 +1,6 @@
 /** Builds released versions of Xylem from git history, for the compatibility suite. */
 import { execFile } from 'node:child_process';
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
@@ -43,6 +43,31 @@ export async function releaseCommand(release: Release): Promise<readonly [string
   const checkout = join(cache, commit);
   if (!existsSync(checkout)) await build(commit, cache, checkout);
   return [process.execPath, join(checkout, 'apps', 'cli', 'bin', 'xylem.js')];
+}
+
+/**
+ * Like `releaseCommand`, but returns the release's executable, which starts several times faster. Release 0.1 had none.
+ * Building it pays off for a test that runs many commands.
+ */
+export async function shippedReleaseCommand(release: Release): Promise<readonly [string, ...string[]]> {
+  const fromSource = await releaseCommand(release);
+  if (release.format === 1) return fromSource;
+  const checkout = join(fromSource[1], '..', '..', '..', '..');
+  const executable = `${checkout}.executable`;
+  if (existsSync(executable)) return [executable];
+  for (const tool of ['esbuild', 'postject']) {
+    // The checkout has no development dependencies. Another test file may be using the link, so it is replaced atomically.
+    const link = join(checkout, 'node_modules', tool);
+    if (existsSync(link)) continue;
+    symlinkSync(join(REPOSITORY, 'node_modules', tool), `${link}.${process.pid}`);
+    renameSync(`${link}.${process.pid}`, link);
+  }
+  const draft = `${executable}.${process.pid}`;
+  const script = `const { temporaryExecutable } = await import('./tools/shipping/executable.ts');
+    fs.copyFileSync(await temporaryExecutable(process.cwd()), process.argv[1]);`;
+  await run(process.execPath, ['--input-type=module', '--eval', script, draft], checkout);
+  renameSync(draft, executable);
+  return [executable];
 }
 
 async function build(commit: string, cache: string, checkout: string): Promise<void> {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { EVENT } from '@xylem/service';
-import { readReleases, releaseCommand } from '@xylem/testkit';
+import { readReleases, shippedReleaseCommand } from '@xylem/testkit';
 import { xylemCommand, ECHO_PORT } from '@xylem/harness';
 import type { Command } from '@xylem/harness';
 import { JoinedDeployment } from '../support/joined-deployment.ts';
@@ -24,7 +24,7 @@ for (const release of readReleases().filter(({ format }) => format >= 2)) {
     { timeout: LIMIT_MS },
     async (context) => {
       const programs: Readonly<Record<Version, Command>> = {
-        released: await releaseCommand(release),
+        released: await shippedReleaseCommand(release),
         current: xylemCommand(),
       };
       const started = performance.now();

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { xylemCommand } from '@xylem/harness';
-import { findRelease, freeAddress, releaseCommand, startEtcd } from '@xylem/testkit';
+import { findRelease, freeAddress, shippedReleaseCommand, startEtcd } from '@xylem/testkit';
 import { Machine, pollUntilMatch } from '../support/machine.ts';
 import { CompatibilityDeployment } from './site.ts';
 
@@ -45,7 +45,7 @@ test('xylem server, its agent and a client go back to 0.3 and forward again', LI
   assert.match(await administer('backup'), /^0 /);
   assert.match(await administer('policy', 'set', machine.secret('old.yaml', toOldPolicy(policy))), /^0 /);
 
-  for (const program of [await releaseCommand(findRelease('0.3')), xylemCommand()]) {
+  for (const program of [await shippedReleaseCommand(findRelease('0.3')), xylemCommand()]) {
     machine.program = program;
     await agent.stop();
     agent = startAgent();
@@ -62,7 +62,7 @@ test('xylem server, its agent and a client go back to 0.3 and forward again', LI
 
 test('separate services go back to 0.3 one kind at a time, and withdrawn access stays withdrawn', LIMIT, async (t) => {
   const [release, etcd] = [findRelease('0.3'), await startEtcd()];
-  const [old, current] = [await releaseCommand(release), xylemCommand()];
+  const [old, current] = [await shippedReleaseCommand(release), xylemCommand()];
   const site = await CompatibilityDeployment.create(current, release.format, etcd.endpoint);
   t.after(() => site.close().then(() => etcd.dispose()));
   const port = (await freeAddress()).split(':')[1] ?? '';

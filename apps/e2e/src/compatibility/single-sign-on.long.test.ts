@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { LocalOidcProvider, findRelease, releaseCommand, simulateBrowserLogin } from '@xylem/testkit';
+import { LocalOidcProvider, findRelease, shippedReleaseCommand, simulateBrowserLogin } from '@xylem/testkit';
 import { JoinedDeployment } from '../support/joined-deployment.ts';
 import { startCliLogin, startWebLogin } from '../support/single-sign-on.ts';
 import type { PendingCliLogin } from '../support/single-sign-on.ts';
@@ -27,7 +27,7 @@ async function assertWebLogin(proxy: string): Promise<void> {
 }
 
 test('single sign-on works across 0.2 and the current version', { timeout: 240_000 }, async (t) => {
-  const released = await releaseCommand(findRelease('0.2'));
+  const released = await shippedReleaseCommand(findRelease('0.2'));
   const groups: string[] = [];
   const client = { redirect_uris: ['http://127.0.0.1/callback', 'http://127.0.0.1/signed-in'] };
   const provider = await LocalOidcProvider.start(groups, { client });

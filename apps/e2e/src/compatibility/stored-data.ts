@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { readReleases, releaseCommand, startEtcd } from '@xylem/testkit';
+import { readReleases, shippedReleaseCommand, startEtcd } from '@xylem/testkit';
 import type { Release } from '@xylem/testkit';
 import { xylemCommand } from '@xylem/harness';
 import { jsonFields } from './json-fields.ts';
@@ -87,7 +87,11 @@ export function isFirstOfFormat({ name, format }: Release): boolean {
 export function testStoredData(release: Release, store: 'the embedded store' | 'etcd'): void {
   test(`a deployment of ${release.name} on ${store} runs unchanged`, { timeout: 420_000 }, async (t) => {
     const etcd = store === 'etcd' ? await startEtcd() : undefined;
-    const site = await CompatibilityDeployment.create(await releaseCommand(release), release.format, etcd?.endpoint);
+    const site = await CompatibilityDeployment.create(
+      await shippedReleaseCommand(release),
+      release.format,
+      etcd?.endpoint,
+    );
     t.after(async () => {
       await site.close();
       await etcd?.dispose();

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { openConnect, xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
-import { findRelease, releaseCommand } from '@xylem/testkit';
+import { findRelease, shippedReleaseCommand } from '@xylem/testkit';
 import { JoinedDeployment } from '../support/joined-deployment.ts';
 
 const SCOPE = "allow: [tester], leaves: ['*']";
@@ -33,7 +33,7 @@ async function listReachable(root: string, site: string): Promise<readonly strin
 const release = findRelease('0.2');
 
 test(`${release.name} grants nothing from temporary rules`, { timeout: 300_000 }, async (t) => {
-  const [released, current] = [await releaseCommand(release), xylemCommand()];
+  const [released, current] = [await shippedReleaseCommand(release), xylemCommand()];
   const deployment = await JoinedDeployment.create({ certificateTtlMs: 3_600_000, policy: POLICY });
   t.after(() => deployment.close());
   await deployment.startRegistry();

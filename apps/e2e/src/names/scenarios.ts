@@ -2,6 +2,8 @@
 
 export interface Scenario {
   readonly name: string;
+  /** Whether it also runs on every commit. */
+  readonly isMain?: true;
   readonly script: string;
   /** The script's output. A string lists its lines, separated by spaces. */
   readonly expected: string | RegExp;
@@ -10,6 +12,7 @@ export interface Scenario {
 export const SCENARIOS: readonly Scenario[] = [
   {
     name: 'psql, curl, ssh, Java and Chromium reach both deployments at once, and no local server',
+    isMain: true,
     script: `
       for site in $PROD $STAGING; do
         {
@@ -57,6 +60,7 @@ export const SCENARIOS: readonly Scenario[] = [
   },
   {
     name: 'another account and root are refused by name, at the listeners, and after claiming a listener',
+    isMain: true,
     script: `
       get bob web.$PROD; get root web.$PROD; get bob db.$PROD:5432; bob test-node /out/udp.cjs echo.$PROD
       for at in $(listeners); do get bob -H "Host: web.$PROD" $at; bob test-node /out/claim-port.mjs $at; done | uniq
@@ -149,3 +153,7 @@ export const UNINSTALL: Scenario = {
     alice sudo xylem uninstall | grep -o '^nothing to remove'`,
   expected: 'Host * nothing 10.77.1.1 nothing to remove',
 };
+
+export const WITHOUT_RESOLVED = `
+systemctl mask --now systemd-resolved
+rm -f /etc/resolv.conf; echo 'nameserver 10.77.1.2' > /etc/resolv.conf`;
