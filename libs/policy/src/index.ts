@@ -24,6 +24,7 @@ export {
   withoutDatabaseKeys,
   withoutExtendedNameRules,
   withoutPostQuantumRecipients,
+  withoutSessionRoles,
 } from './file/portable-text.ts';
 export type { PolicyKey, RuleKey } from './file/schema.ts';
 export { findUserMentions } from './file/warnings.ts';
@@ -38,7 +39,7 @@ export {
   readsRuleRequirements,
   RULE_REQUIREMENTS,
 } from './rules/capabilities.ts';
-export { describeDatabaseRoles, findDatabaseAccess, isDatabaseRule } from './rules/databases.ts';
+export { describeDatabaseRoles, findDatabaseAccess, isDatabaseRule, listNodeRoles } from './rules/databases.ts';
 export type { GrantedRole } from './rules/databases.ts';
 export {
   evaluatePolicy,

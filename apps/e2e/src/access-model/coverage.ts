@@ -79,6 +79,7 @@ export const RULE_KEYS: Readonly<Record<RuleKey, keyof Rule | Rule['effect']>> =
   mfa: 'mfa',
   channels: 'channels',
   databaseRoles: 'databaseRoles',
+  databaseSessionRole: 'databaseSessionRole',
   databases: 'databases',
   parameters: 'parameters',
 };

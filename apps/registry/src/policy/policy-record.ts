@@ -5,6 +5,7 @@ import {
   withoutDatabaseKeys,
   withoutExtendedNameRules,
   withoutPostQuantumRecipients,
+  withoutSessionRoles,
 } from '@xylem/policy';
 import * as z from 'zod';
 import { jsonDecoder } from '../store/collection.ts';
@@ -29,10 +30,10 @@ const edits = z.array(z.tuple([z.int().nonnegative(), z.int().nonnegative(), z.s
 
 /** In the store, `yaml` is in the spellings that every release reads. The edits, in this order, restore the text. */
 const storedRecord = policyRecord
-  .extend({ undo: edits, databaseUndo: edits, namesUndo: edits, recipientsUndo: edits })
-  .transform(({ undo, databaseUndo, namesUndo, recipientsUndo, ...record }) => ({
+  .extend({ undo: edits, databaseUndo: edits, namesUndo: edits, recipientsUndo: edits, rolesUndo: edits })
+  .transform(({ undo, databaseUndo, namesUndo, recipientsUndo, rolesUndo, ...record }) => ({
     ...record,
-    yaml: [undo, databaseUndo, namesUndo, recipientsUndo].reduce(
+    yaml: [undo, databaseUndo, namesUndo, recipientsUndo, rolesUndo].reduce(
       (text, each) => applyTextEdits(text, each),
       record.yaml,
     ),
@@ -55,7 +56,8 @@ export function policyTextKey(text: string): string {
 }
 
 export function encodePolicyRecord(record: PolicyRecord): string {
-  const { yaml: withoutRecipients, undo: recipientsUndo } = withoutPostQuantumRecipients(record.yaml);
+  const { yaml: withoutRoles, undo: rolesUndo } = withoutSessionRoles(record.yaml);
+  const { yaml: withoutRecipients, undo: recipientsUndo } = withoutPostQuantumRecipients(withoutRoles);
   const { yaml: withoutNames, undo: namesUndo } = withoutExtendedNameRules(withoutRecipients);
   const { yaml: withoutDatabases, undo: databaseUndo } = withoutDatabaseKeys(withoutNames);
   const { yaml, undo } = toPortablePolicy(withoutDatabases);
@@ -66,6 +68,7 @@ export function encodePolicyRecord(record: PolicyRecord): string {
     ...(databaseUndo.length > 0 && { databaseUndo }),
     ...(namesUndo.length > 0 && { namesUndo }),
     ...(recipientsUndo.length > 0 && { recipientsUndo }),
+    ...(rolesUndo.length > 0 && { rolesUndo }),
   });
 }
 

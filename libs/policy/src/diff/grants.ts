@@ -1,6 +1,6 @@
 /** Computes what a set of rules grants on one port of one node, and under which conditions. */
 import { formatPublishLocation } from '../file/grammar.ts';
-import { EVERY_DATABASE, isDatabaseRule } from '../rules/databases.ts';
+import { chooseSessionRole, EVERY_DATABASE, isDatabaseRule } from '../rules/databases.ts';
 import { formatAccessDuration, formatExpiry } from '../rules/expiry.ts';
 import { listAdmittedChannels } from '../rules/recording.ts';
 import { subjectKey } from '../rules/rule-index.ts';
@@ -55,7 +55,11 @@ export function resolveGrants(rules: readonly Rule[]): ReadonlyMap<string, Acces
   return new Map(
     [...byLogin].map(([login, granting]) => {
       const level = deniedUntilMs > 0 ? 0 : granting.every(({ requestable }) => requestable !== undefined) ? 1 : 2;
-      const conditions = [...shared, describeAlternatives(granting), ...publishing].filter((text) => text !== '');
+      const sessionRole = chooseSessionRole(granting);
+      const acting = sessionRole === undefined ? '' : `sessions act as "${sessionRole}"`;
+      const conditions = [...shared, acting, describeAlternatives(granting), ...publishing].filter(
+        (text) => text !== '',
+      );
       return [login, { level, conditions: conditions.join('; ') }];
     }),
   );

@@ -37,6 +37,8 @@ const distributedPolicy = z.object({
   channels: z.array(z.tuple([z.string(), texts])).optional(),
   /** The names of the record rules with `parameters`. A reader without this key serves no database. */
   parameters: texts.optional(),
+  /** By rule name. A reader without this key grants the same roles, and its sessions act as the personal account. */
+  sessionRoles: z.array(z.tuple([z.string(), z.string()])).optional(),
   rules: z.array(distributedRule),
   /** Recipients that release 0.4 rejects, and the record rules. `rules` has a deny rule of the same name for each. */
   postQuantum: z.object({ recipients: texts, rules: z.array(distributedRule) }).optional(),
@@ -55,6 +57,9 @@ export function encodeDistributedPolicy({
 }: Policy): string {
   const channels = new Map(rules.flatMap((rule) => (rule.channels ? [[rule.name, rule.channels] as const] : [])));
   const parameters = rules.flatMap((rule) => (rule.parameters === true ? rule.name : []));
+  const sessionRoles = new Map(
+    rules.flatMap(({ name, databaseSessionRole: role }) => (role === undefined ? [] : [[name, role] as const])),
+  );
   const isPostQuantum = recipients?.some(isPostQuantumRecipient) === true;
   const isReplaced = ({ effect }: Rule): boolean => isPostQuantum && effect === 'record';
   const encode = (rule: Rule): object => encodeRule(rule, recipients !== undefined);
@@ -68,6 +73,7 @@ export function encodeDistributedPolicy({
     recordings: isPostQuantum ? undefined : recipients && { recipients },
     channels: channels.size === 0 ? undefined : [...channels],
     parameters: parameters.length === 0 ? undefined : parameters,
+    sessionRoles: sessionRoles.size === 0 ? undefined : [...sessionRoles],
     rules: rules.map((rule) => encode(isReplaced(rule) ? toUnrecordableFallback(rule) : rule)),
     postQuantum: isPostQuantum ? { recipients, rules: rules.filter(isReplaced).map(encode) } : undefined,
   });
@@ -123,12 +129,15 @@ export function decodeDistributedPolicy(text: string, capabilities = CAPABILITIE
   if (frame === undefined || !rules.every((rule) => rule !== undefined)) return undefined;
   const channels = new Map(data.channels);
   const parameters = new Set(data.parameters);
-  const withRecordKeys = (rule: Rule): Rule => {
+  const sessionRoles = new Map(data.sessionRoles);
+  const withSeparateKeys = (rule: Rule): Rule => {
+    const role = sessionRoles.get(rule.name) ?? '';
+    if (rule.databaseRoles?.includes(role)) return { ...rule, databaseSessionRole: role };
     if (rule.effect !== 'record') return rule;
     const listed = channels.get(rule.name)?.filter(isKnownChannel);
     return { ...rule, ...(listed && { channels: listed }), ...(parameters.has(rule.name) && { parameters: true }) };
   };
-  return { ...frame, rules: rules.map(withRecordKeys), ...(userLogins && { userLogins: new Map(userLogins) }) };
+  return { ...frame, rules: rules.map(withSeparateKeys), ...(userLogins && { userLogins: new Map(userLogins) }) };
 }
 
 function isKnownChannel(name: string): name is RecordedChannel {

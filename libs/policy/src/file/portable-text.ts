@@ -107,6 +107,16 @@ export function withoutPostQuantumRecipients(text: string, parsed?: PolicyDocume
   );
 }
 
+/** Removes `databaseSessionRole`, which release 0.4 rejects. This comes before `withoutPostQuantumRecipients`. */
+export function withoutSessionRoles(text: string): PortablePolicy {
+  if (!/databaseSessionRole|\\/.test(text)) return { yaml: text, undo: [] };
+  const document = new PolicyDocument(text);
+  const edits: TextEdit[] = [];
+  for (let index = 0; document.has(['rules', index]); index++)
+    edits.push(...removeEntry(text, document, ['rules', index], 'databaseSessionRole'));
+  return editReversibly(text, edits);
+}
+
 function replaceRule(text: string, document: PolicyDocument, path: YamlPath, replacement: string): TextEdit {
   const [start = 0, end = 0] = document.findRange(path) ?? [];
   const lineBreak = /\n *$/.exec(text.slice(start, end))?.[0] ?? '';

@@ -97,6 +97,7 @@ export const ruleSchema = z
     logins: names(parseLogin).optional(),
     kubernetesGroups: z.array(parsed(parseKubernetesGroup)).min(1).max(MAX_KUBERNETES_GROUPS).optional(),
     databaseRoles: z.array(parsed(parseDatabaseRole)).min(1).max(MAX_DATABASE_ROLES).optional(),
+    databaseSessionRole: parsed(parseDatabaseRole).optional(),
     databases: names(parseDatabasePattern).optional(),
     parameters: flag.optional(),
     channels: names(parseRecordedChannel).optional(),
@@ -139,6 +140,9 @@ export const ruleSchema = z
   })
   .refine(({ allow, databases, databaseRoles }) => !allow || !databases || databaseRoles !== undefined, {
     message: 'has databases but no databaseRoles; list the roles that it grants in those databases',
+  })
+  .refine(({ databaseRoles = [], databaseSessionRole: role }) => role === undefined || databaseRoles.includes(role), {
+    message: 'has a databaseSessionRole that is not among its databaseRoles; add the role there',
   })
   .transform(({ name, labels, logins, kubernetesGroups, publish, until, requestable, mfa, ...rest }, context): Rule => {
     // A rule with labels selects among all leaf clusters and nodes, unless it lists some.
@@ -190,6 +194,7 @@ export const ruleSchema = z
       ...(logins === undefined ? {} : { logins }),
       ...(kubernetesGroups && { kubernetesGroups, targets: KUBERNETES_TARGETS }),
       ...(databaseRoles && { databaseRoles: [...new Set(databaseRoles)] }),
+      ...(rest.databaseSessionRole !== undefined && { databaseSessionRole: rest.databaseSessionRole }),
       ...(databases && { databases: [...new Set(databases)] }),
       ...(rest.parameters === true && { parameters: true }),
       ...(rest.channels && { channels: [...new Set(rest.channels)] }),
@@ -278,6 +283,7 @@ const RULE_KEYS = [
   'logins',
   'kubernetesGroups',
   'databaseRoles',
+  'databaseSessionRole',
   'databases',
   'channels',
   'parameters',

@@ -4,7 +4,7 @@ import { CLAIM_ENCODERS, CLAIM_SCHEMAS } from '@xylem/pki/statements';
 import { diffPolicyAccess } from '../diff/diff-access.ts';
 import { canonicalPolicy } from '../file/canonical.ts';
 import { decodeDistributedPolicy, encodeDistributedPolicy } from '../file/distribution.ts';
-import { applyTextEdits, withoutDatabaseKeys } from '../file/portable-text.ts';
+import { applyTextEdits, withoutDatabaseKeys, withoutSessionRoles } from '../file/portable-text.ts';
 import { readPolicy } from '../file/read-policy.ts';
 import { resolveRequest } from './approvals.ts';
 import { CAPABILITIES } from './capabilities.ts';
@@ -252,4 +252,30 @@ test('mistakes in the keys for databases are errors or warnings', () => {
     assert.equal(result.ok, isValid, String(expected));
     assert.match((result.ok ? result.warnings : result.problems.map(({ message }) => message)).join('\n'), expected);
   }
+});
+
+test("a session role is one of its rule's roles, reaches agents and shows in a diff", () => {
+  const acting = { ...WRITER, databaseSessionRole: 'writer' };
+  for (const rule of [READER, WILDCARD, RECORD])
+    assert.match(JSON.stringify(read({ ...rule, databaseSessionRole: 'writer' })), /not among its databaseRoles/);
+  const received = decodeDistributedPolicy(encodeDistributedPolicy(parse(READER, acting)));
+  assert.deepEqual(
+    ['shop', 'hr'].map((name) => findDatabaseAccess(grantOf(received), name).sessionRole),
+    ['writer', undefined],
+  );
+  assert.match(JSON.stringify(diffPolicyAccess([parse(WRITER), parse(acting)], new Map(), 0)), /sessions act as/);
+});
+
+test('a session role is stored so that release 0.4 reads the same rule without it', () => {
+  const keys = ['name: w', 'allow: [alice]', 'sites: [berlin]', 'nodes: [orders]', 'databaseRoles: [writer]'];
+  for (const format of [
+    (all) => `rules:\n  - ${all.join(' # note\n    ')}\n`,
+    (all) => `rules: [{ ${all.join(', ')} }]`,
+  ])
+    for (const position of [0, 2, keys.length]) {
+      const text = format(keys.toSpliced(position, 0, 'databaseSessionRole: writer'));
+      const { yaml, undo } = withoutSessionRoles(text);
+      assert.deepEqual(readPolicy(yaml).policy.rules, readPolicy(format(keys)).policy.rules);
+      assert.equal(applyTextEdits(yaml, undo), text);
+    }
 });

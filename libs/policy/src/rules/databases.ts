@@ -8,6 +8,8 @@ export const EVERY_DATABASE = '*';
 export interface DatabaseAccess {
   /** Sorted, and never empty. */
   readonly roles: readonly string[];
+  /** The role that a session acts as, if a rule names one. */
+  readonly sessionRole?: string;
   /** When the first of the roles ends, in Unix milliseconds, or Infinity. */
   readonly untilMs: number;
 }
@@ -36,7 +38,28 @@ export function findDatabaseAccess(
   const covering = rules.filter((rule) => coversDatabase(rule, name));
   const roles = listRoleNames(covering);
   if (roles.length === 0) return undefined;
-  return { roles, untilMs: Math.min(...roles.map((role) => findRoleExpiry(covering, role, name))) };
+  const sessionRole = chooseSessionRole(covering);
+  const untilMs = Math.min(...roles.map((role) => findRoleExpiry(covering, role, name)));
+  return { roles, ...(sessionRole !== undefined && { sessionRole }), untilMs };
+}
+
+/** Temporary access wins, because it was granted for the task at hand. The order of the rules never matters. */
+export function chooseSessionRole(rules: readonly Rule[]): string | undefined {
+  const first = (some: readonly Rule[]): string | undefined =>
+    some.flatMap(({ databaseSessionRole }) => databaseSessionRole ?? []).sort()[0];
+  return first(rules.filter(({ untilMs }) => untilMs !== undefined)) ?? first(rules);
+}
+
+/** Returns the roles that a site's rules grant anyone on a node, and those of them that a rule grants without a session role. */
+export function listNodeRoles(
+  { rules }: Pick<Policy, 'rules'>,
+  name: string,
+): { readonly roles: readonly string[]; readonly withoutSessionRole: readonly string[] } {
+  const granting = rules.filter(
+    ({ effect, targets }) => effect === 'allow' && targets.some(({ node }) => matchesPattern(node, name)),
+  );
+  const personal = granting.filter(({ databaseSessionRole }) => databaseSessionRole === undefined);
+  return { roles: listRoleNames(granting), withoutSessionRole: listRoleNames(personal) };
 }
 
 /** Returns when the last rule expires that grants the role in every database that matches, or 0 if no rule does. */

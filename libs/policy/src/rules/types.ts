@@ -51,6 +51,8 @@ export interface Rule {
    * deny rule that is derived from it.
    */
   readonly databaseRoles?: readonly string[];
+  /** The one of `databaseRoles` that a PostgreSQL session acts as. */
+  readonly databaseSessionRole?: string;
   /** The databases for which `databaseRoles` are granted. Defaults to all. */
   readonly databases?: readonly Pattern[];
   /** Whether a record rule also records the parameters of prepared statements. */

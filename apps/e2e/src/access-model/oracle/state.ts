@@ -21,6 +21,7 @@ export interface Rule {
   readonly logins?: readonly (Account | '{user}')[];
   readonly kubernetesGroups?: readonly string[];
   readonly databaseRoles?: readonly string[];
+  readonly databaseSessionRole?: string;
   /** Patterns of the databases in which the roles are granted. */
   readonly databases?: readonly string[];
   readonly parameters?: true;
