@@ -4,6 +4,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { parseJson } from '@xylem/base';
 import { headerSchema } from './header.ts';
 import type { RecordingHeader } from './header.ts';
+import { decryptJournalEvent } from './journal-cipher.ts';
 import { describeSigner } from './problems.ts';
 import type { ProblemCode, RecordingProblem } from './problems.ts';
 import { EVENT_CODE, hashSegment, parseEvent, parseTrailer, signedText } from './segment.ts';
@@ -251,13 +252,20 @@ async function readEvents(
     if (sequence > expected)
       events.push([events.at(-1)?.[0] ?? 0, EVENT_CODE.marker, `${describeSegments(expected, sequence - 1)} left out`]);
     expected = sequence + 1;
+    let [journalKey, isEncrypted] = ['', false];
     for (const event of parseEvents(body.toString())) {
       const [, code, data] = event;
-      const lines = code === EVENT_CODE.encrypted ? await decrypt(data) : undefined;
-      if (lines !== undefined) for (const decrypted of parseEvents(lines)) events.push(decrypted);
-      else if (code === EVENT_CODE.encrypted) encryptedSegments += 1;
-      else if (code !== EVENT_CODE.header) events.push(event);
+      if (code !== EVENT_CODE.encrypted && code !== EVENT_CODE.journal) {
+        if (code !== EVENT_CODE.header) events.push(event);
+        continue;
+      }
+      const lines = code === EVENT_CODE.encrypted ? await decrypt(data) : decryptJournalEvent(journalKey, data);
+      isEncrypted ||= lines === undefined;
+      for (const decrypted of parseEvents(lines ?? ''))
+        if (decrypted[1] === EVENT_CODE.journalKey) journalKey = decrypted[2];
+        else events.push(decrypted);
     }
+    encryptedSegments += Number(isEncrypted);
     if (index % SEGMENTS_PER_TURN === 0) await nextTurn();
   }
   return { events, encryptedSegments };

@@ -6,7 +6,9 @@ export type { FileOperation, RecordedActivity, SessionRecording, TerminalSize } 
 export type { RecordingHeader } from './header.ts';
 export { createRecordingId, RECORDING_ID, signerOfId, timeOfId } from './id.ts';
 export { Recorder, SegmentsRefusedError } from './recorder.ts';
-export type { SegmentBatch, SegmentStore } from './recorder.ts';
+export type { SegmentBatch, SegmentStore } from './segment.ts';
+export { Journal } from './journal.ts';
+export { recoverRecording } from './journal-writer.ts';
 export { isEncryptedSegment, isWellFormedSegment, MAX_BATCH_BYTES } from './segment.ts';
 export { formatEvent } from './segment.ts';
 export type { RecordedEvent } from './segment.ts';

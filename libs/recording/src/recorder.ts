@@ -3,21 +3,11 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { errorMessage } from '@xylem/base';
 import { describeActivity, formatActivityLine } from './events.ts';
 import type { RecordedActivity, SessionRecording } from './events.ts';
-import type { RecordingHeader } from './header.ts';
-import { EVENT_CODE, formatEvent, SegmentChain } from './segment.ts';
-import type { SegmentChainDeps } from './segment.ts';
+import { JournalWriter } from './journal-writer.ts';
+import type { Journal } from './journal.ts';
+import { EVENT_CODE, formatEvent, MAX_BODY_BYTES, SegmentChain } from './segment.ts';
+import type { SegmentBatch, SegmentChainDeps, SegmentStore } from './segment.ts';
 import { STATEMENTS_EVENT } from './statement-format.ts';
-
-/** Consecutive segments of one recording. */
-export interface SegmentBatch {
-  readonly header: RecordingHeader;
-  readonly firstSequence: number;
-  readonly segments: readonly Buffer[];
-  readonly isLast: boolean;
-}
-
-/** Resolves when the batch is stored, within a bounded time. If it rejects, the same batch is offered again. */
-export type SegmentStore = (batch: SegmentBatch) => Promise<void>;
 
 /** The storage was reached and cannot take the segments, so that waiting would not help the session. */
 export class SegmentsRefusedError extends Error {}
@@ -26,6 +16,8 @@ export interface RecorderDeps extends SegmentChainDeps {
   readonly store: SegmentStore;
   /** Called if the recorder gives up segments that were never stored. */
   readonly onLost: (detail: string) => void;
+  /** Without it, `committed` waits for the store. */
+  readonly journal?: Journal | undefined;
   readonly limits?: Partial<typeof RECORDER_LIMITS>;
 }
 
@@ -40,7 +32,6 @@ const RECORDER_LIMITS = {
   closeMs: 120_000,
   giveUpMs: 900_000,
 };
-const MAX_BODY_BYTES = 48 * 1_024;
 /** JSON may write a character as six bytes. */
 const OUTPUT_PIECES = /[^]{1,4096}/gu;
 /** Statements share a pair of events up to this size, because each event costs time here and at the root proxy. */
@@ -53,7 +44,15 @@ interface Body {
   bytes: number;
   readonly openedAt: number;
   isLast: boolean;
+  /** The number of the journal's last events that are in this body or an earlier one. */
+  through: number;
   readonly stored: PromiseWithResolvers<void>;
+}
+
+interface StatementBatch {
+  readonly seconds: number;
+  output: string;
+  records: string;
 }
 
 /** Cuts a session into segments, and keeps each until it is stored. */
@@ -61,6 +60,8 @@ export class Recorder implements SessionRecording {
   readonly failed: Promise<string>;
   /** Resolves when the last segment is stored, or the recorder has given up. */
   readonly finished: Promise<void>;
+  /** The size of its events so far. */
+  bytes = 0;
   readonly #finish: () => void;
   readonly #fail: (detail: string) => void;
   readonly #deps: RecorderDeps;
@@ -73,7 +74,12 @@ export class Recorder implements SessionRecording {
   /** The last of `#waiting`, while lines may be added to it. */
   #open: Body | undefined;
   /** The statements that are not in `#open` yet. */
-  #batch: { readonly seconds: number; output: string; records: string } | undefined;
+  #batch: StatementBatch | undefined;
+  /** The end of `#batch` that is not in the journal yet. */
+  #unjournaled: StatementBatch | undefined;
+  /** Set once the first segment is stored, before which no statement runs. */
+  #journal: JournalWriter | undefined;
+  #through = 0;
   #waitingBytes = 0;
   #sequence = 0;
   #flushTimer: NodeJS.Timeout | undefined;
@@ -107,6 +113,13 @@ export class Recorder implements SessionRecording {
     return this.#failure;
   }
 
+  /** Like `drained`, but resolves as soon as the statements so far would survive a crash. */
+  async committed(): Promise<Error | undefined> {
+    if (this.#isEnded) return this.#failure ?? new Error('the recording has ended');
+    this.#writeJournal();
+    return !this.needsDrain && (await this.#journal?.commit()) === true ? this.#failure : this.drained();
+  }
+
   output(bytes: Buffer): void {
     this.#text(this.#decoder.write(bytes));
   }
@@ -125,8 +138,9 @@ export class Recorder implements SessionRecording {
     // This starts the timer that flushes the batch.
     if (this.#open === undefined) this.#append('');
     const batch = (this.#batch ??= { seconds: this.#seconds, output: '', records: '' });
-    batch.output += output;
-    batch.records += batch.records === '' ? record : `,${record}`;
+    extendBatch(batch, output, record);
+    if (this.#journal !== undefined)
+      extendBatch((this.#unjournaled ??= { seconds: batch.seconds, output: '', records: '' }), output, record);
     if (batch.output.length + batch.records.length > STATEMENT_BATCH_CHARACTERS) this.#appendBatch();
   }
 
@@ -156,23 +170,37 @@ export class Recorder implements SessionRecording {
 
   #appendBatch(): void {
     if (this.#batch === undefined || this.#isEnded) return;
-    const { seconds, output, records } = this.#batch;
+    const lines = formatBatch(this.#batch);
     this.#batch = undefined;
-    const shown = output === '' ? '' : formatEvent(seconds, EVENT_CODE.output, output);
-    this.#append(shown + formatEvent(seconds, STATEMENTS_EVENT, `[${records}]`));
+    this.#writeJournal();
+    this.#append(lines).through = this.#through = this.#journal?.through ?? 0;
+  }
+
+  #writeJournal(): void {
+    if (this.#unjournaled !== undefined)
+      this.#journal?.addEvents(formatBatch(this.#unjournaled), this.#unjournaled.seconds);
+    this.#unjournaled = undefined;
   }
 
   #append(line: string): Body {
     const bytes = Buffer.byteLength(line);
     if (this.#open !== undefined && this.#open.bytes + bytes > MAX_BODY_BYTES) this.#flush();
     if (this.#open === undefined) {
-      this.#open = { lines: '', bytes: 0, openedAt: performance.now(), isLast: false, stored: Promise.withResolvers() };
+      this.#open = {
+        lines: '',
+        bytes: 0,
+        openedAt: performance.now(),
+        isLast: false,
+        through: this.#through,
+        stored: Promise.withResolvers(),
+      };
       this.#waiting.push(this.#open);
       this.#flushTimer = setTimeout(() => this.#flush(), this.#limits.flushMs);
     }
     this.#open.lines += line;
     this.#open.bytes += bytes;
     this.#waitingBytes += bytes;
+    this.bytes += bytes;
     return this.#open;
   }
 
@@ -189,8 +217,11 @@ export class Recorder implements SessionRecording {
     await Promise.resolve();
     for (let [body] = this.#waiting; body !== undefined && body !== this.#open; [body] = this.#waiting) {
       const segment = await this.#chain.append(body.lines, this.#seconds, body.isLast);
-      const { header } = this.#deps;
+      const { header, journal } = this.#deps;
+      await this.#journal?.addSegment(segment, body.through, body.isLast);
       await this.#store({ header, firstSequence: this.#sequence, segments: [segment], isLast: body.isLast });
+      this.#journal?.markStored();
+      if (journal !== undefined && !body.isLast) this.#journal ??= new JournalWriter(journal, header, this.#chain);
       this.#sequence += 1;
       this.#waiting.shift();
       this.#waitingBytes -= body.bytes;
@@ -228,8 +259,20 @@ export class Recorder implements SessionRecording {
     this.#close(cause);
     this.#isEnded = true;
     clearTimeout(this.#flushTimer);
-    if (this.#sequence > 0) this.#deps.onLost(`${this.#waitingBytes} bytes were not stored: ${errorMessage(cause)}`);
+    this.#writeJournal();
+    if (this.#sequence > 0 && this.#journal === undefined)
+      this.#deps.onLost(`${this.#waitingBytes} bytes were not stored: ${errorMessage(cause)}`);
     this.#waiting.length = this.#waitingBytes = 0;
     this.#finish();
   }
+}
+
+function extendBatch(batch: StatementBatch, output: string, record: string): void {
+  batch.output += output;
+  batch.records += batch.records === '' || record === '' ? record : `,${record}`;
+}
+
+function formatBatch({ seconds, output, records }: StatementBatch): string {
+  const shown = output === '' ? '' : formatEvent(seconds, EVENT_CODE.output, output);
+  return shown + formatEvent(seconds, STATEMENTS_EVENT, `[${records}]`);
 }

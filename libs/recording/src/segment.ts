@@ -17,11 +17,17 @@ export const EVENT_CODE = {
   activity: 'x-activity',
   header: 'x-header',
   encrypted: 'x-age',
+  /** Inside `x-age`: the key of the `x-journal` events that follow. */
+  journalKey: 'x-journal-key',
+  journal: 'x-journal',
   trailer: 'x-segment',
 } as const;
 
 /** A batch of segments, and so each segment, fits in one gRPC message. */
 export const MAX_BATCH_BYTES = 112 * 1_024;
+
+/** The event lines of one segment, before they are encrypted. */
+export const MAX_BODY_BYTES = 48 * 1_024;
 
 /** The certificate is repeated, so that the rest of a recording can be verified if its first part is lost. */
 const CERTIFICATE_INTERVAL = 8;
@@ -39,6 +45,17 @@ const trailerSchema = z.object({
   signature: z.string(),
 });
 export type SegmentTrailer = z.output<typeof trailerSchema>;
+
+/** Consecutive segments of one recording. */
+export interface SegmentBatch {
+  readonly header: RecordingHeader;
+  readonly firstSequence: number;
+  readonly segments: readonly Buffer[];
+  readonly isLast: boolean;
+}
+
+/** Resolves when the batch is stored, within a bounded time. If it rejects, the same batch is offered again. */
+export type SegmentStore = (batch: SegmentBatch) => Promise<void>;
 
 export function formatEvent(...event: RecordedEvent): string {
   return `${JSON.stringify(event)}\n`;
@@ -85,24 +102,41 @@ export interface SegmentChainDeps {
   readonly recipients: () => readonly string[];
 }
 
+/** Where a chain continues: the number of its next segment, and the hash of the one before. */
+export interface ChainPosition {
+  readonly sequence: number;
+  readonly previous: string;
+}
+
 /** Turns the event lines of one recording into segments. Await each call before the next. */
 export class SegmentChain {
   readonly #deps: SegmentChainDeps;
-  #sequence = 0;
-  #previous = '';
+  #sequence: number;
+  #previous: string;
   /** If the policy loses its recipients, encryption continues with the last ones. */
   #recipients: readonly string[] = [];
   #signer: { readonly cert: string; readonly key: KeyObject } | undefined;
 
-  constructor(deps: SegmentChainDeps) {
+  constructor(deps: SegmentChainDeps, { sequence, previous }: ChainPosition = { sequence: 0, previous: '' }) {
     this.#deps = deps;
+    this.#sequence = sequence;
+    this.#previous = previous;
+  }
+
+  get position(): ChainPosition {
+    return { sequence: this.#sequence, previous: this.#previous };
+  }
+
+  get recipients(): readonly string[] {
+    const latest = this.#deps.recipients();
+    return (this.#recipients = latest.length > 0 ? latest : this.#recipients);
   }
 
   async append(lines: string, seconds: number, isLast: boolean): Promise<Buffer> {
     const { header, own } = this.#deps;
     const sequence = this.#sequence;
     const first = sequence === 0 ? formatEvent(0, EVENT_CODE.header, JSON.stringify(header)) : '';
-    const body = first + (await this.#encrypt(lines, seconds));
+    const body = first + (await this.encrypt(lines, seconds));
     const { cert, key } = own();
     const known = this.#signer?.cert === cert ? this.#signer : undefined;
     this.#signer = known ?? { cert, key: createPrivateKey(key) };
@@ -115,9 +149,9 @@ export class SegmentChain {
     return Buffer.from(body + formatEvent(seconds, EVENT_CODE.trailer, JSON.stringify({ ...trailer, signature })));
   }
 
-  async #encrypt(lines: string, seconds: number): Promise<string> {
-    const latest = this.#deps.recipients();
-    const recipients = (this.#recipients = latest.length > 0 ? latest : this.#recipients);
+  /** Returns one `x-age` event, or the lines themselves if there are no recipients. */
+  async encrypt(lines: string, seconds: number): Promise<string> {
+    const { recipients } = this;
     if (recipients.length === 0 || lines === '') return lines;
     const { Encrypter } = await import('age-encryption');
     const encrypter = new Encrypter();

@@ -8,9 +8,10 @@
  * | `lastPiece` | the same. `LINE_END` follows it in the `o` event                                         |
  * | `start`     | statement number, text ID, milliseconds since the start, text ID of the parameters if any |
  * | `finish`    | statement number, index in `OUTCOMES`, microseconds, rows or null, text ID of any error  |
+ * | `connection` | the number of the connection that the next records belong to, if several share the recording |
  */
 export const STATEMENTS_EVENT = 'x-statements';
-export const RECORD = { piece: 0, lastPiece: 1, start: 2, finish: 3 } as const;
+export const RECORD = { piece: 0, lastPiece: 1, start: 2, finish: 3, connection: 4 } as const;
 export const OUTCOMES = ['done', 'failed', 'skipped'] as const;
 export const LINE_END = '\r\n';
 

@@ -18,11 +18,18 @@ export class StatementWriter {
   #texts = 0;
   #statements = 0;
   #isAfterBlank = true;
+  #connection: number | undefined;
 
   /** Marks the recording as a database session. */
   constructor(recording: Pick<SessionRecording, 'statements'>) {
     this.#recording = recording;
     recording.statements('', '');
+  }
+
+  /** Attributes the next texts and statements to one of the connections that share the recording. */
+  selectConnection(connection: number | undefined): void {
+    if (connection !== this.#connection) this.#recording.statements('', `[${RECORD.connection},${connection}]`);
+    this.#connection = connection;
   }
 
   createTextId(): number {

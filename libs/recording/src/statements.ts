@@ -10,6 +10,8 @@ export interface StatementRow {
   number: number;
   /** Offset from the start of the recording. */
   seconds: number;
+  /** Set if several connections share the recording. They are numbered from 1. */
+  connection?: number;
   text: string;
   /** Set instead of a long `text` that this earlier row has, so that the table's size is bounded by the recording's. */
   sameTextAs?: number;
@@ -29,6 +31,7 @@ interface RecordedText {
   readonly seconds: number;
   /** The number of rows that precede it. */
   readonly position: number;
+  readonly origin: Pick<StatementRow, 'connection'>;
   value: string;
   isUsed: boolean;
   firstRow?: StatementRow;
@@ -83,11 +86,13 @@ class StatementTable {
   readonly #texts = new Map<unknown, RecordedText>();
   readonly #running = new Map<unknown, StatementRow>();
   readonly #repetitions: (readonly [row: StatementRow, first: StatementRow])[] = [];
+  #origin: RecordedText['origin'] = {};
 
   addRecords(seconds: number, output: string, records: unknown): void {
     let offset = 0;
     for (const record of asList(records).map(asList)) {
       const [type, id, length, exact] = record;
+      if (type === RECORD.connection && typeof id === 'number') this.#origin = { connection: id };
       if (type === RECORD.start) this.#start(seconds, record);
       if (type === RECORD.finish) this.#finish(record);
       if ((type !== RECORD.piece && type !== RECORD.lastPiece) || typeof length !== 'number') continue;
@@ -97,6 +102,7 @@ class StatementTable {
   }
 
   addGap(seconds: number, text: string): void {
+    this.#origin = {};
     this.#rows.push({ number: 0, seconds, text, outcome: 'gap' });
   }
 
@@ -107,8 +113,8 @@ class StatementTable {
     );
     const all: StatementRow[] = [];
     for (let position = 0; position <= this.#rows.length; position += 1) {
-      for (const { seconds, value } of unused.get(position) ?? [])
-        all.push({ number: all.length + 1, seconds, text: value, outcome: 'prepared' });
+      for (const { seconds, origin, value } of unused.get(position) ?? [])
+        all.push({ number: all.length + 1, seconds, ...origin, text: value, outcome: 'prepared' });
       const row = this.#rows[position];
       if (row !== undefined) row.number = all.push(row);
     }
@@ -117,10 +123,16 @@ class StatementTable {
   }
 
   #addPiece(seconds: number, id: unknown, piece: string): void {
-    const text = this.#texts.get(id) ?? { seconds, position: this.#rows.length, value: '', isUsed: false };
+    const text = this.#texts.get(id) ?? {
+      seconds,
+      position: this.#rows.length,
+      origin: this.#origin,
+      value: '',
+      isUsed: false,
+    };
     this.#texts.set(id, text);
     if (text.value.length >= MAX_ROW_CHARACTERS) {
-      this.#rows.push({ number: 0, seconds, text: text.value, outcome: 'continues' });
+      this.#rows.push({ number: 0, seconds, ...text.origin, text: text.value, outcome: 'continues' });
       text.value = '';
     }
     text.value += piece;
@@ -128,7 +140,7 @@ class StatementTable {
 
   #start(eventSeconds: number, [, number, textId, ms, parametersId]: readonly unknown[]): void {
     const seconds = typeof ms === 'number' ? ms / 1_000 : eventSeconds;
-    const row: StatementRow = { number: 0, seconds, text: this.#use(textId), outcome: 'unknown' };
+    const row: StatementRow = { number: 0, seconds, ...this.#origin, text: this.#use(textId), outcome: 'unknown' };
     if (parametersId !== undefined) row.parameters = this.#take(parametersId);
     const long = row.text.length > MAX_REPEATED_CHARACTERS ? this.#texts.get(textId) : undefined;
     if (long?.firstRow !== undefined) this.#repetitions.push([row, long.firstRow]);

@@ -64,7 +64,7 @@ export function Statements({ cast }: { readonly cast: Cast }) {
 }
 
 function Row(row: StatementRow) {
-  const { number, seconds, outcome, rows, durationMs, parameters, error } = row;
+  const { number, seconds, connection, outcome, rows, durationMs, parameters, error } = row;
   const text = useMemo(() => formatStatementText(row), [number]);
   return (
     <tr>
@@ -77,6 +77,7 @@ function Row(row: StatementRow) {
             Parameters: <Folded text={escapeUnprintable(parameters)} />
           </p>
         )}
+        {connection !== undefined && <p class="dim">Connection {connection}</p>}
         {error !== undefined && <p class="bad">{escapeUnprintable(error)}</p>}
       </td>
       <td class={outcome === 'failed' || outcome === 'gap' ? 'bad' : ''}>{outcome}</td>
@@ -106,8 +107,12 @@ function filter(rows: readonly StatementRow[], query: string): readonly Statemen
   const has = (text = ''): boolean => collapseBlanks(text).toLowerCase().includes(wanted);
   const matchingTexts = new Set(rows.filter(({ text }) => has(text)).map(({ number }) => number));
   return rows.filter(
-    ({ number, sameTextAs, outcome, parameters, error }) =>
-      matchingTexts.has(sameTextAs ?? number) || outcome === wanted || has(parameters) || has(error),
+    ({ number, sameTextAs, connection, outcome, parameters, error }) =>
+      matchingTexts.has(sameTextAs ?? number) ||
+      outcome === wanted ||
+      `connection ${connection ?? ''}` === wanted ||
+      has(parameters) ||
+      has(error),
   );
 }
 

@@ -11,19 +11,24 @@ import {
 import { formatColumns } from '@xylem/status';
 
 const HEADINGS = ['#', 'TIME', 'OUTCOME', 'ROWS', 'DURATION'];
-const CSV_HEADER = 'number,seconds,outcome,rows,duration_ms,statement,parameters,error';
+const CSV_HEADER = 'number,seconds,outcome,rows,duration_ms,statement,parameters,error,connection';
 
 /** Yields the rows. A statement's further lines stay in its column, so that they cannot pass for rows. */
 export function* formatStatementTable({ events }: OpenedRecording): Generator<string> {
   const statements = listStatements(events);
-  const cells = statements.map(({ number, seconds, outcome, rows, durationMs }) => [
+  const isShared = statements.some(({ connection }) => connection !== undefined);
+  const cells = statements.map(({ number, seconds, connection, outcome, rows, durationMs }) => [
     String(number),
     formatPlaybackTime(seconds),
     outcome,
     String(rows ?? ''),
     formatStatementDuration(durationMs),
+    ...(isShared ? [String(connection ?? '')] : []),
   ]);
-  const [heading = '', ...starts] = formatColumns([[...HEADINGS, 'STATEMENT'], ...cells]);
+  const [heading = '', ...starts] = formatColumns([
+    [...HEADINGS, ...(isShared ? ['CONNECTION'] : []), 'STATEMENT'],
+    ...cells,
+  ]);
   const width = heading.indexOf('STATEMENT');
   const detail = (label: string, text: string | undefined): string =>
     text === undefined ? '' : `${`${label}:  `.padStart(width)}${escapeUnprintable(text)}\n`;
@@ -42,7 +47,17 @@ export function* formatStatementCsv({ events }: OpenedRecording): Generator<stri
   yield `${CSV_HEADER}\r\n`;
   for (const row of listStatements(events)) {
     const { number, seconds, outcome, rows, durationMs, parameters, error } = row;
-    const cells = [number, seconds, outcome, rows, durationMs, formatStatementText(row), parameters, error];
+    const cells = [
+      number,
+      seconds,
+      outcome,
+      rows,
+      durationMs,
+      formatStatementText(row),
+      parameters,
+      error,
+      row.connection,
+    ];
     yield `${formatCsvCells(cells.map((cell) => String(cell ?? '')))}\r\n`;
   }
 }

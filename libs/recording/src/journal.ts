@@ -1,0 +1,165 @@
+/**
+ * The write-ahead journal of database recordings. It keeps on the agent's disk what no root proxy has stored yet, so that
+ * a statement is durable before the server sees it. Each line is a JSON array of a recording's ID and one entry:
+ *
+ * | entry     | meaning                                                                                     |
+ * |-----------|---------------------------------------------------------------------------------------------|
+ * | `start`   | the recording's header, and where its chain continues                                       |
+ * | `key`     | the `x-age` event with the key of encrypted `events`                                        |
+ * | `events`  | numbered event lines that are in no segment yet                                             |
+ * | `segment` | a segment, which replaces the events up to a number. It is written before it is sent,        |
+ * |           | because a different segment with its sequence number would look like a forgery              |
+ * | `stored`  | a root proxy has that segment. After the last one, the recording leaves the journal         |
+ */
+import { copyFile, readFile } from 'node:fs/promises';
+import { errorMessage, parseJson } from '@xylem/base';
+import * as z from 'zod';
+import { headerSchema } from './header.ts';
+import type { RecordingHeader } from './header.ts';
+import { JournalFile } from './journal-file.ts';
+import type { ChainPosition } from './segment.ts';
+
+const position = z.object({ sequence: z.int(), previous: z.string() });
+const entrySchema = z.discriminatedUnion('type', [
+  z.object({ type: z.literal('start'), header: headerSchema, position, seconds: z.number() }),
+  z.object({ type: z.literal('key'), line: z.string() }),
+  z.object({ type: z.literal('events'), number: z.int(), seconds: z.number(), lines: z.string() }),
+  z.object({ type: z.literal('segment'), through: z.int(), position, text: z.string(), isLast: z.boolean() }),
+  z.object({ type: z.literal('stored') }),
+]);
+const lineSchema = z.tuple([z.string(), entrySchema]);
+
+export type JournalEntry = z.output<typeof entrySchema>;
+
+/** What the journal has of one recording. */
+export interface JournaledRecording {
+  readonly header: RecordingHeader;
+  position: ChainPosition;
+  /** The time of its latest event. */
+  seconds: number;
+  key?: Extract<JournalEntry, { type: 'key' }>;
+  segment?: Extract<JournalEntry, { type: 'segment' }> | undefined;
+  events: Extract<JournalEntry, { type: 'events' }>[];
+  /** The numbers of the last events that the file has, and that a root proxy has. */
+  committedThrough: number;
+  storedThrough: number;
+}
+
+/** Beyond this, each statement waits for a root proxy, so that the journal stops growing. */
+const MAX_JOURNAL_BYTES = 32 * 1_048_576;
+/** Statements leave the disk this long after a recording has ended. */
+const COMPACT_MS = 1_000;
+
+export class Journal {
+  readonly #path: string;
+  readonly #onProblem: (detail: string) => void;
+  readonly #file: JournalFile;
+  readonly #recordings = new Map<string, JournaledRecording>();
+  #bytes = 0;
+  #compaction: NodeJS.Timeout | undefined;
+  #isUsable = false;
+
+  constructor(path: string, onProblem: (detail: string) => void) {
+    this.#path = path;
+    this.#onProblem = onProblem;
+    this.#file = new JournalFile({ path, onProblem, snapshot: () => this.#snapshot() });
+  }
+
+  /** Reads what an earlier process left, and returns the IDs of its recordings. Call it first. Never rejects. */
+  async load(): Promise<readonly string[]> {
+    try {
+      // Zeros follow the lines. A line that they cut short was being written, so its statement never ran.
+      const [text = ''] = (await readFile(this.#path, 'utf8')).split('\0', 1);
+      const lines = text.split('\n').slice(0, -1);
+      const entries = lines.map((line) => lineSchema.safeParse(parseJson(line)).data);
+      if (entries.includes(undefined)) {
+        const copy = `${this.#path}.damaged-${Date.now()}`;
+        await copyFile(this.#path, copy);
+        this.#onProblem(
+          `some lines of ${this.#path} cannot be read, so recordings may lack statements; a copy is in ${copy}`,
+        );
+      }
+      for (const entry of entries) if (entry !== undefined) this.#apply(...entry);
+      for (const recording of this.#recordings.values()) recording.committedThrough = Infinity;
+      this.#isUsable = true;
+      if (this.#recordings.size === 0) await this.#file.compact();
+    } catch (error) {
+      this.#isUsable = error instanceof Error && 'code' in error && error.code === 'ENOENT';
+      if (!this.#isUsable)
+        this.#onProblem(
+          `cannot read ${this.#path}, so each statement waits for a root proxy: ${errorMessage(error)}; correct that and restart the agent`,
+        );
+    }
+    return [...this.#recordings.keys()];
+  }
+
+  find(id: string): Readonly<JournaledRecording> | undefined {
+    return this.#recordings.get(id);
+  }
+
+  add(id: string, entry: JournalEntry): void {
+    this.#apply(id, entry);
+    this.#file.append(formatLine(id, entry));
+    if (entry.type !== 'stored' || !this.#isUsable) return;
+    // A file that cannot be kept up to date would continue chains at the wrong place.
+    if (this.#file.isFailing && ![...this.#recordings.values()].some(hasCommittedEvents)) this.#file.discard();
+    if (this.#recordings.has(id)) return;
+    this.#compaction ??= setTimeout(() => {
+      this.#compaction = undefined;
+      void this.#file.compact();
+    }, COMPACT_MS).unref();
+  }
+
+  /** Resolves to whether a recording may rely on the disk for its entries so far. Never rejects. */
+  async commit(id: string): Promise<boolean> {
+    const recording = this.#recordings.get(id);
+    if (recording === undefined || !this.#isUsable) return false;
+    const through = recording.events.at(-1)?.number ?? recording.segment?.through ?? 0;
+    if (!(await this.#file.commit())) return false;
+    recording.committedThrough = Math.max(recording.committedThrough, through);
+    return this.#bytes <= MAX_JOURNAL_BYTES;
+  }
+
+  async close(): Promise<void> {
+    clearTimeout(this.#compaction);
+    if (this.#isUsable) await this.#file.close();
+    this.#isUsable = false;
+  }
+
+  #apply(id: string, entry: JournalEntry): void {
+    if (entry.type === 'start')
+      this.#recordings.set(id, { ...entry, events: [], committedThrough: 0, storedThrough: 0 });
+    const recording = this.#recordings.get(id);
+    if (recording === undefined) return;
+    if (entry.type === 'key') recording.key = entry;
+    else if (entry.type === 'events') {
+      recording.events.push(entry);
+      recording.seconds = entry.seconds;
+      this.#bytes += entry.lines.length;
+    } else if (entry.type === 'segment') {
+      const covered = recording.events.findLastIndex(({ number }) => number <= entry.through) + 1;
+      for (const { lines } of recording.events.splice(0, covered)) this.#bytes -= lines.length;
+      [recording.segment, recording.position] = [entry, entry.position];
+    } else if (entry.type === 'stored') {
+      if (recording.segment?.isLast === true) this.#recordings.delete(id);
+      recording.storedThrough = recording.segment?.through ?? 0;
+      recording.segment = undefined;
+    }
+  }
+
+  #snapshot(): string {
+    let lines = '';
+    for (const [id, { header, position: next, seconds, key, segment, events }] of this.#recordings)
+      for (const entry of [{ type: 'start', header, position: next, seconds } as const, key, segment, ...events])
+        if (entry !== undefined) lines += formatLine(id, entry);
+    return lines;
+  }
+}
+
+function formatLine(id: string, entry: JournalEntry): string {
+  return `${JSON.stringify([id, entry])}\n`;
+}
+
+function hasCommittedEvents({ storedThrough, committedThrough }: JournaledRecording): boolean {
+  return storedThrough < committedThrough;
+}
