@@ -1,4 +1,4 @@
-import { errorMessage } from '@xylem/base';
+import { errorMessage, parseTarget } from '@xylem/base';
 import type { TlsMaterial } from '@xylem/pki';
 import { createRecordingId, isEncryptedSegment, Recorder, SegmentsRefusedError } from '@xylem/recording';
 import type { SegmentBatch, SessionRecording, TerminalSize } from '@xylem/recording';
@@ -8,6 +8,7 @@ import type { OwnedShell, RecordingStore } from './recordings.ts';
 export interface RecordingIntakeDeps {
   readonly store: Pick<RecordingStore, 'start'>;
   readonly own: () => TlsMaterial;
+  readonly findIsDatabase?: (leaf: string, node: string) => boolean | undefined;
   readonly onLost: (detail: string) => void;
 }
 
@@ -113,7 +114,12 @@ export class RecordingIntake {
     if (oldest !== undefined) void this.#close(...oldest);
     const { id: partOf, user, login, address } = header;
     const site = source === OWN_SOURCE ? undefined : source.split('/')[0];
-    const file = this.#deps.store.start({ ...more, user, partOf, site, login, address }, DEFAULT_SIZE);
+    const parsed = parseTarget(address);
+    const isDatabase = parsed.ok && this.#deps.findIsDatabase?.(parsed.target.leaf, parsed.target.node) === true;
+    const file = this.#deps.store.start(
+      { ...more, ...(isDatabase && { isDatabase }), user, partOf, site, login, address },
+      DEFAULT_SIZE,
+    );
     const idle = site === undefined ? undefined : setTimeout(() => void this.#close(key, part), IDLE_MS).unref();
     const part: Part = { source, isEncrypted: more.isEncrypted, file, idle, nextSequence: 0 };
     return part;

@@ -17,7 +17,8 @@ interface OwnedRecording {
 /** A recording belongs to a user ID. One that an agent or an earlier release made belongs to whoever held the name at that time. */
 export function isOwnedBy(recording: OwnedRecording, { user, userId, userCreatedAtMs }: RecordingOwner): boolean {
   if (recording.userId !== undefined && userId !== undefined) return recording.userId === userId;
+  if (recording.user !== user || userCreatedAtMs === 0) return recording.user === user;
   // A part may arrive long after its session started. The time of an ID is rounded down to a second.
   const sessionAtMs = recording.partOf === undefined ? Infinity : timeOfId(recording.partOf) + 999;
-  return recording.user === user && Math.min(recording.startedAtMs, sessionAtMs) >= userCreatedAtMs;
+  return Math.min(recording.startedAtMs, sessionAtMs) >= userCreatedAtMs;
 }

@@ -11,7 +11,7 @@ import { onDisk, probeDisk } from './disk.ts';
 import { isOwnedBy } from './ownership.ts';
 import type { RecordingOwner } from './ownership.ts';
 import { Recording } from './recording.ts';
-import { assertQuota, getRecordingLimit, QuotaError, selectExpired } from './retention.ts';
+import { assertQuota, MAX_RECORDINGS, QuotaError, selectExpired } from './retention.ts';
 import type { Excess, RetainedRecording } from './retention.ts';
 import { SearchIndex } from './search-index.ts';
 import type { RecordingExtent } from './search-index.ts';
@@ -42,6 +42,7 @@ export interface OwnedShell extends RecordedShell {
   readonly partOf?: string | undefined;
   /** Set if an agent sent the segments: its site. */
   readonly site?: string | undefined;
+  readonly isDatabase?: boolean | undefined;
   readonly isEncrypted?: boolean | undefined;
   readonly userId?: string | undefined;
 }
@@ -91,6 +92,7 @@ const header = z.object({
     userId: z.string().optional(),
     partOf: z.string().optional(),
     site: z.string().optional(),
+    isDatabase: z.boolean().optional(),
     isEncrypted: z.boolean().optional(),
     login: z.string(),
     address: z.string(),
@@ -138,7 +140,7 @@ export class RecordingStore implements SearchableRecordings {
         if (this.#alarm !== undefined && this.#alarm !== earlierAlarm) throw new Error(this.#alarm.detail);
         const kept = await onDisk(this.#known()).catch((error: unknown) => this.#raiseAndThrow(error, 0));
         // A user without quota must not cause a deletion.
-        assertQuota(kept.values(), shell, maxBytes / getRecordingLimit(maxBytes), maxBytes);
+        assertQuota(kept.values(), shell, 'recording', maxBytes);
         await this.#assertWritable(shell.site);
         return this.#create(kept, shell, size);
       });
@@ -160,10 +162,10 @@ export class RecordingStore implements SearchableRecordings {
 
   async #create(
     kept: Map<string, StoredRecording>,
-    { user, userId, partOf, site, isEncrypted, login, address }: OwnedShell,
+    { user, userId, partOf, site, isDatabase, isEncrypted, login, address }: OwnedShell,
     { columns: width, rows: height }: TerminalSize,
   ): Promise<readonly [id: string, Recording]> {
-    const shell = { user, userId, partOf, site, isEncrypted, login, address };
+    const shell = { user, userId, partOf, site, isDatabase, isEncrypted, login, address };
     const startedAtMs = Date.now();
     const id = createRecordingId(startedAtMs, 'nobody');
     const file = await onDisk(open(this.pathOf(id), 'ax', 0o600)).catch((error: unknown) =>
@@ -451,7 +453,7 @@ export class RecordingStore implements SearchableRecordings {
     const findExcess = (): Excess | undefined => {
       const excess = {
         bytes: this.#bytes + bytes - maxBytes,
-        recordings: kept.size + recordings - getRecordingLimit(maxBytes),
+        recordings: kept.size + recordings - MAX_RECORDINGS,
       };
       return excess.bytes > 0 || excess.recordings > 0 ? excess : undefined;
     };

@@ -56,13 +56,35 @@ test('a used-up quota names a remedy that frees it', () => {
 
   const many = (length: number) => Array.from({ length }, () => entry('bob', 'berlin', 1));
   const gib = 1_073_741_824;
-  assert.throws(() => assertQuota(many(2_500), bob, 1, gib), /raise recordings\.maxBytes/);
-  assertQuota(many(2_500), bob, 1, 2 * gib);
-  assert.throws(() => assertQuota(many(12_500), bob, 1, 100 * gib), /quota with 12500 recordings; .* move finished/);
-  assert.throws(() => assertQuota(many(25_000), { ...bob, user: 'eve' }, 1, 100 * gib), /site berlin .* move finished/);
+  assertQuota(many(12_499), bob, 'recording', gib);
+  assertQuota(many(12_500), bob, gib / 5, gib);
+  assert.throws(
+    () => assertQuota(many(12_500), bob, 'recording', 100 * gib),
+    /quota with 12500 recordings; .* move finished/,
+  );
+  assert.throws(
+    () => assertQuota(many(25_000), { ...bob, user: 'eve' }, 'recording', 100 * gib),
+    /site berlin .* move finished/,
+  );
 });
 
 test('recordings that are in the bucket use no quota', () => {
   const kept = Array.from({ length: 9_000 }, () => entry('bob', 'berlin', 100, { isUploaded: true }));
   assert.doesNotThrow(() => assertQuota(kept, { user: 'bob', site: 'berlin' }, 1, MAX_BYTES));
+});
+
+test('database sessions and the others do not starve each other, for a user, a site or the whole storage', () => {
+  const fill = (isDatabase) => ['bob', 'eve'].map((user) => entry(user, 'berlin', 250_000, { isDatabase }));
+  for (const isDatabase of [true, false]) {
+    assert.throws(
+      () => assertQuota(fill(isDatabase), { user: 'bob', site: 'berlin', isDatabase }, 1, MAX_BYTES),
+      /quota/,
+    );
+    assertQuota(fill(isDatabase), { user: 'bob', site: 'berlin', isDatabase: !isDatabase }, 100_000, MAX_BYTES);
+  }
+  const kept = [...fill(true), entry('ann', 'paris', 250_000, { isDatabase: true })];
+  assert.throws(
+    () => assertQuota(kept, { user: 'cem', site: 'oslo', isDatabase: true }, 1, MAX_BYTES),
+    /of all databases/,
+  );
 });

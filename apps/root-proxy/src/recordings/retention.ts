@@ -7,6 +7,7 @@ export interface RetainedRecording {
   readonly userId?: string | undefined;
   /** Set if an agent sent it: the agent's site. */
   readonly site?: string | undefined;
+  readonly isDatabase?: boolean | undefined;
   readonly startedAtMs: number;
   readonly bytes: number;
   /** Whether the bucket has a complete copy. */
@@ -19,107 +20,124 @@ export interface Excess {
   readonly recordings: number;
 }
 
-/** The number of recordings grows with the size limit. Each takes a few hundred bytes of memory. */
-const RECORDINGS_PER_GIB = 10_000;
-const MAX_RECORDINGS = 50_000;
-const GIB = 1_073_741_824;
+/** Each recording takes a file and a few hundred bytes of memory. */
+export const MAX_RECORDINGS = 50_000;
 /**
  * Age below which a recording counts as recent, long enough to cover a long weekend. Users cannot evict their recent
  * recordings by producing more output.
  */
 const RECENT_MS = 3 * 86_400_000;
 
-/** The fraction of the storage that one user's recent recordings may use. */
+/** The fraction of the storage that one user's recent recordings may use, once for databases and once for the rest. */
 const USER_SHARE = 0.25;
 /** The fraction of the storage that the recent recordings from one site's agents may use. */
 const SITE_SHARE = 0.5;
+/**
+ * The fraction of a site's quota that database sessions can take from other sessions, or the other way round. It is also the
+ * fraction of the storage that the recent recordings of all databases may use.
+ */
+const KIND_SHARE = 0.75;
 /** A site that holds more than this fraction of a full storage makes room only by deleting its own recordings. */
 const DISPLACING_SHARE = 0.25;
 
 /** A limit of one user or site is reached. Others can still record. */
 export class QuotaError extends Error {}
 
-/** Returns how many recordings a root proxy keeps. */
-export function getRecordingLimit(maxBytes: number): number {
-  return Math.min(MAX_RECORDINGS, Math.floor(RECORDINGS_PER_GIB * Math.max(1, maxBytes / GIB)));
+/** The size and the number of some recordings, which are limited separately. */
+class Usage {
+  bytes = 0;
+  recordings = 0;
+
+  add(bytes: number, recordings: number = 1): this {
+    this.bytes += bytes;
+    this.recordings += recordings;
+    return this;
+  }
+
+  /** Adds at most a share of the storage. */
+  addUpTo({ bytes, recordings }: Usage, share: number, maxBytes: number): this {
+    return this.add(Math.min(bytes, share * maxBytes), Math.min(recordings, share * MAX_RECORDINGS));
+  }
+
+  shareOf(maxBytes: number): number {
+    return Math.max(this.bytes / maxBytes, this.recordings / MAX_RECORDINGS);
+  }
+
+  suggestRemedy(maxBytes: number): string {
+    return this.recordings / MAX_RECORDINGS > this.bytes / maxBytes
+      ? ` with ${this.recordings} recordings; an administrator can configure a bucket, or move finished recordings out of recordings.dir`
+      : '; an administrator can raise recordings.maxBytes';
+  }
 }
 
 /**
- * Throws a QuotaError if the recent recordings of the writer's user or site leave no room for `bytes` more. Those in the
- * bucket do not count, because deleting their local copies loses nothing.
+ * Throws a QuotaError if the recent recordings of the writer's user or site leave no room for what it needs. Those in
+ * the bucket do not count, because deleting their local copies loses nothing.
  */
 export function assertQuota(
   kept: Iterable<RetainedRecording>,
-  { user, userId, site }: Pick<RetainedRecording, 'user' | 'userId' | 'site'>,
-  bytes: number,
+  { user, userId, site, isDatabase = false }: Pick<RetainedRecording, 'user' | 'userId' | 'site' | 'isDatabase'>,
+  needed: number | 'recording',
   maxBytes: number,
 ): void {
   const owner = { user, userId, userCreatedAtMs: 0 };
-  const ofUser = new Map<string | undefined, number>();
-  let ofSite = bytes;
-  const recent = [...kept].filter((entry) => !entry.isUploaded && isRecent(entry));
-  for (const entry of recent) {
-    if (entry.site === site) ofSite += chargeOf(entry, maxBytes);
-    if (isOwnedBy(entry, owner)) ofUser.set(entry.site, (ofUser.get(entry.site) ?? 0) + chargeOf(entry, maxBytes));
+  const [ofKind, ofSite, ofUser, ofSiteOtherKind] = [new Usage(), new Usage(), new Usage(), new Usage()];
+  const elsewhere = new Map<string, Usage>();
+  const since = Date.now() - RECENT_MS;
+  for (const entry of kept) {
+    if (entry.isUploaded || entry.startedAtMs <= since) continue;
+    const isSameKind = (entry.isDatabase === true) === isDatabase;
+    if (isSameKind) ofKind.add(entry.bytes);
+    if (entry.site === site) (isSameKind ? ofSite : ofSiteOtherKind).add(entry.bytes);
+    if (!isSameKind || !isOwnedBy(entry, owner)) continue;
+    if (entry.site === undefined || entry.site === site) ofUser.add(entry.bytes);
+    else elsewhere.set(entry.site, (elsewhere.get(entry.site) ?? new Usage()).add(entry.bytes));
   }
-  if (site !== undefined && ofSite > maxBytes * SITE_SHARE) {
-    const remedy = suggestRemedy(
-      recent.filter((entry) => entry.site === site),
-      SITE_SHARE,
-      maxBytes,
-    );
-    throw new QuotaError(
-      `the sessions of the last three days at site ${site} have used up its recording quota${remedy}`,
-    );
-  }
-  const quota = maxBytes * USER_SHARE;
+  const check = (usage: Usage, share: number, problem: string): void => {
+    const bytes = usage.bytes + (needed === 'recording' ? maxBytes / MAX_RECORDINGS : needed);
+    if (bytes > share * maxBytes || (needed === 'recording' && usage.recordings >= share * MAX_RECORDINGS))
+      throw new QuotaError(problem + usage.suggestRemedy(maxBytes));
+  };
+  const sessions = `${isDatabase ? 'database ' : ''}sessions of the last three days`;
+  ofSite.addUpTo(ofSiteOtherKind, SITE_SHARE * KIND_SHARE, maxBytes);
+  if (site !== undefined) check(ofSite, SITE_SHARE, `the ${sessions} at site ${site} have used up its recording quota`);
+  if (isDatabase) check(ofKind, KIND_SHARE, `the ${sessions} have used up the recording quota of all databases`);
   // An agent can name any user, so no single site may use up a user's quota everywhere else.
-  let charge = bytes;
-  for (const [from, used] of ofUser) charge += from === undefined || from === site ? used : Math.min(used, quota / 2);
-  if (charge <= quota) return;
-  const remedy = suggestRemedy(
-    recent.filter((entry) => isOwnedBy(entry, owner)),
-    USER_SHARE,
-    maxBytes,
-  );
-  throw new QuotaError(`your sessions of the last three days have used up your recording quota${remedy}`);
+  for (const used of elsewhere.values()) ofUser.addUpTo(used, USER_SHARE / 2, maxBytes);
+  check(ofUser, USER_SHARE, `your ${sessions} have used up your recording quota`);
 }
 
 export interface QuotaUsage {
   /** Such as `user bob` or `site berlin`. */
   readonly holder: string;
-  /** For a user who works at several sites, this is an upper bound. */
+  /** With several sites or kinds of session, this is an upper bound. */
   readonly fraction: number;
   readonly remedy: string;
 }
 
 export function listQuotaUsage(kept: Iterable<RetainedRecording>, maxBytes: number): readonly QuotaUsage[] {
   const recent = [...kept].filter((entry) => !entry.isUploaded && isRecent(entry));
-  const measure = (kind: 'user' | 'site', share: number): QuotaUsage[] =>
-    [...Map.groupBy(recent, (entry) => entry[kind])]
-      .filter(([name]) => name !== undefined)
-      .map(([name, entries]) => ({
-        holder: `${kind} ${name}`,
-        fraction: entries.reduce((sum, entry) => sum + chargeOf(entry, maxBytes), 0) / (maxBytes * share),
-        remedy: suggestRemedy(entries, share, maxBytes),
-      }));
-  return [...measure('user', USER_SHARE), ...measure('site', SITE_SHARE)];
-}
-
-/** A higher size limit does not help if the number of recordings is at its maximum and has used up most of the quota. */
-function suggestRemedy({ length }: readonly RetainedRecording[], share: number, maxBytes: number): string {
-  return getRecordingLimit(maxBytes) === MAX_RECORDINGS && length > (MAX_RECORDINGS * share) / 2
-    ? ` with ${length} recordings; an administrator can configure a bucket, or move finished recordings out of recordings.dir`
-    : '; an administrator can raise recordings.maxBytes';
+  const measure = (share: number, holderOf: (entry: RetainedRecording) => string | undefined): QuotaUsage[] =>
+    [...Map.groupBy(recent, holderOf)].flatMap(([holder, entries]) => {
+      const usage = entries.reduce((sum, { bytes }) => sum.add(bytes), new Usage());
+      return holder === undefined
+        ? []
+        : { holder, fraction: usage.shareOf(maxBytes) / share, remedy: usage.suggestRemedy(maxBytes) };
+    });
+  return [
+    ...measure(USER_SHARE, ({ user, isDatabase }) => `user ${user}${isDatabase === true ? ' on databases' : ''}`),
+    ...measure(SITE_SHARE, ({ site }) => site && `site ${site}`),
+    ...measure(KIND_SHARE, ({ isDatabase }) => (isDatabase === true ? 'all databases' : undefined)),
+  ];
 }
 
 function isRecent({ startedAtMs }: RetainedRecording): boolean {
   return Date.now() - startedAtMs < RECENT_MS;
 }
 
-/** Returns the storage charged for a recording. There is a minimum, because even a short one uses memory. */
+/** Weighs a recording for deletion, which may be due to either limit. */
 function chargeOf({ bytes }: RetainedRecording, maxBytes: number): number {
-  return bytes + maxBytes / getRecordingLimit(maxBytes);
+  return bytes + maxBytes / MAX_RECORDINGS;
 }
 
 /**
