@@ -53,8 +53,8 @@ export interface ForwardAuthorizerDeps {
   readonly isRecorded: boolean;
   /** The host's addresses and other names, from the agent's grant. Their restrictions apply to forwards too. */
   readonly aliases: readonly HostAlias[];
-  /** The databases on the host, whose own ports are closed to forwards. Only the agent knows them. */
-  readonly databases?: readonly { readonly node: string; readonly port: number }[];
+  /** The databases on the host, from the agent's grant. Their own ports are closed to a recorded login's forwards. */
+  readonly databases: readonly { readonly node: string; readonly port: number }[];
   /** Time of the last second-factor verification before the client connected, in Unix milliseconds, or 0 if none. */
   readonly mfaAtMs: number;
   /** Fetches that time again, unless the known one is at most `maxAgeMs` old. */
@@ -160,7 +160,7 @@ export class ForwardAuthorizer {
     // The agent's grant covers the rules for a recorded session's own port.
     const restriction = isRecorded ? this.channelDenial('forward') : this.#findRestriction(target.port);
     if (restriction !== undefined) return restriction;
-    const database = this.#deps.databases?.find(
+    const database = (isRecorded ? this.#deps.databases : []).find(
       ({ port }) => forward.type === 'local-socket' || (forward.type === 'local' && forward.port === port),
     );
     if (database !== undefined)

@@ -19,7 +19,7 @@ export interface GrantIssuerDeps {
   readonly leaf: string;
   readonly authenticator: Pick<DialAuthenticator, 'check'>;
   readonly policy: Pick<LeafPolicyCache, 'current' | 'signer' | 'currentTimeMs' | 'waitForUpdate' | 'findRevocation'>;
-  readonly networks: Pick<NetworkGate, 'resolve'>;
+  readonly networks: Pick<NetworkGate, 'resolve' | 'findDatabases'>;
   readonly nodes: Pick<NodeList, 'offersCluster' | 'databases'>;
 }
 
@@ -55,6 +55,8 @@ export interface IssuedGrant {
   readonly account?: string | undefined;
   /** Set if the target is a database. */
   readonly databaseProtocol?: string | undefined;
+  /** The databases on the host, if the connection can have SSH forwards. */
+  readonly hostDatabases?: readonly carry.HostDatabase[];
   /** Set if the dial opens no new connection to the node. */
   readonly resume?: carry.Resume | undefined;
 }
@@ -107,9 +109,10 @@ export class GrantIssuer {
     const resolved = await networks.resolve(host, query, dial.signal, dial.timeoutMs);
     if (resolved.kind === 'failed') return resolved;
     const { address, aliases } = resolved;
-    if (aliases.length === 0) return { ...byName, host: { ...host, address } };
+    const forwarding = allowsSshForwards && { hostDatabases: await networks.findDatabases(address) };
+    if (aliases.length === 0) return { ...byName, ...forwarding, host: { ...host, address } };
     const byAddress = this.#decide(dial, requester, { ...request, aliases }, { ...host, address });
-    if (byAddress.kind === 'granted') return { ...byAddress, policy: byName.policy };
+    if (byAddress.kind === 'granted') return { ...byAddress, ...forwarding, policy: byName.policy };
     if (byAddress.reason !== 'recording-required') return byAddress;
     return { ...byAddress, detail: this.#explainRecordedHost({ ...request, aliases }) ?? byAddress.detail };
   }

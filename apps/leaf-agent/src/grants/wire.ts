@@ -20,6 +20,7 @@ export function grantToWire({
   account,
   resume,
   databaseProtocol,
+  hostDatabases = [],
 }: IssuedGrant): carry.Grant {
   const names = (wanted: Privilege['kind']): string[] =>
     privileges.flatMap(({ kind, name }) => (kind === wanted ? (name ?? []) : [])).slice(0, MAX_NAMES);
@@ -28,6 +29,7 @@ export function grantToWire({
   const distinct = [...new Map(aliases.map((alias) => [`${alias.node}:${alias.port}`, alias])).values()].slice(
     -MAX_ALIASES,
   );
+  const ports = new Map(hostDatabases.map(({ node, port }) => [port, { node, port }]));
   const privilegesUntilMs = Math.min(...privileges.map((one) => findPrivilegeExpiry(policy, request.user, grant, one)));
   return {
     user: requester.user,
@@ -49,6 +51,7 @@ export function grantToWire({
     untilMs: grant.untilMs === Infinity ? 0n : BigInt(grant.untilMs),
     ...(privilegesUntilMs < grant.untilMs && { privilegesUntilMs: BigInt(privilegesUntilMs) }),
     aliases: distinct.map(aliasToWire),
+    ...(requester.proxy !== undefined && ports.size > 0 && { hostDatabases: { entries: [...ports.values()] } }),
   };
 }
 

@@ -14,7 +14,7 @@ import { isRestrictingRule } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import type { tunnel } from '@xylem/wire';
 import type { NodeDialFailure } from '../nodes/connect.ts';
-import type { NodeLookup } from '../nodes/list.ts';
+import type { NodeAddress, NodeLookup } from '../nodes/list.ts';
 import type { AddressChecker, AddressCheckerDeps, AliasQuery, DialledHost, ResolvedHost } from './address-checker.ts';
 import type { DatabasePort } from './database-ports.ts';
 import type { OfferedNetwork } from './schema.ts';
@@ -92,8 +92,8 @@ export class NetworkGate {
     return 'kind' in address ? address : { ...found, address };
   }
 
-  /** Returns the databases on the host that has these addresses, which SSH forwards must not reach. */
-  async findDatabases(addresses: readonly string[]): Promise<readonly DatabasePort[]> {
+  /** Returns the databases on a resolved host, which SSH forwards must not reach. */
+  async findDatabases({ resolved: addresses = ['127.0.0.1'] }: NodeAddress): Promise<readonly DatabasePort[]> {
     return this.#deps.nodes.databases.size === 0 ? [] : (await this.#loadChecker()).findDatabases(addresses);
   }
 

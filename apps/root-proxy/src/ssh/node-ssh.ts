@@ -164,7 +164,8 @@ export class NodeSshClient {
     const explained = explainUngrantedLogin(dialogue, login, logins);
     const { client, transport } = await this.#logIn(server, login, own, explained, principal, address);
     const session = { user, source, target, login, isRecorded, mfaAtMs, lastMfaAt, aliases: grant?.aliases ?? [] };
-    const forwards = new ForwardAuthorizer({ gate, audit, isAuditRequired, ...session });
+    const databases = grant?.hostDatabases?.entries ?? [];
+    const forwards = new ForwardAuthorizer({ gate, audit, isAuditRequired, databases, ...session });
     const watchAccess: NodeLogin['watchAccess'] = (notify) => {
       if (transport.stream.destroyed) return;
       transport.stream.once(

@@ -28,7 +28,6 @@ import ssh2 from 'ssh2';
 import type { IssuedGrant } from '../../grants/issuer.ts';
 import { describeSession } from '../../grants/session.ts';
 import { aliasToWire } from '../../grants/wire.ts';
-import type { NetworkGate } from '../../networks/gate.ts';
 import type { SshAccountGuard } from '../../nodes/ssh-accounts.ts';
 import { createStreamPair } from '../../nodes/stream-pair.ts';
 import type { LeafPolicyCache } from '../../trust/leaf-policy.ts';
@@ -44,7 +43,6 @@ export interface RecordingSshServerDeps extends AgentRecordingsDeps, LoginCertif
   readonly policy: Pick<LeafPolicyCache, 'latest' | 'currentTimeMs'>;
   readonly audit: Pick<AuditLog, 'record' | 'healthy'>;
   readonly accounts: Pick<SshAccountGuard, 'check'>;
-  readonly networks: Pick<NetworkGate, 'findDatabases'>;
 }
 
 /** An authorized dial, and the agent's connection to the node's SSH server. */
@@ -141,7 +139,7 @@ export class RecordingSshServer {
     ticket: string | undefined,
     dialogue: LoginDialogue,
   ): Promise<AgentLogin> {
-    const { policy, accounts, networks } = this.#deps;
+    const { policy, accounts } = this.#deps;
     const audit = withDetails(this.#deps.audit, describeSession(issued));
     if (login.length > MAX_ACCOUNT_CHARACTERS) throw new Error('the account name is too long');
     const { request, requester, host } = issued;
@@ -162,7 +160,6 @@ export class RecordingSshServer {
     };
     if (missing !== undefined) fail(new Error(missing.detail));
     const onRejected = (): void => auditRefusal('the node refused the password');
-    const databases = await networks.findDatabases(host.address.resolved ?? [node.stream.remoteAddress ?? '127.0.0.1']);
     const authenticator = new NodeAuthenticator({ login, dialogue, onRejected });
     const connection = await logInToNode(node, login, own, authenticator).catch(fail);
     const isRecorded = firstRecording !== undefined;
@@ -175,7 +172,7 @@ export class RecordingSshServer {
       target,
       login,
       isRecorded,
-      databases,
+      databases: issued.hostDatabases ?? [],
       aliases: request.aliases.map(aliasToWire),
       mfaAtMs: requester.mfaAtMs,
       lastMfaAt: () => Promise.resolve(requester.mfaAtMs),

@@ -561,6 +561,20 @@ export interface Grant {
     | undefined;
   /** The roles that the rules grant in any database of that server, sorted. */
   databaseRoles: string[];
+  /** The databases on the host, for checking SSH forwards. They are sent like `aliases`. */
+  hostDatabases?: HostDatabases | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface HostDatabases {
+  entries: HostDatabase[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface HostDatabase {
+  node: string;
+  /** The server's own port. */
+  port: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3398,6 +3412,7 @@ function createBaseGrant(): Grant {
     resumesSsh: undefined,
     databaseProtocol: undefined,
     databaseRoles: [],
+    hostDatabases: undefined,
     _unknownFields: {},
   };
 }
@@ -3475,6 +3490,9 @@ export const Grant: MessageFns<Grant> = {
     }
     for (const v of message.databaseRoles) {
       writer.uint32(170).string(v!);
+    }
+    if (message.hostDatabases !== undefined) {
+      HostDatabases.encode(message.hostDatabases, writer.uint32(178).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3668,6 +3686,14 @@ export const Grant: MessageFns<Grant> = {
             message.databaseRoles.push(reader.string());
             continue;
           }
+          case 22: {
+            if (tag !== 178) {
+              break;
+            }
+
+            message.hostDatabases = HostDatabases.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3718,6 +3744,163 @@ export const Grant: MessageFns<Grant> = {
     message.resumesSsh = object.resumesSsh ?? undefined;
     message.databaseProtocol = object.databaseProtocol ?? undefined;
     message.databaseRoles = object.databaseRoles?.map((e) => e) || [];
+    message.hostDatabases = (object.hostDatabases !== undefined && object.hostDatabases !== null)
+      ? HostDatabases.fromPartial(object.hostDatabases)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseHostDatabases(): HostDatabases {
+  return { entries: [], _unknownFields: {} };
+}
+
+export const HostDatabases: MessageFns<HostDatabases> = {
+  encode(message: HostDatabases, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.entries) {
+      HostDatabase.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): HostDatabases {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseHostDatabases();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.entries.push(HostDatabase.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<HostDatabases>, I>>(base?: I): HostDatabases {
+    return HostDatabases.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<HostDatabases>, I>>(object: I): HostDatabases {
+    const message = createBaseHostDatabases();
+    message.entries = object.entries?.map((e) => HostDatabase.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBaseHostDatabase(): HostDatabase {
+  return { node: "", port: 0, _unknownFields: {} };
+}
+
+export const HostDatabase: MessageFns<HostDatabase> = {
+  encode(message: HostDatabase, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.node !== "") {
+      writer.uint32(10).string(message.node);
+    }
+    if (message.port !== 0) {
+      writer.uint32(16).uint32(message.port);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): HostDatabase {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseHostDatabase();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.node = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.port = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<HostDatabase>, I>>(base?: I): HostDatabase {
+    return HostDatabase.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<HostDatabase>, I>>(object: I): HostDatabase {
+    const message = createBaseHostDatabase();
+    message.node = object.node ?? "";
+    message.port = object.port ?? 0;
     return message;
   },
 };

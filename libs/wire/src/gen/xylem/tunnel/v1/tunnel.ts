@@ -238,7 +238,11 @@ export interface Node {
     | string
     | undefined;
   /** The self-reported labels that readers without the capability `extended-names` would reject in `reported_labels`. */
-  extendedLabels?: LabelList | undefined;
+  extendedLabels?:
+    | LabelList
+    | undefined;
+  /** Set while a database's server has not confirmed the end of a personal account's access. */
+  hasUnconfirmedRevocation?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2178,6 +2182,7 @@ function createBaseNode(): Node {
     sshPorts: undefined,
     databaseProtocol: undefined,
     extendedLabels: undefined,
+    hasUnconfirmedRevocation: undefined,
     _unknownFields: {},
   };
 }
@@ -2211,6 +2216,9 @@ export const Node: MessageFns<Node> = {
     }
     if (message.extendedLabels !== undefined) {
       LabelList.encode(message.extendedLabels, writer.uint32(114).fork()).join();
+    }
+    if (message.hasUnconfirmedRevocation !== undefined) {
+      writer.uint32(120).bool(message.hasUnconfirmedRevocation);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2310,6 +2318,14 @@ export const Node: MessageFns<Node> = {
             message.extendedLabels = LabelList.decode(reader, reader.uint32());
             continue;
           }
+          case 15: {
+            if (tag !== 120) {
+              break;
+            }
+
+            message.hasUnconfirmedRevocation = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2349,6 +2365,7 @@ export const Node: MessageFns<Node> = {
     message.extendedLabels = (object.extendedLabels !== undefined && object.extendedLabels !== null)
       ? LabelList.fromPartial(object.extendedLabels)
       : undefined;
+    message.hasUnconfirmedRevocation = object.hasUnconfirmedRevocation ?? undefined;
     return message;
   },
 };
