@@ -27,6 +27,7 @@ import {
   observeFileCredentials,
   ATTRIBUTE,
   SPAN,
+  METRIC,
 } from '@xylem/service';
 import type { BucketStorage, RunningService, OpsServer, Telemetry } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
@@ -428,6 +429,7 @@ function buildCore(context: BuildContext, recordings: RecordingStore) {
   tunnelServer.on('opened', (tunnel) => dials.rememberLeaves([tunnel.hello.leaf]));
   tunnelServer.on('closed', (tunnel, end) => dials.tunnelClosed(tunnel, end));
   tunnelServer.on('closed', (tunnel) => history.observe(tunnel));
+  telemetry.metrics.observe(METRIC.databasesUnconfirmed, () => tunnelServer.countUnconfirmedRevocations());
   runner.serve(tunnelServer);
   const webValidity = () => security.certificate.fileValidity();
   observeWebCertificate(telemetry.metrics, webValidity);
@@ -461,7 +463,12 @@ function buildComponents(context: BuildContext): ProxyComponents {
   const trail = new ClusterAuditSearch({ proxy, file: config.audit.file, bucket: storage?.bucket, link, peers });
   const guard = { domain: config.domain, denied: (denied: DeniedRequest) => recorder.requestDenied(denied) };
   const onLost = (detail: string): void => context.telemetry.log.error(EVENT.recordingFailed, { detail });
-  const intake = new RecordingIntake({ store: recordings, own: () => tls.current(), onLost });
+  const intake = new RecordingIntake({
+    store: recordings,
+    own: () => tls.current(),
+    onLost,
+    findIsDatabase: authorizer.findIsDatabase,
+  });
   const playback = buildPlayback(context, { recordings, authorizer, link, peers });
   const services = { ...core, intake, playback, guard, audit, live, trail, authorizer, sessions };
   const servers = makeServers(context, services, security);

@@ -78,6 +78,13 @@ groups:
         annotations:
           summary: A user or site has nearly used up its recording quota at {{ $labels.instance }}, after which its recorded sessions are refused.
 
+      - alert: XylemDatabaseRevocationUnconfirmed
+        expr: max(xylem_databases_unconfirmed_revocations) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: A database server has not confirmed a revocation, so a personal account may still have access. xylem doctor names the database.
+
       - alert: XylemStorageFails
         expr: xylem_storage_healthy == 0
         for: 5m

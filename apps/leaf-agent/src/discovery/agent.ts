@@ -101,6 +101,7 @@ export class DiscoveryAgent implements AgentHost {
     this.#deps = deps;
     const { hostKeys, nodes } = deps.dialDeps;
     hostKeys.onPinned = (node, port) => (nodes.foundSshServer(node, port) ? this.#advertise() : undefined);
+    nodes.onChanged = () => this.#advertise();
     const discovery = new LeafDiscovery(config, SYSTEM_RANDOM, SYSTEM_CLOCK.now());
     this.runner = new AgentRunner(discovery, new DialFence(), SYSTEM_CLOCK, this);
     this.#recorder = new DiscoveryRecorder(deps.telemetry, deps.audit, this.status(), deps.root);

@@ -69,6 +69,9 @@ function isOnThisMachine(address: ServiceAddress): boolean {
 export class NodeList {
   readonly #machine: string;
   readonly #isSshServer: (node: string, port: number) => boolean;
+  readonly #unconfirmed = new Set<string>();
+  /** Called when `offered` has changed because of a database's state. */
+  onChanged: () => void = () => undefined;
   #nodes: ReadonlyMap<string, ReadonlyMap<number, NodeAddress>> = new Map();
   /** Sorted node list that is advertised to root proxies. Each change replaces the array. */
   offered: tunnel.Node[] = [];
@@ -105,6 +108,7 @@ export class NodeList {
         machine: [...ports.values()].some(isOnThisMachine) ? this.#machine : '',
         ...(name === KUBERNETES_NODE && { isCluster: this.offersCluster }),
         ...(this.databases.has(name) && { databaseProtocol: this.databases.get(name)?.protocol }),
+        ...(this.#unconfirmed.has(name) && { hasUnconfirmedRevocation: true }),
         ...encodeReportedLabels(labels.get(name) ?? []),
       }))
       .map((node) => this.#withSshPorts(node))
@@ -116,6 +120,15 @@ export class NodeList {
     if (port === SSH_PORT || !this.#nodes.has(name)) return false;
     this.offered = this.offered.map((node) => (node.name === name ? this.#withSshPorts(node) : node));
     return true;
+  }
+
+  setUnconfirmedRevocation(name: string, isUnconfirmed: boolean): void {
+    if (this.#unconfirmed.has(name) === isUnconfirmed) return;
+    if (!this.#unconfirmed.delete(name)) this.#unconfirmed.add(name);
+    this.offered = this.offered.map((node) =>
+      node.name === name ? { ...node, hasUnconfirmedRevocation: isUnconfirmed } : node,
+    );
+    this.onChanged();
   }
 
   #withSshPorts(node: tunnel.Node): tunnel.Node {

@@ -147,7 +147,7 @@ export class MachineDirectory {
 
   #allowedNodes(user: string, { leaf, nodes }: access.Machine): wire.Node[] {
     const { authorizer } = this.#deps;
-    return nodes.flatMap(({ sshPorts: _sshPorts, ...node }) => {
+    return nodes.flatMap(({ sshPorts: _sshPorts, hasUnconfirmedRevocation: _unconfirmed, ...node }) => {
       const isDatabase = node.databaseProtocol !== undefined;
       const ports = node.ports.filter((port) => authorizer.mayDial({ user, leaf, node: node.name, port, isDatabase }));
       return ports.length === 0 ? [] : { ...node, ports };

@@ -264,7 +264,7 @@ class Visible {
 
   #nodes(leaf: string, nodes: Nodes): tunnel.Node[] {
     return nodes
-      .map(({ sshPorts: _sshPorts, ...node }) => ({
+      .map(({ sshPorts: _sshPorts, hasUnconfirmedRevocation: _unconfirmed, ...node }) => ({
         ...node,
         ports: node.ports.filter((port) => this.#mayDial(leaf, node, port)),
       }))

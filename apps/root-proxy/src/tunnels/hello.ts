@@ -125,6 +125,7 @@ export function parseOfferedNodes(
         ...(sshPorts && { sshPorts: { ports: ports.filter((port) => sshPorts.ports.includes(port)) } }),
         ...(name === KUBERNETES_NODE && { isCluster }),
         ...(databaseProtocol !== undefined && { databaseProtocol }),
+        ...(rest.hasUnconfirmedRevocation === true && { hasUnconfirmedRevocation: true }),
         ...encodeReportedLabels(formatLabels(parseLabels(listReportedLabels(rest)))),
       }))
     );

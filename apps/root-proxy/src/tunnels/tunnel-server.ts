@@ -154,6 +154,16 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
     return kinds.size === 1 ? kinds.has(true) : undefined;
   }
 
+  /** Counts the databases for which an agent here reports a revocation that the server has not confirmed. */
+  countUnconfirmedRevocations(): number {
+    const databases = new Set<string>();
+    for (const [leaf, tunnels] of this.#leaves)
+      for (const { hello } of tunnels)
+        for (const { name, hasUnconfirmedRevocation } of hello.nodes)
+          if (hasUnconfirmedRevocation === true) databases.add(`${name}.${leaf}`);
+    return databases.size;
+  }
+
   /** Announces the shutdown. Resolves when all tunnels have closed or the deadline has passed. */
   drain(spreadMs: number, deadlineMs: number): Promise<void> {
     this.#idleProbes.cancelAll();

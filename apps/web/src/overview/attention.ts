@@ -1,4 +1,5 @@
 /** Decides what needs an administrator's attention. Each function looks at one source. */
+import { listUnconfirmedRevocations } from '@xylem/status';
 import type { access } from '@xylem/wire/access';
 import type { admin, workload } from '@xylem/wire/admin';
 import { formatCount, formatMachineName } from '../sites/sites.ts';
@@ -85,6 +86,13 @@ export function checkServices({ proxies, control }: access.GetStatusResponse, no
         bad(`${name} needs a new web certificate`, `Its validity ends ${formatRelativeTime(notAfterMs, nowMs)}.`),
       );
   }
+  for (const { database, agent } of listUnconfirmedRevocations(proxies))
+    items.push(
+      bad(
+        `Database ${database} has not confirmed a revocation`,
+        `An account may still have access. For the cause, run xylem doctor on machine ${agent}.`,
+      ),
+    );
   return items;
 }
 

@@ -376,6 +376,11 @@ export const METRIC = {
     'xylem.recordings.quota_used',
     'The used fraction of the fullest recording quota of a user or site. At 1, their recorded sessions are refused.',
   ),
+  databasesUnconfirmed: metric(
+    'gauge',
+    'xylem.databases.unconfirmed_revocations',
+    'Databases of the connected agents whose server has not confirmed a revocation.',
+  ),
   storageHealthy: metric('gauge', 'xylem.storage.healthy', 'Whether uploads to the bucket succeed (1) or fail (0).'),
   storagePendingBytes: metric(
     'gauge',

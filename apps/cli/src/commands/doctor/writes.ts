@@ -1,4 +1,5 @@
 import { escapeUnprintable } from '@xylem/base';
+import { listUnconfirmedRevocations } from '@xylem/status';
 import type { access } from '@xylem/wire/access';
 import type { Finding } from './finding.ts';
 
@@ -6,7 +7,7 @@ const CONSEQUENCE = 'logins, joins, renewals and revocations fail until this is 
 
 /**
  * Returns findings for write failures that the registry and root proxies report for the store, audit log, bucket and
- * backups, and for a shortage of file descriptors.
+ * backups, for a shortage of file descriptors, and for revocations that a database has not confirmed.
  */
 export function findWriteFailures({ control, proxies }: access.GetStatusResponse): readonly Finding[] {
   const registry = `registry ${escapeUnprintable(control?.registry ?? '')}`;
@@ -25,5 +26,12 @@ export function findWriteFailures({ control, proxies }: access.GetStatusResponse
       };
     }),
   );
-  return [...ofRegistry, ...ofProxies];
+  const ofDatabases = listUnconfirmedRevocations(proxies).map(({ database, agent }): Finding => ({
+    state: 'fail',
+    what: escapeUnprintable(`database ${database}`),
+    text: escapeUnprintable(
+      `its server has not confirmed a revocation, so an account may still have access; for the cause, run xylem doctor on machine ${agent}`,
+    ),
+  }));
+  return [...ofRegistry, ...ofProxies, ...ofDatabases];
 }
