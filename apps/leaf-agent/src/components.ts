@@ -77,10 +77,9 @@ function createGateways(
     policy,
     tunnels,
     nodes,
-    networks,
     grants,
     resolve,
-  }: Pick<DialHandlerDeps, 'nodes' | 'networks' | 'grants'> & {
+  }: Pick<DialHandlerDeps, 'nodes' | 'grants'> & {
     readonly resolve: Resolver | undefined;
     readonly tls: ServiceCredentials;
     readonly policy: LeafPolicyCache;
@@ -109,9 +108,19 @@ function createGateways(
   return {
     accounts,
     sshAccounts,
-    recording: new RecordingGateway({ ...recorder, domain, registries, networks, accounts: sshAccounts }),
+    recording: new RecordingGateway({ ...recorder, domain, registries, accounts: sshAccounts }),
     kubectl: new KubectlGateway(config.kubernetes, recorder),
-    databases: new DatabaseGateway(nodes, { ...recorder, leaf, metered, grants, ask, resolve, onDatabaseProblem }),
+    databases: new DatabaseGateway(nodes, {
+      ...recorder,
+      leaf,
+      metered,
+      grants,
+      ask,
+      resolve,
+      onDatabaseProblem,
+      identityDirectory: config.identity.dir,
+      onSwept: (node, isUnconfirmed) => nodes.setUnconfirmedRevocation(node, isUnconfirmed),
+    }),
   };
 }
 
@@ -146,7 +155,7 @@ export function createAgent(
   const shared = { isRemoved, recordingsFinished };
   const handover = socket && AgentHandover.open({ ...own, ...shared, deployment, socket, tables, policy, telemetry });
   const tunnels = (): DiscoveryAgent['connections'] => discovery.connections;
-  const parts = { tls, policy, tunnels, nodes, networks, grants, resolve: overrides.resolve };
+  const parts = { tls, policy, tunnels, nodes, grants, resolve: overrides.resolve };
   const { accounts, ...gateways } = createGateways(config, services, parts);
   const route = { root, proxy, transport, domain, tls, metered: config.metered };
   const discovery: DiscoveryAgent = new DiscoveryAgent(

@@ -5,6 +5,9 @@ import type { Duplex } from 'node:stream';
 /** `mysql` includes MariaDB. */
 export type DatabaseProtocol = 'postgres' | 'mysql';
 
+/** How long a server may take to accept a connection. A serverless one needs about 15 s to resume. */
+export const WAKE_TIMEOUT_MS = 45_000;
+
 /** One configured database server. */
 export interface DatabaseServer {
   /** `node.site`. It marks the accounts that belong to this node. */
@@ -33,6 +36,8 @@ export interface PersonalAccount {
   readonly user: string;
   /** Sorted. They come from the policy, and can contain any character. */
   readonly roles: readonly string[];
+  /** The one of `roles` that its sessions act as, and that owns what they create. Only PostgreSQL has it. */
+  readonly sessionRole?: string | undefined;
 }
 
 /** A personal account as the server has it. An account cannot change these facts about itself. */
@@ -42,6 +47,24 @@ export interface ProvisionedAccount extends PersonalAccount {
   readonly isEnabled: boolean;
   /** Whether the server has a session of it, through any agent or none. */
   readonly hasSessions: boolean;
+  /** Set if it is disabled and has lost its roles. */
+  readonly isRevoked: boolean;
+}
+
+/** Something at the server that depends on a personal account. */
+export interface OwnedObject {
+  readonly database: string;
+  /** Such as `table`, `view` or `trigger`. */
+  readonly kind: string;
+  readonly name: string;
+  /** Whether it runs with the account's privileges, and so stops working when the account loses its roles. */
+  readonly runsAsOwner: boolean;
+}
+
+export interface AccountInventory extends ProvisionedAccount {
+  readonly objects: readonly OwnedObject[];
+  /** A script for the server's own client, with which its administrator hands the objects over to a role. */
+  readonly handoverSql: readonly string[];
 }
 
 /** A refusal or failure that is sent to the client in its own protocol. */
@@ -83,7 +106,7 @@ export interface AdmittedLogin {
 /** Records statements, with passwords masked. No method throws, and none keeps a buffer that it is given. */
 export interface StatementLog {
   readonly wantsParameters: boolean;
-  /** While this is set, the engine must forward nothing more from the client. */
+  /** Set from each statement until it is durable. Meanwhile, the engine must forward nothing from the client. */
   readonly needsDrain: boolean;
   /** Resolves to an error if recording has failed, after which the session must be closed. */
   drained(): Promise<Error | undefined>;
@@ -107,28 +130,49 @@ export interface RunningStatement {
   }): void;
 }
 
+export interface DatabaseProblem {
+  readonly text: string;
+  /** What the server's administrator must run. */
+  readonly sql?: string;
+  readonly isFatal: boolean;
+}
+
 /** What `xylem db add` finds out about a server and its credential. */
 export interface DatabaseCheck {
   /** Such as `PostgreSQL 18.1`. */
   readonly version: string;
   /** The roles that the credential can grant. */
   readonly roles: readonly string[];
-  /** `sql` is what the server's administrator must run. */
-  readonly problems: readonly { readonly text: string; readonly sql?: string; readonly isFatal: boolean }[];
+  /** Those of `roles` with which a personal account can create objects that depend on it. */
+  readonly creatingRoles: readonly string[];
+  readonly problems: readonly DatabaseProblem[];
 }
 
 /** Methods reject with a DatabaseError, and every wait has a deadline. */
 export interface DatabaseEngine {
-  /** @param roles The roles that rules are going to grant. */
-  check(roles: readonly string[]): Promise<DatabaseCheck>;
+  /**
+   * Also creates a trial account, logs in with it, disables it and drops it.
+   *
+   * @param roles The roles that rules are going to grant.
+   * @param granted Those that rules grant already. A problem with one of them is not fatal, because a rule may cover many servers.
+   */
+  check(roles: readonly string[], granted?: readonly string[]): Promise<DatabaseCheck>;
   /** Logs the client in, then forwards bytes unchanged. Resolves when the session is over, with its failure if any. */
   serve(client: Duplex, session: DatabaseSession): Promise<DatabaseError | undefined>;
-  /** Lists this node's accounts that are enabled, have sessions or still hold their roles. */
+  /** Asks the primary server for this node's accounts, except those whose revocation is complete. */
   listAccounts(): Promise<readonly ProvisionedAccount[]>;
   /**
-   * Refuses further logins with any password, and keeps what the account owns. `ended` also ends all of its sessions
-   * and revokes its roles, which its views and routines would lend to others, even if it is disabled already.
+   * Lists all of this node's accounts, with what depends on them.
+   *
+   * @param newOwner The role for `handoverSql`. The default is one of each account's roles that can create objects.
    */
-  disableAccount(account: ProvisionedAccount, cause: 'unused' | 'ended'): Promise<void>;
+  describeAccounts(newOwner?: string): Promise<readonly AccountInventory[]>;
+  /**
+   * Refuses further logins with any password. `ended` also ends all of its sessions and revokes its roles, which its
+   * views and routines would lend to others, even if it is disabled already. Resolves once the primary has confirmed it.
+   *
+   * @param otherRoles The roles that its user still has through other enabled accounts.
+   */
+  disableAccount(account: ProvisionedAccount, cause: 'unused' | 'ended', otherRoles?: readonly string[]): Promise<void>;
   close(): Promise<void>;
 }

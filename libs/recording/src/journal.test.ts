@@ -134,7 +134,7 @@ test('what a recorder gives up is delivered later', async (t) => {
 test('a damaged file is kept and reported, and the rest of it is delivered', async (t) => {
   const { directory, problems, run, read, crash } = await start(t);
   await run('one');
-  assert.deepEqual((await read(await crash('damage\n'))).texts, ['one']);
+  assert.match((await read(await crash('damage\n'))).texts.join(), /^one,.*statements may be missing$/);
   assert.match(problems.join(), /some lines .* cannot be read/);
   assert.match(readdirSync(directory).join(), /\.damaged-/);
 });

@@ -17,6 +17,7 @@ import * as z from 'zod';
 import { headerSchema } from './header.ts';
 import type { RecordingHeader } from './header.ts';
 import { JournalFile } from './journal-file.ts';
+import { EVENT_CODE, formatEvent } from './segment.ts';
 import type { ChainPosition } from './segment.ts';
 
 const position = z.object({ sequence: z.int(), previous: z.string() });
@@ -72,7 +73,8 @@ export class Journal {
       const [text = ''] = (await readFile(this.#path, 'utf8')).split('\0', 1);
       const lines = text.split('\n').slice(0, -1);
       const entries = lines.map((line) => lineSchema.safeParse(parseJson(line)).data);
-      if (entries.includes(undefined)) {
+      const isDamaged = entries.includes(undefined);
+      if (isDamaged) {
         const copy = `${this.#path}.damaged-${Date.now()}`;
         await copyFile(this.#path, copy);
         this.#onProblem(
@@ -80,7 +82,16 @@ export class Journal {
         );
       }
       for (const entry of entries) if (entry !== undefined) this.#apply(...entry);
-      for (const recording of this.#recordings.values()) recording.committedThrough = Infinity;
+      for (const [id, recording] of this.#recordings) {
+        recording.committedThrough = Infinity;
+        const { seconds } = recording;
+        const gap = formatEvent(
+          seconds,
+          EVENT_CODE.marker,
+          "the agent's journal was damaged, so statements may be missing",
+        );
+        if (isDamaged) this.#apply(id, { type: 'events', number: Number.MAX_SAFE_INTEGER, seconds, lines: gap });
+      }
       this.#isUsable = true;
       if (this.#recordings.size === 0) await this.#file.compact();
     } catch (error) {

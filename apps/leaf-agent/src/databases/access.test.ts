@@ -21,7 +21,13 @@ async function openSession(rules: readonly object[], recordings?: object) {
   const bench = new GrantBench([ORDERS]);
   await bench.sign({ rules });
   const [issued, { policy, grants }] = [await bench.issue(DIAL), bench];
-  const deps = { policy, grants, recordings, audit: { record() {} }, findAccount: () => Promise.resolve('alice_1') };
+  const deps = {
+    policy,
+    grants,
+    recordings,
+    audit: { record() {} },
+    findAccount: (_, roles, sessionRole) => Promise.resolve({ name: 'alice_1', user: 'alice', roles, sessionRole }),
+  };
   const session = new ClientSession({ id: 'c', issued, proxy: 'p1' }, { ...deps, protocol: 'postgres' });
   grants.hold('c', issued, { isSsh: () => false, cut: (detail) => session.interrupt('denied', detail) });
   return { bench, session };
@@ -42,7 +48,9 @@ function openSweeper(t: TestContext, enabledAfterMs = -10_000, metered = false) 
   const world = { state: { status: 'active', revokedBeforeMs: 0 }, hasRegistry: true, isInUse: false };
   const actions: string[] = [];
   const engine = {
-    listAccounts: () => Promise.resolve([account]),
+    listAccounts: t.mock.fn(() =>
+      world.isDown ? Promise.reject(new Error('no route')) : Promise.resolve([{ ...account }]),
+    ),
     disableAccount: (_: object, cause: string) =>
       Promise.resolve(actions.push(cause, sweeper.findReason(account.name))),
   };
@@ -58,9 +66,18 @@ function openSweeper(t: TestContext, enabledAfterMs = -10_000, metered = false) 
     isConnected: () => true,
     isInUse: () => world.isInUse,
     onProblem: () => undefined,
+    onSwept: (unconfirmed) => (world.unconfirmed = unconfirmed),
   });
   t.after(() => sweeper.stop());
-  return { bench, world, account, fetch, sweep: () => sweeper.sweep().then(() => actions.splice(0).join(' ')) };
+  return {
+    bench,
+    world,
+    account,
+    fetch,
+    engine,
+    sweeper,
+    sweep: () => sweeper.sweep().then(() => actions.splice(0).join(' ')),
+  };
 }
 
 test("A220: a database's own port is refused by address, by another name and as another node", async () => {
@@ -119,7 +136,7 @@ test('a record rule closes an unrecorded session, and refuses a login that canno
   await session.admit('alice', 'shop');
   await bench.sign({ rules });
   assert.ok(session.signal.aborted);
-  const recorded = await openSession(rules, { start: () => assert.fail('no room') });
+  const recorded = await openSession(rules, { join: () => assert.fail('no room') });
   await assert.rejects(recorded.session.admit('alice', 'shop'), { reason: 'unavailable', message: 'no room' });
 });
 
@@ -227,4 +244,43 @@ test('a metered agent asks the registry again only after a change to an account,
   world.state.status = 'disabled';
   await bench.revoke(['user/alice']);
   assert.deepEqual(await observe(), ['ended user-disabled', 4]);
+});
+
+test('a session acts as the role of its temporary rule, whatever the order of the rules', async () => {
+  const standing = { ...READER, databaseSessionRole: 'reader' };
+  const temporary = { ...WRITER, databaseSessionRole: 'writer', until: '2999-01-01', databases: ['shop'] };
+  for (const rules of [
+    [standing, temporary],
+    [temporary, standing],
+  ]) {
+    const { session } = await openSession(rules);
+    assert.equal((await session.admit('alice', 'shop')).account.sessionRole, 'writer');
+    assert.equal((await session.admit('alice', 'hr')).account.sessionRole, 'reader');
+  }
+});
+
+test('a server without enabled accounts is left alone until someone logs in or may have lost access', async (t) => {
+  const { bench, account, engine, sweeper, sweep } = openSweeper(t);
+  Object.assign(account, { isEnabled: false, hasSessions: false });
+  const countListings = () => sweep().then(() => engine.listAccounts.mock.callCount());
+  for (const elapsedMs of [0, 600_000]) {
+    bench.clock.elapsedMs = elapsedMs;
+    await bench.sign({ rules: [READER, { nodes: [`web${elapsedMs}`] }] });
+    assert.equal(await countListings(), 1);
+  }
+  await bench.revoke(['user/bob']);
+  assert.deepEqual([await countListings(), await countListings()], [2, 2]);
+  await sweeper.prepareLogin(account);
+  assert.deepEqual([await countListings(), await countListings()], [3, 4]);
+});
+
+test('a revocation stays unconfirmed while the server does not answer, but an outage alone does not', async (t) => {
+  const { bench, world, sweep } = openSweeper(t);
+  const observe = async (isDown) => [await ((world.isDown = isDown), sweep()), world.unconfirmed];
+  await bench.sign({ rules: [READER] });
+  assert.match((await observe(true))[1], /has not seen the accounts/);
+  for (const isDown of [false, true]) assert.deepEqual(await observe(isDown), ['', undefined]);
+  await bench.sign({ rules: [] });
+  assert.deepEqual(await observe(true), ['', 'the revocation of alice_1 is not confirmed: no route']);
+  assert.deepEqual(await observe(false), ['ended access-withdrawn', undefined]);
 });

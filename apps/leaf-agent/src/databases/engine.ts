@@ -1,7 +1,7 @@
 /** Turns an entry of `databases` into an engine. Only the engine of the entry's protocol is loaded. */
 import { readFile } from 'node:fs/promises';
 import { assert, errorMessage } from '@xylem/base';
-import { DatabaseError } from '@xylem/database';
+import { DatabaseError, WAKE_TIMEOUT_MS } from '@xylem/database';
 import type { DatabaseEngine, DatabaseServer } from '@xylem/database';
 import { trustedCas } from '@xylem/net';
 import { parseServiceAddress } from '@xylem/service';
@@ -11,6 +11,8 @@ import type { Resolver } from '../nodes/resolve.ts';
 import { DatabaseCredentials } from './credentials.ts';
 
 export { MIN_SECRET_CHARACTERS } from './credentials.ts';
+export { findStatusFile, parseStatus } from './status-file.ts';
+export type { DatabaseStatus } from './status-file.ts';
 export { databaseSchema } from '../nodes/database-schema.ts';
 export type { DatabaseEntry } from '../nodes/list.ts';
 
@@ -20,7 +22,8 @@ export interface DatabaseEngineOptions extends Partial<Pick<DatabaseServer, 'pas
   readonly resolve?: Resolver | undefined;
 }
 
-const CONNECT_TIMEOUT_MS = 10_000;
+/** It ends before the whole login's deadline, so that the error names the step. */
+const CONNECT_TIMEOUT_MS = WAKE_TIMEOUT_MS - 5_000;
 const VERIFICATION = { 'verify-full': 'full', 'verify-ca': 'ca', require: 'none' } as const;
 
 /** Does not connect yet. Rejects with a DatabaseError if `caFile` cannot be used. */

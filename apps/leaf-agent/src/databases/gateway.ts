@@ -1,3 +1,5 @@
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { errorMessage } from '@xylem/base';
 import type { Endpoint } from '@xylem/connection';
@@ -5,6 +7,7 @@ import { withDeadline } from '@xylem/net';
 import { nodeDialFailure } from '../nodes/connect.ts';
 import type { NodeDialFailure } from '../nodes/connect.ts';
 import type { NodeList } from '../nodes/list.ts';
+import type { JournalRecovery } from './journal-recovery.ts';
 import type { ServedDatabase, ServedDatabaseDeps } from './served-database.ts';
 import type { DatabaseDial } from './session.ts';
 
@@ -19,6 +22,8 @@ export class DatabaseGateway {
   readonly #current = new Map<string, ServedDatabase>();
   /** Includes the entries that were changed or removed, for as long as they have sessions. */
   readonly #all = new Set<ServedDatabase>();
+  readonly #journalFile: string;
+  #recovery: Promise<JournalRecovery> | undefined;
   #loaded: Promise<void> = Promise.resolve();
   #drainTimer: NodeJS.Timeout | undefined;
   #isStopped = false;
@@ -26,6 +31,7 @@ export class DatabaseGateway {
   constructor(nodes: Pick<NodeList, 'databases'>, deps: ServedDatabaseDeps) {
     this.#nodes = nodes;
     this.#deps = deps;
+    this.#journalFile = join(deps.identityDirectory, 'statement-journal');
     deps.policy.onUpdate(() => {
       for (const { sweeper } of this.#all) void sweeper?.sweep();
     });
@@ -33,7 +39,7 @@ export class DatabaseGateway {
 
   /** Applies the current node list. As with other nodes, open sessions are not affected. */
   reload(): void {
-    if (this.#nodes.databases.size + this.#current.size === 0) return;
+    if (this.#nodes.databases.size + this.#current.size === 0 && !existsSync(this.#journalFile)) return;
     this.#loaded = this.#load().catch((error: unknown) => this.#deps.onDatabaseProblem('', errorMessage(error)));
   }
 
@@ -64,6 +70,7 @@ export class DatabaseGateway {
     this.#stop();
     await withDeadline(Promise.all(Array.from(this.#all, (each) => each.sessionsEnded())), CLOSING_MS);
     await withDeadline(Promise.all(Array.from(this.#all, (each) => each.close())), CLOSING_MS);
+    await (await this.#recovery)?.close();
   }
 
   #stop(): void {
@@ -74,6 +81,9 @@ export class DatabaseGateway {
 
   async #load(): Promise<void> {
     const file = await import('./served-database.ts');
+    const recovery = await (this.#recovery ??= import('./journal-recovery.ts').then((loaded) =>
+      loaded.JournalRecovery.open(this.#journalFile, this.#deps),
+    ));
     if (this.#isStopped) return;
     const { databases } = this.#nodes;
     for (const [name, database] of this.#current) {
@@ -86,7 +96,7 @@ export class DatabaseGateway {
       // One sweeper looks after the accounts of a node at a server.
       for (const { entry: old, sweeper } of this.#all)
         if (old.name === name && old.address === entry.address && !entry.fixedAccount) sweeper?.stop();
-      const database = new file.ServedDatabase(entry, this.#deps);
+      const database = new file.ServedDatabase(entry, this.#deps, recovery);
       this.#current.set(name, database);
       this.#all.add(database);
       void database.sweeper?.sweep();

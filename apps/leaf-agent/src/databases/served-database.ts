@@ -1,7 +1,9 @@
 import type { Duplex } from 'node:stream';
+import { isDeepStrictEqual } from 'node:util';
 import { errorMessage } from '@xylem/base';
 import { DatabaseError } from '@xylem/database';
 import type { DatabaseEngine, PersonalAccount } from '@xylem/database';
+import { listNodeRoles } from '@xylem/policy';
 import type { IssuedGrant } from '../grants/issuer.ts';
 import { InterruptibleEndpoint } from '../nodes/endpoints.ts';
 import type { DatabaseEntry } from '../nodes/list.ts';
@@ -13,8 +15,12 @@ import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
 import { nameAccount } from './account-name.ts';
 import { DatabaseCredentials } from './credentials.ts';
 import { openDatabaseEngine } from './engine.ts';
+import type { JournalRecovery } from './journal-recovery.ts';
+import { DatabaseRecordings } from './recordings.ts';
 import { ClientSession } from './session.ts';
 import type { ClientSessionDeps, DatabaseDial } from './session.ts';
+import { findStatusFile, writeStatus } from './status-file.ts';
+import type { DatabaseStatus } from './status-file.ts';
 import { AccountSweeper } from './sweeper.ts';
 import type { DisablingReason } from './sweeper.ts';
 import { UserStates } from './user-states.ts';
@@ -22,17 +28,20 @@ import type { AskRegistry } from './user-states.ts';
 
 export interface ServedDatabaseDeps extends AgentRecordingsDeps, Pick<ClientSessionDeps, 'grants' | 'audit'> {
   readonly leaf: string;
+  readonly identityDirectory: string;
   readonly metered: boolean;
   readonly policy: LeafPolicyCache;
   readonly ask: AskRegistry;
   readonly resolve: Resolver | undefined;
   readonly onDatabaseProblem: (node: string, detail: string) => void;
+  /** Called after each sweep, with whether a revocation at a node is unconfirmed. */
+  readonly onSwept: (node: string, isUnconfirmed: boolean) => void;
 }
 
 /** One entry of `databases`, with its sessions and accounts. Load it on demand. */
 export class ServedDatabase {
   readonly entry: DatabaseEntry;
-  readonly recordings: AgentRecordings;
+  readonly recordings: DatabaseRecordings;
   /** Undefined with a fixed account. */
   readonly sweeper: AccountSweeper | undefined;
   readonly #deps: ServedDatabaseDeps;
@@ -42,10 +51,12 @@ export class ServedDatabase {
   /** Each session, and a promise of its end. */
   readonly #sessions = new Map<ClientSession, Promise<unknown>>();
   #engine: Promise<DatabaseEngine> | undefined;
+  #written: DatabaseStatus | undefined;
+  #isRetired = false;
 
-  constructor(entry: DatabaseEntry, deps: ServedDatabaseDeps) {
+  constructor(entry: DatabaseEntry, deps: ServedDatabaseDeps, recovery: JournalRecovery) {
     this.entry = entry;
-    this.recordings = new AgentRecordings(deps);
+    this.recordings = new DatabaseRecordings(new AgentRecordings(deps), recovery);
     this.#deps = deps;
     this.#node = `${entry.name}.${deps.leaf}`;
     this.#credentials = new DatabaseCredentials(entry, this.#node);
@@ -61,6 +72,7 @@ export class ServedDatabase {
       isInUse: (name) =>
         [...this.#sessions.keys()].some(({ account, signal }) => account?.name === name && !signal.aborted),
       onProblem: (detail) => deps.onDatabaseProblem(entry.name, detail),
+      onSwept: (unconfirmed) => this.#report(unconfirmed),
     });
   }
 
@@ -71,7 +83,7 @@ export class ServedDatabase {
       ...this.#deps,
       protocol: this.entry.protocol,
       recordings: this.recordings,
-      findAccount: (issued, roles) => this.#findAccount(issued, roles),
+      findAccount: (...wanted) => this.#findAccount(...wanted),
     });
     const [stream, far] = createStreamPair();
     const ended = this.#serve(engine, stream, session).then(() => this.#sessions.delete(session));
@@ -95,6 +107,9 @@ export class ServedDatabase {
 
   /** Closes an entry that was changed or removed, once its sessions have ended. Never rejects. */
   async retire(): Promise<void> {
+    this.#isRetired = true;
+    this.#deps.onSwept(this.entry.name, false);
+    writeStatus(findStatusFile(this.#deps.identityDirectory, this.entry.name), undefined);
     this.#credentials.keepPassword();
     await this.sessionsEnded();
     await this.sweeper?.sweepRemovedNode();
@@ -119,13 +134,29 @@ export class ServedDatabase {
     stream.end().resume();
   }
 
-  async #findAccount({ requester: { user, issued } }: IssuedGrant, roles: readonly string[]): Promise<string> {
-    if (this.entry.fixedAccount) return this.entry.user;
+  #report(unconfirmed: string | undefined): void {
+    if (this.#isRetired) return;
+    const { policy, identityDirectory, onSwept } = this.#deps;
+    const { name } = this.entry;
+    onSwept(name, unconfirmed !== undefined);
+    const status = { ...listNodeRoles(policy.latest()?.policy ?? { rules: [] }, name), unconfirmed };
+    if (!isDeepStrictEqual(status, this.#written) && writeStatus(findStatusFile(identityDirectory, name), status))
+      this.#written = status;
+  }
+
+  async #findAccount(
+    { requester: { user, issued } }: IssuedGrant,
+    roles: readonly string[],
+    sessionRole: string | undefined,
+  ): Promise<PersonalAccount> {
+    const { fixedAccount, protocol } = this.entry;
+    if (fixedAccount) return { name: this.entry.user, user, roles };
     const [, loginAtMs = 0] = issued.find(([identity]) => identity === `user/${user}`) ?? [];
     const [userId] = await Promise.all([this.#users.identify(user, loginAtMs), this.#credentials.loadSecret()]);
-    const name = nameAccount(this.entry.protocol, { node: this.#node, user, userId, roles });
-    await this.sweeper?.settled(name);
-    return name;
+    const holder = { user, roles, sessionRole: protocol === 'postgres' ? sessionRole : undefined };
+    const account = { name: nameAccount(protocol, { node: this.#node, userId, ...holder }), ...holder };
+    await this.sweeper?.prepareLogin(account);
+    return account;
   }
 
   #openEngine(): Promise<DatabaseEngine> {

@@ -6,14 +6,12 @@ import type { AdmittedLogin, DatabaseProtocol, DatabaseSession, PersonalAccount,
 import { createStatementLog } from '@xylem/database/statements';
 import { evaluateGrant, findDatabaseAccess, findPrivilegeExpiry, recordsParameters } from '@xylem/policy';
 import type { Grant } from '@xylem/policy';
-import { createRecordingId } from '@xylem/recording';
-import type { SessionRecording } from '@xylem/recording';
 import type { IssuedGrant } from '../grants/issuer.ts';
 import type { OpenGrants } from '../grants/open-grants.ts';
 import { describeSession } from '../grants/session.ts';
-import type { AgentRecordings } from '../recording/recordings.ts';
 import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
 import { findAccountExpiry } from './account-expiry.ts';
+import type { DatabaseRecordings, RecordedConnection } from './recordings.ts';
 
 /** An authorized dial to a database. */
 export interface DatabaseDial {
@@ -29,9 +27,13 @@ export interface ClientSessionDeps {
   readonly policy: Pick<LeafPolicyCache, 'latest' | 'currentTimeMs'>;
   readonly grants: Pick<OpenGrants, 'setPrivileges'>;
   readonly audit: Pick<AuditLog, 'record'>;
-  readonly recordings: Pick<AgentRecordings, 'start'>;
-  /** Returns the name of the user's account for these roles. */
-  readonly findAccount: (issued: IssuedGrant, roles: readonly string[]) => Promise<string>;
+  readonly recordings: Pick<DatabaseRecordings, 'join'>;
+  /** Returns the user's account for these roles. */
+  readonly findAccount: (
+    issued: IssuedGrant,
+    roles: readonly string[],
+    sessionRole: string | undefined,
+  ) => Promise<PersonalAccount>;
 }
 
 /** The client chooses names, which messages and the audit log repeat. */
@@ -48,7 +50,7 @@ export class ClientSession implements DatabaseSession {
   /** The databases that the session has entered. */
   readonly #databases = new Set<string>();
   readonly #details: Record<string, string>;
-  #recording: SessionRecording | undefined;
+  #recording: RecordedConnection | undefined;
   #isAdmitted = false;
   /** Set once the login has been decided. */
   account: PersonalAccount | undefined;
@@ -73,8 +75,8 @@ export class ClientSession implements DatabaseSession {
     const { issued } = this.#dial;
     if (database !== undefined) this.#details['database'] = show(database);
     // The roles come from the dial's grant, because a later rule may require a second factor that was not checked.
-    const roles = findDatabaseAccess(issued.grant, database)?.roles ?? this.#refuseDatabase(database);
-    const account = { name: await this.#deps.findAccount(issued, roles), user: this.user, roles };
+    const { roles, sessionRole } = findDatabaseAccess(issued.grant, database) ?? this.#refuseDatabase(database);
+    const account = await this.#deps.findAccount(issued, roles, sessionRole);
     if (normalizeUserName(askedUser) !== this.user && askedUser !== account.name)
       throw new DatabaseError('denied', `you cannot log in as "${show(askedUser)}"; use the user name ${this.user}`);
     this.signal.throwIfAborted();
@@ -83,6 +85,7 @@ export class ClientSession implements DatabaseSession {
     const untilMs = findAccountExpiry(grant, roles);
     [this.account, this.isTemporary] = [account, untilMs !== Infinity];
     Object.assign(this.#details, { account: account.name, roles: roles.join(',') });
+    if (account.sessionRole !== undefined) this.#details['sessionRole'] = account.sessionRole;
     const statements = grant.recordedBy === undefined ? undefined : await this.#record(account, database);
     this.signal.throwIfAborted();
     this.#isAdmitted = true;
@@ -99,7 +102,7 @@ export class ClientSession implements DatabaseSession {
   finish(failure: DatabaseError | undefined): void {
     // A login that is still being decided must not start a recording.
     this.interrupt('unavailable', 'the session has ended');
-    void this.#recording?.end();
+    this.#recording?.leave();
     if (failure === undefined) return;
     this.#details['cause'] = escapeUnprintable(failure.message);
     const outcome = failure.reason === 'denied' ? 'denied' : 'failed';
@@ -142,19 +145,21 @@ export class ClientSession implements DatabaseSession {
   async #record({ name, user }: PersonalAccount, database: string | undefined): Promise<StatementLog> {
     const { recordings, protocol, policy } = this.#deps;
     const { issued, proxy } = this.#dial;
-    const startedAtMs = Date.now();
     const login = (database === undefined ? name : `${name}/${show(database)}`).slice(0, MAX_RECORDED_LOGIN);
-    const header = { id: createRecordingId(startedAtMs), user, login, address: formatTarget(issued.request) };
+    const onFailed = (message: string): void => this.interrupt('unavailable', message);
     try {
-      const recording = (this.#recording = recordings.start({ ...header, startedAtMs }, proxy));
-      const wantsParameters = recordsParameters(policy.latest()?.policy ?? issued.policy, issued.request);
-      const statements = createStatementLog(recording, { protocol, wantsParameters });
-      const failure = await recording.drained();
+      const recording = (this.#recording = recordings.join(
+        { user, login, address: formatTarget(issued.request) },
+        proxy,
+        onFailed,
+      ));
+      const failure = await recording.started;
       if (failure !== undefined) throw failure;
-      void recording.failed.then((message) => this.interrupt('unavailable', message));
-      this.#details['recording'] = header.id;
-      this.#audit('recording.started', 'done');
-      return statements;
+      this.#details['recording'] = recording.id;
+      if (recording.connection !== undefined) this.#details['recordedConnection'] = String(recording.connection);
+      if ((recording.connection ?? 1) === 1) this.#audit('recording.started', 'done');
+      const wantsParameters = recordsParameters(policy.latest()?.policy ?? issued.policy, issued.request);
+      return createStatementLog(recording, { protocol, wantsParameters });
     } catch (error) {
       throw new DatabaseError('unavailable', errorMessage(error), { cause: error });
     }

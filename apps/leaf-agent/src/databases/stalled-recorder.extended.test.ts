@@ -5,11 +5,12 @@ import { createServer } from 'node:net';
 import { test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import { Recorder } from '@xylem/recording';
+import { Journal, Recorder } from '@xylem/recording';
 import { startPostgresServer } from '@xylem/testkit';
 import { databaseSchema, toDatabaseNode } from '../nodes/database-schema.ts';
 import { createAuthority, GrantBench } from '../testing/grants.ts';
 import { openDatabaseEngine } from './engine.ts';
+import { DatabaseRecordings } from './recordings.ts';
 import { ClientSession } from './session.ts';
 
 /** More than the agent holds for a recording. */
@@ -33,6 +34,9 @@ test('a session waits for a stalled recorder, and is closed if the stall lasts',
   const issued = await bench.issue({ node: 'orders', port: 5432, isOnSealedLane: true });
   const own = await (await createAuthority()).issue({ kind: 'agent', leaf: 'berlin', agent: 'a1' }, 3_600_000);
   const signing = { own: () => ({ ...own, key: own.key.reveal() }), recipients: () => [], onLost() {} };
+  const journal = new Journal(`${socket}.journal`, () => undefined);
+  await journal.load();
+  t.after(() => journal.close());
   let isStalled = true;
   t.after(() => (isStalled = false));
   let recorder: Recorder | undefined;
@@ -41,9 +45,8 @@ test('a session waits for a stalled recorder, and is closed if the stall lasts',
   const insert = async (id: number, closeMs: number): Promise<void> => {
     const store = ({ firstSequence }): Promise<void> =>
       isStalled && firstSequence > 0 ? Promise.reject(new Error('timed out')) : Promise.resolve();
-    const recordings = {
-      start: (header) => (recorder = new Recorder({ ...signing, header, store, limits: { closeMs } })),
-    };
+    const start = (header) => (recorder = new Recorder({ ...signing, header, store, journal, limits: { closeMs } }));
+    const recordings = new DatabaseRecordings({ start }, { journal, deliver() {} });
     const deps = {
       protocol: 'postgres',
       policy: bench.policy,
@@ -51,7 +54,10 @@ test('a session waits for a stalled recorder, and is closed if the stall lasts',
       recordings,
       audit: { record() {} },
     };
-    const session = new ClientSession({ id: 'c', issued, proxy: 'p1' }, { ...deps, findAccount: () => user });
+    const session = new ClientSession(
+      { id: 'c', issued, proxy: 'p1' },
+      { ...deps, findAccount: (_, roles) => ({ name: user, user: 'alice', roles }) },
+    );
     const listener = createServer((client) => void engine.serve(client, session).then((end) => session.finish(end)));
     await once(listener.listen(0, '127.0.0.1'), 'listening');
     const url = `postgres://alice@127.0.0.1:${listener.address().port}/shop?sslmode=disable`;

@@ -1,11 +1,13 @@
+import { setTimeout as delay } from 'node:timers/promises';
 import { errorMessage, isUserName } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import type { DatabaseEngine, ProvisionedAccount } from '@xylem/database';
+import type { DatabaseEngine, PersonalAccount, ProvisionedAccount } from '@xylem/database';
 import { evaluateGrant } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import { METERED_CHECK_INTERVAL_MS } from '../nodes/accounts/watcher.ts';
 import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
 import { findAccountExpiry } from './account-expiry.ts';
+import { KnownAccounts } from './known-accounts.ts';
 import type { UserState, UserStates } from './user-states.ts';
 
 export interface AccountSweeperDeps {
@@ -20,6 +22,8 @@ export interface AccountSweeperDeps {
   /** Whether this agent serves a session of the account whose access has not ended. */
   readonly isInUse: (account: string) => boolean;
   readonly onProblem: (detail: string) => void;
+  /** Called after each sweep, with the cause if the server has not confirmed a revocation. */
+  readonly onSwept: (unconfirmed: string | undefined) => void;
 }
 
 export type DisablingReason =
@@ -41,6 +45,17 @@ interface Verdict {
   readonly endsSessions: boolean;
 }
 
+interface SweepProblem {
+  readonly detail: string;
+  /** Undefined if the problem affects every account. */
+  readonly account?: string;
+  /** Whether an account may have access that has ended. */
+  readonly isRevocation: boolean;
+}
+
+const MAX_REPORTED_PROBLEMS = 20;
+/** How often the sweep of a removed node is repeated, at the longest interval. */
+const REMOVAL_RETRIES = 120;
 const UNUSED_MS = 3_600_000;
 const SWEEP_INTERVAL_MS = 300_000;
 const RETRY_MS = { first: 1_000, longest: 30_000 } as const;
@@ -55,6 +70,7 @@ const SIGNING_PRECISION_MS = 1_000;
  */
 export class AccountSweeper {
   readonly #deps: AccountSweeperDeps;
+  readonly #known: KnownAccounts;
   /** The accounts of which a session has lost its access since the last complete sweep. */
   readonly #cut = new Map<string, { readonly wasTemporary: boolean }>();
   #disabling: { readonly account: string; readonly reason: DisablingReason; readonly done: Promise<void> } | undefined;
@@ -72,6 +88,7 @@ export class AccountSweeper {
 
   constructor(deps: AccountSweeperDeps) {
     this.#deps = deps;
+    this.#known = new KnownAccounts(deps.policy);
   }
 
   /** Resolves after a sweep that began after this call. Never rejects. */
@@ -89,14 +106,17 @@ export class AccountSweeper {
   }
 
   /** Disables every account, because this agent will no longer look after them. Another agent can enable them again. */
-  sweepRemovedNode(): Promise<void> {
+  async sweepRemovedNode(): Promise<void> {
     this.#isNodeRemoved = true;
-    return this.sweep();
+    await this.sweep();
+    for (let left = REMOVAL_RETRIES; left > 0 && this.#problem !== undefined && !this.#isStopped; left -= 1)
+      await delay(RETRY_MS.longest, undefined, { ref: false });
   }
 
   /** Resolves when the account is not being disabled. */
-  async settled(account: string): Promise<void> {
-    if (this.#disabling?.account === account) await this.#disabling.done;
+  async prepareLogin(account: PersonalAccount): Promise<void> {
+    if (this.#disabling?.account === account.name) await this.#disabling.done;
+    this.#known.noteLogin(account);
   }
 
   /** Returns why an account is being disabled. An engine may also disable an unused account by itself. */
@@ -117,15 +137,21 @@ export class AccountSweeper {
     this.#dueAtMs = nowMs + SWEEP_INTERVAL_MS;
     for (const { databaseRoles, untilMs = 0 } of policy.latest()?.policy.rules ?? [])
       if (databaseRoles !== undefined && untilMs > nowMs) this.#dueAtMs = Math.min(this.#dueAtMs, untilMs);
-    const problems: string[] = [];
-    await this.#sweepAll(problems).catch((error: unknown) => problems.push(errorMessage(error)));
-    this.#scheduleNext(problems[0]);
+    const problems: SweepProblem[] = [];
+    await this.#sweepAll(problems).catch((error: unknown) =>
+      problems.push({ detail: errorMessage(error), isRevocation: false }),
+    );
+    this.#scheduleNext(problems);
   }
 
-  #scheduleNext(problem: string | undefined): void {
+  #scheduleNext(problems: readonly SweepProblem[]): void {
     if (this.#isStopped) return;
-    const { policy, onProblem } = this.#deps;
-    if (problem !== undefined && problem !== this.#problem) onProblem(`cannot check its accounts: ${problem}`);
+    const { policy, onProblem, onSwept } = this.#deps;
+    const details = problems.flatMap(({ detail, isRevocation }) => (isRevocation ? detail : []));
+    const unconfirmed = details.length === 0 ? undefined : details.slice(0, MAX_REPORTED_PROBLEMS).join('; ');
+    onSwept(unconfirmed);
+    const problem = unconfirmed ?? (problems[0] && `cannot check its accounts: ${problems[0].detail}`);
+    if (problem !== undefined && problem !== this.#problem) onProblem(problem);
     this.#problem = problem;
     const waitMs = Math.min(this.#dueAtMs - policy.currentTimeMs(), problem === undefined ? Infinity : this.#retryMs);
     this.#retryMs = problem === undefined ? RETRY_MS.first : Math.min(2 * this.#retryMs, RETRY_MS.longest);
@@ -133,31 +159,82 @@ export class AccountSweeper {
   }
 
   /** One account's problem does not hold up the others, and what the policy decides does not wait for a registry. */
-  async #sweepAll(problems: string[]): Promise<void> {
+  async #sweepAll(problems: SweepProblem[]): Promise<void> {
     const cut = [...this.#cut];
-    const engine = await this.#deps.engine();
+    if (cut.length === 0 && this.#isIdle()) return;
+    const { accounts, outage } = await this.#list(problems);
     /** Returns the account as it is afterwards, unless nothing more can be done to it. */
     const apply = async (account: ProvisionedAccount, state?: UserState): Promise<readonly ProvisionedAccount[]> => {
       const verdict = this.#isStopped ? undefined : this.#judge(account, state);
       if (verdict === undefined || (!account.isEnabled && !verdict.endsSessions)) return [account];
-      const { promise: done, resolve } = Promise.withResolvers<void>();
-      this.#disabling = { account: account.name, reason: verdict.reason, done };
-      await engine
-        .disableAccount(account, verdict.endsSessions ? 'ended' : 'unused')
-        .catch((error: unknown) => problems.push(`${account.name} was not disabled: ${errorMessage(error)}`));
-      this.#disabling = undefined;
-      resolve();
-      return verdict.endsSessions ? [] : [{ ...account, isEnabled: false }];
+      const remaining = verdict.endsSessions ? [] : [{ ...account, isEnabled: false }];
+      const otherRoles = accounts
+        .filter(
+          (other) => other.user === account.user && other.isEnabled && this.#judge(other, state)?.endsSessions !== true,
+        )
+        .flatMap(({ roles }) => roles);
+      const failure = outage ?? (await this.#disable(account, verdict, otherRoles));
+      if (failure === undefined) this.#known.noteDisabled(account.name, remaining);
+      const isRevocation = verdict.reason !== 'unused';
+      const subject = isRevocation
+        ? `the revocation of ${account.name} is not confirmed`
+        : `${account.name} was not disabled`;
+      if (failure !== undefined)
+        problems.push({ account: account.name, detail: `${subject}: ${failure}`, isRevocation });
+      return remaining;
     };
     const left: ProvisionedAccount[] = [];
-    for (const account of await engine.listAccounts()) left.push(...(await apply(account)));
+    for (const account of accounts) left.push(...(await apply(account)));
     const [summary, atMs] = [this.#summarize(left), this.#deps.policy.currentTimeMs()];
     if (this.#needsRegistry(left, summary, atMs)) {
+      const earlier = problems.length;
       const states = await this.#deps.users.fetch(left.map(({ user }) => user).filter(isUserName));
       for (const account of left) await apply(account, states.get(account.user));
-      this.#checked = problems.length === 0 ? { summary, atMs } : undefined;
+      this.#checked = problems.length === earlier ? { summary, atMs } : undefined;
     }
-    for (const [name, mark] of cut) if (problems.length === 0 && this.#cut.get(name) === mark) this.#cut.delete(name);
+    for (const [name, mark] of cut)
+      if (problems.every(({ account = name }) => account !== name) && this.#cut.get(name) === mark)
+        this.#cut.delete(name);
+  }
+
+  #isIdle(): boolean {
+    const { policy } = this.#deps;
+    const latest = policy.latest()?.policy;
+    if (latest === undefined || this.#problem !== undefined || this.#isNodeRemoved || !this.#known.isIdle) return false;
+    return this.#known.all?.every((account) => this.#isGranted(latest, account, policy.currentTimeMs())) === true;
+  }
+
+  /** If the server does not answer, returns the accounts that it last had, and the cause. */
+  async #list(
+    problems: SweepProblem[],
+  ): Promise<{ readonly accounts: readonly ProvisionedAccount[]; readonly outage?: string }> {
+    try {
+      return { accounts: await this.#known.refresh(async () => (await this.#deps.engine()).listAccounts()) };
+    } catch (error) {
+      const [outage, accounts] = [errorMessage(error), this.#known.all];
+      const unknown = `revocations cannot be confirmed, because the agent has not seen the accounts since it started: ${outage}`;
+      problems.push({ detail: accounts === undefined ? unknown : outage, isRevocation: accounts === undefined });
+      return { accounts: accounts ?? [], outage };
+    }
+  }
+
+  /** Returns the cause of a failure. */
+  async #disable(
+    account: ProvisionedAccount,
+    { reason, endsSessions }: Verdict,
+    otherRoles: readonly string[],
+  ): Promise<string | undefined> {
+    const { promise: done, resolve } = Promise.withResolvers<void>();
+    this.#disabling = { account: account.name, reason, done };
+    try {
+      await (await this.#deps.engine()).disableAccount(account, endsSessions ? 'ended' : 'unused', otherRoles);
+      return undefined;
+    } catch (error) {
+      return errorMessage(error);
+    } finally {
+      this.#disabling = undefined;
+      resolve();
+    }
   }
 
   /** Returns a text that changes when an account is enabled or falls out of use, or its user is revoked. */
@@ -182,6 +259,8 @@ export class AccountSweeper {
     const { name, user, enabledAtMs } = account;
     if (state !== undefined && state.status !== 'active')
       return { reason: state.status === 'disabled' ? 'user-disabled' : 'user-removed', endsSessions: true };
+    // Its revocation is incomplete, whatever the policy says now.
+    if (account.isRevoked && !account.hasSessions) return { reason: 'access-withdrawn', endsSessions: true };
     // A logout revokes one login, and leaves these times alone. A session that is still open is of a later login.
     const revokedAtMs = Math.max(state?.revokedBeforeMs ?? 0, policy.latest()?.revoked.get(`user/${user}`) ?? 0);
     if (enabledAtMs < revokedAtMs && !isInUse(name)) return { reason: 'user-revoked', endsSessions: true };

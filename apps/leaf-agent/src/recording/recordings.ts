@@ -1,6 +1,6 @@
 import type { TlsMaterial } from '@xylem/pki';
 import { Recorder } from '@xylem/recording';
-import type { RecordingHeader, SessionRecording } from '@xylem/recording';
+import type { Journal, RecordingHeader } from '@xylem/recording';
 import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
 import { RecordingUplink } from './uplink.ts';
 import type { RecordingTunnel } from './uplink.ts';
@@ -33,13 +33,14 @@ export class AgentRecordings {
    *
    * @param proxy The root proxy to try first.
    */
-  start(header: RecordingHeader, proxy: string): SessionRecording {
+  start(header: RecordingHeader, proxy: string, journal?: Journal): Recorder {
     const { tunnels, own, policy, onProblem } = this.#deps;
     this.#assertRoom(header.user);
     const uplink = new RecordingUplink(tunnels, proxy);
     const recorder = new Recorder({
       header,
       own,
+      journal,
       recipients: () => policy.latest()?.policy.recordingRecipients ?? [],
       store: (batch) => uplink.store(batch),
       onLost: (detail) => onProblem(`recording ${header.id} of ${header.user} is incomplete: ${detail}`),

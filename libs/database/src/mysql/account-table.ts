@@ -16,7 +16,7 @@ import type { ServerConnection } from './server-connection.ts';
 /** The value of `is_enabled` once the roles are revoked. The agent may not add a column, and older agents read it as FALSE. */
 const REVOKED = -1;
 
-export interface AccountRow extends Omit<ProvisionedAccount, 'hasSessions'> {
+export interface AccountRow extends Omit<ProvisionedAccount, 'hasSessions' | 'isRevoked'> {
   readonly mayHoldRoles: boolean;
   readonly node: string;
   readonly serial: number;

@@ -1,8 +1,9 @@
 import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { BoundedMap } from '@xylem/base';
+import { describeFailedLogin } from '../trial-account.ts';
 import { DatabaseError } from '../types.ts';
-import type { DatabaseServer, PersonalAccount, ProvisionedAccount } from '../types.ts';
+import type { DatabaseProblem, DatabaseServer, PersonalAccount, ProvisionedAccount } from '../types.ts';
 import {
   createTable,
   insertRow,
@@ -13,8 +14,8 @@ import {
   setRevoked,
 } from './account-table.ts';
 import type { AccountRow, ServerAccount } from './account-table.ts';
-import { quoteAccount, quoteString } from './administrator.ts';
-import { findRoleProblems, isReadOnly } from './check.ts';
+import { assertPrimary, quoteAccount, quoteString } from './administrator.ts';
+import { findRoleProblems } from './check.ts';
 import type { KillScope } from './commands.ts';
 import { ErrorCode, ServerError, hasCode } from './packets.ts';
 import { NATIVE_PLUGIN, SHA2_PLUGIN, nativeVerifier, sha2Verifier } from './passwords.ts';
@@ -58,8 +59,7 @@ export class Accounts {
       marked?.isLocked === false &&
       marked.verifier === this.#verifier(admin, this.password(name));
     if (isReady && mode === 'if-needed' && Date.now() - row.enabledAtMs < REFRESH_INTERVAL_MS) return;
-    // A privileged account may write to a replica, which would then diverge from its primary.
-    if (await isReadOnly(admin)) {
+    if (await admin.isReadOnly()) {
       if (isReady) return;
       throw new DatabaseError(
         'unavailable',
@@ -83,43 +83,72 @@ export class Accounts {
     });
   }
 
-  async list(admin: ServerConnection): Promise<ProvisionedAccount[]> {
+  async list(admin: ServerConnection): Promise<(ProvisionedAccount & AccountRow)[]> {
     const rows = new Map((await readRows(admin, 'node', this.#server.name)).map((row) => [row.name, row]));
     const connected = new Set((await admin.query('SELECT DISTINCT USER FROM information_schema.PROCESSLIST')).flat());
     return (await readServerAccounts(admin)).flatMap((account) => {
       const row = rows.get(account.name);
       if (row === undefined || !isMarked(account, row)) return [];
-      const { name, user, roles, enabledAtMs } = row;
       const isEnabled = row.isEnabled || !account.isLocked;
-      const hasSessions = connected.has(name);
-      return isEnabled || hasSessions || row.mayHoldRoles
-        ? [{ name, user, roles, enabledAtMs, isEnabled, hasSessions }]
-        : [];
+      return { ...row, isEnabled, hasSessions: connected.has(row.name), isRevoked: !isEnabled && !row.mayHoldRoles };
     });
   }
 
   /** Refuses new logins. Open sessions continue. */
   async lock(admin: ServerConnection, name: string): Promise<void> {
+    await assertPrimary(admin);
     const { row, marked } = await readState(admin, name);
-    if (row?.node === this.#server.name && marked?.isLocked === false)
-      await admin.query(`ALTER USER ${quoteAccount(name)} ACCOUNT LOCK`);
+    if (row?.node === this.#server.name && marked?.isLocked === false) await lockAndConfirm(admin, name);
   }
 
-  async disable(admin: ServerConnection, account: PersonalAccount, cause: 'unused' | 'ended'): Promise<void> {
+  /** Locks an account, and with `ended` ends its sessions. Returns its row, unless it is not this node's. */
+  async disable(
+    admin: ServerConnection,
+    account: ProvisionedAccount,
+    cause: 'unused' | 'ended',
+  ): Promise<AccountRow | undefined> {
+    await assertPrimary(admin);
     const { row, marked } = await readState(admin, account.name);
-    if (row?.node !== this.#server.name || marked === undefined) return;
+    if (row?.node !== this.#server.name || marked === undefined) return undefined;
+    if (account.isRevoked && row.enabledAtMs !== account.enabledAtMs) return undefined;
     try {
-      await this.lock(admin, account.name);
+      if (!marked.isLocked) await lockAndConfirm(admin, account.name);
     } finally {
       if (cause === 'ended') await this.endSessions(admin, account.name);
     }
-    await setEnabled(admin, account.name, false);
+    if (row.isEnabled) await setEnabled(admin, account.name, false);
     if (row.isEnabled || !marked.isLocked) this.#server.onAccountChange('disabled', account);
-    if (cause === 'unused') return;
+    return row;
+  }
+
+  /** Takes the roles from a disabled account. Unless that completes its revocation, it stays listed. */
+  async revoke(admin: ServerConnection, row: AccountRow, isComplete: boolean): Promise<void> {
+    await assertPrimary(admin);
     await revokeRoles(admin, row);
     // A scheduled event may have started with the roles in the meantime.
-    await this.endSessions(admin, account.name);
-    await setRevoked(admin, row);
+    await this.endSessions(admin, row.name);
+    await (isComplete ? setRevoked(admin, row) : setEnabled(admin, row.name, false));
+  }
+
+  /** Does with a trial account what the agent does for a user. It gets no row, because the agent may not delete one. */
+  async tryAccount(admin: ServerConnection, account: PersonalAccount): Promise<readonly DatabaseProblem[]> {
+    const { name } = account;
+    await createTable(admin);
+    await this.#setPassword(admin, 'CREATE', name, this.password(name), 'ACCOUNT LOCK');
+    try {
+      await this.#unlock(admin, name, this.password(name));
+      try {
+        await this.#runAs(name, this.password(name), (own) => own.query('SELECT 1'));
+      } catch (error) {
+        return [describeFailedLogin(error, "drop any anonymous account for the agent's host")];
+      }
+      await this.#grantAndUnlock(admin, account, 0);
+      await lockAndConfirm(admin, name);
+      await revokeRoles(admin, { ...account, serial: 0 });
+      return [];
+    } finally {
+      await admin.query(`DROP USER ${quoteAccount(name)}`);
+    }
   }
 
   /** Stops a statement or session as the enabled account that runs it, so that the server checks whose it is. */
@@ -137,6 +166,7 @@ export class Accounts {
     } catch (error) {
       if (!hasCode(error, ErrorCode.killDenied) || (await readState(admin, name)).marked === undefined) throw error;
       // Managed servers may withhold the privilege, but every account can end its own sessions.
+      await assertPrimary(admin);
       const password = randomUUID() + PASSWORD_SUFFIX;
       await this.#unlock(admin, name, password);
       try {
@@ -213,7 +243,7 @@ export class Accounts {
       if (admin.isMariadb) await admin.query(`${start} WITH ${NATIVE_PLUGIN} AS ${verifier} ${options}`);
       else await admin.query(`${start} WITH ${SHA2_PLUGIN} AS ${verifier} ${options} ${allowReuse}`);
     } catch (error) {
-      if (!admin.isMariadb || !hasCode(error, ErrorCode.preventedByOption) || (await isReadOnly(admin))) throw error;
+      if (!admin.isMariadb || !hasCode(error, ErrorCode.preventedByOption) || (await admin.isReadOnly())) throw error;
       // With a password validation plugin, MariaDB refuses verifiers.
       await admin.query(`${start} BY ${quoteString(password)} ${options}`);
     }
@@ -243,6 +273,12 @@ async function readState(admin: ServerConnection, name: string): Promise<Account
   const [row] = await readRows(admin, 'name', name);
   const marked = accounts.find((account) => isMarked(account, row));
   return { row, marked, foreign: accounts.find((account) => account !== marked) };
+}
+
+async function lockAndConfirm(admin: ServerConnection, name: string): Promise<void> {
+  await admin.query(`ALTER USER ${quoteAccount(name)} ACCOUNT LOCK`);
+  if ((await readServerAccounts(admin, name)).some(({ host, isLocked }) => host === '%' && !isLocked))
+    throw new DatabaseError('unavailable', `the server still shows the account ${name} as unlocked`);
 }
 
 async function killAll(connection: ServerConnection, selectIds: string): Promise<void> {

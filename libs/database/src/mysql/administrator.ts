@@ -3,8 +3,9 @@ import type { DatabaseServer } from '../types.ts';
 import { ServerConnection } from './server-connection.ts';
 
 const MAX_WAITING_TASKS = 1_000;
-const QUEUE_TIMEOUT_MS = 30_000;
-const IDLE_TIMEOUT_MS = 5 * 60_000;
+const QUEUE_TIMEOUT_MS = 60_000;
+/** A serverless database pauses only while it has no connections. */
+const IDLE_TIMEOUT_MS = 10_000;
 
 /** Quotes a string for the administrator's session, in which a backslash is an ordinary character. */
 export function quoteString(value: string): string {
@@ -17,6 +18,13 @@ export function quoteName(name: string): string {
 
 export function quoteAccount(name: string): string {
   return `${quoteString(name)}@'%'`;
+}
+
+export const READ_ONLY = 'the server is read-only; use the primary server or a fixed account';
+
+/** A privileged account may write to a replica, which would then diverge from its primary. */
+export async function assertPrimary(admin: ServerConnection): Promise<void> {
+  if (await admin.isReadOnly()) throw new DatabaseError('unavailable', READ_ONLY);
 }
 
 /** Runs tasks one at a time on a connection of the agent's own account, which is opened on demand. */
@@ -32,15 +40,25 @@ export class Administrator {
     this.#server = server;
   }
 
-  /** The task must be idempotent, because it is repeated if a reused connection turns out to be lost. */
-  async run<Result>(task: (connection: ServerConnection) => Promise<Result>): Promise<Result> {
+  /**
+   * The task must be idempotent, because it is repeated if a reused connection turns out to be lost.
+   *
+   * @param sharing `own` gives the task a connection of its own, to the server that the address leads to now.
+   */
+  async run<Result>(
+    task: (connection: ServerConnection) => Promise<Result>,
+    sharing: 'shared' | 'own',
+  ): Promise<Result> {
     if (this.#waiting >= MAX_WAITING_TASKS) throw overloaded();
     this.#waiting++;
     clearTimeout(this.#idleTimer);
     const deadline = performance.now() + QUEUE_TIMEOUT_MS;
-    const result = this.#last.then(() =>
-      performance.now() > deadline ? Promise.reject(overloaded()) : this.#runNow(task),
-    );
+    const result = this.#last.then(() => {
+      if (performance.now() > deadline) throw overloaded();
+      if (sharing === 'shared') return this.#runNow(task);
+      this.#disconnect();
+      return this.#runNow(task).finally(() => this.#disconnect());
+    });
     this.#last = result.catch(() => undefined);
     try {
       return await result;
@@ -62,7 +80,8 @@ export class Administrator {
     // Unread input is the error with which the server closed an idle connection.
     if (reused?.stream.readable === true && reused.stream.readableLength === 0) {
       try {
-        return await task(reused);
+        // After a switchover, the former primary may stay up as a replica.
+        if (!(await reused.isReadOnly())) return await task(reused);
       } catch (error) {
         if (!reused.stream.destroyed) throw this.#fail(error);
       }

@@ -1,16 +1,14 @@
 /** Finds out what the agent's own account may do, and which SQL gives it the rest. It changes nothing. */
-import type { DatabaseCheck } from '../types.ts';
-import { quoteName } from './administrator.ts';
+import type { DatabaseCheck, DatabaseProblem as Problem } from '../types.ts';
+import { READ_ONLY, quoteName } from './administrator.ts';
 import { ErrorCode, hasCode } from './packets.ts';
 import type { ServerConnection } from './server-connection.ts';
-
-type Problem = DatabaseCheck['problems'][number];
 
 export async function checkServer(
   admin: ServerConnection,
   roles: readonly string[],
   isFixedAccount: boolean,
-): Promise<DatabaseCheck> {
+): Promise<Omit<DatabaseCheck, 'creatingRoles'>> {
   const [number = '', major, minor] = /^(\d+)\.(\d+)[.\d]*/.exec(await readValue(admin, 'VERSION()')) ?? [];
   const version = `${admin.isMariadb ? 'MariaDB' : 'MySQL'} ${number}`;
   if (isFixedAccount) return { version, roles: [], problems: [] };
@@ -19,13 +17,8 @@ export async function checkServer(
     return { version, roles: [], problems: [{ text, isFatal: true }] };
   }
   const problems = [...(await findPrivilegeProblems(admin)), ...(await findRoleProblems(admin, roles))];
-  if (await isReadOnly(admin))
-    problems.push({ text: 'the server is read-only; use the primary server or a fixed account', isFatal: true });
+  if (await admin.isReadOnly()) problems.push({ text: READ_ONLY, isFatal: true });
   return { version, roles: await listGrantableRoles(admin), problems };
-}
-
-export async function isReadOnly(admin: ServerConnection): Promise<boolean> {
-  return !['0', 'OFF'].includes(await readValue(admin, '@@global.read_only'));
 }
 
 export async function findRoleProblems(admin: ServerConnection, roles: readonly string[]): Promise<Problem[]> {
@@ -52,23 +45,17 @@ async function findPrivilegeProblems(admin: ServerConnection): Promise<Problem[]
   const has = await readPrivileges(admin);
   const self = await readOwnAccount(admin);
   const needs = [
-    ['create accounts', ['CREATE USER'], '*.*', true],
-    ['see which accounts have sessions', ['PROCESS'], '*.*', true],
-    ['read the state of accounts', ['SELECT'], admin.isMariadb ? 'mysql.global_priv' : 'mysql.user', true],
-    ['keep its list of accounts', ['CREATE', 'SELECT', 'INSERT', 'UPDATE'], 'xylem.*', true],
-    [
-      "end a user's sessions without logging in as that user",
-      [admin.isMariadb ? 'CONNECTION ADMIN' : 'CONNECTION_ADMIN'],
-      '*.*',
-      false,
-    ],
+    ['create accounts', ['CREATE USER'], '*.*'],
+    ['see which accounts have sessions', ['PROCESS'], '*.*'],
+    ['read the state of accounts', ['SELECT'], admin.isMariadb ? 'mysql.global_priv' : 'mysql.user'],
+    ['keep its list of accounts', ['CREATE', 'SELECT', 'INSERT', 'UPDATE'], 'xylem.*'],
   ] as const;
   return needs
     .filter(([, privileges, scope]) => !privileges.every((privilege) => has(privilege, scope)))
-    .map(([purpose, privileges, scope, isFatal]) => ({
+    .map(([purpose, privileges, scope]) => ({
       text: `the agent's account cannot ${purpose}`,
       sql: `GRANT ${privileges.join(', ')} ON ${scope} TO ${self};`,
-      isFatal,
+      isFatal: true,
     }));
 }
 

@@ -57,7 +57,7 @@ function testProvisioning(): void {
       `CREATE ROLE IF NOT EXISTS ${quoted}; GRANT DELETE ON shop.* TO ${quoted}; GRANT ${quoted} TO xylem WITH ADMIN OPTION`,
     );
     const world = await start(t, {}, [role, 'reader']);
-    const client = await world.connect({ password: 'anything', compress: true });
+    const client = await world.connect({ password: 'anything' });
     assert.deepEqual(await rows(client, 'SELECT CURRENT_USER(), CONNECTION_ID(), COUNT(*) FROM orders'), [
       [`${world.account.name}@%`, client.threadId, 3],
     ]);
@@ -154,12 +154,11 @@ function testEndOfAccess(flavor: Flavor): void {
     await server.sql(`CREATE USER ${user} IDENTIFIED BY '${server.password}'`);
     const { problems, version } = await (await start(t, { user })).engine.check(['writer']);
     assert.match(version, flavor === 'mysql' ? /^MySQL 9\./ : /^MariaDB 1\d\./);
-    await server.sql(problems.flatMap(({ sql = '' }) => (sql.includes('CONNECTION') ? [] : [sql])).join(''));
+    await server.sql(problems.map(({ sql }) => sql).join(''));
     const { engine, connect, revoke } = await start(t, { user });
-    assert.deepEqual(
-      (await engine.check(['writer'])).problems.map(({ isFatal }) => isFatal),
-      [false],
-    );
+    assert.partialDeepStrictEqual(await engine.check(['writer']), { creatingRoles: ['writer'] });
+    assert.deepEqual((await engine.check(['writer'])).problems, []);
+    assert.equal(await server.sql("SELECT COUNT(*) FROM mysql.user WHERE User LIKE 'xylem_check%'"), '0');
     const client = await connect();
     const stopped = assert.rejects(client.query('DO BENCHMARK(1e12, RAND())'), /access was revoked/);
     await waitForCount(t, `ID = ${client.threadId} AND INFO LIKE 'DO %'`, 1);
@@ -232,6 +231,50 @@ function testRevocation(flavor: Flavor): void {
     await server.sql(`DROP ROLE ${role}`);
     await world.engine.disableAccount(account, 'ended');
     assert.equal(await findAccount(world), undefined);
+  });
+}
+
+function testDefiners(flavor: Flavor): void {
+  for (const hasOthers of [false, true])
+    test(`reports the definer of a trigger ${hasOthers ? 'and more' : 'alone'} until it is handed over`, async (t) => {
+      const world = await start(t, {}, ['reader', 'writer']);
+      const { name } = world.account;
+      const client = await world.connect();
+      const create = flavor === 'mariadb' ? 'CREATE DEFINER = CURRENT_ROLE' : 'CREATE';
+      await client.query(`CREATE TABLE ${name} (n INT)`);
+      await client.query(`${create} TRIGGER ${name} BEFORE INSERT ON ${name} FOR EACH ROW BEGIN SET NEW.n = 7; END`);
+      if (hasOthers) await client.query(`${create} VIEW ${name}_view AS SELECT COUNT(*) FROM orders`);
+      if (hasOthers) await client.query(`${create} EVENT ${name} ON SCHEDULE EVERY 1 DAY DISABLE DO SELECT 1`);
+      const revoke = async () => world.engine.disableAccount(await findAccount(world), 'ended');
+      const write = () => server.sql(`INSERT INTO shop.${name} VALUES (1); SELECT MIN(n) FROM shop.${name}`);
+      await assert.rejects(revoke(), hasOthers ? /writes to shop.\w+ fail/ : /its roles are not revoked/);
+      assert.match(await server.sql(`SHOW CREATE USER ${name}`), /ACCOUNT LOCK/);
+      if (hasOthers) await assert.rejects(server.sql(`SELECT * FROM shop.${name}_view`), /ERROR 1356/);
+      else assert.equal(await write(), '7');
+      const narrow = async (roles) => world.engine.disableAccount(await findAccount(world), 'ended', roles);
+      if (!hasOthers) await assert.rejects(narrow(['reader']), /its roles are not revoked/);
+      await assert.rejects(narrow(['writer']), /must not keep its roles/);
+      await assert.rejects(write(), /denied/);
+      const { objects, handoverSql } = (await world.engine.describeAccounts()).find((each) => each.name === name);
+      assert.deepEqual(objects.map(({ kind }) => kind).sort(), hasOthers ? ['event', 'trigger', 'view'] : ['trigger']);
+      await server.sql(`\n${handoverSql.join('\n')}`);
+      await revoke();
+      assert.deepEqual([await findAccount(world), await write()], [undefined, '7']);
+      if (hasOthers) assert.equal(await server.sql(`SELECT * FROM shop.${name}_view`), '3');
+    });
+
+  test('answers a login that asks for what was not offered with an error', async (t) => {
+    const { port } = await start(t);
+    for (const extra of [Capability.compress, Capability.zstd, Capability.optionalMetadata]) {
+      const channel = new PacketChannel(await dial(port), 'server');
+      await channel.read();
+      const capabilities = PLAIN_SESSION.capabilities | extra;
+      channel.write(
+        encodeLogin({ ...PLAIN_SESSION, capabilities, user: 'alice', plugin: '', authResponse: EMPTY }, false),
+      );
+      assert.match(parseError(await channel.read()).message, /is not available through Xylem; turn it off/);
+      channel.stream.destroy();
+    }
   });
 }
 
@@ -454,6 +497,7 @@ for (const flavor of ['mariadb', 'mysql'] as const) {
     testProvisioning();
     testEndOfAccess(flavor);
     testRevocation(flavor);
+    testDefiners(flavor);
     testCancellation();
     testStatements();
     testParameters(flavor);

@@ -1,7 +1,9 @@
 import type { Duplex } from 'node:stream';
 import { errorMessage } from '@xylem/base';
+import { createTrialAccount } from '../trial-account.ts';
 import { DatabaseError } from '../types.ts';
 import type {
+  AccountInventory,
   AdmittedLogin,
   DatabaseCheck,
   DatabaseEngine,
@@ -10,10 +12,11 @@ import type {
   ProvisionedAccount,
 } from '../types.ts';
 import { Accounts } from './accounts.ts';
-import { Administrator } from './administrator.ts';
+import { Administrator, assertPrimary } from './administrator.ts';
 import { PacketChannel, closeGracefully } from './channel.ts';
 import { checkServer } from './check.ts';
 import type { KillScope, LocalHandler, SessionRules } from './commands.ts';
+import { findRolesThatCan, listDefinedObjects, redefine } from './definers.ts';
 import { encodeMysqlError } from './error-packet.ts';
 import { parseLogin } from './handshake.ts';
 import type { Login } from './handshake.ts';
@@ -60,8 +63,23 @@ export class MysqlEngine implements DatabaseEngine {
     this.#accounts = new Accounts(server);
   }
 
-  check(roles: readonly string[]): Promise<DatabaseCheck> {
-    return this.#administer((admin) => checkServer(admin, roles, this.#server.isFixedAccount));
+  async check(named: readonly string[], granted: readonly string[] = []): Promise<DatabaseCheck> {
+    const roles = [...new Set([...named, ...granted])];
+    const { isFixedAccount } = this.#server;
+    const check = await this.#administer((admin) => checkServer(admin, roles, isFixedAccount), 'own');
+    if (isFixedAccount || check.problems.some(({ isFatal }) => isFatal)) return { ...check, creatingRoles: [] };
+    // In MariaDB, several roles would need a combined one.
+    const { server, account } = createTrialAccount(
+      this.#server,
+      roles.filter((role) => check.roles.includes(role)).slice(0, 1),
+    );
+    const tried = await this.#administer((admin) => new Accounts(server).tryAccount(admin, account)).catch(
+      (error: unknown) => [
+        { text: `cannot create and disable a trial account: ${errorMessage(error)}`, isFatal: true },
+      ],
+    );
+    const creatingRoles = await this.#administer((admin) => findRolesThatCan(admin, 'define', check.roles), 'own');
+    return { ...check, creatingRoles, problems: [...check.problems, ...tried] };
   }
 
   async serve(client: Duplex, session: DatabaseSession): Promise<DatabaseError | undefined> {
@@ -104,11 +122,59 @@ export class MysqlEngine implements DatabaseEngine {
   }
 
   async listAccounts(): Promise<readonly ProvisionedAccount[]> {
-    return this.#server.isFixedAccount ? [] : this.#administer((admin) => this.#accounts.list(admin));
+    if (this.#server.isFixedAccount) return [];
+    const accounts = await this.#administer(
+      (admin) => assertPrimary(admin).then(() => this.#accounts.list(admin)),
+      'own',
+    );
+    return accounts.filter(({ isRevoked, hasSessions }) => !isRevoked || hasSessions);
   }
 
-  async disableAccount(account: ProvisionedAccount, cause: 'unused' | 'ended'): Promise<void> {
-    if (!this.#server.isFixedAccount) await this.#administer((admin) => this.#accounts.disable(admin, account, cause));
+  describeAccounts(newOwner?: string): Promise<readonly AccountInventory[]> {
+    return this.#administer(async (admin) => {
+      const described: AccountInventory[] = [];
+      for (const account of await this.#accounts.list(admin)) {
+        const objects = await listDefinedObjects(admin, account);
+        const [creating = account.roles[0] ?? ''] =
+          objects.length === 0 ? [] : await findRolesThatCan(admin, 'define', account.roles);
+        const handoverSql: string[] = [];
+        for (const object of objects)
+          if (object.runsAsOwner) handoverSql.push(...(await redefine(admin, object, newOwner ?? creating)));
+        described.push({ ...account, objects, handoverSql });
+      }
+      return described;
+    }, 'own');
+  }
+
+  /**
+   * A trigger whose definer has no privileges makes everyone's writes to its table fail. A locked account therefore keeps
+   * its roles until its triggers are handed over, unless its user could make use of them: by writing with another account,
+   * or through a view, routine or event.
+   */
+  async disableAccount(
+    account: ProvisionedAccount,
+    cause: 'unused' | 'ended',
+    otherRoles: readonly string[] = [],
+  ): Promise<void> {
+    if (this.#server.isFixedAccount) return;
+    const row = await this.#administer((admin) => this.#accounts.disable(admin, account, cause), 'own');
+    if (row === undefined || cause === 'unused') return;
+    const objects = await this.#administer((admin) => listDefinedObjects(admin, row), 'own');
+    const triggers = objects.filter(({ kind }) => kind === 'trigger');
+    const keepsRoles =
+      triggers.length > 0 &&
+      triggers.length === objects.length &&
+      (await this.#administer((admin) => findRolesThatCan(admin, 'write', otherRoles), 'own')).length === 0;
+    if (!keepsRoles) await this.#administer((admin) => this.#accounts.revoke(admin, row, triggers.length === 0), 'own');
+    if (triggers.length === 0) return;
+    const tables = [...new Set(triggers.map(({ database, table }) => `${database}.${table}`))].join(', ');
+    const effect = keepsRoles
+      ? `its roles are not revoked, because writes to ${tables} would fail`
+      : `writes to ${tables} fail, because its user must not keep its roles through another object or account`;
+    throw new DatabaseError(
+      'unavailable',
+      `the account is locked, but is the definer of triggers: ${effect}; hand them over with xylem db accounts`,
+    );
   }
 
   async close(): Promise<void> {
@@ -222,9 +288,12 @@ export class MysqlEngine implements DatabaseEngine {
     }
   }
 
-  async #administer<Result>(task: (admin: ServerConnection) => Promise<Result>): Promise<Result> {
+  async #administer<Result>(
+    task: (admin: ServerConnection) => Promise<Result>,
+    sharing: 'shared' | 'own' = 'shared',
+  ): Promise<Result> {
     try {
-      return await this.#administrator.run(task);
+      return await this.#administrator.run(task, sharing);
     } catch (cause) {
       if (!(cause instanceof ServerError)) throw toDatabaseError(cause);
       const { loginDenied, databaseDenied, tableDenied, privilegeNeeded } = ErrorCode;

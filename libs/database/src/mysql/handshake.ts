@@ -15,6 +15,8 @@ export const Capability = {
   connectAttributes: 1 << 20,
   longAuthData: 1 << 21,
   deprecateEof: 1 << 24,
+  optionalMetadata: 1 << 25,
+  zstd: 1 << 26,
   queryAttributes: 1 << 27,
 } as const;
 
@@ -90,6 +92,14 @@ export function parseLogin(payload: Buffer, server: Capabilities): Login {
     throw new DatabaseError(
       'protocol',
       'TLS was not offered; turn it off in the client, as Xylem encrypts the connection',
+    );
+  // Some clients use these although they were not offered, and each side would then wait for the other.
+  if (asked & (Capability.compress | Capability.zstd))
+    throw new DatabaseError('protocol', 'compression is not available through Xylem; turn it off in the client');
+  if (asked & Capability.optionalMetadata)
+    throw new DatabaseError(
+      'protocol',
+      'optional result set metadata is not available through Xylem; turn it off in the client',
     );
   const capabilities = asked & (server.capabilities | Capability.mysql) & SUPPORTED;
   const maxPacketBytes = fields.integer(4);

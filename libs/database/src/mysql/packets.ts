@@ -69,6 +69,13 @@ export class FieldReader {
     return this.#payload.readUIntLE(this.#advance(size), size);
   }
 
+  /** Reads a value of a text row. NULL becomes an empty string. */
+  nullableText(): string {
+    if (this.#payload[this.#offset] !== 0xfb) return this.lengthPrefixed().toString();
+    this.#advance(1);
+    return '';
+  }
+
   lengthEncodedInteger(): number {
     const first = this.integer(1);
     if (first < 0xfb) return first;

@@ -122,7 +122,7 @@ export class Relay {
     return false;
   }
 
-  /** Holds back the packet that has filled the recording's buffer. No other is read until then. */
+  /** Holds back a packet until its statement is durable. No other is read until then. */
   #whenRecorded(forward: () => void): void {
     if (this.#log?.needsDrain === true) void this.#waitForLog(this.#log, forward);
     else forward();

@@ -41,6 +41,6 @@ async function exists(admin: ServerConnection, role: string): Promise<boolean> {
 }
 
 /** MariaDB activates only one role, which therefore has to contain the others. */
-function findCombinedRole(admin: ServerConnection, { name, roles, serial }: Grantee): string | undefined {
+export function findCombinedRole(admin: ServerConnection, { name, roles, serial }: Grantee): string | undefined {
   return admin.isMariadb && roles.length > 1 ? `${name}_${serial}` : undefined;
 }

@@ -4,7 +4,7 @@ import type { Duplex } from 'node:stream';
 import { checkServerIdentity, connect, createSecureContext } from 'node:tls';
 import type { SecureContext } from 'node:tls';
 import { errorMessage } from '@xylem/base';
-import { DatabaseError } from '../types.ts';
+import { DatabaseError, WAKE_TIMEOUT_MS } from '../types.ts';
 import type { DatabaseServer } from '../types.ts';
 import { PacketChannel, SERVER_TIMEOUT_MS, closeGracefully } from './channel.ts';
 import { Capability, encodeLogin, encodeLoginStart, parseGreeting } from './handshake.ts';
@@ -59,7 +59,12 @@ export class ServerConnection {
     const isUnixSocket = socket.localAddress === undefined;
     const channel = new PacketChannel(socket.setNoDelay(), 'server');
     try {
-      return new ServerConnection(channel, parseGreeting(await channel.read()), server.tls, isUnixSocket);
+      return new ServerConnection(
+        channel,
+        parseGreeting(await channel.read(WAKE_TIMEOUT_MS)),
+        server.tls,
+        isUnixSocket,
+      );
     } catch (error) {
       socket.destroy();
       if (error instanceof ServerError || !(error instanceof DatabaseError)) throw error;
@@ -90,7 +95,7 @@ export class ServerConnection {
     }
   }
 
-  /** Runs one statement, whose result must not contain NULL. Any failure but a ServerError closes the connection. */
+  /** Runs one statement, and returns NULL as an empty string. Any failure but a ServerError closes the connection. */
   async query(sql: string): Promise<string[][]> {
     this.#channel.sequence = 0;
     this.#channel.write(Buffer.concat([Buffer.of(Command.query), Buffer.from(sql)]));
@@ -99,11 +104,17 @@ export class ServerConnection {
       if (columns === 0) return [];
       await this.#readUntilEof();
       const rows = await this.#readUntilEof();
-      return rows.map((row) => Array.from({ length: columns }, () => row.lengthPrefixed().toString()));
+      return rows.map((row) => Array.from({ length: columns }, () => row.nullableText()));
     } catch (error) {
       if (!(error instanceof ServerError)) this.stream.destroy();
       throw error;
     }
+  }
+
+  /** Aurora's readers set only `innodb_read_only`. */
+  async isReadOnly(): Promise<boolean> {
+    const [flags = []] = await this.query('SELECT @@global.read_only, @@global.innodb_read_only');
+    return flags.some((flag) => flag !== '0' && flag !== 'OFF');
   }
 
   quit(): void {

@@ -1,13 +1,17 @@
-/** Creates, enables and disables personal accounts. An account's comment, which it cannot change, says whose it is. */
+/** Creates, enables and disables personal accounts. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { BoundedMap } from '@xylem/base';
 import * as z from 'zod';
 import { DatabaseError } from '../types.ts';
 import type { DatabaseServer, PersonalAccount, ProvisionedAccount } from '../types.ts';
-import { quoteName, quoteText } from './admin.ts';
+import { SERIALIZATION_FAILURE, quoteName, quoteText } from './admin.ts';
 import type { Admin, AdminConnection } from './admin.ts';
-import { checkServer } from './check.ts';
+import { readAccount, readAccounts, writeMark } from './catalog.ts';
+import type { CatalogAccount } from './catalog.ts';
+import { STANDBY, checkServer } from './check.ts';
+import { detachAccount } from './detach.ts';
 import { ServerError, notPostgres } from './messages.ts';
+import { isPasswordRefusal, lockAccount, refuseLogins, revokeRoles, terminate } from './revocation.ts';
 import { createVerifier } from './scram.ts';
 
 /** A user can set their own password but not its expiry, so this holds even if no agent is left to disable it. */
@@ -15,37 +19,12 @@ const PASSWORD_VALIDITY_MS = 15 * 60_000;
 const RENEW_AFTER_MS = 5 * 60_000;
 const MAX_ATTEMPTS = 5;
 /** Another agent changed the role first: unique violation, duplicate object, deadlock, concurrent update. */
-const CONFLICTS = new Set(['23505', '42710', '40P01', 'XX000']);
-
-const markSchema = z.object({
-  xylem: z.string(),
-  user: z.string(),
-  roles: z.array(z.string()),
-  enabledAtMs: z.number(),
-});
-const membershipSchema = z.object({ role: z.string(), grantor: z.string().nullable(), own: z.boolean() });
-const roleSchema = z.object({
-  name: z.string(),
-  login: z.boolean(),
-  connected: z.boolean(),
-  mark: z.string().nullable(),
-  memberships: z.array(membershipSchema),
-});
-const ROLES = `
-  SELECT rolname AS name, rolcanlogin AS login, shobj_description(oid, 'pg_authid') AS mark,
-    (oid IN (SELECT usesysid FROM pg_stat_activity)) IS TRUE AS connected,
-    ARRAY(
-      SELECT json_build_object('role', pg_get_userbyid(roleid), 'grantor', g.rolname, 'own', (g.rolname = current_user) IS TRUE)
-      FROM pg_auth_members LEFT JOIN pg_roles g ON g.oid = grantor WHERE member = r.oid
-    ) AS memberships
-  FROM pg_roles r`;
-
-type Role = z.infer<typeof roleSchema>;
-type Membership = z.infer<typeof membershipSchema>;
+const CONFLICTS = new Set(['23505', '42710', '40P01', SERIALIZATION_FAILURE]);
 
 /** One attempt to enable an account, which concurrent and later logins share. */
 export interface Provisioning {
-  readonly done: Promise<void>;
+  /** Resolves to the user name with which to log in. */
+  readonly done: Promise<string>;
   readonly startedAtMs: number;
   readonly validUntilMs: number;
 }
@@ -54,6 +33,8 @@ export class Accounts {
   readonly #server: DatabaseServer;
   readonly #admin: Admin;
   readonly #recent = new BoundedMap<string, Provisioning | undefined>(10_000);
+  /** Set once the server has refused a verifier and accepted the password itself. */
+  #needsPlainPasswords = false;
 
   constructor(server: DatabaseServer, admin: Admin) {
     this.#server = server;
@@ -67,9 +48,9 @@ export class Accounts {
     const recent = this.#recent.get(key);
     if (recent !== undefined && recent !== stale && isCurrent(recent, now, untilMs)) return recent;
     const validUntilMs = Math.min(untilMs, now + PASSWORD_VALIDITY_MS);
-    const done = this.#admin.run(`set up the account ${account.name}`, (connection) =>
-      retryConflicts(() => this.#enable(connection, account, validUntilMs)).catch((error: unknown) =>
-        explainFailure(connection, account, error),
+    const done = this.#change(`set up the account ${account.name}`, (connection) =>
+      this.#enable(connection, account, validUntilMs).catch((error: unknown) =>
+        this.#explain(connection, account, error),
       ),
     );
     done.catch(() => this.#recent.set(key, undefined));
@@ -80,89 +61,168 @@ export class Accounts {
 
   async list(): Promise<readonly ProvisionedAccount[]> {
     if (this.#server.isFixedAccount) return [];
-    const query = `${ROLES} WHERE shobj_description(oid, 'pg_authid') LIKE '{%' ORDER BY rolname`;
-    const roles = await this.#admin.run('list the accounts', (connection) => connection.select(roleSchema, query));
-    return roles.flatMap((role) => {
-      const account = this.#recognize(role);
-      return account !== undefined && (role.login || role.connected || findGranted(role, account).length > 0)
-        ? [account]
-        : [];
-    });
+    const accounts = await this.#change('list the accounts', (connection) =>
+      readAccounts(connection, this.#server.name),
+    );
+    return accounts.filter(
+      ({ isRevoked, hasSessions, databases, mark }) =>
+        !isRevoked || hasSessions || (databases.length > 0 && mark.isDetached !== true),
+    );
   }
 
   async disable(account: ProvisionedAccount, cause: 'unused' | 'ended'): Promise<void> {
     const { name } = account;
-    await this.#admin.run(`disable the account ${name}`, (connection) =>
-      retryConflicts(async () => {
-        const role = await findRole(connection, name);
-        const current = this.#recognize(role);
-        if (current === undefined || (cause === 'unused' && current.enabledAtMs !== account.enabledAtMs)) return;
-        if (current.isEnabled) {
-          // A session that has changed its password in an open transaction would block ALTER ROLE.
-          if (cause === 'ended') await terminate(connection, name).catch(() => undefined);
-          await connection.change([refuseLogins(name)]);
-          this.#server.onAccountChange('disabled', account);
-        }
-        this.#recent.set(cacheKey(account), undefined);
-        if (cause === 'unused') return;
-        try {
-          await terminate(connection, name);
-        } finally {
-          await revoke(connection, name, findGranted(role, current));
-        }
-      }),
-    );
+    const action = `disable the account ${name}`;
+    const read = (connection: AdminConnection): Promise<CatalogAccount | undefined> =>
+      readAccount(connection, this.#server.name, name);
+    // Whatever else fails, the roles are revoked.
+    const failures: unknown[] = [];
+    const locked = await this.#change(action, async (connection) => {
+      const current = await read(connection);
+      const isUsedAgain = current?.enabledAtMs !== account.enabledAtMs && (cause === 'unused' || account.isRevoked);
+      if (current === undefined || isUsedAgain) return undefined;
+      this.#recent.set(cacheKey(account), undefined);
+      if (current.isEnabled) {
+        // A session that has changed its password in an open transaction would block ALTER ROLE.
+        if (cause === 'ended') await terminate(connection, name).catch(() => undefined);
+        await lockAccount(connection, name).catch((error: unknown) =>
+          this.#explain(connection, { name, roles: [] }, error),
+        );
+        this.#server.onAccountChange('disabled', account);
+      }
+      if (cause === 'unused') return undefined;
+      await terminate(connection, name).catch((error: unknown) => failures.push(error));
+      return read(connection);
+    });
+    if (locked === undefined) return;
+    for (const database of locked.databases)
+      await this.#change(
+        `keep the tables of ${name} in the database ${quoteName(database)} working`,
+        (connection) => detachAccount(connection, locked, database),
+        database,
+      ).catch((error: unknown) => failures.push(error));
+    await this.#change(action, async (connection) => {
+      await revokeRoles(connection, locked);
+      if ((await read(connection))?.isRevoked === false)
+        throw new Error('the server still shows it as enabled, or with its roles');
+      if (failures.length === 0 && locked.databases.length > 0)
+        await connection.change([writeMark(name, { ...locked.mark, isDetached: true }), refuseLogins(name)]);
+    });
+    if (failures.length > 0) throw failures[0];
   }
 
-  endProcess(name: string, pid: number): Promise<void> {
-    return this.#admin.run(`end a session of ${name}`, (connection) => terminate(connection, name, pid));
+  /** @param name Undefined for the fixed account. */
+  endProcess(name: string | undefined, pid: number): Promise<void> {
+    return this.#admin.run('end the session', async (connection) =>
+      terminate(connection, name ?? (await connection.facts()).admin, pid),
+    );
   }
 
   /** Reports whether a server process runs as an account of this user. A fixed account belongs to every user. */
-  async ownsProcess(user: string, pid: number): Promise<boolean> {
-    const query = `${ROLES} WHERE oid IN (SELECT usesysid FROM pg_stat_activity WHERE pid = ${pid})`;
-    const [role] = await this.#admin.run('find the session', (connection) => connection.select(roleSchema, query));
-    return this.#server.isFixedAccount ? role?.name === this.#server.user : this.#recognize(role)?.user === user;
+  ownsProcess(user: string, pid: number): Promise<boolean> {
+    const owner = `SELECT usesysid FROM pg_stat_activity WHERE pid = ${pid}`;
+    return this.#admin.run('find the session', async (connection) =>
+      this.#server.isFixedAccount
+        ? (await connection.select(z.unknown(), `${owner} AND usename = session_user`)).length > 0
+        : (await readAccounts(connection, this.#server.name, `oid IN (${owner})`))[0]?.user === user,
+    );
   }
 
-  async #enable(connection: AdminConnection, account: PersonalAccount, validUntilMs: number): Promise<void> {
+  /** Runs a task at the primary, and repeats it if another agent got in its way. */
+  #change<Result>(
+    action: string,
+    task: (connection: AdminConnection) => Promise<Result>,
+    database?: string,
+  ): Promise<Result> {
+    const repeat = async (connection: AdminConnection): Promise<Result> => {
+      if ((await connection.facts()).standby) throw new Error(STANDBY);
+      for (let attempt = 1; ; attempt += 1) {
+        try {
+          return await task(connection);
+        } catch (error) {
+          if (attempt === MAX_ATTEMPTS || !(error instanceof ServerError) || !CONFLICTS.has(error.code)) throw error;
+          await sleep(Math.random() * 20 * attempt);
+        }
+      }
+    };
+    return this.#admin.run(action, repeat, database);
+  }
+
+  async #enable(connection: AdminConnection, account: PersonalAccount, validUntilMs: number): Promise<string> {
+    const { user, roles, sessionRole } = account;
     const name = quoteName(account.name);
-    const grants = account.roles.map((role) => `GRANT ${quoteName(role)} TO ${name}`);
-    const existing = await findRole(connection, account.name);
-    const owner = this.#recognize(existing);
-    if (existing !== undefined && (owner === undefined || cacheKey(owner) !== cacheKey(account)))
+    const grants = roles.map((role) => `GRANT ${quoteName(role)} TO ${name}`);
+    // The server judges the expiry by its own clock.
+    const [found] = await connection.select(
+      z.object({ expiry: z.string(), isNew: z.boolean() }),
+      `SELECT now() + interval '${validUntilMs - Date.now()} ms' AS expiry, to_regrole(${quoteText(name)}) IS NULL AS "isNew"`,
+    );
+    if (found === undefined) throw notPostgres();
+    const existing = found.isNew ? undefined : await readAccount(connection, this.#server.name, account.name);
+    if (!found.isNew && (existing === undefined || cacheKey(existing) !== cacheKey(account)))
       throw new DatabaseError(
         'denied',
-        `the role ${name} exists, but Xylem did not create it for ${account.user} at ${this.#server.name}; ask the database's administrator to rename or drop it`,
+        `the role ${name} exists, but Xylem did not create it for ${user} at ${this.#server.name}; ask the database's administrator to rename or drop it`,
       );
-    // The server judges the expiry by its own clock.
-    const [expiry] = await connection.select(
-      z.object({ at: z.string() }),
-      `SELECT now() + interval '${validUntilMs - Date.now()} ms' AS at`,
-    );
-    if (expiry === undefined) throw notPostgres();
-    const mark = { xylem: this.#server.name, user: account.user, roles: account.roles, enabledAtMs: Date.now() };
-    const verifier = await createVerifier(this.#server.derivePassword(account.name));
-    await connection.change([
-      ...(existing === undefined ? [`CREATE ROLE ${name}`] : []),
+    const { admin, major, superuser } = await connection.facts();
+    // From version 16 the agent needs this option, and an upgrade of the server does not add it.
+    if (major < 16 && !superuser && existing?.isAdministered !== true)
+      grants.push(`GRANT ${name} TO ${quoteName(admin)} WITH ADMIN OPTION`);
+    await this.#setPassword(connection, this.#server.derivePassword(account.name), (password) => [
+      ...(found.isNew ? [`CREATE ROLE ${name}`] : []),
       // COMMENT locks the role, so agents take turns. Any user could hold an advisory lock.
-      `COMMENT ON ROLE ${name} IS ${quoteText(toAsciiJson(mark))}`,
-      `ALTER ROLE ${name} LOGIN PASSWORD ${quoteText(verifier)} VALID UNTIL ${quoteText(expiry.at)}`,
+      writeMark(account.name, { xylem: this.#server.name, user, roles, sessionRole, enabledAtMs: Date.now() }),
+      `ALTER ROLE ${name} LOGIN PASSWORD ${quoteText(password)} VALID UNTIL ${quoteText(found.expiry)}`,
       ...grants,
+      // Unlike SET ROLE, this is also what RESET ROLE and DISCARD ALL return to.
+      ...(sessionRole === undefined ? [] : [`ALTER ROLE ${name} SET role = ${quoteText(sessionRole)}`]),
     ]);
-    if (existing === undefined) this.#server.onAccountChange('created', account);
+    if (found.isNew) this.#server.onAccountChange('created', account);
+    // A shared pooler finds the tenant by a suffix on every user name, which it removes.
+    return account.name + (this.#server.user.startsWith(admin) ? this.#server.user.slice(admin.length) : '');
   }
 
-  #recognize(role: Role | undefined): ProvisionedAccount | undefined {
-    if (role === undefined || role.mark === null) return undefined;
+  /** Prefers a verifier, because the server may log the statement. */
+  async #setPassword(
+    connection: AdminConnection,
+    password: string,
+    listStatements: (password: string) => readonly string[],
+  ): Promise<void> {
+    const sendVerifier = async (): Promise<void> => connection.change(listStatements(await createVerifier(password)));
     try {
-      const { xylem, ...facts } = markSchema.parse(JSON.parse(role.mark));
-      return xylem === this.#server.name
-        ? { name: role.name, isEnabled: role.login, hasSessions: role.connected, ...facts }
-        : undefined;
-    } catch {
-      return undefined;
+      // One failure may have another cause.
+      if (!this.#needsPlainPasswords)
+        return await sendVerifier().catch((error: unknown) => {
+          if (isPasswordRefusal(error)) return sendVerifier();
+          throw error;
+        });
+    } catch (error) {
+      if (!isPasswordRefusal(error)) throw error;
+      if (!connection.isPrivate)
+        throw new Error(
+          `${error.message}; if the server needs plain passwords, turn TLS on, because the agent sends none without it`,
+          { cause: error },
+        );
     }
+    await connection.change(listStatements(password));
+    this.#needsPlainPasswords = true;
+  }
+
+  /** Rethrows a failure, with the remedy if a check of the server finds one. */
+  async #explain(
+    connection: AdminConnection,
+    { name, roles }: Pick<PersonalAccount, 'name' | 'roles'>,
+    error: unknown,
+  ): Promise<never> {
+    if (!(error instanceof ServerError) || CONFLICTS.has(error.code)) throw error;
+    const accounts = await readAccounts(connection, this.#server.name, `rolname = ${quoteText(name)}`);
+    const problem = (await checkServer(connection, roles, accounts)).problems.find(({ isFatal }) => isFatal);
+    if (problem === undefined) throw error;
+    const remedy =
+      problem.sql === undefined
+        ? ''
+        : `; ask the database's administrator to run: ${problem.sql.replaceAll('\n', ' ')}`;
+    throw new ServerError({ code: error.code, message: problem.text + remedy });
   }
 }
 
@@ -172,78 +232,4 @@ function cacheKey({ name, user, roles }: PersonalAccount): string {
 
 function isCurrent({ startedAtMs, validUntilMs }: Provisioning, now: number, untilMs: number): boolean {
   return now < startedAtMs + RENEW_AFTER_MS && now < validUntilMs && validUntilMs <= untilMs;
-}
-
-/** Databases with different encodings share the comments on roles. */
-function toAsciiJson(value: unknown): string {
-  return JSON.stringify(value).replaceAll(
-    /[^ -~]/g,
-    (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`,
-  );
-}
-
-async function findRole(connection: AdminConnection, name: string): Promise<Role | undefined> {
-  return (await connection.select(roleSchema, `${ROLES} WHERE rolname = ${quoteText(name)}`))[0];
-}
-
-function refuseLogins(name: string): string {
-  return `ALTER ROLE ${quoteName(name)} NOLOGIN PASSWORD NULL VALID UNTIL 'epoch'`;
-}
-
-/** A role that has been renamed is recognized by its grantor. */
-function findGranted(account: Role | undefined, { roles }: PersonalAccount): readonly Membership[] {
-  return account?.memberships.filter(({ role, own }) => own || roles.includes(role)) ?? [];
-}
-
-/** A membership that cannot be revoked does not keep the others. */
-async function revoke(connection: AdminConnection, name: string, memberships: readonly Membership[]): Promise<void> {
-  let failure: ServerError | undefined;
-  for (const { role, grantor } of memberships) {
-    // Since version 16, a plain REVOKE leaves the grants of other grantors, without an error.
-    const grantedBy = grantor === null ? '' : ` GRANTED BY ${quoteName(grantor)}`;
-    const sql = `REVOKE ${quoteName(role)} FROM ${quoteName(name)}${grantedBy}`;
-    try {
-      // If another agent has just enabled the account, its next login must fail, so that it grants the roles again.
-      await connection.change([refuseLogins(name), sql]);
-    } catch (error) {
-      if (!(error instanceof ServerError)) throw error;
-      const message = `${error.message}; ask the database's administrator to run: ${sql};`;
-      failure ??= new ServerError({ code: error.code, message });
-    }
-  }
-  if (failure !== undefined) throw failure;
-}
-
-async function terminate(connection: AdminConnection, name: string, pid?: number): Promise<void> {
-  const query = `SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = ${quoteText(name)}${pid === undefined ? '' : ` AND pid = ${pid}`}`;
-  try {
-    await connection.select(z.unknown(), query);
-  } catch (error) {
-    if (!(error instanceof ServerError) || error.reason !== 'denied') throw error;
-    // Without pg_signal_backend, act as the account. The rollback undoes the membership but not the signal.
-    await connection.change(
-      [`GRANT ${quoteName(name)} TO CURRENT_USER`, `SET LOCAL ROLE ${quoteName(name)}`, query],
-      'ROLLBACK',
-    );
-  }
-}
-
-async function retryConflicts(change: () => Promise<void>): Promise<void> {
-  for (let attempt = 1; ; attempt += 1) {
-    try {
-      return await change();
-    } catch (error) {
-      if (attempt === MAX_ATTEMPTS || !(error instanceof ServerError) || !CONFLICTS.has(error.code)) throw error;
-      await sleep(Math.random() * 20 * attempt);
-    }
-  }
-}
-
-/** Rethrows a failure, with the remedy if a check of the server finds one. */
-async function explainFailure(connection: AdminConnection, account: PersonalAccount, error: unknown): Promise<never> {
-  if (!(error instanceof ServerError)) throw error;
-  const problem = (await checkServer(connection, account.roles, false)).problems.find(({ isFatal }) => isFatal);
-  if (problem === undefined) throw error;
-  const remedy = problem.sql === undefined ? '' : `; ask the database's administrator to run: ${problem.sql}`;
-  throw new ServerError({ code: error.code, message: problem.text + remedy });
 }

@@ -1,11 +1,20 @@
 /** Runs the agent's own statements, on connections that last for one task. */
 import type { Socket } from 'node:net';
-import type { z } from 'zod';
+import * as z from 'zod';
 import { DatabaseError } from '../types.ts';
 import type { DatabaseServer } from '../types.ts';
+import { isPrivate } from './connector.ts';
 import type { Connector } from './connector.ts';
 import { withDeadline } from './deadline.ts';
-import { MAX_NAME_BYTES, PROTOCOL_3_0, ServerError, encodeMessage, parseErrorFields, readMessage } from './messages.ts';
+import {
+  MAX_NAME_BYTES,
+  PROTOCOL_3_0,
+  ServerError,
+  encodeMessage,
+  notPostgres,
+  parseErrorFields,
+  readMessage,
+} from './messages.ts';
 
 export const DEFAULT_DATABASE = 'postgres';
 const MAX_ADMIN_CONNECTIONS = 4;
@@ -16,6 +25,26 @@ const SETTINGS = Buffer.from('application_name\0xylem-agent\0client_encoding\0UT
 const PREAMBLE = "SET LOCAL search_path = pg_catalog, pg_temp; SET LOCAL lock_timeout = '5s';";
 /** The number of columns and the length of the first. */
 const ROW_HEADER_BYTES = 6;
+export const SERIALIZATION_FAILURE = '40001';
+/** The field that names the reporting routine. A concurrent change of a catalog has no SQLSTATE of its own. */
+const CONCURRENT_UPDATE = '\0Rsimple_heap_';
+
+const factsSchema = z.object({
+  version: z.string(),
+  major: z.number(),
+  /** The agent's account as the server names it. A pooler may know it by a longer name. */
+  admin: z.string(),
+  superuser: z.boolean(),
+  createrole: z.boolean(),
+  standby: z.boolean(),
+});
+const FACTS_QUERY = `
+  SELECT split_part(current_setting('server_version'), ' ', 1) AS version,
+    current_setting('server_version_num')::int / 10000 AS major,
+    session_user AS admin, rolsuper AS superuser, rolcreaterole AS createrole, pg_is_in_recovery() AS standby
+  FROM pg_roles WHERE rolname = current_user`;
+
+export type ServerFacts = z.infer<typeof factsSchema>;
 
 export function isValidName(name: string): boolean {
   return name !== '' && !name.includes('\0') && name.isWellFormed() && Buffer.byteLength(name) <= MAX_NAME_BYTES;
@@ -35,6 +64,10 @@ export function quoteText(text: string): string {
   return `E'${text.replaceAll(/['\\]/g, '$&$&')}'`;
 }
 
+export function quoteTexts(texts: readonly string[]): string {
+  return `ARRAY[${texts.map(quoteText).join(', ')}]::text[]`;
+}
+
 export class Admin {
   readonly #server: DatabaseServer;
   readonly #connector: Connector;
@@ -48,8 +81,16 @@ export class Admin {
     this.#closed = closed;
   }
 
-  /** @param action Completes "cannot ...". */
-  run<Result>(action: string, task: (connection: AdminConnection) => Promise<Result>): Promise<Result> {
+  /**
+   * A task must not wait for another one.
+   *
+   * @param action Completes "cannot ...".
+   */
+  run<Result>(
+    action: string,
+    task: (connection: AdminConnection) => Promise<Result>,
+    database: string = this.#server.database ?? DEFAULT_DATABASE,
+  ): Promise<Result> {
     return withDeadline(action, this.#closed, async (signal) => {
       if (this.#waiting.length >= MAX_WAITING_TASKS) throw new Error('too many requests are waiting; try again later');
       if (this.#connections < MAX_ADMIN_CONNECTIONS) this.#connections += 1;
@@ -57,10 +98,9 @@ export class Admin {
       let socket: Socket | undefined;
       try {
         signal.throwIfAborted();
-        const { user, database = DEFAULT_DATABASE } = this.#server;
         const login = {
           version: PROTOCOL_3_0,
-          user,
+          user: this.#server.user,
           password: await this.#server.password(),
           database,
           settings: SETTINGS,
@@ -88,10 +128,21 @@ export class Admin {
 export class AdminConnection {
   readonly #socket: Socket;
   readonly #signal: AbortSignal;
+  #facts: ServerFacts | undefined;
 
   constructor(socket: Socket, signal: AbortSignal) {
     this.#socket = socket;
     this.#signal = signal;
+  }
+
+  get isPrivate(): boolean {
+    return isPrivate(this.#socket);
+  }
+
+  async facts(): Promise<ServerFacts> {
+    this.#facts ??= (await this.select(factsSchema, FACTS_QUERY))[0];
+    if (this.#facts === undefined) throw notPostgres();
+    return this.#facts;
   }
 
   async select<Row>(schema: z.ZodType<Row>, query: string): Promise<Row[]> {
@@ -116,7 +167,11 @@ export class AdminConnection {
     while (rows.length <= MAX_ROWS) {
       const { type, body } = await readMessage(this.#socket, this.#signal);
       if (type === 'D') rows.push(body.toString('utf8', ROW_HEADER_BYTES));
-      if (type === 'E') failure = new ServerError(parseErrorFields(body));
+      if (type === 'E')
+        failure = new ServerError({
+          ...parseErrorFields(body),
+          ...(body.includes(CONCURRENT_UPDATE) && { code: SERIALIZATION_FAILURE }),
+        });
       if (type !== 'Z') continue;
       if (failure !== undefined) throw failure;
       return rows;

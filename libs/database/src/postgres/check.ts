@@ -1,25 +1,12 @@
 /** Finds out what keeps the agent's credential from creating accounts with the given roles. */
 import * as z from 'zod';
-import type { DatabaseCheck } from '../types.ts';
+import type { DatabaseCheck, DatabaseProblem as Problem } from '../types.ts';
 import { describeInvalidName, isValidName, quoteName } from './admin.ts';
-import type { AdminConnection } from './admin.ts';
-import { notPostgres } from './messages.ts';
+import type { AdminConnection, ServerFacts } from './admin.ts';
+import type { CatalogAccount } from './catalog.ts';
 
-type Problem = DatabaseCheck['problems'][number];
-
-const serverSchema = z.object({
-  version: z.string(),
-  major: z.number(),
-  admin: z.string(),
-  superuser: z.boolean(),
-  createrole: z.boolean(),
-  standby: z.boolean(),
-});
-const SERVER_QUERY = `
-  SELECT split_part(current_setting('server_version'), ' ', 1) AS version,
-    current_setting('server_version_num')::int / 10000 AS major,
-    rolname AS admin, rolsuper AS superuser, rolcreaterole AS createrole, pg_is_in_recovery() AS standby
-  FROM pg_roles WHERE rolname = current_user`;
+export const STANDBY =
+  'the server is a read-only standby, which cannot change accounts; use the primary, or a fixed account';
 
 const roleSchema = z.object({
   name: z.string(),
@@ -34,38 +21,67 @@ const ROLES_QUERY = `
     EXISTS (SELECT FROM pg_roles p WHERE (p.rolsuper OR p.rolcreaterole) AND pg_has_role(r.oid, p.oid, 'MEMBER')) AS privileged
   FROM pg_roles r WHERE coalesce(shobj_description(oid, 'pg_authid'), '') NOT LIKE '{"xylem":%' ORDER BY rolname`;
 
-type ServerFacts = z.infer<typeof serverSchema>;
 type RoleFacts = z.infer<typeof roleSchema>;
 
+export async function checkFixedAccount(connection: AdminConnection): Promise<DatabaseCheck> {
+  const { version, admin, superuser, createrole } = await connection.facts();
+  const text = `every user will log in as ${admin}, which can create accounts; use an account with fewer privileges`;
+  const problems = superuser || createrole ? [{ text, isFatal: false }] : [];
+  return { version: `PostgreSQL ${version}`, roles: [], creatingRoles: [], problems };
+}
+
+/** @param accounts The existing accounts that the agent must be able to change. */
 export async function checkServer(
   connection: AdminConnection,
-  wanted: readonly string[],
-  isFixedAccount: boolean,
-): Promise<DatabaseCheck> {
-  const [server] = await connection.select(serverSchema, SERVER_QUERY);
-  if (server === undefined) throw notPostgres();
-  const version = `PostgreSQL ${server.version}`;
-  if (isFixedAccount) {
-    const text = `every user will log in as ${server.admin}, which can create accounts; use an account with fewer privileges`;
-    return { version, roles: [], problems: server.superuser || server.createrole ? [{ text, isFatal: false }] : [] };
-  }
+  required: readonly string[],
+  accounts: readonly CatalogAccount[],
+  optional: readonly string[] = [],
+): Promise<Omit<DatabaseCheck, 'creatingRoles'>> {
+  const server = await connection.facts();
+  const wanted = [...new Set([...required, ...optional])];
   const roles = await connection.select(roleSchema, ROLES_QUERY);
   const offered = roles.filter(({ name, login }) => wanted.includes(name) || (!login && !name.startsWith('pg_')));
   return {
-    version,
+    version: `PostgreSQL ${server.version}`,
     roles: offered.filter((role) => canGrant(server, role)).map(({ name }) => name),
     problems: [
       ...findServerProblems(server),
-      ...wanted.flatMap(
-        (name) =>
-          findRoleProblem(
-            server,
-            name,
-            roles.find((role) => role.name === name),
-          ) ?? [],
-      ),
+      ...wanted.flatMap((name) => {
+        const problem = findRoleProblem(
+          server,
+          name,
+          roles.find((role) => role.name === name),
+        );
+        return problem === undefined ? [] : { ...problem, isFatal: problem.isFatal && required.includes(name) };
+      }),
+      ...findAccountProblems(server, accounts, roles),
     ],
   };
+}
+
+/** pg_upgrade and pg_dumpall from before version 16 make the superuser the grantor of every membership. */
+function* findAccountProblems(
+  server: ServerFacts,
+  accounts: readonly CatalogAccount[],
+  roles: readonly RoleFacts[],
+): Generator<Problem> {
+  if (server.superuser || server.major < 16) return;
+  const agent = quoteName(server.admin);
+  const administer = (name: string): string => `GRANT ${quoteName(name)} TO ${agent} WITH ADMIN TRUE, INHERIT FALSE;`;
+  const statements = accounts.flatMap(({ name, isAdministered, memberships }) => [
+    ...(isAdministered ? [] : [administer(name)]),
+    ...memberships.flatMap(({ role, grantor, isRevocable }) =>
+      isRevocable || grantor === null
+        ? []
+        : [
+            ...(roles.some((each) => each.name === role && each.administered) ? [] : [administer(role)]),
+            `GRANT ${quoteName(role)} TO ${quoteName(name)} GRANTED BY ${agent};`,
+            `REVOKE ${quoteName(role)} FROM ${quoteName(name)} GRANTED BY ${quoteName(grantor)};`,
+          ],
+    ),
+  ]);
+  const text = `${server.admin} may not alter some existing personal accounts or revoke their roles, as happens after an upgrade to PostgreSQL 16 or later`;
+  if (statements.length > 0) yield { text, sql: [...new Set(statements)].join('\n'), isFatal: true };
 }
 
 /** Before version 16, CREATEROLE could grant every role but a superuser. Since then it needs the ADMIN option. */
@@ -74,11 +90,7 @@ function canGrant(server: ServerFacts, role: RoleFacts): boolean {
 }
 
 function* findServerProblems({ standby, superuser, createrole, admin, major }: ServerFacts): Generator<Problem> {
-  if (standby)
-    yield {
-      text: 'the server is a read-only standby, which cannot create accounts; use the primary, or a fixed account',
-      isFatal: true,
-    };
+  if (standby) yield { text: STANDBY, isFatal: true };
   if (!superuser && !createrole)
     yield { text: `${admin} may not create roles`, sql: `ALTER ROLE ${quoteName(admin)} CREATEROLE;`, isFatal: true };
   if (major < 15)

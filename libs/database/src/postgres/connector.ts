@@ -3,6 +3,7 @@ import { hash } from 'node:crypto';
 import { once } from 'node:events';
 import { isIP } from 'node:net';
 import type { Socket } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { TLSSocket, checkServerIdentity, connect, createSecureContext } from 'node:tls';
 import type { SecureContext } from 'node:tls';
 import { errorMessage } from '@xylem/base';
@@ -20,6 +21,9 @@ import {
 import { ScramExchange } from './scram.ts';
 
 const AUTHENTICATION = { ok: 0, cleartext: 3, md5: 5, sasl: 10, saslContinue: 11, saslFinal: 12 } as const;
+const CANNOT_CONNECT_NOW = '57P03';
+const STARTUP_RETRIES = 30;
+const STARTUP_RETRY_MS = 1_000;
 const MAX_GREETING_BYTES = 1024 * 1024;
 
 export interface Login {
@@ -48,7 +52,8 @@ export class Connector {
     this.#server = server;
   }
 
-  async logIn(login: Login, signal: AbortSignal): Promise<Backend> {
+  /** Waits for a server that is starting. */
+  async logIn(login: Login, signal: AbortSignal, retries: number = STARTUP_RETRIES): Promise<Backend> {
     const socket = await this.#open(signal);
     try {
       socket.write(
@@ -57,8 +62,10 @@ export class Connector {
       return await readGreeting(socket, login, signal);
     } catch (error) {
       socket.destroy();
-      throw error;
+      if (retries === 0 || !(error instanceof ServerError) || error.code !== CANNOT_CONNECT_NOW) throw error;
     }
+    await sleep(STARTUP_RETRY_MS, undefined, { signal });
+    return this.logIn(login, signal, retries - 1);
   }
 
   /** Resolves when the server has acted, so that the request cannot hit the client's next statement. */
@@ -97,6 +104,11 @@ export class Connector {
       throw error;
     }
   }
+}
+
+/** Whether a password may be sent on the connection. A Unix socket has no port. */
+export function isPrivate(socket: Socket): boolean {
+  return socket instanceof TLSSocket || socket.localPort === undefined;
 }
 
 async function requestTls(socket: Socket, signal: AbortSignal): Promise<void> {
@@ -168,8 +180,7 @@ class Authentication {
           `md5${hash('md5', Buffer.concat([Buffer.from(hash('md5', password + user)), data]))}`,
         );
       case AUTHENTICATION.cleartext:
-        // A Unix socket has no port.
-        if (secure !== undefined || this.#socket.localPort === undefined) return encodeMessage('p', password);
+        if (isPrivate(this.#socket)) return encodeMessage('p', password);
         throw new Error(
           'the server asks for a cleartext password without TLS; turn TLS on, or use scram-sha-256 in pg_hba.conf',
         );

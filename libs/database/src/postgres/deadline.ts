@@ -1,7 +1,5 @@
 import { errorMessage } from '@xylem/base';
-import { DatabaseError } from '../types.ts';
-
-const STEP_TIMEOUT_MS = 15_000;
+import { DatabaseError, WAKE_TIMEOUT_MS } from '../types.ts';
 
 /**
  * Runs one step, such as a login. Rejects with a DatabaseError when time runs out or `parent` aborts.
@@ -12,15 +10,16 @@ export async function withDeadline<Result>(
   action: string,
   parent: AbortSignal,
   step: (signal: AbortSignal) => Promise<Result>,
+  timeoutMs: number = WAKE_TIMEOUT_MS,
 ): Promise<Result> {
   parent.throwIfAborted();
   const controller = new AbortController();
   const aborted = Promise.withResolvers<never>();
   const abort = (): void => {
-    controller.abort(parent.reason ?? new Error(`no answer within ${STEP_TIMEOUT_MS / 1000} s`));
+    controller.abort(parent.reason ?? new Error(`no answer within ${timeoutMs / 1000} s`));
     aborted.reject(controller.signal.reason);
   };
-  const timer = setTimeout(abort, STEP_TIMEOUT_MS);
+  const timer = setTimeout(abort, timeoutMs);
   parent.addEventListener('abort', abort);
   try {
     return await Promise.race([aborted.promise, step(controller.signal)]);

@@ -1,9 +1,11 @@
 /** Serves PostgreSQL clients: reads the startup packet, provisions the account, logs in and relays the session. */
 import { setMaxListeners } from 'node:events';
 import type { Duplex } from 'node:stream';
+import { errorMessage } from '@xylem/base';
 import * as z from 'zod';
 import { DatabaseError } from '../types.ts';
 import type {
+  AccountInventory,
   AdmittedLogin,
   DatabaseCheck,
   DatabaseEngine,
@@ -13,17 +15,21 @@ import type {
 } from '../types.ts';
 import { Accounts } from './accounts.ts';
 import { Admin, DEFAULT_DATABASE, quoteText } from './admin.ts';
-import { checkServer } from './check.ts';
+import { readAccounts } from './catalog.ts';
+import { checkFixedAccount, checkServer } from './check.ts';
 import { Connector } from './connector.ts';
 import type { Backend, Login } from './connector.ts';
 import { toDatabaseError, withDeadline } from './deadline.ts';
+import { describeAccounts, findCreatingRoles } from './inventory.ts';
 import { ServerError } from './messages.ts';
 import { encodePostgresRefusal } from './refusal.ts';
 import { Relay } from './relay.ts';
 import { readStartup } from './startup.ts';
 import type { StartupRequest } from './startup.ts';
+import { tryAccount } from './trial.ts';
 
 const INVALID_PASSWORD = '28P01';
+const STARTUP_TIMEOUT_MS = 15_000;
 
 export class PostgresEngine implements DatabaseEngine {
   readonly #server: DatabaseServer;
@@ -45,9 +51,21 @@ export class PostgresEngine implements DatabaseEngine {
     setMaxListeners(0, this.#closed.signal);
   }
 
-  check(roles: readonly string[]): Promise<DatabaseCheck> {
+  async check(named: readonly string[], granted: readonly string[] = []): Promise<DatabaseCheck> {
     const { name, isFixedAccount } = this.#server;
-    return this.#admin.run(`check ${name}`, (connection) => checkServer(connection, roles, isFixedAccount));
+    if (isFixedAccount) return this.#admin.run(`check ${name}`, checkFixedAccount);
+    const check = await this.#admin.run(`check ${name}`, async (connection) =>
+      checkServer(connection, named, await readAccounts(connection, name), granted),
+    );
+    const roles = check.roles.filter((role) => named.includes(role) || granted.includes(role));
+    const tried = check.problems.some(({ isFatal }) => isFatal)
+      ? []
+      : await tryAccount(this.#server, this.#admin, this.#connector, roles, this.#closed.signal);
+    return {
+      ...check,
+      creatingRoles: await findCreatingRoles(this.#admin, check.roles),
+      problems: [...check.problems, ...tried],
+    };
   }
 
   serve(client: Duplex, session: DatabaseSession): Promise<DatabaseError | undefined> {
@@ -58,6 +76,10 @@ export class PostgresEngine implements DatabaseEngine {
 
   listAccounts(): Promise<readonly ProvisionedAccount[]> {
     return this.#accounts.list();
+  }
+
+  describeAccounts(newOwner?: string): Promise<readonly AccountInventory[]> {
+    return describeAccounts(this.#admin, this.#server.name, newOwner);
   }
 
   disableAccount(account: ProvisionedAccount, cause: 'unused' | 'ended'): Promise<void> {
@@ -78,7 +100,12 @@ export class PostgresEngine implements DatabaseEngine {
     const signal = AbortSignal.any([session.signal, this.#closing.signal]);
     client.on('error', () => undefined);
     try {
-      const request = await withDeadline('read the startup packet', signal, (step) => readStartup(client, step));
+      const request = await withDeadline(
+        'read the startup packet',
+        signal,
+        (step) => readStartup(client, step),
+        STARTUP_TIMEOUT_MS,
+      );
       if (!('cancelKey' in request)) return await this.#runSession(client, session, request, signal);
       await this.#cancel(request.cancelKey, session.user, signal);
       hangUp(client, undefined);
@@ -99,11 +126,9 @@ export class PostgresEngine implements DatabaseEngine {
     const { name, isFixedAccount } = this.#server;
     const database = await this.#chooseDatabase(request);
     const admitted = await session.admit(request.user, database);
-    const user = isFixedAccount ? this.#server.user : admitted.account.name;
-    const { socket, greeting, cancelKey } = await withDeadline(`log in to ${name}`, signal, async (step) => {
-      const password = isFixedAccount ? await this.#server.password() : this.#server.derivePassword(user);
-      return this.#logIn({ ...request, database, user, password }, admitted, step).catch(explainRefusedPassword);
-    });
+    const { socket, greeting, cancelKey } = await withDeadline(`log in to ${name}`, signal, (step) =>
+      this.#logIn({ ...request, database }, admitted, step).catch(explainRefusedPassword),
+    );
     const id = cancelKey?.toString('hex') ?? '';
     this.#owners.set(id, session.user);
     client.write(greeting);
@@ -111,8 +136,17 @@ export class PostgresEngine implements DatabaseEngine {
     const failure = await relay.run(signal);
     this.#owners.delete(id);
     hangUp(client, relay.canSendError ? failure : undefined);
-    if (failure !== undefined && cancelKey !== undefined) await this.#stopStatement(user, cancelKey);
-    return failure;
+    try {
+      if (relay.mayBeRunning && cancelKey !== undefined)
+        await this.#stopStatement(isFixedAccount ? undefined : admitted.account.name, cancelKey);
+      return failure;
+    } catch (cause) {
+      const message = `${failure?.message ?? 'the client disconnected'}; its statement may still run: ${errorMessage(cause)}`;
+      return new DatabaseError(failure?.reason ?? 'unavailable', message, { cause });
+    } finally {
+      // A pooler passes a cancellation on only while the connection is open.
+      socket.destroy();
+    }
   }
 
   /** Clients send the user's name when no database is given, so that name counts only if such a database exists. */
@@ -125,15 +159,24 @@ export class PostgresEngine implements DatabaseEngine {
     return found.length > 0 ? database : fallback;
   }
 
-  async #logIn(login: Login, { account, untilMs }: AdmittedLogin, signal: AbortSignal): Promise<Backend> {
-    if (this.#server.isFixedAccount) return this.#connector.logIn(login, signal);
+  async #logIn(
+    request: Omit<Login, 'user' | 'password'>,
+    { account, untilMs }: AdmittedLogin,
+    signal: AbortSignal,
+  ): Promise<Backend> {
+    if (this.#server.isFixedAccount)
+      return this.#connector.logIn(
+        { ...request, user: this.#server.user, password: await this.#server.password() },
+        signal,
+      );
     const provisioning = this.#accounts.provision(account, untilMs);
-    await provisioning.done;
+    const login = { ...request, user: await provisioning.done, password: this.#server.derivePassword(account.name) };
     try {
       return await this.#connector.logIn(login, signal);
     } catch (error) {
-      // The user may have changed the password, or another agent disabled the account. PgBouncer reports 08P01.
-      if (!(error instanceof ServerError) || (error.reason !== 'denied' && error.code !== '08P01')) throw error;
+      // The user may have changed the password, or another agent disabled the account. Poolers have codes of their own.
+      if (!(error instanceof ServerError) || (error.reason !== 'denied' && !['08P01', 'XX000'].includes(error.code)))
+        throw error;
       await this.#accounts.provision(account, untilMs, provisioning).done;
       return this.#connector.logIn(login, signal);
     }
@@ -152,11 +195,12 @@ export class PostgresEngine implements DatabaseEngine {
   }
 
   /** A statement outlives its connection. It can catch a cancellation, but only that works on a full server. */
-  async #stopStatement(account: string, key: Buffer): Promise<void> {
-    await Promise.allSettled([
+  async #stopStatement(account: string | undefined, key: Buffer): Promise<void> {
+    const [, ended] = await Promise.allSettled([
       withDeadline('cancel the statement', this.#closed.signal, (step) => this.#connector.cancel(key, step)),
       this.#accounts.endProcess(account, key.readInt32BE()),
     ]);
+    if (ended.status === 'rejected') throw ended.reason;
   }
 }
 

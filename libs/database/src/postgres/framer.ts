@@ -20,6 +20,10 @@ export class Framer {
   #type = '';
   #remaining = 0;
   #isHolding = false;
+  /** Counts ReadyForQuery, or from a client the messages that ask for one. */
+  rounds = 0;
+  /** Whether a client has sent extended-query messages since its last Sync. */
+  isInRound = false;
 
   constructor(sender: 'client' | 'server', handler: MessageHandler | undefined) {
     this.#sender = sender;
@@ -64,6 +68,10 @@ export class Framer {
       );
     }
     this.#remaining -= 4;
+    if ((this.#sender === 'client' ? 'QSF' : 'Z').includes(this.#type)) {
+      this.rounds += 1;
+      this.isInRound = false;
+    } else if ('PBE'.includes(this.#type)) this.isInRound = true;
     this.#handler?.begin(this.#type);
   }
 }

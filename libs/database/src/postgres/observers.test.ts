@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { duplexPair } from 'node:stream';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -151,14 +150,14 @@ test('A211: no PostgreSQL statement is forwarded after its recording has failed'
 });
 
 test('waits for a congested recording, and then forwards everything before the end of the stream', async () => {
-  const { client, server, log, forwarded } = startRelay();
+  const { client, result, log, forwarded } = startRelay();
   log.needsDrain = true;
   client.write(query('first'));
   client.end(query('second'));
   await nextTurn();
   assert.equal(forwarded().length, 0);
   log.drain.resolve(undefined);
-  await once(server, 'end');
+  assert.equal(await result, undefined);
   assert.deepEqual(forwarded(), Buffer.concat([query('first'), query('second')]));
 });
 

@@ -8,6 +8,8 @@ import { Framer } from './framer.ts';
 import { RequestObserver } from './requests.ts';
 
 const NOTHING: Buffer = Buffer.alloc(0);
+/** A client may send its last statements and leave without waiting. They have this long to finish. */
+const ORPHAN_TIMEOUT_MS = 1_000;
 
 export class Relay {
   readonly #client: Duplex;
@@ -21,7 +23,10 @@ export class Relay {
   #held = NOTHING;
   #isAwaitingLog = false;
   #hasClientEnded = false;
+  #orphanTimer: NodeJS.Timeout | undefined;
   #isOver = false;
+  /** Whether the session ended before the server had answered everything. */
+  mayBeRunning = false;
   /** Whether an error that is sent now would start at a message boundary. */
   canSendError = true;
 
@@ -34,7 +39,7 @@ export class Relay {
     this.#replies = new Framer('server', this.#observer?.replies);
   }
 
-  /** Resolves when the session is over. The server's connection is then closed, and the client's is left open. */
+  /** Resolves when the session is over. Both connections are left open. */
   async run(signal: AbortSignal): Promise<DatabaseError | undefined> {
     const abort = (): void => this.#stop(signal.reason);
     signal.addEventListener('abort', abort);
@@ -42,17 +47,26 @@ export class Relay {
     this.#client.on('data', (chunk: Buffer) => this.#fromClient(chunk)).on('drain', () => this.#server.resume());
     this.#server.on('data', (chunk: Buffer) => this.#fromServer(chunk)).on('drain', () => this.#regulateClient());
     finished(this.#server, { writable: false }, () => this.#stop());
-    finished(this.#client, { readable: false }, () => this.#stop());
-    finished(this.#client, { writable: false }, () => {
-      this.#hasClientEnded = true;
-      this.#regulateClient();
-    });
+    finished(this.#client, { readable: false }, () => this.#onClientEnd());
+    finished(this.#client, { writable: false }, () => this.#onClientEnd());
     this.#client.resume();
     this.#server.resume();
     const failure = await this.#result.promise;
     signal.removeEventListener('abort', abort);
     this.#observer?.endText();
     return failure;
+  }
+
+  /** It errs towards true, because the server ignores a Sync during COPY. */
+  get #isBusy(): boolean {
+    return this.#requests.isInRound || this.#requests.rounds > this.#replies.rounds;
+  }
+
+  #onClientEnd(): void {
+    if (this.#isOver) return;
+    this.#hasClientEnded = true;
+    this.#orphanTimer ??= setTimeout(() => (this.#isAwaitingLog ? undefined : this.#stop()), ORPHAN_TIMEOUT_MS);
+    this.#regulateClient();
   }
 
   #fromClient(chunk: Buffer): void {
@@ -77,6 +91,7 @@ export class Relay {
       this.#stop(new DatabaseError('unavailable', `cannot record the session: ${cause.message}`, { cause }));
     if (this.#isOver) return;
     this.#server.write(observed);
+    this.#orphanTimer?.refresh();
     if (this.#held.length > 0) this.#fromClient(this.#held);
     else this.#regulateClient();
   }
@@ -86,8 +101,9 @@ export class Relay {
     try {
       this.#replies.push(chunk);
       this.canSendError = this.#replies.isBetweenMessages;
-      if (!this.#client.write(chunk)) this.#server.pause();
+      if (this.#client.writable && !this.#client.write(chunk)) this.#server.pause();
       if (this.#held.length > 0 && !this.#isAwaitingLog) this.#fromClient(this.#held);
+      else if (this.#hasClientEnded) this.#regulateClient();
     } catch (error) {
       this.#stop(error);
     }
@@ -96,13 +112,16 @@ export class Relay {
   #regulateClient(): void {
     if (this.#isOver) return;
     if (this.#held.length > 0 || this.#isAwaitingLog || this.#server.writableNeedDrain) this.#client.pause();
-    else if (this.#hasClientEnded) this.#server.end();
+    else if (this.#hasClientEnded && !this.#isBusy) this.#server.end();
     else if (this.#client.isPaused()) this.#client.resume();
   }
 
   #stop(failure?: unknown): void {
+    if (this.#isOver) return;
     this.#isOver = true;
-    this.#server.destroy();
+    clearTimeout(this.#orphanTimer);
+    // A server that closes the connection in good order has stopped by itself.
+    this.mayBeRunning = this.#isBusy && !this.#server.readableEnded;
     this.#result.resolve(failure === undefined ? undefined : toDatabaseError(failure, 'continue the session'));
   }
 }

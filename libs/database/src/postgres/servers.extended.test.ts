@@ -150,7 +150,7 @@ function testProvisioning(): void {
 
   it('prints SQL that makes a bare credential sufficient', async () => {
     await server.sql("CREATE USER bare PASSWORD 'secret'");
-    const gateway = open({ ...fixed('bare'), isFixedAccount: false });
+    const gateway = open({ ...fixed('bare'), name: 'bare.berlin', isFixedAccount: false });
     const access = { user: 'erin', roles: ['missing', 'reader'] };
     await assert.rejects(gateway.logIn(access), /to run: ALTER ROLE "bare" CREATEROLE;/);
     await server.sql((await gateway.engine.check(access.roles)).problems.map(({ sql }) => sql).join(''));

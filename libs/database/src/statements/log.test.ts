@@ -1,16 +1,19 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { StatementWriter } from '@xylem/recording';
 import { listStatements } from '@xylem/recording/view';
 import type { DatabaseProtocol } from '../types.ts';
 import { createStatementLog } from './log.ts';
 
 function open(protocol: DatabaseProtocol, wantsParameters = false) {
   const events: [number, string, string][] = [];
-  const failure = Promise.withResolvers<string>();
   const statements = (output: string, record: string) =>
     events.push([0, 'o', output], [0, 'x-statements', `[${record}]`]);
   const log = createStatementLog(
-    { statements, failed: failure.promise, needsDrain: false },
+    {
+      writer: new StatementWriter({ statements }),
+      recording: { needsDrain: false, committed: () => Promise.resolve() },
+    },
     { protocol, wantsParameters },
   );
   const prepare = (sql: string | Buffer) => {
@@ -18,7 +21,7 @@ function open(protocol: DatabaseProtocol, wantsParameters = false) {
     for (let at = 0; at < bytes.length; at += 7) text.write(bytes.subarray(at, at + 7));
     return text.end();
   };
-  return { log, prepare, failure, rows: () => listStatements(events) };
+  return { log, prepare, rows: () => listStatements(events) };
 }
 
 test('records parameters only on request, and masks those that are passwords', () => {
@@ -59,10 +62,14 @@ test('keeps characters that are cut in two, and bytes that are not UTF-8', () =>
   );
 });
 
-test('stops the engine once the recording has failed', async () => {
-  const { log, failure } = open('postgres');
-  assert.equal(log.needsDrain, false);
-  failure.resolve('the disk is full');
-  await failure.promise;
+test('holds the engine back after each text and execution, but not after a result', async () => {
+  const { log, prepare } = open('postgres');
+  const text = prepare('select 1');
   assert.equal(log.needsDrain, true);
+  await log.drained();
+  const running = log.start(text);
+  assert.equal(log.needsDrain, true);
+  await log.drained();
+  running.finish({ outcome: 'done' });
+  assert.equal(log.needsDrain, false);
 });

@@ -1,10 +1,17 @@
 /** Records the statements of one database session. */
-import { StatementWriter } from '@xylem/recording';
-import type { SessionRecording } from '@xylem/recording';
+import type { Recorder, StatementWriter } from '@xylem/recording';
 import type { DatabaseProtocol, RunningStatement, StatementLog, StatementText } from '../types.ts';
 import { StatementDecoder } from './decoder.ts';
 import { MASK, maskEmbeddedPasswords } from './embedded-passwords.ts';
 import { PasswordMasker } from './masker.ts';
+
+/** Where one session's statements go. */
+export interface StatementDestination {
+  readonly recording: Pick<Recorder, 'needsDrain' | 'committed'>;
+  readonly writer: StatementWriter;
+  /** The session's number, if it shares the recording. */
+  readonly connection?: number | undefined;
+}
 
 interface StatementLogOptions {
   readonly protocol: DatabaseProtocol;
@@ -20,71 +27,65 @@ const MAX_ERROR_CHARACTERS = 2_048;
 /** Servers quote the statement in their messages, in the marks of their language, and may cut it anywhere. */
 const FROM_FIRST_QUOTE = /[\p{Quotation_Mark}`\ufffd].*/su;
 
-/** Call it before the recording's first `drained`, so that the first segment identifies a database session. */
-export function createStatementLog(recording: SessionRecording, options: StatementLogOptions): StatementLog {
-  return new RecordedStatements(recording, options);
+export function createStatementLog(destination: StatementDestination, options: StatementLogOptions): StatementLog {
+  return new RecordedStatements(destination, options);
 }
 
 class RecordedStatements implements StatementLog {
   readonly wantsParameters: boolean;
   readonly #protocol: DatabaseProtocol;
-  readonly #recording: SessionRecording;
-  readonly #writer: StatementWriter;
-  #hasFailed = false;
+  readonly #destination: StatementDestination;
+  #hasUncommitted = false;
 
-  constructor(recording: SessionRecording, { protocol, wantsParameters }: StatementLogOptions) {
+  constructor(destination: StatementDestination, { protocol, wantsParameters }: StatementLogOptions) {
     this.wantsParameters = wantsParameters;
     this.#protocol = protocol;
-    this.#recording = recording;
-    this.#writer = new StatementWriter(recording);
-    void recording.failed.then(() => (this.#hasFailed = true));
+    this.#destination = destination;
   }
 
   get needsDrain(): boolean {
-    return this.#hasFailed || this.#recording.needsDrain;
+    return this.#hasUncommitted || this.#destination.recording.needsDrain;
+  }
+
+  get #writer(): StatementWriter {
+    const { writer, connection } = this.#destination;
+    writer.selectConnection(connection);
+    return writer;
   }
 
   drained(): Promise<Error | undefined> {
-    return this.#recording.drained();
+    this.#hasUncommitted = false;
+    return this.#destination.recording.committed();
   }
 
-  openText(): OpenText {
-    return new OpenText(this.#writer, this.#protocol);
+  /** The masker holds the end of the text back until `end`. The server cannot run a text before it has all of it. */
+  openText(): ReturnType<StatementLog['openText']> {
+    const id = this.#writer.createTextId();
+    const [masker, decoder] = [new PasswordMasker(this.#protocol), new StatementDecoder()];
+    return {
+      write: (piece) => {
+        const masked = masker.write(piece.toString('latin1'), false);
+        if (masked !== '') this.#writer.appendText(id, decoder.write(masked, false), false);
+      },
+      end: (): MaskedText => {
+        this.#writer.appendText(id, decoder.write(masker.write('', true), true), true);
+        // Planning a prepared statement can call functions.
+        this.#hasUncommitted = true;
+        return { id, secretParameters: masker.secretParameters };
+      },
+    };
   }
 
   start({ id, secretParameters }: MaskedText, parameters?: readonly (string | null)[]): RunningStatement {
     const hasParameters = this.wantsParameters && parameters !== undefined && parameters.length > 0;
     const started = this.#writer.start(id, hasParameters ? formatParameters(parameters, secretParameters) : undefined);
+    this.#hasUncommitted = true;
     return {
       finish: ({ outcome, rows, error }) => {
         const text = error && `${error.code}: ${maskError(error.message, secretParameters !== undefined)}`;
-        this.#writer.finish(started, outcome, rows, text);
+        this.#destination.writer.finish(started, outcome, rows, text);
       },
     };
-  }
-}
-
-/** The masker holds the end of the text back until `end`. The server cannot run a text before it has all of it. */
-class OpenText {
-  readonly #writer: StatementWriter;
-  readonly #id: number;
-  readonly #masker: PasswordMasker;
-  readonly #decoder = new StatementDecoder();
-
-  constructor(writer: StatementWriter, protocol: DatabaseProtocol) {
-    this.#writer = writer;
-    this.#id = writer.createTextId();
-    this.#masker = new PasswordMasker(protocol);
-  }
-
-  write(piece: Buffer): void {
-    const masked = this.#masker.write(piece.toString('latin1'), false);
-    if (masked !== '') this.#writer.appendText(this.#id, this.#decoder.write(masked, false), false);
-  }
-
-  end(): MaskedText {
-    this.#writer.appendText(this.#id, this.#decoder.write(this.#masker.write('', true), true), true);
-    return { id: this.#id, secretParameters: this.#masker.secretParameters };
   }
 }
 

@@ -7,7 +7,8 @@ import { TLSSocket, createSecureContext } from 'node:tls';
 import type { SecureContext } from 'node:tls';
 import { createLoopbackCertificate } from '@xylem/pki';
 
-export const NEGOTIATION_TIMEOUT_MS = 30_000;
+/** It includes the wait for the greeting of a MySQL server that is resuming. */
+export const NEGOTIATION_TIMEOUT_MS = 60_000;
 
 const TLS_HANDSHAKE_RECORD = 0x16;
 const POSTGRES_SSL_REQUEST = Buffer.from('0000000804d2162f', 'hex');

@@ -7,6 +7,8 @@ import { JSON_OPTION } from '../../terminal/json.ts';
 import type { Terminal } from '../../terminal/terminal.ts';
 import { AGENT_DIR_OPTION } from '../host/nodes.ts';
 import { addClientCommand, addCommandGroup, append, connectionFlags } from '../options.ts';
+import { listDatabaseAccounts } from './accounts.ts';
+import type { AccountsFlags } from './accounts.ts';
 import { connectToDatabase } from './connect.ts';
 import { addDatabase, listAgentDatabases, removeDatabases } from './manage.ts';
 import type { AddFlags, ManageFlags } from './manage.ts';
@@ -79,6 +81,11 @@ export function addDatabaseCommands(program: Command, terminal: Terminal): void 
     .option('--replace', 'replace all settings of the database with this name, for example to change the password')
     .addHelpText('after', ADD_EXAMPLES)
     .action((text: string, flags: AddFlags) => addDatabase(text, flags, terminal));
+  command('accounts [name]', "list a database's personal accounts, what they own, and the SQL that hands it over")
+    .option('--user <name>', 'show only the accounts of this user, or this account')
+    .option('--to <role>', "new owner (default: one of the account's roles that can create objects)")
+    .addOption(new Option('--sql', 'print only the SQL').conflicts('json'))
+    .action((name: string | undefined, flags: AccountsFlags) => listDatabaseAccounts(name, flags, terminal));
   command('rm <name...>', "remove databases from this machine's agent, and delete their stored passwords").action(
     (names: readonly string[], flags: ManageFlags) => removeDatabases(names, flags, terminal),
   );

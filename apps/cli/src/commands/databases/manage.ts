@@ -6,7 +6,7 @@ import type { DatabaseCheck } from '@xylem/database';
 import type { AgentConfig } from '@xylem/leaf-agent/config';
 import type { DatabaseEntry } from '@xylem/leaf-agent/databases';
 import { formatColumns } from '@xylem/status';
-import { checkDatabase } from '../../host/databases/check.ts';
+import { checkDatabase, readDatabaseStatus } from '../../host/databases/check.ts';
 import { readDatabaseSettings } from '../../host/databases/entry.ts';
 import type { DatabaseSettings, EntryFlags } from '../../host/databases/entry.ts';
 import { listDatabaseNames, loadDraft, putDatabaseEntry, removeDatabaseEntry } from '../../host/databases/list-file.ts';
@@ -54,7 +54,7 @@ export async function addDatabase(text: string, flags: AddFlags, terminal: Termi
     const config = await loadDraft(directory, putDatabaseEntry(before, settings));
     const entry = config.databases.find((each) => each.name === name);
     if (entry === undefined) throw new CommandError(STATUS.internal, `the edited configuration lacks ${name}`);
-    const check = flags.check ? await runCheck(entry, config.leaf, flags, terminal) : undefined;
+    const check = flags.check ? await runCheck(entry, config, flags, terminal) : undefined;
     const added = [{ name, ports: [{ port: entry.port, address: entry.address }] }];
     await save(directory, config.leaf, (current) => putDatabaseEntry(current, settings), added, terminal);
     for (const advice of listAdvice(entry, config, flags)) terminal.note(`${escapeUnprintable(advice)}\n`);
@@ -112,23 +112,27 @@ async function readPassword(user: string, { passwordFile }: AddFlags, terminal: 
 
 async function runCheck(
   entry: DatabaseEntry,
-  leaf: string,
+  config: AgentConfig,
   flags: AddFlags,
   terminal: Terminal,
 ): Promise<DatabaseCheck> {
-  const check = await checkDatabase(entry, leaf, flags.checkRole ?? []).catch((error: unknown) => {
+  const { leaf } = config;
+  const status = await readDatabaseStatus(config, entry.name);
+  const check = await checkDatabase({ entry, leaf }, flags.checkRole ?? [], status).catch((error: unknown) => {
     const problem = nameFlagsInRemedies(escapeUnprintable(errorMessage(error)));
     throw new CommandError(STATUS.unavailable, `${problem}; nothing was saved`);
   });
   const statements = check.problems.flatMap(({ sql }) => sql?.split('\n') ?? []);
+  const isUsable = !check.problems.some(({ isFatal }) => isFatal);
   const lines = [
     `logged in to ${check.version} as ${entry.user}`,
     ...(flags.fixedAccount === true ? [] : [`roles that it can grant: ${check.roles.join(', ') || 'none'}`]),
+    ...(isUsable && !entry.fixedAccount ? ['created a trial account, logged in with it and disabled it'] : []),
     ...check.problems.map(({ text, isFatal }) => `${isFatal ? 'problem' : 'warning'}: ${text}`),
     ...(statements.length === 0 ? [] : ["run as the server's administrator:", ...statements.map((sql) => `  ${sql}`)]),
   ];
   terminal.note(`${lines.map(escapeUnprintable).join('\n')}\n`);
-  if (!check.problems.some(({ isFatal }) => isFatal)) return check;
+  if (isUsable) return check;
   if (flags.json === true) terminal.out(formatJsonOutput({ site: leaf, check }));
   throw new CommandError(STATUS.failed, 'nothing was saved; correct the problems above and run this command again');
 }
@@ -160,6 +164,9 @@ function listAdvice(entry: DatabaseEntry, { leaf, nodes }: AgentConfig, flags: A
     ...shadowed.map((node) => `${node} has the same address and is refused from now on; run: xylem nodes rm ${node}`),
     ...(generatesSecret(flags)
       ? [`give a copy of ${entry.secretFile} to the site's other agents with --secret-file`]
+      : []),
+    ...(entry.protocol === 'mysql'
+      ? ["only a role's privileges keep users out of a database on this server; a rule's databases do not"]
       : []),
     ...(flags.replace === true ? [] : [`to grant access, add a rule to the policy: ${rule}`]),
   ];

@@ -1,42 +1,42 @@
 /** The checks of `xylem doctor` for the databases of an agent on this machine. */
-import { statSync } from 'node:fs';
 import { errorMessage, escapeUnprintable } from '@xylem/base';
 import type { AgentConfig } from '@xylem/leaf-agent/config';
 import type { DatabaseEntry } from '@xylem/leaf-agent/databases';
-import { checkDatabase } from '../../host/databases/check.ts';
-import { readAgentPassword } from '../../host/databases/stored-files.ts';
+import { checkDatabase, findCredential, readDatabaseStatus } from '../../host/databases/check.ts';
 import type { Finding } from './finding.ts';
 
 type Verdict = Omit<Finding, 'what'>;
 
-/** Returns one finding for each database. */
-export function diagnoseDatabases(directory: string, { databases, leaf }: AgentConfig): Promise<readonly Finding[]> {
-  return Promise.all(
-    databases.map(async (entry) => {
-      const { state, text } = await diagnose(directory, entry, leaf).catch((error: unknown): Verdict => ({
-        state: 'fail',
-        text: errorMessage(error),
-      }));
-      return { state, what: `database ${entry.name}.${leaf}`, text: escapeUnprintable(text) };
-    }),
-  );
+/** Returns at least one finding for each database, the worst first. */
+export async function diagnoseDatabases(directory: string, config: AgentConfig): Promise<readonly Finding[]> {
+  const findings = config.databases.map(async (entry) => {
+    const found: Finding[] = [];
+    for await (const { state, text } of diagnose(directory, config, entry))
+      found.push({ state, what: `database ${entry.name}.${config.leaf}`, text: escapeUnprintable(text) });
+    return found;
+  });
+  return (await Promise.all(findings)).flat();
 }
 
-async function diagnose(directory: string, entry: DatabaseEntry, leaf: string): Promise<Verdict> {
-  // The agent can edit its configuration, so another account must neither run its command nor send any file it names.
-  const uid = process.getuid?.();
-  const isAgentAccount = uid === statSync(directory).uid;
-  const { passwordFile, user } = entry;
-  const mayRead = !isAgentAccount && uid !== undefined && passwordFile !== undefined;
-  const password = mayRead ? readAgentPassword(directory, passwordFile) : undefined;
-  if (!isAgentAccount && password === undefined) {
-    const cause = `only the agent's account may ${passwordFile === undefined ? 'run passwordCommand' : `use ${passwordFile}`}`;
-    return { state: 'warn', text: `not checked, because ${cause}; the agent logs failures as database.failed` };
+async function* diagnose(directory: string, config: AgentConfig, entry: DatabaseEntry): AsyncGenerator<Verdict> {
+  try {
+    const status = await readDatabaseStatus(config, entry.name);
+    if (status?.unconfirmed !== undefined) yield { state: 'fail', text: status.unconfirmed };
+    const { password, obstacle } = findCredential(directory, entry);
+    if (obstacle !== undefined) {
+      yield { state: 'warn', text: `not checked, because ${obstacle}; the agent logs failures as database.failed` };
+      return;
+    }
+    const { version, problems } = await checkDatabase({ entry, leaf: config.leaf, password }, [], status);
+    for (const { text, sql, isFatal } of problems.toSorted((a, b) => Number(b.isFatal) - Number(a.isFatal)))
+      yield {
+        state: isFatal ? 'fail' : 'warn',
+        text: sql === undefined ? text : `${text}; run: ${sql.replaceAll('\n', ' ')}`,
+      };
+    const trial = entry.fixedAccount ? '' : ' and of a trial account';
+    if (!problems.some(({ isFatal }) => isFatal))
+      yield { state: 'ok', text: `${version} accepts the login of ${entry.user}${trial}` };
+  } catch (error) {
+    yield { state: 'fail', text: errorMessage(error) };
   }
-  const { version, problems } = await checkDatabase(entry, leaf, [], password);
-  if (problems.length === 0) return { state: 'ok', text: `${version} accepts the login of ${user}` };
-  const texts = problems.map(({ text, sql }) =>
-    sql === undefined ? text : `${text}; run: ${sql.replaceAll('\n', ' ')}`,
-  );
-  return { state: problems.some(({ isFatal }) => isFatal) ? 'fail' : 'warn', text: texts.join('; ') };
 }

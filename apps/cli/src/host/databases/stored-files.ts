@@ -57,8 +57,8 @@ export function removeUnusedFiles(directory: string, names: readonly string[]): 
   }
 }
 
-/** Returns a password file's text if the file belongs to the agent, which therefore learns nothing by naming it. */
-export function readAgentPassword(directory: string, file: string): string | undefined {
+/** Returns a file's text if the file belongs to the agent, which therefore learns nothing by naming it. */
+export function readAgentFile(directory: string, file: string): string | undefined {
   const descriptor = openSync(file, constants.O_RDONLY | constants.O_NONBLOCK);
   try {
     const stats = fstatSync(descriptor);

@@ -19,6 +19,7 @@ interface Access {
   readonly user?: string;
   readonly account?: string;
   readonly roles?: readonly string[];
+  readonly sessionRole?: string;
   readonly untilMs?: number;
 }
 
@@ -62,6 +63,12 @@ export class Gateway {
     return client;
   }
 
+  /** Does what the agent does when a user's access ends. */
+  async revoke(user: string): Promise<void> {
+    for (const account of await this.engine.listAccounts())
+      if (account.user === user) await this.engine.disableAccount(account, 'ended');
+  }
+
   async logIn(access: Access = {}, first = startup()): Promise<TestClient> {
     const client = this.open(first, access);
     client.greeting = await client.readToReady();
@@ -78,12 +85,12 @@ class TestClient {
 
   constructor(
     engine: PostgresEngine,
-    { user = 'alice', account = `${user}_1`, roles = ['writer'], untilMs = Infinity }: Access,
+    { user = 'alice', account = `${user}_1`, roles = ['writer'], sessionRole, untilMs = Infinity }: Access,
   ) {
     const [near, far] = duplexPair();
     this.stream = near;
     const admitted = {
-      account: { name: account, user, roles },
+      account: { name: account, user, roles, sessionRole },
       untilMs,
       allowsDatabase: () => true,
       statements: this.log,

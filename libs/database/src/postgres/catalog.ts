@@ -1,0 +1,119 @@
+/** Reads personal accounts from the server. An account's comment, which it cannot change, says whose it is. */
+import { parseJson } from '@xylem/base';
+import * as z from 'zod';
+import type { ProvisionedAccount } from '../types.ts';
+import { quoteName, quoteText } from './admin.ts';
+import type { AdminConnection } from './admin.ts';
+
+const markSchema = z.object({
+  /** The node. */
+  xylem: z.string(),
+  user: z.string(),
+  roles: z.array(z.string()).readonly(),
+  sessionRole: z.string().optional(),
+  enabledAtMs: z.number(),
+  /** Set once its tables work without its roles. */
+  isDetached: z.boolean().optional(),
+});
+const membershipSchema = z.object({
+  role: z.string(),
+  grantor: z.string().nullable(),
+  own: z.boolean(),
+  isRevocable: z.boolean(),
+});
+const roleSchema = z.object({
+  name: z.string(),
+  login: z.boolean(),
+  connected: z.boolean(),
+  administered: z.boolean(),
+  mark: z.string().nullable(),
+  memberships: z.array(membershipSchema),
+  databases: z.array(z.string()),
+});
+const ROLES = `
+  SELECT rolname AS name, rolcanlogin AS login, shobj_description(oid, 'pg_authid') AS mark,
+    (oid IN (SELECT usesysid FROM pg_stat_activity)) IS TRUE AS connected,
+    pg_has_role(oid, 'MEMBER WITH ADMIN OPTION') AS administered,
+    ARRAY(
+      SELECT json_build_object('role', pg_get_userbyid(roleid), 'grantor', g.rolname,
+        'own', (g.rolname = current_user) IS TRUE, 'isRevocable', pg_has_role(g.oid, 'USAGE') IS TRUE)
+      FROM pg_auth_members LEFT JOIN pg_roles g ON g.oid = grantor WHERE member = r.oid
+    ) AS memberships,
+    ARRAY(
+      SELECT DISTINCT datname FROM pg_shdepend
+      JOIN pg_database d ON d.oid = dbid OR (classid = d.tableoid AND objid = d.oid AND deptype = 'o')
+      WHERE refclassid = 'pg_authid'::regclass AND refobjid = r.oid AND datallowconn
+    ) AS databases
+  FROM pg_roles r`;
+
+type Mark = z.infer<typeof markSchema>;
+
+export interface CatalogAccount extends ProvisionedAccount {
+  readonly mark: Mark;
+  /** The memberships that Xylem granted. A role that has been renamed is recognized by its grantor. */
+  readonly memberships: readonly z.infer<typeof membershipSchema>[];
+  /** Whether the agent has the ADMIN option on it. */
+  readonly isAdministered: boolean;
+  /** The databases in which it has objects or privileges of its own. */
+  readonly databases: readonly string[];
+}
+
+/** Returns the accounts of one node that meet a condition on `pg_roles`. */
+export async function readAccounts(
+  connection: AdminConnection,
+  node: string,
+  condition: string = "shobj_description(oid, 'pg_authid') LIKE '{%'",
+): Promise<CatalogAccount[]> {
+  const rows = await connection.select(roleSchema, `${ROLES} WHERE ${condition} ORDER BY rolname`);
+  return rows.flatMap(({ name, login, connected, administered, databases, ...row }) => {
+    const mark = markSchema.safeParse(parseJson(row.mark ?? '')).data;
+    if (mark?.xylem !== node) return [];
+    const { user, roles, sessionRole, enabledAtMs } = mark;
+    const memberships = row.memberships.filter(({ role, own }) => own || roles.includes(role));
+    const state = { isEnabled: login, hasSessions: connected, isRevoked: !login && memberships.length === 0 };
+    return {
+      name,
+      user,
+      roles,
+      sessionRole,
+      enabledAtMs,
+      ...state,
+      mark,
+      memberships,
+      databases,
+      isAdministered: administered,
+    };
+  });
+}
+
+export async function readAccount(
+  connection: AdminConnection,
+  node: string,
+  name: string,
+): Promise<CatalogAccount | undefined> {
+  return (await readAccounts(connection, node, `rolname = ${quoteText(name)}`))[0];
+}
+
+/** Returns the statement that writes a mark. It is ASCII, because databases with different encodings share it. */
+export function writeMark(name: string, mark: Mark): string {
+  const json = JSON.stringify(mark).replaceAll(
+    /[^ -~]/g,
+    (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`,
+  );
+  return `COMMENT ON ROLE ${quoteName(name)} IS ${quoteText(json)}`;
+}
+
+/** Wraps the statements of one transaction so that they run as an account, with no more than its user could do. */
+export async function actAs(
+  connection: AdminConnection,
+  name: string,
+  statements: readonly string[],
+): Promise<readonly string[]> {
+  const { admin, major } = await connection.facts();
+  const acting = [`SET LOCAL ROLE ${quoteName(name)}`, ...statements, 'RESET ROLE'];
+  const mayAct = `SELECT WHERE pg_has_role(${quoteText(name)}, '${major < 16 ? 'MEMBER' : 'SET'}')`;
+  if ((await connection.select(z.unknown(), mayAct)).length > 0) return acting;
+  // GRANT ... TO CURRENT_USER crashes servers that load Supabase's supautils before 3.2.3.
+  const [account, agent] = [quoteName(name), quoteName(admin)];
+  return [`GRANT ${account} TO ${agent}`, ...acting, `REVOKE ${account} FROM ${agent}`];
+}

@@ -1,0 +1,101 @@
+/**
+ * Prepares one database for an account's loss of its roles, so that its tables keep working for others and its views and
+ * routines lend nothing.
+ *
+ * The server checks a foreign key as the owner of the table that it reads, who needs USAGE on the schema. If the roles
+ * cannot grant that, or a cascade fires triggers as the owner, the table passes to the role that let the user create it.
+ * A table that would then run a personal account's code with that role's privileges never does.
+ */
+import * as z from 'zod';
+import { DatabaseError } from '../types.ts';
+import { quoteName, quoteText, quoteTexts } from './admin.ts';
+import type { AdminConnection } from './admin.ts';
+import { actAs } from './catalog.ts';
+import type { CatalogAccount } from './catalog.ts';
+
+const stepSchema = z.object({ sql: z.string(), isPossible: z.boolean() });
+
+/** The statements that are still needed, and whether the account's roles may run them. */
+const STEPS = `
+  tables AS (
+    SELECT c.oid, relnamespace,
+      EXISTS (SELECT FROM pg_constraint WHERE contype = 'f' AND c.oid IN (conrelid, confrelid)) AS has_key,
+      EXISTS (
+        SELECT FROM pg_constraint JOIN pg_trigger ON tgrelid = conrelid AND NOT tgisinternal
+        WHERE conrelid = c.oid AND (confdeltype IN ('c', 'n', 'd') OR confupdtype IN ('c', 'n', 'd'))
+      ) AS fires_triggers,
+      (
+        SELECT min(rolname::text) FROM roles r
+        WHERE has_schema_privilege(r.oid, relnamespace, 'CREATE') AND has_schema_privilege(r.oid, relnamespace, 'USAGE')
+          AND NOT EXISTS (SELECT FROM pg_rewrite WHERE ev_class = c.oid)
+          AND NOT EXISTS (
+            SELECT FROM (
+              SELECT c.tableoid AS classid, c.oid AS objid
+              UNION SELECT classid, objid FROM pg_depend WHERE refclassid = c.tableoid AND refobjid = c.oid
+            ) part
+            JOIN pg_depend used USING (classid, objid)
+            JOIN pg_shdepend owned ON (owned.classid, owned.objid, owned.deptype) = (used.refclassid, used.refobjid, 'o')
+            WHERE owned.classid IN ('pg_proc'::regclass, 'pg_type'::regclass, 'pg_operator'::regclass)
+              AND owned.objid NOT IN (SELECT enumtypid FROM pg_enum)
+              AND shobj_description(owned.refobjid, 'pg_authid') LIKE '{"xylem":%'
+          )
+      ) AS new_owner
+    FROM pg_class c JOIN account ON account.oid = relowner WHERE relkind IN ('r', 'p') AND relpersistence <> 't'
+  ),
+  lacking AS (
+    SELECT t.*, nspname, EXISTS (SELECT FROM roles r WHERE has_schema_privilege(r.oid, n.oid, 'USAGE WITH GRANT OPTION')) AS is_grantable
+    FROM account, tables t JOIN pg_namespace n ON n.oid = ANY (relnamespace || ARRAY(
+      SELECT oprnamespace FROM pg_constraint JOIN pg_operator o ON o.oid = ANY (conpfeqop) WHERE t.oid IN (conrelid, confrelid)
+    ))
+    WHERE nspowner <> account.oid
+      AND NOT EXISTS (SELECT FROM aclexplode(nspacl) WHERE grantee IN (0, account.oid) AND privilege_type = 'USAGE')
+  ),
+  privileges AS (
+    SELECT 'TABLE ' || oid::regclass AS object, relowner AS owner, relacl AS acl FROM pg_class
+    UNION ALL SELECT 'TABLE ' || oid::regclass, relowner, attacl FROM pg_attribute JOIN pg_class ON oid = attrelid WHERE NOT attisdropped
+    UNION ALL SELECT 'ROUTINE ' || oid::regprocedure, proowner, proacl FROM pg_proc
+  )
+  SELECT format('GRANT USAGE ON SCHEMA %I TO %I', nspname, rolname) AS sql, is_grantable AS "isPossible"
+  FROM account, lacking WHERE is_grantable OR (has_key AND new_owner IS NULL)
+  UNION SELECT format('ALTER TABLE %s OWNER TO %I', oid::regclass, new_owner), true
+  FROM tables WHERE new_owner IS NOT NULL AND (fires_triggers OR oid IN (SELECT oid FROM lacking WHERE has_key AND NOT is_grantable))
+  -- A user can copy a role's privileges to the account. What the account has granted to others in turn must not be lost.
+  UNION SELECT format('REVOKE ALL ON %s FROM %I', object, rolname) || CASE WHEN is_passed_on THEN ' CASCADE' ELSE '' END, NOT is_passed_on
+  FROM account, privileges, aclexplode(acl) held,
+    LATERAL (SELECT account.oid IN (SELECT grantor FROM aclexplode(acl) WHERE grantee <> account.oid) AS is_passed_on) passed
+  WHERE acl IS NOT NULL AND held.grantee = account.oid AND owner <> account.oid
+    AND EXISTS (SELECT FROM roles r WHERE pg_has_role(r.oid, held.grantor, 'USAGE'))
+  ORDER BY 1 DESC`;
+
+/** Rejects with the statements that only the server's administrator can run. */
+export async function detachAccount(
+  connection: AdminConnection,
+  account: CatalogAccount,
+  database: string,
+): Promise<void> {
+  const held = account.memberships.map(({ role }) => role);
+  const roles = `SELECT oid, rolname FROM pg_roles WHERE rolname = ANY (${quoteTexts([...account.roles, ...held])})`;
+  const query = `WITH account AS (SELECT oid, rolname FROM pg_roles WHERE rolname = ${quoteText(account.name)}), roles AS (${roles}), ${STEPS}`;
+  let steps = await connection.select(stepSchema, query);
+  const possible = steps.filter(({ isPossible }) => isPossible).map(({ sql }) => sql);
+  // A change of owner needs a table's lock, and must not undo the grants if it cannot get it.
+  const { grants, owners } = Object.groupBy(possible, (sql) => (sql.startsWith('ALTER') ? 'owners' : 'grants'));
+  for (const statements of [grants, owners].filter((each) => each !== undefined)) {
+    // An account that has lost its roles gets them back within this transaction, which no other session sees.
+    const existing = await connection.select(z.object({ rolname: z.string() }), roles);
+    const lost = existing.filter(({ rolname }) => !held.includes(rolname)).map(({ rolname }) => quoteName(rolname));
+    await connection.change([
+      // Other sessions queue behind a lock that is being waited for.
+      "SET LOCAL lock_timeout = '500ms'",
+      ...lost.map((role) => `GRANT ${role} TO ${quoteName(account.name)}`),
+      ...(await actAs(connection, account.name, statements)),
+      ...lost.map((role) => `REVOKE ${role} FROM ${quoteName(account.name)}`),
+    ]);
+    steps = await connection.select(stepSchema, query);
+  }
+  if (steps.length === 0) return;
+  throw new DatabaseError(
+    'unavailable',
+    `foreign keys or grants in the database ${quoteName(database)} depend on the account; ask its administrator to review and run: ${steps.map(({ sql }) => `${sql};`).join(' ')}`,
+  );
+}

@@ -1,0 +1,3 @@
+import { testOwnership } from './testing/ownership-cases.ts';
+
+testOwnership(18);
