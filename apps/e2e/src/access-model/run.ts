@@ -9,6 +9,7 @@ import { DEADLINE_MS } from './driver/channel.ts';
 import type { Observation } from './driver/channel.ts';
 import { observeCheck } from './driver/checks.ts';
 import { ModelDeployment } from './driver/deployment.ts';
+import { findDatabaseLeftovers } from './driver/leftovers.ts';
 import { CONTAINER } from './driver/paths/kubectl.ts';
 import { applyStep, expectStep } from './oracle/oracle.ts';
 import { createState } from './oracle/state.ts';
@@ -71,6 +72,8 @@ export class ModelRun {
   readonly #options: RunOptions;
   readonly #state = createState();
   #hasFailed = false;
+  /** Whether the current sequence has logged in to the database. */
+  #hasUsedDatabase = false;
 
   private constructor(deployment: ModelDeployment, options: RunOptions) {
     this.#deployment = deployment;
@@ -88,6 +91,7 @@ export class ModelRun {
     this.#deployment.recordings.forgetEchoes();
     try {
       await this.#perform({ do: 'reset' });
+      this.#hasUsedDatabase = false;
       for (const step of steps(this.#state)) {
         const expected = formatExpectation(expectStep(this.#state, step));
         history.push(`${String(history.length + 1).padStart(5)} ${formatStep(step)} ${expected}`);
@@ -127,6 +131,7 @@ export class ModelRun {
         seen.channel?.close();
         throw error;
       });
+    this.#hasUsedDatabase ||= 'open' in step && seen.kind === 'allowed' && isDatabase(step.target);
     this.tally.noteStep(step, seen.kind);
     const before = new Map(this.#state.connections);
     const fates = applyStep(this.#state, step);
@@ -148,6 +153,14 @@ export class ModelRun {
     await confirm('closed');
     await this.#deployment.settle(this.#state.isTokyoRevoked ? ['berlin'] : ['berlin', 'tokyo']);
     await confirm('open');
+    await this.#confirmNoLeftovers(step);
+  }
+
+  async #confirmNoLeftovers(step: Step): Promise<void> {
+    let found: readonly string[] = [];
+    for await (const _ of this.#hasUsedDatabase ? this.#tries() : [])
+      if ((found = await findDatabaseLeftovers(this.#deployment.nodes, this.#state)).length === 0) break;
+    if (found.length > 0) throw new Disagreement(formatStep(step), 'nothing left behind', found.join('; '));
   }
 
   #observe(step: Step): Promise<Observation> {

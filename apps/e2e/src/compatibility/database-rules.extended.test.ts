@@ -10,6 +10,7 @@ import { xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { findRelease, releaseCommand } from '@xylem/testkit';
 import { parse } from 'yaml';
+import { eventually, ORDERS, PostgresSite } from '../databases/access-site.ts';
 import { JoinedDeployment } from '../support/joined-deployment.ts';
 import type { XylemResult } from '../support/joined-deployment.ts';
 
@@ -114,4 +115,26 @@ test('the current release lists, checks, reports and exports the same rules', OP
   writeFileSync(file, exported.replace('[reader]', '[analyst]'));
   assert.match(await administer('apply', directory), /database role "analyst" in all databases/);
   assert.deepEqual((await check()).databaseRoles, [{ role: 'analyst', database: '*' }]);
+});
+
+test('services of 0.4 grant the same roles under a rule with databaseSessionRole', OPTIONS, async (t) => {
+  const site = await PostgresSite.start({ rules: [], policyKeys: { admins: ['tester'] } });
+  t.after(() => site.close());
+  const { joined, proxies } = site.deployment;
+  await site.deployment.setRules([
+    { ...ORDERS, name: 'write', allow: ['alice'], databaseSessionRole: 'writer', databaseRoles: ['writer'] },
+  ]);
+  const ask = () => site.run('alice', 'SELECT session_user, current_user, count(*) FROM orders');
+  const [, account] = await eventually(ask, /^(alice_\w+)\|writer\|3$/);
+  assert.match((await joined.administer('policy', 'get')).out, /databaseSessionRole/);
+  await site.kill('berlin/a1');
+  joined.program = await releaseCommand(findRelease('0.4'));
+  const { databases } = parse(readFileSync(join(joined.directory, 'berlin-a1.yaml'), 'utf8'));
+  await joined.startAgent('berlin', 'a1', proxies[0].addresses.public, { keys: { databases } });
+  await eventually(ask, /^(alice_\w+)\|\1\|3$/);
+  await site.kill('r1', 'SIGTERM');
+  await joined.startRegistry();
+  assert.match((await joined.administer('policy', 'check', 'alice', 'orders.berlin:5432')).out, /writer/);
+  await site.deployment.setRules([]);
+  await site.expectDisabled(account);
 });

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
+import ssh2 from 'ssh2';
 import { parse, stringify } from 'yaml';
 import { computeTotp } from '../support/totp.ts';
 import { eventually, ORDERS, PostgresSite } from './access-site.ts';
@@ -69,6 +70,34 @@ test("the server's port is reachable neither through a subnet nor through a reco
   await findAudit('user.ssh-forward.*"denied".*could reach a database directly');
 });
 
+test('the SSH gateway refuses the same forward', LONG, async (t) => {
+  const { deployment, server } = site;
+  const key = ssh2.utils.generateKeyPairSync('ecdsa', { bits: 256 });
+  writeFileSync(join(sshd.directory, 'alice.pub'), key.public);
+  const add = [
+    'ssh-keys',
+    'add',
+    join(sshd.directory, 'alice.pub'),
+    '--password-file',
+    '-',
+    ...deployment.flags('alice').slice(-2),
+  ];
+  const added = await deployment.joined.xylem(add, 'a long password');
+  assert.equal(added.status, 0, added.err);
+  const [host, port] = deployment.proxies[0].addresses.public.split(':');
+  const client = new ssh2.Client().connect({
+    host,
+    port,
+    username: `${userInfo().username}@host.berlin`,
+    privateKey: key.private,
+  });
+  t.after(() => client.end());
+  await once(client, 'ready');
+  const forward = (to) => new Promise((resolve) => client.forwardOut('', 0, 'localhost', Number(to), resolve));
+  assert.equal(await forward(deployment.joined.echoAddress.split(':')[1]), undefined);
+  assert.match(String(await forward(server.port)), /could reach a database directly|reserved for the database/);
+});
+
 test("a logout closes that login's sessions only", LONG, async () => {
   await site.deployment.logIn('alice', 'laptop');
   const [kept, closed] = [await site.connect('alice'), await site.connect('alice', 'laptop')];
@@ -90,6 +119,13 @@ test("a removal ends every session, and the name's next user inherits nothing", 
   await site.expectDisabled(account);
   assert.equal(await site.server.sql("SELECT tableowner FROM pg_tables WHERE tablename = 'notes'"), account);
   await findAudit(`database.account-disabled.*${account}.*"reason":"user-`);
+  const listed = await site.deployment.onAgent('db', 'accounts');
+  assert.match(
+    listed.out,
+    new RegExp(`${account} +bob +revoked.*shop +table +public.notes.*REASSIGN OWNED BY "${account}" TO "writer"`, 's'),
+    listed.err,
+  );
+  assert.match((await site.deployment.onAgent('doctor')).out, /warn .*role writer can create .*databaseSessionRole/);
   await site.deployment.addUser('bob');
   await site.deployment.logIn('bob', 'successor');
   assert.match(await site.run('bob', 'TABLE notes', 'successor'), /permission denied for table notes/);
@@ -135,6 +171,31 @@ test('an approved request grants its role, and revoking it disables the account 
   await findAudit(`database.login.*"requests":"${id}"`);
   await xylem('tester', 'access', 'revoke', id);
   await site.expectDisabled(account);
+});
+
+test('every statement that ran is recorded, although the agent was killed', LONG, async () => {
+  const recorded = { ...ORDERS, name: 'statements', record: ['alice'] };
+  await site.deployment.setRules([...RULES, { ...WRITER, databaseSessionRole: 'writer' }, recorded]);
+  await eventually(() => site.run('alice', 'SELECT current_user'), /^writer$/);
+  const session = await site.connect('alice');
+  void session.query(
+    "CREATE TABLE killed (n int); SELECT 'INSERT INTO killed SELECT ' || generate_series(1, 99999) \\gexec\n",
+  );
+  const count = () => site.server.sql('SELECT count(*) FROM killed').catch(() => '');
+  await eventually(count, /\d{3}/);
+  await site.kill('berlin/a1');
+  await session.close();
+  site.deployment.joined.restart('berlin/a1');
+  const search = () => site.deployment.xylem('alice', 'recordings', 'search', 'create table killed');
+  const [id] = await eventually(async () => (await search()).out, /\d{8}T\S+/);
+  const { input } = await eventually(
+    async () => (await site.deployment.xylem('alice', 'recordings', 'show', id)).out,
+    /^verified/m,
+  );
+  // The last one may have been recorded and not yet sent.
+  assert.ok([0, 1].includes(input.match(/INSERT INTO killed SELECT \d/g).length - Number(await count())));
+  await site.deployment.setRules(RULES);
+  await eventually(() => site.run('alice', MAY_WRITE), /^f$/);
 });
 
 test('a deny rule closes a running and an idle session with an error that psql shows', LONG, async () => {

@@ -15,7 +15,7 @@ let site: PostgresSite;
 
 function startSite(version?: number): Promise<PostgresSite> {
   const keys = { policyKeys: { auditors: ['alice'] }, agentKeys: { drain: { deadlineMs: 3_000 } } };
-  return PostgresSite.start({ rules: RULES, users: ['alice', 'bob'], ...keys }, version);
+  return PostgresSite.start({ rules: RULES, users: ['alice', 'bob'], ...keys }, { version });
 }
 
 before(async () => (site = await startSite()), LONG);

@@ -74,10 +74,23 @@ export class PostgresSite {
     this.deployment = deployment;
   }
 
-  static async start(options: Omit<DatabaseDeploymentOptions, 'databases'>, version?: number): Promise<PostgresSite> {
-    const server = await startPostgresServer({ version });
+  /** @param route Returns the keys with which the agent's entry reaches the server in another way. */
+  static async start(
+    options: Omit<DatabaseDeploymentOptions, 'databases'>,
+    serverOptions?: Parameters<typeof startPostgresServer>[0],
+    route?: (server: PostgresServer) => Promise<object>,
+  ): Promise<PostgresSite> {
+    const server = await startPostgresServer(serverOptions);
     const { user, password, caFile, port } = server;
-    const orders = { name: 'orders', protocol: 'postgres', address: `localhost:${port}`, user, password, caFile };
+    const orders = {
+      name: 'orders',
+      protocol: 'postgres',
+      address: `localhost:${port}`,
+      user,
+      password,
+      caFile,
+      ...(await route?.(server)),
+    };
     try {
       return new PostgresSite(server, await DatabaseDeployment.start({ ...options, databases: [orders] }));
     } catch (error) {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import type { ChildProcessWithoutNullStreams } from 'node:child_process';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Balancer, childEnvironment } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
@@ -131,6 +131,13 @@ export class DatabaseDeployment {
   async setRules(rules: readonly object[]): Promise<void> {
     const policy = JSON.stringify({ ...this.#options.policyKeys, rules });
     await this.#run(['policy', 'set', '-', ...this.joined.adminFlags], policy);
+  }
+
+  /** Runs a command on the machine of the agent a1. */
+  onAgent(...args: readonly string[]): Promise<XylemResult> {
+    const directory = this.joined.agentDirectory('berlin', 'a1');
+    copyFileSync(`${directory}.yaml`, join(directory, 'leaf-agent.yaml'));
+    return this.joined.xylem([...args, '--dir', directory]);
   }
 
   /** Returns the audit files of the root proxies, which include the events that agents have reported. */

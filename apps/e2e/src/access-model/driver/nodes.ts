@@ -36,6 +36,11 @@ const NODE_PORTS: Readonly<Partial<Record<Service, number>>> = { ssh: 22, ssh2: 
 /** The size of the sparse file whose download stands for an open file session. */
 const ENDLESS_BYTES = 2 ** 36;
 
+const SALES_SCHEMA = `CREATE SCHEMA sales AUTHORIZATION writer CREATE TABLE customers (id int PRIMARY KEY);
+  CREATE PROCEDURE leave_table() LANGUAGE plpgsql AS $$ BEGIN IF pg_has_role('writer', 'usage') THEN
+    EXECUTE format('CREATE TABLE IF NOT EXISTS sales.%I (customer int REFERENCES sales.customers)', session_user);
+  END IF; END $$`;
+
 /** Whether the SSH servers can get Unix accounts of their own, which takes a private mount namespace. */
 export function canCreateAccounts(): boolean {
   return process.getuid?.() === 0 && spawnSync('unshare', ['--mount', 'true']).status === 0;
@@ -124,13 +129,19 @@ export class Nodes {
   async prepareDatabase(): Promise<object> {
     if (this.#postgres === undefined) {
       this.#postgres = await startPostgresServer();
-      await this.#postgres.sql('CREATE DATABASE archive');
+      await this.#postgres.sql(SALES_SCHEMA);
+      await this.#postgres.sql('CREATE DATABASE archive TEMPLATE shop', 'postgres');
     }
     const { socket, user, password } = this.#postgres;
     const passwordFile = join(this.directory, 'database-password');
     writeFileSync(passwordFile, password, { mode: 0o600 });
     // On loopback, the node would be one more name of the other nodes' host.
     return { name: 'orders', protocol: 'postgres', address: `unix:${socket}`, user, passwordFile, database: 'shop' };
+  }
+
+  /** Runs statements as the superuser of PostgreSQL. */
+  async sql(statements: string, database: string): Promise<string> {
+    return (await this.#postgres?.sql(statements, database)) ?? '';
   }
 
   #serveEcho(socket: Socket): void {

@@ -11,6 +11,7 @@ import {
   mustPresentFactor,
   passesRestrictions,
   recordsParameters,
+  sessionRoleOf,
 } from './rules.ts';
 import type { Dial } from './rules.ts';
 import { all, findHolder, holderOf, isLoginValid, lacksActiveRoot, userNameOf } from './state.ts';
@@ -174,7 +175,8 @@ function expectRecording(state: State, user: User, attempt: Attempt): RecordingK
 /** Returns who the node says that the client is. */
 function expectDetail(state: State, user: User, attempt: Attempt): string | undefined {
   const { needs, database, channel } = describe(state, user, attempt);
-  if (database !== undefined) return `${user.name} ${database} ${needs.join()}`;
+  if (database !== undefined)
+    return `${user.name} ${database} ${needs.join()} as ${sessionRoleOf(state, user, attempt.target, database) ?? user.name}`;
   if (isCluster(attempt.target)) return `${user.name} ${needs.join()}`;
   return channel === 'forward' ? undefined : attempt.account;
 }

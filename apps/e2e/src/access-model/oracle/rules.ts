@@ -244,6 +244,16 @@ export function entitlements(state: State, user: User, target: Target, database?
   return [...new Set(granted)].sort();
 }
 
+/** Returns the role that a database session acts as: that of a temporary rule, and among equals the first by name. */
+export function sessionRoleOf(state: State, user: User, target: Target, database: Database): string | undefined {
+  const rules = grantingRules(state, user, target).filter(
+    ({ databases = ['*'], databaseSessionRole }) =>
+      databaseSessionRole && databases.some((pattern) => matches(pattern, database)),
+  );
+  const temporary = rules.filter(({ until }) => until);
+  return (temporary.length > 0 ? temporary : rules).flatMap((rule) => rule.databaseSessionRole ?? []).sort()[0];
+}
+
 export function mustPresentFactor(state: State, user: User): boolean {
   return user.kind !== 'service' && restricts(state, state.policy.requireMfa ?? [], user);
 }

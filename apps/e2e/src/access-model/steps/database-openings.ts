@@ -8,7 +8,7 @@ import { echo, join, open, policy, rule } from './phrases.ts';
 const ORDERS = 'orders:sql';
 const READER = rule('reader', 'allow', 'group:dev', { nodes: ['*'], databaseRoles: ['reader'] });
 const WRITER = rule('writer', 'allow', 'alice', { nodes: ['orders'], databaseRoles: ['writer'], databases: ['sh*'] });
-const ON_REQUEST: Rule = { ...WRITER, requestable: true };
+const ON_REQUEST: Rule = { ...WRITER, databaseSessionRole: 'writer', requestable: true };
 const RECORDED = rule('recorded', 'record', 'alice', { nodes: [ORDERS] });
 const SEALED = rule('sealed', 'seal', 'alice', { nodes: [ORDERS] });
 
@@ -27,7 +27,7 @@ export const DATABASE_OPENINGS = {
     echo(ALICE),
     policy([READER]),
     query('shop'),
-    policy([WRITER, RECORDED]),
+    policy([{ ...WRITER, databaseSessionRole: 'writer' }, RECORDED]),
     query('archive'),
     query('shop'),
     { check: 'report' },
@@ -41,7 +41,7 @@ export const DATABASE_OPENINGS = {
 
 export const LONG_DATABASE_OPENINGS = {
   'database-conditions': [
-    policy([READER, ON_REQUEST], { cutOpenConnections: false }),
+    policy([{ ...READER, databaseSessionRole: 'reader' }, ON_REQUEST], { cutOpenConnections: false }),
     ...join(ALICE, 'dev'),
     query('shop', 'standing'),
     { do: 'requestAccess', login: ALICE, id: 'write', rule: WRITER.name, targets: [ORDERS] },

@@ -78,11 +78,13 @@ function randomDatabaseRule(random: Random, name: string): Rule {
   const scope = { name, subjects: random.some(SUBJECTS, 0.5), leaves: ['berlin'] };
   if (random.chance(0.25))
     return { ...scope, effect: 'record', nodes: ['orders:sql'], ...(random.chance(0.5) && { parameters: true }) };
+  const databaseRoles = random.some(DATABASE_ROLES);
   return {
     ...scope,
     effect: 'allow',
     nodes: [random.pick(['orders', '*'])],
-    databaseRoles: random.some(DATABASE_ROLES),
+    databaseRoles,
+    ...(random.chance(0.4) && { databaseSessionRole: random.pick(databaseRoles) }),
     ...(random.chance(0.4) && { databases: random.some(['sh*', 'archive']) }),
     ...random.pick([{}, {}, { until: 'later' }, { mfa: 'long' }, { requestable: true }]),
   };

@@ -9,9 +9,10 @@ import { LOOPBACK } from '../nodes.ts';
 import { PARAMETER_MARK, STATEMENT_MARK } from '../recordings.ts';
 import { withListener } from './cli.ts';
 
-const GREETING = `select concat_ws(' ', 'hello', split_part(session_user, '_', 1), current_database(),
-  string_agg(rolname, ',' order by rolname)) || ';' as ${STATEMENT_MARK}
-  from pg_roles where rolname in ('reader', 'writer') and pg_has_role(oid, 'usage');\n`;
+/** Each writer leaves a table with a foreign key behind. */
+const GREETING = `call leave_table(); select concat_ws(' ', 'hello', split_part(session_user, '_', 1), current_database(),
+  string_agg(rolname, ',' order by rolname), 'as', split_part(current_user, '_', 1)) || ';' as ${STATEMENT_MARK}
+  from pg_roles where rolname in ('reader', 'writer') and pg_has_role(session_user, oid, 'usage');\n`;
 const READY_FOR_QUERY = /Z\x00\x00\x00\x05I/;
 
 function echoStatement(text: string | Buffer): string {
@@ -28,7 +29,7 @@ export function runPsql({ programs, people, nodes }: ModelDeployment, attempt: A
     databaseOf(attempt),
     ...flags,
     '--',
-    '-XAt',
+    '-XAtq',
   ];
   // A command that is killed leaves its socket's directory behind.
   const psql = programs.start(programs.xylem, args, { TMPDIR: nodes.directory });
