@@ -13,6 +13,8 @@ type QueuedEvent = tunnel.AgentAuditEvent;
 const MAX_QUEUED_BYTES = 2 * 1024 * 1024;
 /** The part of the queue that only rare events may use. */
 const RESERVED_BYTES = 256 * 1024;
+/** What one user's frequent events of one kind may use, such as the logins of an application without a pool. */
+const MAX_SOURCE_BYTES = 1024 * 1024;
 const MAX_BATCH_BYTES = 64 * 1024;
 /** Allowance for the ID, the time, the kind and the outcome. */
 const EVENT_OVERHEAD = 100;
@@ -39,6 +41,7 @@ export class AuditEventQueue {
   readonly #file: string;
   readonly #events: QueuedEvent[] = [];
   #bytes = 0;
+  readonly #bytesBySource = new Map<string, number>();
   #dropped: z.output<typeof savedSchema>['dropped'];
   #hasFile = false;
   #isSaved = true;
@@ -57,7 +60,8 @@ export class AuditEventQueue {
     const atMs = Date.now();
     const event = encodeAgentEvent(randomUUID(), atMs, entry);
     const reserved = AGENT_EVENT_KINDS[entry.kind] === 'rare' ? 0 : RESERVED_BYTES;
-    if (this.#bytes + sizeOf(event) <= MAX_QUEUED_BYTES - reserved) return this.#push(event);
+    const isFlood = reserved > 0 && (this.#bytesBySource.get(sourceOf(event)) ?? 0) >= MAX_SOURCE_BYTES;
+    if (!isFlood && this.#bytes + sizeOf(event) <= MAX_QUEUED_BYTES - reserved) return this.#push(event);
     const { events = 0, firstAtMs = atMs } = this.#dropped ?? {};
     this.#dropped = { events: events + 1, firstAtMs, lastAtMs: atMs };
     // Saving the whole queue again for a higher count would wear out a small device's disk.
@@ -75,7 +79,7 @@ export class AuditEventQueue {
   /** Removes the oldest events. */
   acknowledge(count: number): void {
     if (count === 0) return;
-    for (const event of this.#events.splice(0, count)) this.#bytes -= sizeOf(event);
+    for (const event of this.#events.splice(0, count)) this.#count(event, -sizeOf(event));
     this.#isSaved = false;
     if (this.#bytes < MAX_QUEUED_BYTES - RESERVED_BYTES) this.#reportDropped();
   }
@@ -131,9 +135,20 @@ export class AuditEventQueue {
 
   #push(event: QueuedEvent): void {
     this.#events.push(event);
-    this.#bytes += sizeOf(event);
+    this.#count(event, sizeOf(event));
     this.#isSaved = false;
   }
+
+  #count(event: QueuedEvent, change: number): void {
+    this.#bytes += change;
+    const bytes = (this.#bytesBySource.get(sourceOf(event)) ?? 0) + change;
+    if (bytes === 0) this.#bytesBySource.delete(sourceOf(event));
+    else this.#bytesBySource.set(sourceOf(event), bytes);
+  }
+}
+
+function sourceOf({ kind, actor }: QueuedEvent): string {
+  return `${kind} ${actor}`;
 }
 
 function sizeOf({ actor, subject, details }: QueuedEvent): number {
