@@ -140,8 +140,8 @@ export class ServedDatabase {
     const { name } = this.entry;
     onSwept(name, unconfirmed !== undefined);
     const status = { ...listNodeRoles(policy.latest()?.policy ?? { rules: [] }, name), unconfirmed };
-    if (!isDeepStrictEqual(status, this.#written) && writeStatus(findStatusFile(identityDirectory, name), status))
-      this.#written = status;
+    if (isDeepStrictEqual(status, this.#written)) return;
+    this.#written = writeStatus(findStatusFile(identityDirectory, name), status) ? status : undefined;
   }
 
   async #findAccount(

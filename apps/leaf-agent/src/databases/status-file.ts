@@ -32,6 +32,8 @@ export function writeStatus(file: string, status: DatabaseStatus | undefined): b
     }
     return true;
   } catch {
+    // An outdated status would mislead.
+    if (status !== undefined) for (const each of [file, `${file}.new`]) writeStatus(each, undefined);
     return false;
   }
 }

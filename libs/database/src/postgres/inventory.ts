@@ -42,6 +42,8 @@ const REGRANTS = `
   FROM account, pg_default_acl, aclexplode(defaclacl) WHERE defaclrole = account.oid AND grantee <> account.oid
   GROUP BY new_owner, defaclnamespace, defaclobjtype, grantee
   UNION SELECT format('GRANT %s ON %s TO %s;', privilege_type, object, grantee) FROM grants
+  UNION SELECT format('REVOKE USAGE ON SCHEMA %I FROM %s;', nspname, account.oid::regrole)
+  FROM account, pg_namespace, aclexplode(nspacl) WHERE grantee = account.oid AND nspowner <> account.oid AND NOT is_grantable
   ORDER BY 1`;
 
 /** Looks in the agent's own database, and in a limited number of others. */

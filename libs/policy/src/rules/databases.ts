@@ -94,7 +94,10 @@ export function listRoleNames(rules: readonly Rule[]): readonly string[] {
 /** Describes the roles that the rules grant, such as `reader` and `writer in orders`. */
 export function describeDatabaseRoles(rules: readonly Rule[]): readonly string[] {
   const roles = listRoleNames(rules);
-  return roles.flatMap((role) => listRoleDatabases(rules, role).map((database) => formatDatabaseRole(role, database)));
+  return roles.flatMap((role) => {
+    const note = rules.some(({ databaseSessionRole }) => databaseSessionRole === role) ? ' (session role)' : '';
+    return listRoleDatabases(rules, role).map((database) => formatDatabaseRole(role, database) + note);
+  });
 }
 
 export function formatDatabaseRole(role: string, database: Pattern): string {

@@ -118,7 +118,10 @@ function testLastingRoles(): void {
         { input, encoding: 'utf8', env: { PGDATABASE: name } },
       );
     run('GRANT CREATE ON SCHEMA public TO migrator', database);
-    await migrate('finn', `${LENDING}; ALTER DEFAULT PRIVILEGES IN SCHEMA finn GRANT SELECT ON TABLES TO app`);
+    await migrate(
+      'finn',
+      `${NOTES}; ${LENDING}; ALTER DEFAULT PRIVILEGES IN SCHEMA finn GRANT SELECT ON TABLES TO app`,
+    );
     await (
       await gateway.logIn({ user: 'finn', roles: ['migrator'] }, startup('database', database))
     ).ask('CREATE TABLE t ()');
@@ -129,9 +132,11 @@ function testLastingRoles(): void {
       'default privileges false',
       'function true',
       'table false',
+      'table false',
       'view true',
     ]);
     run(handoverSql.join('\n'));
+    assert.equal(await server.sql("SELECT has_schema_privilege('finn_1', 'finn', 'USAGE')"), 'f');
     await server.sql('SET ROLE migrator; CREATE TABLE finn.later ()');
     assert.equal(await asApp('finn', 'TABLE later; SELECT count(*), lend() FROM lent'), '9|9');
     assert.equal(run("SELECT tableowner FROM pg_tables WHERE tablename = 't'", database), 'migrator\n');
