@@ -56,7 +56,7 @@ test(
 
     // An agent that stops ends its shared recordings.
     await site.kill('berlin/a1', 'SIGTERM');
-    const { recordings } = JSON.parse(
+    const recordings = JSON.parse(
       (await deployment.xylem('alice', 'recordings', 'search', 'select 4711', '--limit', '200', '--json')).out,
     );
     const { shared, separate } = Object.groupBy(recordings, ({ bytes }) => (bytes > 10_000 ? 'shared' : 'separate'));
