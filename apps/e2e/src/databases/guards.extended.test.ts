@@ -143,12 +143,13 @@ test("one user's connection pool leaves recordings for the others", LONG, async 
   const pool: ReturnType<typeof send>[] = [];
   const close = (): void => pool.forEach(({ socket }) => socket.destroy());
   t.after(close);
-  for (let last = ''; !last.includes('already recording'); last = pool.at(-1)?.received() ?? '') {
+  // This is more than the agent has recordings, so the later connections must share one.
+  while (pool.length < 270) {
     const session = send(ports.stock, `${MYSQL_LOGIN}\x10\0\0\0\x03SELECT 'opened'`);
     pool.push(session);
     while (!/opened|already recording/.test(session.received())) await once(session.socket, 'data');
+    assert.match(session.received(), /opened/);
   }
-  assert.match(pool.at(-1)?.received() ?? '', /192 are yours; close some/);
   assert.match(await showAccount(LONG_NAME, 'stock'), /^u_pg/);
   close();
   await eventually(() => showAccount('alice', 'stock'), /^alice_/);

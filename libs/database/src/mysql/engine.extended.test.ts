@@ -57,7 +57,7 @@ function testProvisioning(): void {
       `CREATE ROLE IF NOT EXISTS ${quoted}; GRANT DELETE ON shop.* TO ${quoted}; GRANT ${quoted} TO xylem WITH ADMIN OPTION`,
     );
     const world = await start(t, {}, [role, 'reader']);
-    const client = await world.connect({ password: 'anything' });
+    const client = await world.connect({ password: 'anything', compress: true });
     assert.deepEqual(await rows(client, 'SELECT CURRENT_USER(), CONNECTION_ID(), COUNT(*) FROM orders'), [
       [`${world.account.name}@%`, client.threadId, 3],
     ]);
