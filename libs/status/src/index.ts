@@ -10,4 +10,3 @@ export type { AgentRow, MatrixCell, CellState, LeafRows, StatusMatrix, ProxyColu
 export { NO_SITES_MESSAGE, explainUnclaimed, renderMatrix } from './render.ts';
 export type { RenderOptions } from './render.ts';
 export { summarizeMachines } from './machines.ts';
-export { listUnconfirmedRevocations } from './revocations.ts';

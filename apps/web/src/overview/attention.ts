@@ -1,5 +1,5 @@
 /** Decides what needs an administrator's attention. Each function looks at one source. */
-import { listUnconfirmedRevocations } from '@xylem/status';
+import { listUnconfirmedRevocations } from '@xylem/status/revocations';
 import type { access } from '@xylem/wire/access';
 import type { admin, workload } from '@xylem/wire/admin';
 import { formatCount, formatMachineName } from '../sites/sites.ts';

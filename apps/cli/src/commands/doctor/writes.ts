@@ -1,5 +1,5 @@
 import { escapeUnprintable } from '@xylem/base';
-import { listUnconfirmedRevocations } from '@xylem/status';
+import { listUnconfirmedRevocations } from '@xylem/status/revocations';
 import type { access } from '@xylem/wire/access';
 import type { Finding } from './finding.ts';
 
