@@ -10,13 +10,16 @@ test('warns once about a pool of short connections, while it can still record', 
   const watch = new QuotaWatch(GIB, (detail) => warnings.push(detail));
   const one = { user: 'app', site: 'berlin', startedAtMs: Date.now(), bytes: 100, isUploaded: false };
   const pool = (length: number, more = {}) => Array.from({ length }, () => ({ ...one, ...more }));
-  for (const length of [1_900, 2_100, 2_400]) watch.update(pool(length));
-  assertQuota(pool(2_400), one, 100, GIB);
-  assert.match(warnings.join('\n'), /^Recorded sessions of user app .* 84% .* raise recordings\.maxBytes$/);
+  for (const length of [9_500, 10_500, 12_000]) watch.update(pool(length));
+  assertQuota(pool(12_000), one, 'recording', GIB);
+  assert.match(
+    warnings.join('\n'),
+    /^Recorded sessions of user app .* 84% .* move finished recordings out of recordings\.dir$/,
+  );
   assert.equal(watch.highest.toFixed(2), '0.96');
 
-  watch.update(pool(2_400, { isUploaded: true }));
+  watch.update(pool(12_000, { isUploaded: true }));
   assert.equal(watch.highest, 0);
-  watch.update(['a', 'b', 'c'].flatMap((user) => pool(1_500, { user })));
+  watch.update(['a', 'b', 'c'].flatMap((user) => pool(7_500, { user })));
   assert.match(warnings[1], /site berlin .* 90%/);
 });

@@ -180,8 +180,13 @@ test('A214: a MySQL session cannot change its user, replicate, or execute a stat
 
 test('A215: a MySQL client cannot hide statements by compression or in query attributes', () => {
   const greeting = parseGreeting(GREETING);
-  const everything = { ...PLAIN_SESSION, capabilities: -2, mariadbCapabilities: 255 };
-  const login = encodeLogin({ ...everything, user: 'alice', plugin: '', authResponse: bytes() }, true);
+  const everything = { ...PLAIN_SESSION, mariadbCapabilities: 255, user: 'alice', plugin: '', authResponse: bytes() };
+  assert.throws(
+    () => parseLogin(encodeLogin({ ...everything, capabilities: -2 }, true), greeting),
+    /compression is not available/,
+  );
+  const refused = Capability.compress | Capability.zstd | Capability.optionalMetadata;
+  const login = encodeLogin({ ...everything, capabilities: -2 & ~refused }, true);
   for (const { capabilities, mariadbCapabilities } of [
     parseGreeting(greeting.forClient),
     parseLogin(login, greeting),

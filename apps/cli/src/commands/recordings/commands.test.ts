@@ -24,7 +24,6 @@ describe('xylem recordings', () => {
   const server = new SingleServer();
   const stored = join(server.directory, 'server', 'p1', 'recordings');
   let tls: FileTlsSource;
-  let agent: GrpcChannel;
   const run = (...args: string[]) => server.runAs('alice', 'recordings', ...args);
   const listIds = async (user: string, ...args: string[]): Promise<string[]> =>
     JSON.parse((await server.runAs(user, 'recordings', ...args, '--json')).out).map(({ id }: { id: string }) => id);
@@ -46,7 +45,9 @@ describe('xylem recordings', () => {
       onLost: assert.ifError,
       store: async ({ segments, ...batch }) => {
         const request = { ...batch, ...header, startedAtMs: BigInt(startedAtMs), segments: [...segments] };
-        await agent.unary(TunnelService.storeRecording, request, 30_000);
+        // A root proxy soon closes an agent's connection that has no tunnel, and a channel does not reconnect.
+        const agent = new GrpcChannel({ address: server.root, serverName: 'xylem.internal', tls });
+        await agent.unary(TunnelService.storeRecording, request, 30_000).finally(() => agent.close());
       },
     });
   }
@@ -77,10 +78,8 @@ describe('xylem recordings', () => {
       server.logIn('bob', '--user', 'bob', ...password),
     ]);
     tls = fileTlsSource(identityFiles(directory));
-    agent = new GrpcChannel({ address: server.root, serverName: 'xylem.internal', tls });
   });
   after(async () => {
-    agent.close();
     tls.close();
     await server.stop();
   });
