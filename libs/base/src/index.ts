@@ -17,6 +17,7 @@ export { PreAuthLimiter } from './pre-auth-limiter.ts';
 export { Heap } from './heap.ts';
 export { findJsonExcess, MAX_REQUEST_VALUES, parseJson } from './json.ts';
 export { lineDiff } from './line-diff.ts';
+export { decodeLosslessUtf8, encodeLosslessUtf8, escapeInvalidBytes, LosslessUtf8Decoder } from './lossless-utf8.ts';
 export {
   NAME_SYNTAX,
   foldCase,

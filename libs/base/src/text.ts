@@ -1,3 +1,5 @@
+import { escapeInvalidBytes } from './lossless-utf8.ts';
+
 /** Default length limit for text received from another process. */
 const MAX_TEXT = 256;
 
@@ -9,7 +11,10 @@ export function toPrintableAscii(text: string, limit = MAX_TEXT): string {
 
 /** Escapes unprintable characters, so that untrusted text is safe to print on one terminal line. */
 export function escapeUnprintable(text: string): string {
-  return text.replace(/[\p{C}\p{Zl}\p{Zp}]/gu, (character) => `\\u{${(character.codePointAt(0) ?? 0).toString(16)}}`);
+  return escapeInvalidBytes(text).replace(
+    /[\p{C}\p{Zl}\p{Zp}]/gu,
+    (character) => `\\u{${(character.codePointAt(0) ?? 0).toString(16)}}`,
+  );
 }
 
 /** Returns the message of an Error, or any other thrown value as a string. */

@@ -20,7 +20,10 @@ export interface FileOperation {
   readonly outcome: 'done' | 'failed' | 'unknown';
 }
 
-/** `channel` tells apart the programs of one connection, which may run at the same time. */
+/**
+ * `channel` tells apart the programs of one connection, which may run at the same time. Texts are decoded with
+ * `decodeLosslessUtf8`.
+ */
 export type RecordedActivity =
   | { readonly kind: 'command'; readonly channel: number; readonly command: string; readonly hasTerminal: boolean }
   | {
@@ -67,11 +70,17 @@ export function formatActivityLine(activity: RecordedActivity): string {
 /**
  * Returns the terminal output that shows an activity, so that any player shows it and a search finds it. Control
  * characters are escaped, so that a command cannot erase itself from the screen.
+ *
+ * @param isRaw Leaves commands and paths as they were sent.
  */
-export function describeActivity(activity: RecordedActivity): string {
+export function describeActivity(activity: RecordedActivity, isRaw = false): string {
+  const bracket = (text: string): string => `[${isRaw ? text : escapeUnprintable(text)}]\r\n`;
   switch (activity.kind) {
-    case 'command':
-      return activity.command === '' ? '' : `$ ${activity.command.split('\n').map(escapeUnprintable).join('\r\n')}\r\n`;
+    case 'command': {
+      const { command } = activity;
+      if (command === '') return '';
+      return `$ ${isRaw ? command : command.split('\n').map(escapeUnprintable).join('\r\n')}\r\n`;
+    }
     case 'exit': {
       const { status = 'unknown', streams } = activity;
       if (streams === undefined) return '';
@@ -87,8 +96,4 @@ export function describeActivity(activity: RecordedActivity): string {
     case 'forward':
       return bracket(`forward ${activity.type} ${activity.address}`.trim());
   }
-}
-
-function bracket(text: string): string {
-  return `[${escapeUnprintable(text)}]\r\n`;
 }

@@ -12,6 +12,7 @@ export { recoverRecording } from './journal-writer.ts';
 export { isEncryptedSegment, isWellFormedSegment, MAX_BATCH_BYTES } from './segment.ts';
 export { formatEvent } from './segment.ts';
 export type { RecordedEvent } from './segment.ts';
+export { listRawBytes } from './raw.ts';
 export { formatAsciicast, openRecording, readWholeFile } from './reading.ts';
 export type { DeploymentTrust, OpenedRecording } from './reading.ts';
 export { buildGramFilter, TextQuery } from './text-query.ts';

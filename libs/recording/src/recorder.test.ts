@@ -1,9 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { decodeLosslessUtf8 } from '@xylem/base';
 import { CertificateIssuer, createRootCa } from '@xylem/pki';
 import { generateIdentity, identityToRecipient } from 'age-encryption';
 import { assembleRecording } from './assemble.ts';
+import { listRawBytes } from './raw.ts';
 import { Recorder, SegmentsRefusedError } from './recorder.ts';
 import { isWellFormedSegment, MAX_BATCH_BYTES, SegmentChain } from './segment.ts';
 import { StatementWriter } from './statement-writer.ts';
@@ -54,6 +56,23 @@ async function play(parts: (Buffer | string)[][], identities: string[] = []) {
   const whole = await assembleRecording(files, { id: header.id, domain, trust: issuer.ca, identities });
   return { ...whole, output: whole.events.flatMap(([, code, data]) => (code === 'o' ? data : [])).join('') };
 }
+
+test('output, commands and paths keep their bytes, and players get valid text', async () => {
+  const { recorder, segments } = start();
+  const latin1 = (text: string) => Buffer.from(text, 'latin1');
+  const command = `rm caf\xe9 'caf\\xe9'\n${'\x01\xff'.repeat(15_000)}`;
+  const output = ['caf\xe9 \xe2\x82', '\xac', '\x01\xfe'.repeat(40_000), '\xf0\x9f'];
+  recorder.note({ kind: 'command', channel: 1, command: decodeLosslessUtf8(latin1(command)), hasTerminal: true });
+  recorder.note({ kind: 'file', operation: 'remove', path: decodeLosslessUtf8(latin1('/\xe9')), outcome: 'done' });
+  for (const piece of output) recorder.output(latin1(piece));
+  await recorder.end();
+  const { events, problems, output: shown } = await play([segments]);
+  assert.deepEqual(problems, []);
+  const raw = Buffer.concat([...listRawBytes(events)]);
+  assert.ok(raw.equals(latin1(`$ ${command}\r\n[remove /\xe9]\r\n${output.join('')}`)));
+  assert.ok(events.every(([, , data]) => data.isWellFormed()));
+  assert.match(shown, /^\$ rm caf\\xe9 [^]*\[remove \/\\xe9\]\r\ncaf\uFFFD €/);
+});
 
 test('overlapping parts from two root proxies play as one recording', async () => {
   const segments = await record(['a', 'b', 'c']);

@@ -1,6 +1,5 @@
-import { StringDecoder } from 'node:string_decoder';
 import { setTimeout as delay } from 'node:timers/promises';
-import { errorMessage } from '@xylem/base';
+import { encodeLosslessUtf8, errorMessage, LosslessUtf8Decoder } from '@xylem/base';
 import { describeActivity, formatActivityLine } from './events.ts';
 import type { RecordedActivity, SessionRecording } from './events.ts';
 import { JournalWriter } from './journal-writer.ts';
@@ -32,7 +31,7 @@ const RECORDER_LIMITS = {
   closeMs: 120_000,
   giveUpMs: 900_000,
 };
-/** JSON may write a character as six bytes. */
+/** A piece and its exact bytes fit in a segment, although JSON may write a character as six bytes. */
 const OUTPUT_PIECES = /[^]{1,4096}/gu;
 /** Statements share a pair of events up to this size, because each event costs time here and at the root proxy. */
 const STATEMENT_BATCH_CHARACTERS = 4_096;
@@ -68,7 +67,7 @@ export class Recorder implements SessionRecording {
   readonly #limits: typeof RECORDER_LIMITS;
   readonly #chain: SegmentChain;
   readonly #startedAt = performance.now();
-  readonly #decoder = new StringDecoder('utf8');
+  readonly #decoder = new LosslessUtf8Decoder();
   /** The bodies that are not stored yet, oldest first. */
   readonly #waiting: Body[] = [];
   /** The last of `#waiting`, while lines may be added to it. */
@@ -130,7 +129,7 @@ export class Recorder implements SessionRecording {
 
   note(activity: RecordedActivity): void {
     this.#event(EVENT_CODE.activity, formatActivityLine(activity));
-    this.#text(describeActivity(activity));
+    this.#text(describeActivity(activity, true), describeActivity(activity));
   }
 
   statements(output: string, record: string): void {
@@ -159,8 +158,19 @@ export class Recorder implements SessionRecording {
     return Math.round((performance.now() - this.#startedAt) * MICROSECONDS_PER_MS) / MICROSECONDS;
   }
 
-  #text(text: string): void {
-    for (const piece of text.match(OUTPUT_PIECES) ?? []) this.#event(EVENT_CODE.output, piece);
+  /** Players show the `o` events. Where one differs from what was sent, the `x-bytes` event after it has that. */
+  #text(exact: string, shown = exact.toWellFormed()): void {
+    const exactPieces = exact.match(OUTPUT_PIECES) ?? [];
+    const shownPieces = shown === exact ? exactPieces : (shown.match(OUTPUT_PIECES) ?? []);
+    this.#appendBatch();
+    if (this.#isEnded) return;
+    for (const [index, piece] of shownPieces.entries()) {
+      const [seconds, exactPiece] = [this.#seconds, exactPieces[index] ?? ''];
+      let lines = formatEvent(seconds, EVENT_CODE.output, piece);
+      if (exactPiece !== piece)
+        lines += formatEvent(seconds, EVENT_CODE.bytes, Buffer.from(encodeLosslessUtf8(exactPiece)).toString('base64'));
+      this.#append(lines);
+    }
   }
 
   #event(code: string, data: string): void {

@@ -12,6 +12,8 @@ import type { RecordingHeader } from './header.ts';
 
 export const EVENT_CODE = {
   output: 'o',
+  /** The bytes, in base64, that the `o` event before it stands for. */
+  bytes: 'x-bytes',
   resize: 'r',
   marker: 'm',
   activity: 'x-activity',

@@ -9,6 +9,8 @@
  * | `start`     | statement number, text ID, milliseconds since the start, text ID of the parameters if any |
  * | `finish`    | statement number, index in `OUTCOMES`, microseconds, rows or null, text ID of any error  |
  * | `connection` | the number of the connection that the next records belong to, if several share the recording |
+ *
+ * A byte that is not UTF-8 is written as `\xe9` in the `o` event, and is a lone surrogate in the exact piece (PEP 383).
  */
 export const STATEMENTS_EVENT = 'x-statements';
 export const RECORD = { piece: 0, lastPiece: 1, start: 2, finish: 3, connection: 4 } as const;

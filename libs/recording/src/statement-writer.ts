@@ -1,3 +1,4 @@
+import { escapeInvalidBytes } from '@xylem/base';
 import type { SessionRecording } from './events.ts';
 import { collapseBlanks, LINE_END, OUTCOMES, RECORD } from './statement-format.ts';
 
@@ -75,7 +76,7 @@ export class StatementWriter {
   }
 
   #appendPiece(id: number, piece: string, isLast: boolean): void {
-    let shown = MAY_COLLAPSE.test(piece) ? collapseBlanks(piece) : piece;
+    let shown = MAY_COLLAPSE.test(piece) ? collapseBlanks(escapeInvalidBytes(piece)) : piece;
     if (this.#isAfterBlank && shown.startsWith(' ')) shown = shown.slice(1);
     this.#isAfterBlank = isLast || shown === '' || shown.endsWith(' ');
     const exact = shown === piece ? '' : `,${JSON.stringify(piece)}`;

@@ -1,5 +1,5 @@
 /** Turns the events of a database session into the rows of a table, for the CLI and the web UI. */
-import { escapeUnprintable, parseJson } from '@xylem/base';
+import { escapeInvalidBytes, escapeUnprintable, parseJson } from '@xylem/base';
 import { LINE_END, OUTCOMES, RECORD, STATEMENTS_EVENT } from './statement-format.ts';
 
 type Events = readonly (readonly [seconds: number, code: string, data: string])[];
@@ -46,12 +46,16 @@ export function isDatabaseSession(events: Events): boolean {
   return events.some(([, code]) => code === STATEMENTS_EVENT);
 }
 
-/** Records of a later release are ignored. */
-export function listStatements(events: Events): readonly Readonly<StatementRow>[] {
+/**
+ * Records of a later release are ignored.
+ *
+ * @param escape Is applied to the texts that may have bytes that are not UTF-8.
+ */
+export function listStatements(events: Events, escape = escapeInvalidBytes): readonly Readonly<StatementRow>[] {
   const table = new StatementTable();
   let output = '';
   for (const [seconds, code, data] of events) {
-    if (code === STATEMENTS_EVENT) table.addRecords(seconds, output, parseJson(data));
+    if (code === STATEMENTS_EVENT) table.addRecords(seconds, output, parseJson(data), escape);
     if (code === 'm') table.addGap(seconds, data);
     output = code === 'o' ? data : '';
   }
@@ -88,7 +92,7 @@ class StatementTable {
   readonly #repetitions: (readonly [row: StatementRow, first: StatementRow])[] = [];
   #origin: RecordedText['origin'] = {};
 
-  addRecords(seconds: number, output: string, records: unknown): void {
+  addRecords(seconds: number, output: string, records: unknown, escape: (text: string) => string): void {
     let offset = 0;
     for (const record of asList(records).map(asList)) {
       const [type, id, length, exact] = record;
@@ -96,7 +100,7 @@ class StatementTable {
       if (type === RECORD.start) this.#start(seconds, record);
       if (type === RECORD.finish) this.#finish(record);
       if ((type !== RECORD.piece && type !== RECORD.lastPiece) || typeof length !== 'number') continue;
-      this.#addPiece(seconds, id, typeof exact === 'string' ? exact : output.slice(offset, offset + length));
+      this.#addPiece(seconds, id, typeof exact === 'string' ? escape(exact) : output.slice(offset, offset + length));
       offset += length + (type === RECORD.lastPiece ? LINE_END.length : 0);
     }
   }

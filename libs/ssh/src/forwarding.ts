@@ -1,6 +1,6 @@
 /** Authorizes and audits SSH forwards that go through a node's SSH server, and so are not dials. */
 import { isIPv4 } from 'node:net';
-import { formatTarget } from '@xylem/base';
+import { escapeInvalidBytes, formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import { formatAccessDuration } from '@xylem/policy';
@@ -106,14 +106,14 @@ export class ForwardAuthorizer {
 
   /** Audits the refusal of a recorded login's forward that has reached an SSH server, and returns its reason. */
   refuseSshServer(forward: SshForward): string {
-    const cause = `${formatForwardAddress(forward)} is an SSH server, whose sessions would not be recorded; connect to its port of the node instead`;
+    const cause = `${escapeInvalidBytes(formatForwardAddress(forward))} is an SSH server, whose sessions would not be recorded; connect to its port of the node instead`;
     this.#audit(forward, cause);
     return cause;
   }
 
   #audit(forward: SshForward, cause: string | undefined): void {
     const { audit, user, source, target, login } = this.#deps;
-    const address = formatForwardAddress(forward);
+    const address = escapeInvalidBytes(formatForwardAddress(forward));
     audit.record({
       kind: 'user.ssh-forward',
       actor: `user/${user}`,

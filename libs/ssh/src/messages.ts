@@ -1,4 +1,5 @@
 /** Encoding of the SSH messages that the gateway reads and writes itself (RFC 4251, 5 and RFC 4250, 4.1). */
+import { decodeLosslessUtf8 } from '@xylem/base';
 import { sshString } from '@xylem/pki';
 
 export const SshMessage = {
@@ -71,7 +72,7 @@ export class SshMessageReader {
   name(): string {
     const bytes = this.bytes();
     if (bytes.includes(0)) throw new RangeError('a name in an SSH message contains a NUL byte');
-    return bytes.toString();
+    return decodeLosslessUtf8(bytes);
   }
 
   /** Returns the unread fields without consuming them. */

@@ -1,3 +1,4 @@
+import { decodeLosslessUtf8, encodeLosslessUtf8 } from '@xylem/base';
 import { DatabaseError } from '../types.ts';
 import type { AdmittedLogin, RunningStatement, StatementLog, StatementText } from '../types.ts';
 import { quoteName } from './administrator.ts';
@@ -119,7 +120,7 @@ export class Commands {
       case Command.debug:
         return this.#record('/* COM_DEBUG */', 'single');
       case Command.fieldList:
-        return this.#record(`SHOW COLUMNS FROM ${quoteName(fields.terminated().toString())}`, 'rows');
+        return this.#record(`SHOW COLUMNS FROM ${quoteName(decodeLosslessUtf8(fields.terminated()))}`, 'rows');
       case Command.ping:
       case Command.statistics:
       case Command.setOption:
@@ -144,7 +145,7 @@ export class Commands {
   #query(fields: FieldReader): Exchange {
     const attributes = this.#hasAttributes ? readQueryAttributes(fields) : [];
     const sql = fields.rest();
-    const start = sql.toString('utf8', 0, 512);
+    const start = decodeLosslessUtf8(sql.subarray(0, 512));
     const cancel = CANCEL_STATEMENT.exec(start);
     const localHandler =
       cancel === null
@@ -290,7 +291,7 @@ export class Commands {
 
   #start(text: string): RunningStatement | undefined {
     const writer = this.#log?.openText();
-    writer?.write(Buffer.from(text));
+    writer?.write(Buffer.from(encodeLosslessUtf8(text)));
     return writer && this.#log?.start(writer.end());
   }
 }

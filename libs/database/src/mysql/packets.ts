@@ -2,6 +2,7 @@
  * The wire format. A packet is a 3-byte length, a sequence number and a payload. A message is one packet, or several if
  * all but the last have the maximum length. Integers are little-endian.
  */
+import { decodeLosslessUtf8 } from '@xylem/base';
 import { DatabaseError } from '../types.ts';
 
 export const HEADER_BYTES = 4;
@@ -109,7 +110,7 @@ export class FieldReader {
 export function parseError(payload: Buffer): { readonly code: number; readonly message: string } {
   const code = new FieldReader(payload, 1).integer(2);
   const hasSqlState = payload[3] === 0x23;
-  return { code, message: payload.toString('utf8', hasSqlState ? 9 : 3) };
+  return { code, message: decodeLosslessUtf8(payload.subarray(hasSqlState ? 9 : 3)) };
 }
 
 export const ErrorCode = {

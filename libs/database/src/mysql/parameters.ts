@@ -1,5 +1,6 @@
 /** Decodes the binary values of prepared statements and query attributes. */
 import { isUtf8 } from 'node:buffer';
+import { decodeLosslessUtf8 } from '@xylem/base';
 import { DatabaseError } from '../types.ts';
 import { malformed } from './packets.ts';
 import type { FieldReader } from './packets.ts';
@@ -190,5 +191,8 @@ function pad(value: number, digits: number): string {
 
 function formatBytes(bytes: Buffer): string {
   const start = bytes.subarray(0, MAX_VALUE_BYTES);
-  return (isUtf8(bytes) ? start.toString() : `0x${start.toString('hex')}`) + (bytes.length > start.length ? '…' : '');
+  return (
+    (isUtf8(bytes) ? decodeLosslessUtf8(start) : `0x${start.toString('hex')}`) +
+    (bytes.length > start.length ? '…' : '')
+  );
 }

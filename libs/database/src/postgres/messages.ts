@@ -5,6 +5,7 @@
  *     message         type (1)                    length (4, counts itself)     body
  */
 import type { Readable } from 'node:stream';
+import { decodeLosslessUtf8 } from '@xylem/base';
 import { DatabaseError } from '../types.ts';
 
 export const PROTOCOL_3_0 = 0x3_0000;
@@ -31,7 +32,7 @@ export interface ErrorFields {
 }
 
 export function parseErrorFields(body: Buffer): ErrorFields {
-  const fields = body.toString().split('\0');
+  const fields = decodeLosslessUtf8(body).split('\0');
   const find = (tag: string): string | undefined => fields.find((field) => field.startsWith(tag))?.slice(1);
   return { code: find('C') ?? 'XX000', message: find('M') ?? 'the server reported an error without a message' };
 }

@@ -1,4 +1,5 @@
 /** Reads the values of a Bind or FunctionCall message as they pass. */
+import { decodeLosslessUtf8 } from '@xylem/base';
 
 const MAX_VALUE_BYTES = 4096;
 const MAX_TOTAL_BYTES = 64 * 1024;
@@ -52,7 +53,7 @@ export class ParameterReader {
       budget -= value.length;
       const isBinary = formats[formatCount === 1 ? 1 : 2 * index + 1] === 1;
       this.values.push(
-        (isBinary ? `\\x${value.toString('hex')}` : value.toString()) + (value.length < length ? OMITTED : ''),
+        (isBinary ? `\\x${value.toString('hex')}` : decodeLosslessUtf8(value)) + (value.length < length ? OMITTED : ''),
       );
     }
     if (count > MAX_VALUES) this.values.push(OMITTED);

@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { StatementWriter } from '@xylem/recording';
+import { listRawBytes, StatementWriter } from '@xylem/recording';
 import { listStatements } from '@xylem/recording/view';
+import { parseErrorFields } from '../postgres/messages.ts';
+import { ParameterReader } from '../postgres/parameters.ts';
 import type { DatabaseProtocol } from '../types.ts';
 import { createStatementLog } from './log.ts';
 
@@ -21,7 +23,7 @@ function open(protocol: DatabaseProtocol, wantsParameters = false) {
     for (let at = 0; at < bytes.length; at += 7) text.write(bytes.subarray(at, at + 7));
     return text.end();
   };
-  return { log, prepare, rows: () => listStatements(events) };
+  return { log, prepare, events, rows: () => listStatements(events) };
 }
 
 test('records parameters only on request, and masks those that are passwords', () => {
@@ -60,6 +62,25 @@ test('keeps characters that are cut in two, and bytes that are not UTF-8', () =>
     rows().map(({ text }) => text),
     [long, 'drop table caf\\xe9'],
   );
+});
+
+test('keeps the bytes of a text, a parameter and an error that are not UTF-8, and still masks a password', () => {
+  const { log, prepare, events } = open('postgres', true);
+  const latin1 = (text: string) => Buffer.from(text, 'latin1');
+  const reader = new ParameterReader(false);
+  const bind = Buffer.of(0, 0, 0, 1, 0, 0, 0, 1, 0xe9);
+  reader.push(bind, 0, bind.length);
+  const fail = (sql: string, message: string) =>
+    log
+      .start(prepare(latin1(sql)), reader.values)
+      .finish({ outcome: 'failed', error: parseErrorFields(latin1(`C1\0M${message}\0`)) });
+  fail("select '\xe9',  '\\xe9', $1", 'no \xe9');
+  fail("alter role a password 'secret'", 'bei \xbbsecret\xab');
+  const lines = Buffer.concat([...listRawBytes(events)])
+    .toString('latin1')
+    .split('\r\n');
+  assert.deepEqual(lines.slice(0, 3), ["select '\xe9',  '\\xe9', $1", '["\\udce9"]', '1: no \xe9']);
+  assert.equal(lines.at(-2), '1: bei ***');
 });
 
 test('holds the engine back after each text and execution, but not after a result', async () => {

@@ -1,7 +1,7 @@
 /** Records the statements of one database session. */
+import { LosslessUtf8Decoder } from '@xylem/base';
 import type { Recorder, StatementWriter } from '@xylem/recording';
 import type { DatabaseProtocol, RunningStatement, StatementLog, StatementText } from '../types.ts';
-import { StatementDecoder } from './decoder.ts';
 import { MASK, maskEmbeddedPasswords } from './embedded-passwords.ts';
 import { PasswordMasker } from './masker.ts';
 
@@ -25,7 +25,7 @@ interface MaskedText extends StatementText {
 
 const MAX_ERROR_CHARACTERS = 2_048;
 /** Servers quote the statement in their messages, in the marks of their language, and may cut it anywhere. */
-const FROM_FIRST_QUOTE = /[\p{Quotation_Mark}`\ufffd].*/su;
+const FROM_FIRST_QUOTE = /[\p{Quotation_Mark}`\ufffd\p{Surrogate}].*/su;
 
 export function createStatementLog(destination: StatementDestination, options: StatementLogOptions): StatementLog {
   return new RecordedStatements(destination, options);
@@ -61,14 +61,15 @@ class RecordedStatements implements StatementLog {
   /** The masker holds the end of the text back until `end`. The server cannot run a text before it has all of it. */
   openText(): ReturnType<StatementLog['openText']> {
     const id = this.#writer.createTextId();
-    const [masker, decoder] = [new PasswordMasker(this.#protocol), new StatementDecoder()];
+    const [masker, decoder] = [new PasswordMasker(this.#protocol), new LosslessUtf8Decoder()];
     return {
       write: (piece) => {
         const masked = masker.write(piece.toString('latin1'), false);
-        if (masked !== '') this.#writer.appendText(id, decoder.write(masked, false), false);
+        if (masked !== '') this.#writer.appendText(id, decoder.write(Buffer.from(masked, 'latin1')), false);
       },
       end: (): MaskedText => {
-        this.#writer.appendText(id, decoder.write(masker.write('', true), true), true);
+        const rest = decoder.write(Buffer.from(masker.write('', true), 'latin1'));
+        this.#writer.appendText(id, rest + decoder.end(), true);
         // Planning a prepared statement can call functions.
         this.#hasUncommitted = true;
         return { id, secretParameters: masker.secretParameters };

@@ -112,6 +112,18 @@ describe('xylem recordings', () => {
     assert.match(err, /^unsigned: /);
   });
 
+  test('a raw export has the bytes that are not UTF-8, and is never printed', async () => {
+    const recorder = startRecorder({}, []);
+    const bytes = Buffer.from('caf\xe9 au lait\x1b[0m\r\n', 'latin1');
+    recorder.output(bytes);
+    await recorder.end();
+    const file = join(server.directory, 'session.raw');
+    assert.equal((await run('export', recorder.id, '--format', 'raw', '--output', file)).status, 0);
+    assert.deepEqual(readFileSync(file), bytes);
+    assert.deepEqual(await listIds('alice', 'search', 'au lait'), [recorder.id]);
+    assert.match((await run('export', recorder.id, '--format', 'raw')).err, /needs --output FILE/);
+  });
+
   test('A183: hostile output, commands and accounts stay text in every format', async () => {
     const id = await record(`needle ${HOSTILE}`, { login: `=1+1${HOSTILE}` });
     const lists = [['ls'], ['search', 'needle']].flatMap((args) => [args, [...args, '--json'], [...args, '--csv']]);

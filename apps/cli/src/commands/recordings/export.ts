@@ -1,6 +1,6 @@
 import { writeFile } from 'node:fs/promises';
 import { errorMessage } from '@xylem/base';
-import { formatAsciicast } from '@xylem/recording';
+import { formatAsciicast, listRawBytes } from '@xylem/recording';
 import type { OpenedRecording } from '@xylem/recording';
 import { isDatabaseSession } from '@xylem/recording/view';
 import { Option } from 'commander';
@@ -18,7 +18,7 @@ import { assertWhole, fetchRecording, formatVerdict, isLocked, recordingToJson }
 import { formatStatementCsv, formatStatementTable } from './statements.ts';
 
 interface ExportOptions extends KeyOptions, JsonFlag {
-  readonly format?: 'asciicast' | 'text' | 'csv';
+  readonly format?: 'asciicast' | 'text' | 'csv' | 'raw';
   readonly output?: string;
 }
 
@@ -27,20 +27,25 @@ const PIECE_CHARACTERS = 65_536;
 export function addExportCommand(recordings: Command, terminal: Terminal): void {
   const format = new Option(
     '--format <format>',
-    'the format (default: text if --output ends in .txt, csv for a database session if it ends in .csv, otherwise asciicast)',
+    'the format (default: text if --output ends in .txt, csv for a database session if it ends in .csv, otherwise asciicast); raw has the exact bytes, and needs --output',
   );
   withKeyOptions(addClientCommand(recordings, 'export <id>', 'verify a recording and write it as one file'))
-    .addOption(format.choices(['asciicast', 'text', 'csv']))
+    .addOption(format.choices(['asciicast', 'text', 'csv', 'raw']))
     .addOption(new Option('--json', 'write the verdict, the activities and the text as JSON').conflicts('format'))
     .option('-o, --output <file>', 'write to this new file, which only you can read (default: standard output)')
     .action(async (id: string, options: ExportOptions, self: Command) => {
+      if (options.format === 'raw' && (options.output ?? '-') === '-')
+        throw new CommandError(
+          STATUS.usage,
+          '--format raw needs --output FILE, because its bytes can control a terminal',
+        );
       const recording = await fetchRecording(id, options, self);
       if (options.format === 'csv' && !isLocked(recording) && !isDatabaseSession(recording.events))
         throw new CommandError(
           STATUS.usage,
           `recording ${id} has no database statements to write as CSV; use --format text`,
         );
-      if (!isLocked(recording)) await write(formatExport(recording, options), options.output ?? '-', terminal);
+      if (!isLocked(recording)) await write(recording, options, terminal);
       terminal.note(formatVerdict(recording));
       assertWhole(recording, options);
     });
@@ -77,11 +82,13 @@ function* joinPieces(pieces: Iterable<string>): Generator<string> {
   yield text;
 }
 
-async function write(pieces: Iterable<string>, file: string, terminal: Terminal): Promise<void> {
+async function write(recording: OpenedRecording, options: ExportOptions, terminal: Terminal): Promise<void> {
+  const { output: file = '-', format } = options;
   if (file === '-') {
-    for (const piece of pieces) terminal.out(piece);
+    for (const piece of formatExport(recording, options)) terminal.out(piece);
     return;
   }
+  const pieces = format === 'raw' ? listRawBytes(recording.events) : formatExport(recording, options);
   await writeFile(file, pieces, { flag: 'wx', mode: 0o600 }).catch((cause: unknown) => {
     const exists = cause instanceof Error && 'code' in cause && cause.code === 'EEXIST';
     const problem = exists ? 'it exists; remove it, or choose another name' : errorMessage(cause);

@@ -189,6 +189,17 @@ test("a client library's command is recorded without a notice on standard error"
   }
 });
 
+test('a command that is not UTF-8 is run and recorded as it was sent', async () => {
+  const agent = await createAgent(ALL);
+  const target = `${POD}/exec?command=rm&command=caf%E9+%C3%A9%25&stdout=true`;
+  const { request, server } = await agent.send(target, websocket());
+  assert.equal(request?.url, target);
+  server?.write(Buffer.of(0xff, 0xff));
+  const sent = Buffer.from("$ kubectl exec -n shop web -- rm 'caf\xe9 \xc3\xa9%'\r\n", 'latin1');
+  const { text } = await agent.play();
+  assert.ok(text.includes(`rm 'caf\\xe9 é%'\r\n\nx-bytes ${sent.toString('base64')}`), text);
+});
+
 test('channels decides what is admitted, and a refusal names it', async () => {
   const { send, audited } = await createAgent();
   assert.match((await send(`${POD}/log`)).response, /done/);

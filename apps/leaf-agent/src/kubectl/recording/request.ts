@@ -1,5 +1,5 @@
 /** Tells what a request to the API server would open. It reads the target as the API server does, or refuses it. */
-import { quoteShellWord } from '@xylem/base';
+import { decodeLosslessUtf8, encodeLosslessUtf8, escapeInvalidBytes, quoteShellWord } from '@xylem/base';
 import { headerTokens, withHeader, withoutHeaders } from '@xylem/http-proxy';
 import type { HeaderList, HttpExchange } from '@xylem/http-proxy';
 
@@ -48,7 +48,7 @@ export function classifyRequest(request: Request): ClassifiedRequest {
   const path = decodePath(encoded);
   if (path === undefined) return refuse('the path has an invalid escape, or an empty, "." or ".." segment');
   const session = SESSION.exec(path);
-  if (session !== null) return readSession(request, session, new URLSearchParams(`?${query}`));
+  if (session !== null) return readSession(request, session, parseQuery(query));
   const kubelet = KUBELET.exec(path);
   if (kubelet !== null)
     return method === 'GET' && upgrade === undefined && KUBELET_READS.has(kubelet[1] ?? '')
@@ -98,6 +98,21 @@ function decodePath(encoded: string): string | undefined {
   }
 }
 
+/** Returns values with one character for each byte. By itself, URLSearchParams replaces the bytes that are not UTF-8. */
+function parseQuery(query: string): URLSearchParams {
+  const widen = (escape: string): string =>
+    encodeURIComponent(String.fromCodePoint(Number.parseInt(escape.slice(1), 16)));
+  return new URLSearchParams(`?${query.replace(/%[89a-f][\da-f]/gi, widen)}`);
+}
+
+function encodeQueryValue(value: string): string {
+  const escape = (byte: string): string => `%${Buffer.from(byte, 'latin1').toString('hex').toUpperCase()}`;
+  return Buffer.from(encodeLosslessUtf8(value))
+    .toString('latin1')
+    .replace(/[^\w *.-]/g, escape)
+    .replaceAll(' ', '+');
+}
+
 function readSession(
   { fields, upgrade = '', body }: Request,
   [, namespace = '', pod = '', verb = '']: RegExpExecArray,
@@ -108,13 +123,14 @@ function readSession(
     return refuse(`${verb} needs WebSocket or SPDY/3.1 with ${[...PROTOCOLS].join(' or ')}, as kubectl sends it`);
   // To the API server, every other value is true.
   const flags = STREAM_FLAGS.filter((name) => !/^(?:false|0)$/i.test(query.get(name) ?? 'false'));
-  const container = query.get('container') ?? '';
-  const argv = verb === 'exec' ? query.getAll('command') : [];
-  const sent = new URLSearchParams([
-    ...argv.map((word): [string, string] => ['command', word]),
-    ...flags.map((name): [string, string] => [name, 'true']),
-  ]);
-  if (container !== '') sent.set('container', container);
+  const decode = (value: string): string => decodeLosslessUtf8(Buffer.from(value, 'latin1'));
+  const container = decode(query.get('container') ?? '');
+  const argv = verb === 'exec' ? query.getAll('command').map(decode) : [];
+  const sent = [
+    ...argv.map((word) => `command=${encodeQueryValue(word)}`),
+    ...flags.map((name) => `${name}=true`),
+    ...(container === '' ? [] : [`container=${encodeQueryValue(container)}`]),
+  ];
   const words = [
     ...['kubectl', verb, '-n', namespace, pod, ...(container === '' ? [] : ['-c', container])],
     ...(flags.includes('stdin') ? ['-i'] : []),
@@ -126,8 +142,8 @@ function readSession(
     channel: flags.includes('tty') ? 'terminal' : 'command',
     transport,
     isKubectl: headerTokens(fields, 'user-agent').some((agent) => /^kubectl\b/.test(agent)),
-    target: `/api/v1/namespaces/${encodeURIComponent(namespace)}/pods/${encodeURIComponent(pod)}/${verb}?${sent.toString()}`,
-    subject: [namespace, pod, ...(container === '' ? [] : [container])].join('/'),
+    target: `/api/v1/namespaces/${encodeURIComponent(namespace)}/pods/${encodeURIComponent(pod)}/${verb}?${sent.join('&')}`,
+    subject: [namespace, pod, ...(container === '' ? [] : [escapeInvalidBytes(container)])].join('/'),
     command: words.map(quoteShellWord).join(' '),
   };
 }

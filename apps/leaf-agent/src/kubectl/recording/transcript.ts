@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { parseJson } from '@xylem/base';
+import { decodeLosslessUtf8, parseJson } from '@xylem/base';
 import type { SessionRecording } from '@xylem/recording';
 import * as z from 'zod';
 import type { StreamName } from './frames.ts';
@@ -52,7 +52,7 @@ export class SessionTranscript {
 
   /** @param cause Why the session never started, or why the agent closed it. */
   end(cause: string | undefined): void {
-    const text = this.#status.toString();
+    const text = decodeLosslessUtf8(this.#status);
     const { data } = statusSchema.safeParse(parseJson(text));
     const code = data?.status === 'Success' ? '0' : data?.details?.causes.find(isExitCode)?.message;
     const status = code !== undefined && /^-?\d{1,10}$/.test(code) ? Number(code) : undefined;
