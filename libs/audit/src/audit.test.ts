@@ -19,7 +19,7 @@ import fc from 'fast-check';
 import { AuditFile } from './file.ts';
 import { openAuditLog } from './log.ts';
 import type { AuditLogOptions } from './log.ts';
-import { formatAuditLine } from './line.ts';
+import { formatAuditLines } from './line.ts';
 import { AuditError } from './types.ts';
 import type { AuditEntry, AuditLog } from './types.ts';
 import { mergeAuditResults, searchAudit } from './search.ts';
@@ -230,7 +230,7 @@ test('formats any entry as one bounded, parseable line of printable ASCII', () =
   fc.assert(
     fc.property(text, text, fc.dictionary(text, text, { maxKeys: 40 }), (actor, subject, details) => {
       const entry: AuditEntry = { kind: 'dial.denied', actor, subject, outcome: 'denied', details };
-      const line = formatAuditLine(0, { service: 's', instance: 'i' }, entry);
+      const line = formatAuditLines(0, { service: 's', instance: 'i' }, entry)[0];
       assert.match(line, /^[\x20-\x7e]+$/);
       assert.ok(line.length <= 65_536);
       assert.equal(typeof JSON.parse(line), 'object');
@@ -261,7 +261,7 @@ test('searches newest first across rotated files, without gaps between pages', a
 
 test('merges results from several services without gaps or duplicates', async () => {
   const line = (atMs: number, subject: string): string =>
-    formatAuditLine(atMs, { service: 'x', instance: 'y' }, dial(subject));
+    formatAuditLines(atMs, { service: 'x', instance: 'y' }, dial(subject))[0];
   const [a, b, c, d] = [line(40, 'a'), line(30, 'b'), line(20, 'c'), line(10, 'd')];
   const answers = [
     { lines: [a, c], sinceMs: 20n, silent: ['r1 is away'] },

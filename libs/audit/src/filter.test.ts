@@ -3,14 +3,14 @@ import { test } from 'node:test';
 import { access } from '@xylem/wire/access';
 import { formatAuditCsvRow } from './csv.ts';
 import { createAuditMatcher, parseAuditLine, parseAuditTime } from './filter.ts';
-import { formatAuditLine } from './line.ts';
+import { formatAuditLines } from './line.ts';
 import type { AuditEntry } from './types.ts';
 
 const NOW = Date.parse('2026-03-10T12:00:00Z');
 
 function line(entry: Partial<AuditEntry> = {}): string {
   const dial = { kind: 'dial.allowed', actor: 'user/ann', subject: 'db.berlin:5432', outcome: 'failed' } as const;
-  return formatAuditLine(NOW, { service: 'root-proxy', instance: 'p1' }, { ...dial, ...entry });
+  return formatAuditLines(NOW, { service: 'root-proxy', instance: 'p1' }, { ...dial, ...entry })[0];
 }
 
 function matches(request: Partial<access.SearchAuditRequest>, text = line()): boolean {

@@ -77,6 +77,7 @@ export function createAuditMatcher(request: AuditQuery, onUnlabelled?: () => voi
   const selector = request.labels ? parseLabelSelector([request.labels]) : undefined;
   const startedBeforeMs = Number(request.startedBeforeMs ?? 0n) || Infinity;
   return (text) => {
+    if (text.includes('"kind":"log.continued"')) return false;
     if (request.sessionsOnly === true && !SESSION_EVENT.test(text)) return false;
     if (ids.size > 0 && ![...text.matchAll(ID_DETAIL)].some(([, id = '']) => ids.has(id))) return false;
     if (request.request && !listRequests(text).includes(request.request)) return false;

@@ -2,6 +2,8 @@ import type { AuditEntry } from './types.ts';
 
 const MAX_TEXT_CHARACTERS = 256;
 export const MAX_DETAILS = 28;
+/** How much of a `change` one line holds. Escaping a part can double its length. */
+const MAX_CHANGE_CHARACTERS = 16_384;
 /** The labels of a site and a node are kept whole, because searches select by them. */
 const LABELS = /^[\w.:/@+=, -]{0,8192}$/;
 
@@ -11,9 +13,12 @@ export interface AuditWriter {
   readonly instance: string;
 }
 
-/** Formats an entry as one line of JSON, without a trailing newline. */
-export function formatAuditLine(atMs: number, writer: AuditWriter, entry: AuditEntry): string {
-  return asciiJson({
+/**
+ * Formats an entry as lines of JSON, without trailing newlines. A long `change` goes into `log.continued` lines before
+ * the event, because every release treats a line of more than 64 KiB as damaged.
+ */
+export function formatAuditLines(atMs: number, writer: AuditWriter, entry: AuditEntry): readonly string[] {
+  const line = {
     time: new Date(atMs).toISOString(),
     service: truncateText(writer.service),
     instance: truncateText(writer.instance),
@@ -22,7 +27,15 @@ export function formatAuditLine(atMs: number, writer: AuditWriter, entry: AuditE
     subject: truncateText(entry.subject),
     outcome: entry.outcome,
     details: truncateDetails(entry.details ?? {}),
+  };
+  const { change } = entry;
+  const text = change === undefined ? '' : asciiJson(change);
+  if (text.length <= MAX_CHANGE_CHARACTERS) return [asciiJson({ ...line, change })];
+  const parts = Array.from({ length: Math.ceil(text.length / MAX_CHANGE_CHARACTERS) }, (_, index) => {
+    const changePart = text.slice(index * MAX_CHANGE_CHARACTERS, (index + 1) * MAX_CHANGE_CHARACTERS);
+    return asciiJson({ ...line, kind: 'log.continued', outcome: 'done', details: {}, changePart });
   });
+  return [...parts, asciiJson({ ...line, changeParts: parts.length })];
 }
 
 export function truncateDetails(

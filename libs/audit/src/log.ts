@@ -3,7 +3,7 @@ import { errorMessage, RateQuota } from '@xylem/base';
 import { withFormat1Kinds } from './aliases.ts';
 import type { ChainHead } from './chain.ts';
 import { AuditFile } from './file.ts';
-import { formatAuditLine } from './line.ts';
+import { formatAuditLines } from './line.ts';
 import { AuditError } from './types.ts';
 import type { AuditEntry, AuditLog, AuditKind } from './types.ts';
 
@@ -213,7 +213,7 @@ class FileAuditLog implements AuditLog {
 
   async #append(lines: readonly QueuedEntry[]): Promise<void> {
     const all = this.#gapLine === undefined ? lines : [this.#gapLine, ...lines];
-    await this.#file.append(all.map(({ atMs, entry }) => formatAuditLine(atMs, this.#options, entry)));
+    await this.#file.append(all.flatMap(({ atMs, entry }) => formatAuditLines(atMs, this.#options, entry)));
     this.#gapLine = undefined;
   }
 
@@ -341,7 +341,8 @@ const ALREADY_LOGGED_KINDS: ReadonlySet<AuditKind> = new Set([
 /** Opens a service's configured audit log. Rejects with an AuditError if the file cannot be opened. */
 export async function openAudit({ file, onEntry, ...settings }: AuditSettings): Promise<AuditLog> {
   if (file !== undefined) return withFormat1Kinds(await openAuditLog({ path: file, ...settings }));
-  const write = (entry: AuditEntry): void => {
+  // No restore reads the regular log.
+  const write = ({ change: _change, ...entry }: AuditEntry): void => {
     if (!ALREADY_LOGGED_KINDS.has(entry.kind)) onEntry(entry);
   };
   return withFormat1Kinds({

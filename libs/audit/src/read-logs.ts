@@ -1,7 +1,7 @@
 /** Reads the recent events of several audit logs, and reports everything that could have hidden one. */
 import { readdir, realpath, stat } from 'node:fs/promises';
 import { basename, join } from 'node:path';
-import { errorMessage } from '@xylem/base';
+import { errorMessage, parseJson } from '@xylem/base';
 import { parseChainedLine, readLines } from './chain.ts';
 import { listRotatedFiles } from './file.ts';
 import { parseAuditLine } from './filter.ts';
@@ -15,7 +15,7 @@ import type { AuditLine } from './wording.ts';
 /** The files of one service's log, oldest first. */
 export type AuditLogFiles = readonly AuditSource[];
 
-/** An event, and its position as `path:line`. */
+/** An event with its whole `change`, and its position as `path:line`. */
 export interface LocatedAuditLine extends AuditLine {
   readonly atMs: number;
   readonly position: string;
@@ -135,6 +135,8 @@ class LogReader {
   #hasOtherService = false;
   #firstUnchained: string | undefined;
   #lastAtMs = 0;
+  /** The parts of a `change` since the last event. */
+  #parts: string[] = [];
 
   constructor(options: AuditReadOptions) {
     this.#options = options;
@@ -165,8 +167,14 @@ class LogReader {
     const position = `${at.path}:${at.line}`;
     const { chain: hash, sequence } = parseChainedLine(text) ?? {};
     if (hash === undefined) this.#firstUnchained ??= position;
+    if (event.changePart !== undefined) return void this.#parts.push(event.changePart);
+    // A crash can leave parts without their event.
+    const change = event.changeParts ? parseJson(this.#parts.slice(-event.changeParts).join('')) : event.change;
+    this.#parts = [];
+    if (event.changeParts && change === undefined) this.#addUnreadable(at, text);
     this.#options.onEvent({
       ...event,
+      change,
       atMs: atMs < this.#options.sinceMs ? this.#lastAtMs : atMs,
       position,
       hash,

@@ -4,7 +4,7 @@ import { access } from '@xylem/wire/access';
 import { formatSessionCsvRow } from './csv.ts';
 import { auditLineTime, createAuditMatcher, UNLABELLED_EVENTS } from './filter.ts';
 import type { AuditQuery } from './filter.ts';
-import { formatAuditLine } from './line.ts';
+import { formatAuditLines } from './line.ts';
 import { searchSessions } from './session-search.ts';
 import type { AuditSession } from './session.ts';
 import type { AuditEntry } from './types.ts';
@@ -17,7 +17,7 @@ const GRANT = { session: 's1', path: 'client', source: '192.0.2.1:1', labels: 'e
 
 function event(minute: number, instance: string, kind: AuditEntry['kind'], details: Details, more = {}): string {
   const entry = { kind, actor: 'user/ann', subject: 'web.berlin:22', outcome: 'done', details, ...more } as const;
-  return formatAuditLine(at(minute), { service: 'root-proxy', instance }, entry);
+  return formatAuditLines(at(minute), { service: 'root-proxy', instance }, entry)[0];
 }
 
 /** Returns the two events that one root proxy writes for a connection. */

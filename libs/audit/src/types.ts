@@ -151,6 +151,8 @@ export type AuditKind =
   | 'agent.events-lost'
   /** The hash chain resumed after lines without a hash. */
   | 'log.chained'
+  /** A part of the `change` of the next event, which is too long for one line. */
+  | 'log.continued'
   /** Audit entries were dropped, for example while the file was unwritable. */
   | 'log.dropped'
   /** A rotated file was deleted because it was beyond the retention. */
@@ -166,8 +168,10 @@ export interface AuditEntry {
   /** The object of the action: an identity, a target such as `web.berlin:80`, or a token fingerprint. */
   readonly subject: string;
   readonly outcome: 'done' | 'allowed' | 'denied' | 'failed';
-  /** Additional context, specific to the kind. */
+  /** Additional context, specific to the kind. The log shortens long text. */
   readonly details?: Readonly<Record<string, string | number | boolean>>;
+  /** What a restore needs to repeat the change. It is written whole, as JSON. */
+  readonly change?: object | undefined;
 }
 
 /** A destination for audit events. */

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, test } from 'node:test';
 import type { ChainHead } from './chain.ts';
 import { listRotatedFiles } from './file.ts';
-import { formatAuditLine } from './line.ts';
+import { formatAuditLines } from './line.ts';
 import { openAudit, openAuditLog } from './log.ts';
 import type { AuditLogOptions } from './log.ts';
 import { searchAudit } from './search.ts';
@@ -16,7 +16,7 @@ import { verifyAudit } from './verify.ts';
 const FORMAT_1 = readFileSync(join(import.meta.dirname, 'fixtures/format-1.audit'), 'utf8');
 const WRITER = { service: 'registry', instance: 'r1', onAlarm: () => undefined };
 const entry = (subject: string): AuditEntry => ({ kind: 'user.put', actor: 'user/admin', subject, outcome: 'done' });
-const unchained = (count: number): string => `${formatAuditLine(0, WRITER, entry('user/two'))}\n`.repeat(count);
+const unchained = (count: number): string => `${formatAuditLines(0, WRITER, entry('user/two'))[0]}\n`.repeat(count);
 
 let directory = '';
 let path = '';

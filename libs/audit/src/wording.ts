@@ -8,6 +8,10 @@ export interface AuditLine {
   readonly subject: string;
   readonly outcome: string;
   readonly details: Readonly<Record<string, string | number | boolean>>;
+  /** The `change` of the entry. If it is long, `changeParts` counts the preceding lines that have a `changePart`. */
+  readonly change?: unknown;
+  readonly changeParts?: number;
+  readonly changePart?: string;
 }
 
 /** The verb phrase that goes between the actor and the subject, for each outcome. */

@@ -240,6 +240,7 @@ export const AUDIT_EVENTS: Readonly<Record<AuditEntry['kind'], Coverage>> = {
   'grant.refused': OUTCOME,
   'gossip.refused': OUTCOME,
   'log.chained': READS,
+  'log.continued': READS,
   'log.dropped': READS,
   'log.recovered': READS,
   'log.removed': READS,

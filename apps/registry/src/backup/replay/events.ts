@@ -1,4 +1,5 @@
 /** Decides what each kind of audit event means for a restore, and collects the events that were written since a backup. */
+import { isDeepStrictEqual } from 'node:util';
 import { readAuditLog } from '@xylem/audit';
 import type { AuditKind, AuditLogFiles, AuditLogSummary, LocatedAuditLine } from '@xylem/audit';
 import { CLOCK_TOLERANCE_MS } from '@xylem/pki/statements';
@@ -52,6 +53,7 @@ const TOPICS = {
   'backup.created': ['log'],
   'log.dropped': ['log'],
   'log.chained': [],
+  'log.continued': [],
   'log.recovered': [],
   'log.removed': [],
 
@@ -231,7 +233,11 @@ class ChangeList {
     const failures = [...this.#failed.values()].map((failure) => {
       const same = attempts.get(describeChange(failure)) ?? [];
       const attempt = same.findLast(
-        (each) => each.instance === failure.instance && precedes(each, failure) && !cancelled.has(each),
+        (each) =>
+          each.instance === failure.instance &&
+          precedes(each, failure) &&
+          !cancelled.has(each) &&
+          isDeepStrictEqual(each.change, failure.change),
       );
       if (attempt !== undefined) cancelled.add(attempt);
       return { failure, same };
