@@ -47,6 +47,8 @@ export type AuditKind =
   | 'user.published'
   /** An administrator removed a user. */
   | 'user.removed'
+  /** An identity provider confirmed a user and reported their groups. A second factor may still follow. */
+  | 'user.signed-on'
   /** A user logged in. */
   | 'user.login'
   /** A login on a machine without a browser was approved or denied in the web UI. */

@@ -70,6 +70,7 @@ const WORDING: Readonly<Partial<Record<string, Wording>>> = {
   'user.passkeys': { done: 'changed the passkeys of', failed: 'failed to change the passkeys of' },
   'user.published': { done: 'changed what is published:', failed: 'failed to change what is published:' },
   'user.removed': { done: 'removed user', failed: 'failed to remove user' },
+  'user.signed-on': { done: 'was confirmed by single sign-on', failed: 'could not be stored after single sign-on' },
   'user.login': { done: 'signed in' },
   'user.device-login': {
     done: 'approved a login on',
@@ -132,6 +133,7 @@ const WITHOUT_SUBJECT: ReadonlySet<string> = new Set([
   'identity.renewed',
   'identity.rivals',
   'identity.locked',
+  'user.signed-on',
   'user.login',
   'user.logout',
   'user.login-refused',

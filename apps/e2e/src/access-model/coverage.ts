@@ -189,6 +189,7 @@ export const AUDIT_EVENTS: Readonly<Record<AuditEntry['kind'], Coverage>> = {
   'scim.refused': OUTCOME,
   'scim-token.added': ['scimSetActive'],
   'scim-token.removed': ['scimSetActive'],
+  'user.signed-on': ['logIn'],
   'user.login': ['logIn', 'downloadLink', 'restartRegistry', 'lapse'],
   'user.device-login': { unmodelled: 'issues the same credentials as any other login' },
   'user.mfa-challenged': OUTCOME,

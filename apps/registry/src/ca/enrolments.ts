@@ -257,6 +257,8 @@ export class EnrolmentService {
         kind: 'user.login',
         actor: name,
         details: { address },
+        // An empty change shows that a single sign-on would have an event of its own.
+        change: {},
       });
     });
   }
@@ -298,6 +300,7 @@ export class EnrolmentService {
       readonly kind: 'identity.joined' | 'identity.renewed' | 'user.login';
       readonly actor: string;
       readonly details: Readonly<Record<string, string | number>>;
+      readonly change?: object;
     },
   ): Promise<EnrolmentResult | undefined> {
     const { keyring, store, audit, domain } = this.#deps;
@@ -317,8 +320,7 @@ export class EnrolmentService {
     const issued = isKeyLogged && { keyFingerprint: key, issuedAtMs, notAfterMs, root, ...follows };
     // Withhold the certificate unless the audit entry is written. The client can safely retry with the same key.
     await audit.commit({
-      kind: line.kind,
-      actor: line.actor,
+      ...line,
       subject: grant.identity,
       outcome: 'done',
       details: { ...line.details, generation: grant.generation, repeat: grant.repeat, ...issued },

@@ -184,6 +184,8 @@ export class LoginService {
       subject: identity,
       outcome: 'done',
       details: { address, by },
+      // An empty change shows that a single sign-on has an event of its own.
+      change: {},
     });
     // Only clients that do not support challenges display this message.
     const message = 'this login needs a second factor, which this version of Xylem does not support';

@@ -9,6 +9,7 @@ import { Collection } from '../store/collection.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { planWrite } from '../store/transaction.ts';
 import type { ChangeEntry } from '../store/transaction.ts';
+import { describeUserChange } from '../users/user-change.ts';
 import type { UserRecord } from '../users/user-record.ts';
 import type { UserTransaction } from '../users/user-transaction.ts';
 import { describeWithdrawals } from '../users/user-withdrawals.ts';
@@ -146,7 +147,8 @@ export class ScimUsers implements ResourceKind<ScimUserRecord> {
       changedAtMs: nowMs,
     };
     const details = { ...describeWithdrawals(record, blocked, true), isLasting };
-    const entry = { kind: 'user.deactivated', actor, subject: `user/${record.name}`, details } as const;
+    const change = describeUserChange(blocked);
+    const entry = { kind: 'user.deactivated', actor, subject: `user/${record.name}`, details, change } as const;
     return [[read.plan(blocked, { reason: 'the user was disabled' }), entry]];
   }
 
@@ -165,8 +167,9 @@ export class ScimUsers implements ResourceKind<ScimUserRecord> {
 function planUnblock(read: PersonRead, actor: string): Effect[] {
   const { record } = read;
   if (!record.disabled || record.changedBy !== SCIM_BLOCK) return [];
-  const entry = { kind: 'user.reactivated', actor, subject: `user/${record.name}` } as const;
-  return [[read.plan({ ...record, disabled: false, changedAtMs: Date.now() }), entry]];
+  const enabled = { ...record, disabled: false, changedAtMs: Date.now() };
+  const change = describeUserChange(enabled);
+  return [[read.plan(enabled), { kind: 'user.reactivated', actor, subject: `user/${record.name}`, change }]];
 }
 
 /** Rejects the first sign-on of an inactive person, who has no Xylem user that could have been disabled. */

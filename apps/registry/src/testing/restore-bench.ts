@@ -1,10 +1,10 @@
 /** Two registries with audit files, whose store a test backs up, changes and restores. */
-import { mkdirSync } from 'node:fs';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { startEtcd } from '@xylem/testkit';
-import { findAuditLogs } from '@xylem/audit';
+import { chainLine, findAuditLogs } from '@xylem/audit';
 import { createCsr, generatePrivateKey } from '@xylem/pki';
 import { LOGIN_PATH } from '@xylem/api';
 import { AdminService, admin } from '@xylem/wire/admin';
@@ -65,6 +65,22 @@ export async function openRestoreBench(t: TestContext, kind: StoreKind): Promise
       return { ...(await startBenchRegistry(t, 'r3', empty, await createTempDir(t))), report: prepared.report };
     },
   };
+}
+
+/** Writes the log that release 0.4 would have written in place of another. */
+export function downgradeAuditLog(from: string, to: string): void {
+  let [head, text] = [{ sequence: 0, chain: '0'.repeat(64) }, ''];
+  for (const line of readFileSync(from, 'utf8').trimEnd().split('\n')) {
+    const { change: _a, changeParts: _b, sequence: _c, chain: _d, ...event } = JSON.parse(line) as Response;
+    if (event['kind'] === 'user.signed-on' || event['kind'] === 'log.continued') continue;
+    const json = JSON.stringify(event).replaceAll(
+      /[^ -~]/g,
+      (each) => `\\u${each.charCodeAt(0).toString(16).padStart(4, '0')}`,
+    );
+    const chained = chainLine(head, json);
+    [head, text] = [chained.head, `${text}${chained.text}\n`];
+  }
+  writeFileSync(to, text);
 }
 
 async function createEmptyStore(t: TestContext, { name }: StoreKind): Promise<StoreSettings> {

@@ -1,4 +1,4 @@
-import { GROUP_NAME_RULE, USER_NAME_RULE, isBasicGroupName, isGroupName } from '@xylem/base';
+import { GROUP_NAME_RULE, USER_NAME_RULE, formatGroupList, isBasicGroupName, isGroupName } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import { USERS_PREFIX, userKey, isUserName } from '@xylem/pki';
 import type { TransactionStep, VersionedRecord } from '@xylem/pki';
@@ -11,6 +11,7 @@ import type { DisablingUpdate } from './disabling.ts';
 import type { PasswordHasher } from './passwords.ts';
 import { requireValidUser } from './callers.ts';
 import { readSshKeys } from './ssh-key.ts';
+import { describeUserChange } from './user-change.ts';
 import { applyUserEdit, checkMayHavePassword } from './user-edit.ts';
 import type { UserEdit } from './user-edit.ts';
 import { beginUserTransaction } from './user-transaction.ts';
@@ -71,13 +72,13 @@ interface Change {
   readonly steps: readonly TransactionStep[];
   /** Set if the change ends all of the user's logins. */
   readonly revocation?: UserRevocation | undefined;
-  /** The audit entry, or undefined for logins, which are audited separately. */
+  /** The audit entry, or undefined if there is none. Its `change` defaults to the user's new state. */
   readonly entry: ChangeEntry | undefined;
 }
 
 const MIN_PASSWORD_CHARACTERS = 8;
 const MAX_PASSWORD_BYTES = 1_024;
-const MAX_GROUPS = 256;
+export const MAX_GROUPS = 256;
 export const MAX_SSH_KEYS = 32;
 const MAX_LOGINS = 32;
 /** Current and former policy keywords, which cannot be used as user names. */
@@ -236,7 +237,10 @@ export class UserStore {
         changedBy: record?.changedBy ?? 'single sign-on',
         changedAtMs: record?.changedAtMs ?? now(),
       };
-      return { record: changed, steps: [], entry: undefined };
+      const [identity, change] = [`user/${login.user}`, { issuer, subject, groups }];
+      const details = { groups: formatGroupList(groups) };
+      const entry = { kind: 'user.signed-on', actor: identity, subject: identity, details, change } as const;
+      return { record: changed, steps: [], entry };
     });
     if (isNew) onExternalUser?.(login.user);
     return stored;
@@ -324,7 +328,11 @@ export class UserStore {
       const read = await this.read(name);
       const { record, steps, revocation, entry: given } = decide(read);
       const withdrawals = describeWithdrawals(read.record, record, revocation !== undefined);
-      const entry = given && { ...given, details: { ...given.details, ...withdrawals } };
+      const entry = given && {
+        change: describeUserChange(record),
+        ...given,
+        details: { ...given.details, ...withdrawals },
+      };
       const plan = mergeTransactions(read.plan(record, revocation), { compares: [], steps });
       return (await commitAudited(this.#deps, plan, entry)) ? record : undefined;
     });

@@ -30,6 +30,8 @@ const TOPICS = {
   'user.credentials': ['users'],
   'user.passkeys': ['users'],
   'user.removed': ['users'],
+  'user.signed-on': ['users'],
+  'user.mfa-challenged': ['users'],
   'user.login': ['users', 'workloads'],
   'user.logout': ['users'],
   'user.mfa': ['users'],
@@ -73,7 +75,6 @@ const TOPICS = {
   'identity.refused': [],
   'identity.rivals': [],
   'identity.locked': [],
-  'user.mfa-challenged': [],
   'user.login-refused': [],
   'scim.refused': [],
   'user.ssh': [],
@@ -144,9 +145,6 @@ export interface History {
   /** Reasons why events may be missing, one line each. */
   readonly gaps: readonly string[];
 }
-
-/** Events cut `groups` and `logins` to this length. */
-export const MAX_LIST_CHARACTERS = 200;
 
 const TOPICS_BY_KIND: ReadonlyMap<string, readonly Topic[]> = new Map(Object.entries(TOPICS));
 

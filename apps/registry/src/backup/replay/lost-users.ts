@@ -1,7 +1,9 @@
 /** Describes the command that adds a user again whom the backup does not have. */
 import type { Policy } from '@xylem/policy';
-import { MAX_LIST_CHARACTERS, readText } from './events.ts';
+import { userChange } from '../../users/user-change.ts';
+import { readText } from './events.ts';
 import type { ReplayEvent } from './events.ts';
+import { MAX_LIST_CHARACTERS, isUnambiguous } from './legacy-lists.ts';
 import { listNamedGroups } from './policy-effect.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoreItem } from './restored-store.ts';
@@ -15,18 +17,27 @@ export function describeLostUser(
   const changes = events
     .slice(events.findLastIndex(({ kind }) => kind === 'user.removed') + 1)
     .filter(({ kind }) => kind === 'user.put' || kind === 'user.invited');
-  const [created] = changes;
-  if (created === undefined || changes.at(-1)?.details['disabled'] === true) return undefined;
+  const [created, last] = [changes[0], changes.at(-1)];
+  if (created === undefined || last === undefined || last.details['disabled'] === true) return undefined;
+  const state = userChange.safeParse(last.change).data;
   const latest = (key: string): string => changes.flatMap((event) => readText(event, key) ?? []).at(-1) ?? '';
   const flags = (flag: string, names: readonly string[]): string[] => names.flatMap((each) => [flag, each]);
-  const groups = flags('--group', splitList(latest('groups'), listNamedGroups(policy)));
+  const groups = flags('--group', state?.groups ?? splitList(latest('groups'), listNamedGroups(policy)));
   const command =
     created.details['serviceAccount'] === true
       ? xylem('service-accounts', 'add', name, ...groups)
-      : xylem('users', 'invite', name, ...groups, ...flags('--login', splitList(latest('logins'), [])));
+      : xylem(
+          'users',
+          'invite',
+          name,
+          ...groups,
+          ...flags('--login', state?.logins ?? splitList(latest('logins'), [])),
+        );
+  if (state !== undefined) return { text: `user/${name} was added`, command };
   const cut = ['groups', 'logins'].filter((key) => latest(key).length >= MAX_LIST_CHARACTERS);
   const note = cut.length === 0 ? '' : `; the log does not list all of their ${cut.join(' and ')}, so add the others`;
-  return { text: `user/${name} was added${note}`, command };
+  const doubt = isUnambiguous(last, 'groups') ? '' : '; check the groups, because a comma may be a part of a name';
+  return { text: `user/${name} was added${note}${doubt}`, command };
 }
 
 /** Splits a logged list at its commas, except those inside a `known` name. A name that may be cut short is left out. */

@@ -360,10 +360,9 @@ test('the command that adds a lost user again has their last groups and logins',
     [
       'xylem users invite carol --group cn=a,ou=b --group team --login root --login deploy',
       'xylem service-accounts add ci --group builds',
-      'xylem users invite many --group a --group b --group c',
+      'xylem users invite many --group a --group b --group c --group d',
     ],
   );
-  assert.match(lost[2].text, /the log does not list all of their groups/);
 });
 
 test('changes that the backup already includes are not replayed', async (t) => {
@@ -483,7 +482,8 @@ test('where the log of an earlier release does not say what was withdrawn, every
   await stop();
   const file = join(logs, 'r1.audit');
   const added = /,"(?:endsLogins|removed\w+|keyFingerprint|issuedAtMs|notAfterMs|sequence|chain)":(?:"[^"]*"|\w+)/g;
-  writeFileSync(file, readFileSync(file, 'utf8').replaceAll(added, ''));
+  const text = readFileSync(file, 'utf8').replaceAll(/,"change":\{[^}]*\}/g, '');
+  writeFileSync(file, text.replaceAll(added, ''));
 
   const r3 = await restore(backup, [file]);
   assert.match(r3.report.gaps.join(), /have no hash/);

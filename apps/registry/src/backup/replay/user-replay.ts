@@ -8,13 +8,15 @@ import { decodeFactors, factorKey } from '../../mfa/factor-record.ts';
 import type { FactorRecord } from '../../mfa/factor-record.ts';
 import { SCIM_BLOCK, SCIM_LASTING_BLOCK } from '../../scim/records.ts';
 import { FILES_BLOCK } from '../../users/disabling.ts';
+import { signOnChange, userChange } from '../../users/user-change.ts';
 import { UNUSABLE_HASH, encodeUser, extractSshKey, hasUsablePassword } from '../../users/user-record.ts';
 import type { UserRecord } from '../../users/user-record.ts';
 import { DISABLING_REASON } from '../../users/user-state-record.ts';
 import { UNLISTED, abbreviatePasskey, abbreviateSshKey } from '../../users/user-withdrawals.ts';
-import { MAX_LIST_CHARACTERS, readInteger, readText } from './events.ts';
+import { readInteger, readText } from './events.ts';
 import type { ReplayEvent } from './events.ts';
-import { getGroupEffect, listRestrictingGroups } from './policy-effect.ts';
+import { GroupReplay } from './group-replay.ts';
+import { hasWithdrawals, isListed, proveMembership } from './legacy-lists.ts';
 import { choosePasswordRecovery, describeRecovery } from './recovery.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';
@@ -33,8 +35,9 @@ export class UserReplay {
   readonly #saved: UserRecord;
   readonly #savedFactors: FactorRecord | undefined;
   readonly #changedAtMs: number;
-  /** The user as far as the events tell. Its groups, logins and `disabled` may exceed the backup's. */
+  /** The user as far as the events tell. Its logins and `disabled` may exceed the backup's. */
   readonly #user: UserRecord;
+  readonly #groups: GroupReplay;
   #factors: FactorRecord | undefined;
   #passkeyCount: number;
   #revokedBeforeMs = 0;
@@ -46,6 +49,7 @@ export class UserReplay {
     this.#policy = policy;
     this.#saved = saved;
     this.#user = { ...saved };
+    this.#groups = new GroupReplay(store, policy, saved);
     this.#factors = this.#savedFactors = store.get(factorKey(saved.name), decodeFactors);
     this.#passkeyCount = saved.passkeys.length;
     const revocation = store.get(revocationKey(`user/${saved.name}`), decodeRevocation);
@@ -55,8 +59,11 @@ export class UserReplay {
   }
 
   apply(event: UserChange): void {
-    if (this.#store.includes(event, this.#changedAtMs)) return;
     const user = this.#user;
+    const isIncluded = this.#store.includes(event, this.#changedAtMs);
+    // A change that ran during the backup can seem included. Its state is safe to apply twice.
+    if (!isIncluded || event.atMs >= this.#changedAtMs) this.#applyState(event, isIncluded);
+    if (isIncluded) return;
     if (event.details['endsLogins'] === true) this.endLogins(event.atMs);
     switch (event.kind) {
       case 'user.put':
@@ -81,11 +88,10 @@ export class UserReplay {
       case 'user.reactivated':
       case 'user.groups-withdrawn':
         return this.#applyScim(event);
+      case 'user.signed-on':
+      case 'user.mfa-challenged':
       case 'user.login':
-        // The provider may have sent fewer groups. Lapsed groups still restrict, but grant nothing.
-        if (user.external !== undefined && readText(event, 'by') !== 'ssh-key' && !this.#store.includes(event))
-          user.external = { ...user.external, untilMs: Math.min(user.external.untilMs, event.atMs) };
-        return;
+        return this.#logIn(event);
       case 'identity.revoked':
         this.#dropSelfAddedCredentials();
         return this.endLogins(event.atMs);
@@ -111,7 +117,9 @@ export class UserReplay {
       this.endLogins(store.nowMs);
     }
     user.disabled ||= saved.disabled;
-    user.groups = this.#chooseGroups();
+    const { isProven, ...groups } = this.#groups.finish();
+    Object.assign(user, groups);
+    if (!isProven) this.endLogins(store.nowMs);
     user.logins = saved.logins?.filter((login) => user.logins?.includes(login) === true);
     user.selfAddedKeys = user.selfAddedKeys?.filter((key) => user.sshKeys.some((line) => extractSshKey(line) === key));
     const reason = user.disabled ? DISABLING_REASON : 'its logins were ended after the backup';
@@ -130,11 +138,34 @@ export class UserReplay {
     if (!user.disabled) this.#reportCredentials();
   }
 
+  /** Applies the lists in an event's `change`, or what the text of an earlier release proves about them. */
+  #applyState(event: UserChange, isIncluded: boolean): void {
+    const user = this.#user;
+    const state = userChange.safeParse(event.change).data;
+    if (state !== undefined) {
+      this.#groups.assign(state.groups);
+      user.logins = state.logins;
+      if (isIncluded) user.disabled = state.disabled;
+    } else if (event.kind === 'user.signed-on') this.#groups.signOn(signOnChange.safeParse(event.change).data);
+    else if (!isIncluded && (event.kind === 'user.put' || event.kind === 'user.invited')) {
+      this.#groups.assignFromText(event);
+      const had = user.logins ?? [];
+      user.logins = this.#saved.logins?.filter((each) => proveMembership(event, 'logins', each, had.includes(each)));
+    }
+  }
+
+  #logIn(event: UserChange): void {
+    const isSignOn = (readText(event, 'by') ?? 'single sign-on') === 'single sign-on';
+    if (!isSignOn || this.#store.includes(event)) return;
+    this.#groups.lapse(event.atMs);
+    // A user with a password cannot use single sign-on.
+    if (event.change === undefined && this.#user.password === undefined) this.#groups.signOn(undefined);
+  }
+
   #applyScim(event: UserChange): void {
     const user = this.#user;
     if (event.kind === 'user.reactivated') return void (user.disabled = false);
-    // The event may not list every withdrawn group, so all of them lapse until the next sign-on.
-    user.external &&= { ...user.external, untilMs: Math.min(user.external.untilMs, event.atMs) };
+    this.#groups.lapse(event.atMs);
     if (event.kind === 'user.groups-withdrawn') return;
     [user.disabled, user.sshKeys, user.passkeys, user.published, this.#passkeyCount] = [true, [], [], [], 0];
     const isSavedBlock = this.#saved.disabled && user.changedBy === SCIM_BLOCK;
@@ -151,9 +182,6 @@ export class UserReplay {
   #put(event: UserChange): void {
     const user = this.#user;
     this.#takeOverBlock();
-    const candidates = [...new Set([...this.#saved.groups, ...listRestrictingGroups(this.#policy)])];
-    user.groups = updateList(event, ['groups', 'removedGroups'], candidates, user.groups);
-    user.logins = updateList(event, ['logins', 'removedLogins'], this.#saved.logins ?? [], user.logins ?? []);
     const { disabled, password } = event.details;
     if (typeof disabled === 'boolean') user.disabled = disabled;
     if (disabled === true) user.published = [];
@@ -230,30 +258,15 @@ export class UserReplay {
     const removed = hasWithdrawals(event) ? readText(event, 'removedSshKeys') : UNLISTED;
     if (removed === undefined) return;
     const user = this.#user;
-    if (removed === UNLISTED && user.sshKeys.length > 0)
+    const kept = userChange.safeParse(event.change).data?.sshKeys;
+    if (kept === undefined && removed === UNLISTED && user.sshKeys.length > 0)
       this.#lose(
         'lost an SSH key, and the log does not say which',
         xylem('users', 'set', user.name, '--add-ssh-key', 'FILE'),
       );
-    user.sshKeys = user.sshKeys.filter((line) => removed !== UNLISTED && !isListed(removed, abbreviateSshKey(line)));
+    const isKept = (key: string): boolean => kept?.includes(key) ?? (removed !== UNLISTED && !isListed(removed, key));
+    user.sshKeys = user.sshKeys.filter((line) => isKept(abbreviateSshKey(line)));
     this.endLogins(event.atMs);
-  }
-
-  /** Keeps a group if the user had it at both times, or at either time if it only restricts. */
-  #chooseGroups(): string[] {
-    const [{ name, groups: saved }, latest] = [this.#saved, this.#user.groups];
-    const isKept = (group: string): boolean => {
-      const effect = getGroupEffect(this.#policy, group);
-      if (saved.includes(group) && latest.includes(group)) return true;
-      if (saved.includes(group) && effect === 'restricts')
-        this.#lose(`left the restricting group ${group}`, xylem('users', 'set', name, '--remove-group', group));
-      if (latest.includes(group) && effect === 'both') {
-        const text = `user/${name} joined the group ${group}, which both grants and restricts access`;
-        this.#store.undecided.push({ text, command: xylem('users', 'set', name, '--add-group', group) });
-      }
-      return effect === 'restricts';
-    };
-    return [...new Set([...saved, ...latest])].filter(isKept).sort();
   }
 
   #reportWithdrawals(): void {
@@ -303,31 +316,4 @@ export class UserReplay {
   #lose(text: string, command: string): void {
     this.#store.lost.push({ text: `user/${this.#saved.name} ${text}`, command });
   }
-}
-
-/** Whether the event has the details of `describeWithdrawals`. */
-function hasWithdrawals({ details }: UserChange): boolean {
-  return details['endsLogins'] !== undefined;
-}
-
-/** Searches the text instead of splitting it, because a group name may contain commas. */
-function isListed(list: string, name: string): boolean {
-  return `,${list},`.includes(`,${name},`);
-}
-
-/** Returns the candidates that a list has after an event. If the event is too short to tell, a name counts as removed. */
-function updateList(
-  event: UserChange,
-  [listKey, removedKey]: readonly [string, string],
-  candidates: readonly string[],
-  before: string[],
-): string[] {
-  const text = readText(event, listKey);
-  if (text === undefined) return before;
-  if (text.length < MAX_LIST_CHARACTERS) return candidates.filter((name) => isListed(text, name));
-  const whole = text.slice(0, Math.max(0, text.lastIndexOf(',')));
-  const removed = hasWithdrawals(event) ? (readText(event, removedKey) ?? '') : UNLISTED;
-  return candidates.filter(
-    (name) => isListed(whole, name) || (before.includes(name) && removed !== UNLISTED && !isListed(removed, name)),
-  );
 }

@@ -1,0 +1,119 @@
+/** Follows the groups of one user: those that administrators assign, and those from single sign-on. */
+import { isDeepStrictEqual } from 'node:util';
+import type { LocatedAuditLine } from '@xylem/audit';
+import { formatGroupList } from '@xylem/base';
+import type { Policy } from '@xylem/policy';
+import type { SignOnChange } from '../../users/user-change.ts';
+import type { UserRecord } from '../../users/user-record.ts';
+import { MAX_GROUPS } from '../../users/users.ts';
+import { readText } from './events.ts';
+import { isListed, proveMembership } from './legacy-lists.ts';
+import { getGroupEffect, listRestrictingGroups } from './policy-effect.ts';
+import { xylem } from './restored-store.ts';
+import type { RestoredStore } from './restored-store.ts';
+
+interface RestoredGroups extends Pick<UserRecord, 'groups' | 'external'> {
+  /** False if the log leaves a membership open that matters. The report then says so. */
+  readonly isProven: boolean;
+}
+
+export class GroupReplay {
+  readonly #store: RestoredStore;
+  readonly #policy: Policy;
+  readonly #saved: UserRecord;
+  /** The assigned groups that the events so far prove. */
+  #latest: readonly string[];
+  /** The groups that the user may or may not have been assigned. */
+  #unproven: readonly string[] = [];
+  #signOn: SignOnChange | undefined;
+  #isSignOnUnproven = false;
+  #lapsesAtMs = Infinity;
+
+  constructor(store: RestoredStore, policy: Policy, saved: UserRecord) {
+    this.#store = store;
+    this.#policy = policy;
+    this.#saved = saved;
+    this.#latest = saved.groups;
+  }
+
+  assign(groups: readonly string[]): void {
+    [this.#latest, this.#unproven] = [groups, []];
+  }
+
+  /** Applies an event of an earlier release. If its text seems to name a group that only restricts, that counts. */
+  assignFromText(event: LocatedAuditLine): void {
+    const candidates = new Set([...this.#saved.groups, ...listRestrictingGroups(this.#policy)]);
+    const { true: latest = [], undefined: unproven = [] } = Object.groupBy(candidates, (group) => {
+      const had = this.#unproven.includes(group) ? undefined : this.#latest.includes(group);
+      const isLikely = had === true || isListed(readText(event, 'groups') ?? '', group);
+      const isAssumed = isLikely && getGroupEffect(this.#policy, group) === 'restricts';
+      return String(proveMembership(event, 'groups', group, had) ?? (isAssumed || undefined));
+    });
+    [this.#latest, this.#unproven] = [latest, unproven];
+  }
+
+  /** @param signOn Undefined for a login at an earlier release, which may have been a sign-on with any groups. */
+  signOn(signOn: SignOnChange | undefined): void {
+    this.#signOn = signOn ?? this.#signOn;
+    this.#isSignOnUnproven = signOn === undefined;
+  }
+
+  /** Makes the provider's groups lapse. They then still restrict, but grant nothing until the next sign-on. */
+  lapse(atMs: number): void {
+    this.#lapsesAtMs = Math.min(this.#lapsesAtMs, atMs);
+  }
+
+  finish(): RestoredGroups {
+    const { name } = this.#saved;
+    const groups = this.#chooseAssigned();
+    const known = this.#signOn?.groups ?? this.#saved.external?.groups ?? [];
+    const possible = this.#isSignOnUnproven ? listRestrictingGroups(this.#policy) : [];
+    const assumed = possible.filter((group) => !known.includes(group) && !groups.includes(group));
+    const external = this.#chooseExternal([...known, ...assumed]);
+    const omitted = assumed.filter((group) => external?.groups.includes(group) !== true);
+    if (omitted.length < assumed.length) {
+      this.#store.withdrawn.add(
+        `user/${name}: the log does not show the groups of a sign-on, so every restricting group applies until the next one`,
+      );
+    }
+    const open = [...new Set([...this.#unproven, ...omitted])].filter((group) => !groups.includes(group));
+    if (open.length > 0) {
+      this.#store.undecided.push({
+        text: `user/${name} must log in again, and is restored without these groups, for which the log of an earlier release does not show whether they are a member: ${formatGroupList(open)}`,
+        command: xylem('users', 'set', name, '--add-group', 'GROUP'),
+      });
+    }
+    return { groups, external, isProven: open.length + assumed.length === 0 };
+  }
+
+  /** Keeps a group if the user had it at both times, or at either time if it only restricts. */
+  #chooseAssigned(): string[] {
+    const [{ name, groups: saved }, latest] = [this.#saved, this.#latest];
+    const isKept = (group: string): boolean => {
+      if (saved.includes(group) && latest.includes(group)) return true;
+      const effect = getGroupEffect(this.#policy, group);
+      if (saved.includes(group) && effect === 'restricts') {
+        const text = `user/${name} left the restricting group ${group}`;
+        this.#store.lost.push({ text, command: xylem('users', 'set', name, '--remove-group', group) });
+      }
+      if (latest.includes(group) && effect === 'both') {
+        const text = `user/${name} joined the group ${group}, which both grants and restricts access`;
+        this.#store.undecided.push({ text, command: xylem('users', 'set', name, '--add-group', group) });
+      }
+      return effect === 'restricts';
+    };
+    return [...new Set([...latest, ...saved])].filter(isKept).slice(0, MAX_GROUPS).sort();
+  }
+
+  /** Adds the latest groups to the saved ones, and lets all lapse if anything has happened to them. */
+  #chooseExternal(latest: readonly string[]): UserRecord['external'] {
+    const saved = this.#saved.external;
+    const account = this.#signOn ?? saved;
+    if (account === undefined) return undefined;
+    if (this.#lapsesAtMs === Infinity && isDeepStrictEqual(latest, saved?.groups)) return saved;
+    const groups = [...new Set([...latest, ...(saved?.groups ?? [])])].slice(0, MAX_GROUPS).sort();
+    const untilMs = Math.min(saved?.untilMs ?? 0, this.#lapsesAtMs, this.#store.nowMs);
+    const { issuer, subject } = saved ?? account;
+    return { ...saved, issuer, subject, groups, untilMs, ...(this.#signOn && { complete: true }) };
+  }
+}
