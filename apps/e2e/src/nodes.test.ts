@@ -11,7 +11,7 @@ import { Rig } from '@xylem/harness';
 
 const DEADLINE_MS = 20_000;
 
-test('a node that is added to the configuration is reachable immediately, and open connections keep working', async (t) => {
+test('a node that is added to the configuration is reachable immediately, and one that is removed loses its connections', async (t) => {
   const rig = await Rig.create();
   t.after(() => rig.close());
   await rig.startRegistry();
@@ -37,14 +37,19 @@ test('a node that is added to the configuration is reachable immediately, and op
   const unchanged = rig.connect([p1], 'echo.berlin');
   unchanged.stdin.end('still here');
   assert.equal(await text(unchanged.stdout), 'still here');
-  writeFileSync(file, before.replace(/name: "?echo"?/, 'name: parrot'));
+  const echo = parse(before).nodes.find(({ name }) => name === 'echo');
+  const parrot = { ...echo, name: 'parrot' };
+  writeFileSync(file, JSON.stringify({ ...parse(before), nodes: [echo, parrot] }));
   await waitForEvent(EVENT.nodesOffered);
 
   const added = rig.connect([p1], 'parrot.berlin');
   added.stdin.end('hello');
   assert.equal(await text(added.stdout), 'hello');
-  open.stdin.end('and after');
-  assert.equal(await text(open.stdout), 'and after');
+  open.stdin.write('and after');
+  assert.equal(String((await once(open.stdout, 'data'))[0]), 'and after');
+
+  writeFileSync(file, JSON.stringify({ ...parse(before), nodes: [parrot] }));
+  assert.notEqual((await once(open, 'exit'))[0], 0);
   const removed = rig.connect([p1], 'echo.berlin');
   assert.notEqual((await once(removed, 'exit'))[0], 0);
 });

@@ -87,7 +87,7 @@ async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): 
   const tls = await openAgentCredentials(config, { via: proxy, transport }, telemetry);
   const audit: AuditReporter = createAuditReporter(config, ownAudit, () => agent, telemetry);
   const shared = { telemetry, audit, proxy, transport };
-  const { agent, handover, accounts, databases } = createAgent(config, overrides, shared, tls);
+  const { agent, handover, accounts, databases, nodes: list } = createAgent(config, overrides, shared, tls);
   tls.renewThrough((body) => agent.renew(body));
   const ops = await serveOps({
     listen: config.ops.listen,
@@ -98,6 +98,7 @@ async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): 
     throw error instanceof Error ? new OperatingError(error.message, { cause: error }) : error;
   });
   const services = await discoverServices(config, agent, telemetry);
+  if (services !== undefined) list.mayReturn = (name) => services.mayReturn(name);
   const upgrader = overrides.supervision && (await acceptUpgrades(config, agent, telemetry, overrides.supervision));
   databases.reload();
   agent.start();

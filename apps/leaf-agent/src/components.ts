@@ -59,6 +59,7 @@ interface AgentComponents {
   readonly handover: AgentHandover | undefined;
   readonly accounts: AccountWatcher | undefined;
   readonly databases: DatabaseGateway;
+  readonly nodes: NodeList;
 }
 
 interface AgentServices {
@@ -143,12 +144,13 @@ export function createAgent(
   const opsPort = parseHostPort(config.ops.listen)?.port ?? 0;
   const networks = new NetworkGate(config.networks, { nodes, resolve: overrides.resolve, opsPort });
   const authenticator = new DialAuthenticator({ domain, leaf, trust, verifier, policy });
-  const grants = new OpenGrants({ policy, networks });
+  const grants = new OpenGrants({ policy, networks, nodes });
   const resumable = new ResumableConnections({ maxDetachedPerOwner: config.maxConnectionsPerTunnel });
   const connections = new OpenConnections(grants, resumable);
   const tables = { grants, resumable, connections, telemetry: new DialTelemetry(telemetry, audit) };
   const own = { agent: `${leaf}/${agent}`, identityDirectory: config.identity.dir, dials: authenticator.seen };
-  const isRemoved = createRemovalCheck(config, networks);
+  const isRemoved = (node: string, port: number): boolean =>
+    networks.find(node, port).kind !== 'listed' && !nodes.mayReturn(node);
   const [socket, deployment] = [overrides.handoverSocket, () => identifyDeployment(domain, trust())];
   const recordingsFinished = (): Promise<unknown> =>
     Promise.all([gateways.recording.finished(), gateways.kubectl.finished(), gateways.databases.finished()]);
@@ -187,15 +189,9 @@ export function createAgent(
       },
     },
   );
-  return { agent: discovery, handover, accounts, databases: gateways.databases };
+  return { agent: discovery, handover, accounts, databases: gateways.databases, nodes };
 }
 
 function identifyDeployment(domain: string, ca: string): DeploymentIdentity {
   return { domain, roots: pemToDer(ca).map(certificateFingerprint) };
-}
-
-/** With service discovery no node counts as removed, because one may be listed only some time after the start. */
-function createRemovalCheck({ discover }: AgentConfig, networks: NetworkGate): (node: string, port: number) => boolean {
-  const discovers = discover.kubernetes.enabled || discover.docker.enabled;
-  return (node, port) => !discovers && networks.find(node, port).kind !== 'listed';
 }

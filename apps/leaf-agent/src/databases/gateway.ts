@@ -37,7 +37,7 @@ export class DatabaseGateway {
     });
   }
 
-  /** Applies the current node list. As with other nodes, open sessions are not affected. */
+  /** Applies the current node list. The open grants close the sessions of a database that is gone. */
   reload(): void {
     if (this.#nodes.databases.size + this.#current.size === 0 && !existsSync(this.#journalFile)) return;
     this.#loaded = this.#load().catch((error: unknown) => this.#deps.onDatabaseProblem('', errorMessage(error)));

@@ -128,13 +128,14 @@ export class DiscoveryAgent implements AgentHost {
   }
 
   /**
-   * Replaces the node list, and the networks if they are given, and advertises both to every root proxy. Open connections
-   * are not affected.
+   * Replaces the node list, and the networks if they are given, and advertises both to every root proxy. Closes the
+   * connections to what is no longer offered.
    */
   offer(nodes: readonly ListedNode[], networks?: readonly OfferedNetwork[]): void {
-    const { nodes: list, networks: gate } = this.#deps.dialDeps;
+    const { nodes: list, networks: gate, grants } = this.#deps.dialDeps;
     list.replace(nodes);
     if (networks !== undefined) gate.replace(networks);
+    grants.decideAll();
     this.#advertise();
   }
 

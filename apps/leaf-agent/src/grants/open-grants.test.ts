@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setImmediate as turnOver } from 'node:timers/promises';
+import { networksSchema } from '../networks/schema.ts';
 import { GrantBench } from '../testing/grants.ts';
 import { grantToWire } from './wire.ts';
 
@@ -204,6 +205,59 @@ test('a restricted name that cannot be resolved neither keeps a denied connectio
   assert.equal((await bench.issue(SSH)).kind, 'failed');
   assert.deepEqual(cuts, []);
   await bench.sign({ rules: [DB, vault(''), { deny: ['alice'], networks: ['10.9.0.0/24'] }] });
+  await turnOver();
+  assert.equal(cuts.length, 1);
+});
+
+test('a connection is cut when its node, port or address is withdrawn, whatever cutOpenConnections says', async () => {
+  const bench = new GrantBench(NODES);
+  await bench.sign({ rules: [DB], ...KEEPS_OPEN });
+  const [ssh, sql] = [await bench.open(SSH), await bench.open({ node: 'db', port: 5432 })];
+  bench.offer([
+    { ...NODES[0], labels: { a: 'b' } },
+    { name: 'web', ports: [{ port: 80, address: '10.9.0.6:80' }] },
+  ]);
+  assert.deepEqual([ssh, sql], [[], []]);
+  bench.offer([{ name: 'db', ports: [{ port: 22, address: '10.9.0.5:22' }] }]);
+  assert.deepEqual([ssh, sql], [[], ['the agent no longer offers db.berlin:5432']]);
+  const connecting = await bench.issue(SSH);
+  bench.offer([{ name: 'db', ports: [{ port: 22, address: '10.9.0.7:22' }] }]);
+  assert.deepEqual(ssh, ["the agent's address for db.berlin:22 has changed; connect again"]);
+  const late: string[] = [];
+  bench.grants.hold('late', connecting, { isSsh: () => true, cut: (detail) => late.push(detail) });
+  assert.deepEqual(late, ssh);
+});
+
+test('a connection is cut when its part of a network is withdrawn', async () => {
+  const offer = (subnet: string, ports = [22, 80]) =>
+    networksSchema.parse([{ subnets: [subnet], dnsSuffixes: ['corp'], ports }]);
+  const bench = new GrantBench([], { networks: offer('10.9.0.0/16'), resolve: async () => ['10.9.1.5'] });
+  await bench.sign({ rules: [{ networks: ['10.9.0.0/16', '*.corp'] }] });
+  const dials = [
+    ['10-9-0-5', 22],
+    ['10-9-0-5', 80],
+    ['10-9-1-5', 22],
+    ['git.corp', 22],
+  ];
+  const cuts = await Promise.all(dials.map(([node, port]) => bench.open({ node, port })));
+  bench.offer([], offer('10.9.0.0/16', [22]));
+  assert.deepEqual(
+    cuts.map(({ length }) => length),
+    [0, 1, 0, 0],
+  );
+  bench.offer([], offer('10.9.0.0/24', [22]));
+  assert.deepEqual(
+    cuts.map(({ length }) => length),
+    [0, 1, 1, 1],
+  );
+});
+
+test('a connection to an address is cut when a denied node is listed there', async () => {
+  const networks = networksSchema.parse([{ subnets: ['10.9.0.0/24'] }]);
+  const bench = new GrantBench([], { networks });
+  await bench.sign({ rules: [{ networks: ['10.9.0.0/24'] }, { deny: ['alice'], ...DB }] });
+  const cuts = await bench.open({ node: '10-9-0-5', port: 22 });
+  bench.offer(NODES, networks);
   await turnOver();
   assert.equal(cuts.length, 1);
 });

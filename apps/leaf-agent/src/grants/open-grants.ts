@@ -3,6 +3,7 @@ import { isRootRevocationName } from '@xylem/pki';
 import { evaluateGrant, findPrivilegeExpiry, formatAccessEnd } from '@xylem/policy';
 import type { Policy, Privilege } from '@xylem/policy';
 import type { NetworkGate } from '../networks/gate.ts';
+import type { NodeList } from '../nodes/list.ts';
 import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
 import type { IssuedGrant } from './issuer.ts';
 
@@ -14,7 +15,8 @@ export interface OpenGrantsDeps {
     LeafPolicyCache,
     'latest' | 'currentTimeMs' | 'onUpdate' | 'signer' | 'isRevoked' | 'findRevocation'
   >;
-  readonly networks: Pick<NetworkGate, 'resolve' | 'needsAliases'>;
+  readonly networks: Pick<NetworkGate, 'resolve' | 'needsAliases' | 'findWithdrawal'>;
+  readonly nodes: Pick<NodeList, 'addresses' | 'mayReturn'>;
 }
 
 /** The connection that holds a grant. */
@@ -51,11 +53,13 @@ const RESOLVE_TIMEOUT_MS = 10_000;
 const CONCURRENT_REFRESHES = 256;
 
 /**
- * Holds the grants of open connections, decides each again when the policy changes or a rule expires, and ends those
- * that no longer hold. It uses only the last signed policy, so it needs neither a registry nor a root proxy.
+ * Holds the grants of open connections, decides each again when the policy or the agent's offer changes or a rule
+ * expires, and ends those that no longer hold. It uses only the last signed policy, so it needs neither a registry nor a
+ * root proxy.
  *
- * A revocation and the end of temporary access always close a connection. Other changes do so unless the policy sets
- * `cutOpenConnections: false`, which does not protect a connection that only a distrusted root's policy has allowed.
+ * A revocation, the withdrawal of the target and the end of temporary access always close a connection. Other changes do
+ * so unless the policy sets `cutOpenConnections: false`, which does not protect a connection that only a distrusted
+ * root's policy has allowed.
  */
 export class OpenGrants {
   readonly #deps: OpenGrantsDeps;
@@ -66,7 +70,12 @@ export class OpenGrants {
 
   constructor(deps: OpenGrantsDeps) {
     this.#deps = deps;
-    deps.policy.onUpdate(() => this.#policyChanged([...this.#open.values()]));
+    deps.policy.onUpdate(() => this.decideAll());
+  }
+
+  /** Decides every grant again. Call it when the agent's nodes or networks have changed. */
+  decideAll(): void {
+    this.#decide([...this.#open.values()]);
   }
 
   get(id: string): HeldGrant | undefined {
@@ -81,9 +90,10 @@ export class OpenGrants {
     const privileges = new Map(used.map((one) => [one, findPrivilegeExpiry(policy, request.user, grant, one)]));
     const open = { id, holder, issued, untilMs: grant.untilMs, privileges };
     this.#open.set(id, open);
-    // The policy may have changed while the agent was connecting to the node.
-    if (policy === this.#deps.policy.latest()?.policy) this.#awaitExpiry(open);
-    else this.#policyChanged([open]);
+    // The policy or the offer may have changed while the agent was connecting to the node.
+    if (policy === this.#deps.policy.latest()?.policy && this.#findWithdrawnTarget(open) === undefined)
+      this.#awaitExpiry(open);
+    else this.#decide([open]);
   }
 
   /** Replaces the privileges that a connection depends on. The caller has checked them against the current policy. */
@@ -115,7 +125,7 @@ export class OpenGrants {
     assert(this.#deps.policy.latest() !== undefined, 'a grant was restored before the first policy');
     const open = { id, holder, issued, untilMs, privileges: new Map(privileges) };
     this.#open.set(id, open);
-    this.#policyChanged([open]);
+    this.#decide([open]);
   }
 
   /** Records the login and route by which a connection was resumed. It gains no privilege by that. */
@@ -139,7 +149,7 @@ export class OpenGrants {
     this.#open.delete(id);
   }
 
-  #policyChanged(grants: readonly OpenGrant[]): void {
+  #decide(grants: readonly OpenGrant[]): void {
     for (const open of grants) this.#reevaluate(open);
     const policy = this.#deps.policy.latest()?.policy;
     if (policy !== undefined) void this.#refreshAliases(grants, policy);
@@ -163,10 +173,18 @@ export class OpenGrants {
 
   #reevaluate(open: OpenGrant): void {
     const policy = this.#deps.policy.latest()?.policy;
-    const detail = policy && (this.#findRevocation(open) ?? this.#findWithdrawal(open, policy));
+    const detail =
+      this.#findWithdrawnTarget(open) ?? (policy && (this.#findRevocation(open) ?? this.#findWithdrawal(open, policy)));
     if (detail === undefined) return this.#awaitExpiry(open);
     this.#open.delete(open.id);
     open.holder.cut(detail);
+  }
+
+  #findWithdrawnTarget({ issued: { request, host } }: OpenGrant): string | undefined {
+    const { nodes, networks } = this.#deps;
+    const isAwaited =
+      request.isListedNode === true && !nodes.addresses.has(request.node) && nodes.mayReturn(request.node);
+    return isAwaited ? undefined : networks.findWithdrawal(request, host);
   }
 
   #findRevocation({ issued: { requester } }: OpenGrant): string | undefined {

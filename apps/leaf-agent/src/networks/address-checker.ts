@@ -1,7 +1,6 @@
 /** Resolves the host of a dial once, and checks the addresses against the offered networks, and finds the host's other names. */
 import { isIP, isIPv4 } from 'node:net';
 import { containsSubnet, foldCase, formatSubnetAddress, isUdp, parseSubnet, udpPort } from '@xylem/base';
-import type { Subnet } from '@xylem/base';
 import { listRestrictingRules } from '@xylem/policy';
 import type { GrantRequest, Policy, PolicyQuery, TargetAlias } from '@xylem/policy';
 import {
@@ -20,6 +19,7 @@ import type { Resolver } from '../nodes/resolve.ts';
 import { AliasFinder, THIS_MACHINE, isRestricted, listAddressLabels } from './aliases.ts';
 import { inferPort, isSameSocket, listDatabasePorts } from './database-ports.ts';
 import type { DatabasePort } from './database-ports.ts';
+import { listOfferedSubnets } from './schema.ts';
 import type { OfferedNetwork } from './schema.ts';
 
 export interface AddressCheckerDeps {
@@ -54,9 +54,6 @@ export interface AliasQuery {
   /** Whether the connection is already open. */
   readonly isOpen?: boolean;
 }
-
-/** Where a name may resolve to if its entry lists no subnets: the ranges of RFC 1918, RFC 6598 and RFC 4193. */
-const PRIVATE_SUBNETS = ['10.0.0.0/8', '172.16.0.0/12', '192.168.0.0/16', '100.64.0.0/10', 'fc00::/7'];
 
 const SPECIAL_ADDRESS = nodeDialFailure(
   'denied',
@@ -188,9 +185,7 @@ function selectOffered(
   networks: readonly OfferedNetwork[],
   isName: boolean,
 ): readonly string[] | NodeDialFailure {
-  const subnets = networks
-    .flatMap((network) => (isName && network.subnets.length === 0 ? PRIVATE_SUBNETS : network.subnets))
-    .flatMap((pattern): Subnet | readonly Subnet[] => parseSubnet(pattern) ?? []);
+  const subnets = listOfferedSubnets(networks, isName);
   const offered: string[] = [];
   let refusal = SPECIAL_ADDRESS;
   for (const text of addresses) {

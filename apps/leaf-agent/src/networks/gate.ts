@@ -1,22 +1,27 @@
+import { isIP } from 'node:net';
 import {
+  containsSubnet,
   formatPort,
   formatPortRange,
   formatSubnetAddress,
+  formatTarget,
   isNetworkPattern,
   isTargetHost,
   isUdp,
   matchesNetworkPattern,
   parseAddressLabel,
+  parseSubnet,
   portNumber,
   isExtendedNetworkPattern,
 } from '@xylem/base';
 import { isRestrictingRule } from '@xylem/policy';
-import type { Policy } from '@xylem/policy';
+import type { GrantRequest, Policy } from '@xylem/policy';
 import type { tunnel } from '@xylem/wire';
 import type { NodeDialFailure } from '../nodes/connect.ts';
 import type { NodeAddress, NodeLookup } from '../nodes/list.ts';
 import type { AddressChecker, AddressCheckerDeps, AliasQuery, DialledHost, ResolvedHost } from './address-checker.ts';
 import type { DatabasePort } from './database-ports.ts';
+import { listOfferedSubnets } from './schema.ts';
 import type { OfferedNetwork } from './schema.ts';
 
 /** Where a target is: at a listed node, or in the `networks` that offer it. */
@@ -41,7 +46,7 @@ export class NetworkGate {
     this.replace(networks);
   }
 
-  /** Replaces the offered networks. Open connections are not affected. */
+  /** Replaces the offered networks. */
   replace(networks: readonly OfferedNetwork[]): void {
     this.#networks = networks;
     const entries = networks.flatMap(({ subnets, dnsSuffixes, ports }) =>
@@ -69,6 +74,24 @@ export class NetworkGate {
     const literal = parseAddressLabel(host);
     const address = { host: literal === undefined ? host : formatSubnetAddress(literal), port: portNumber(port) };
     return { kind: 'listed', port, address, networks };
+  }
+
+  /** Returns a message for the user if the target of an open connection is no longer offered at the same address. */
+  findWithdrawal(request: GrantRequest, { address }: DialledHost): string | undefined {
+    const target = this.find(request.node, request.port);
+    if (target.kind !== 'listed') return `the agent no longer offers ${formatTarget(request)}`;
+    const isSameKind =
+      (target.networks === undefined) === (request.isListedNode === true) &&
+      this.#deps.nodes.databases.has(request.node) === (request.isDatabase === true);
+    if (!isSameKind || formatAddress(target.address) !== formatAddress(address))
+      return `the agent's address for ${formatTarget(request)} has changed; connect again`;
+    if (target.networks === undefined || !('host' in address)) return undefined;
+    // The connection may be using any of the addresses that its name resolved to.
+    const subnets = listOfferedSubnets(target.networks, isIP(address.host) === 0);
+    const isOffered = (address.resolved ?? [])
+      .flatMap((text) => parseSubnet(text) ?? [])
+      .every((resolved) => subnets.some((subnet) => containsSubnet(subnet, resolved)));
+    return isOffered ? undefined : `the agent no longer offers the address of ${formatTarget(request)}`;
   }
 
   /** Resolves the host of a dial that the policy allows by name. Never rejects. */
@@ -110,4 +133,8 @@ export class NetworkGate {
     this.#restrictsNetworks.set(policy, restricts);
     return restricts;
   }
+}
+
+function formatAddress(address: NodeAddress): string {
+  return 'path' in address ? address.path : `${address.host} ${address.port}`;
 }

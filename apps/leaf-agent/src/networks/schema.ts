@@ -1,6 +1,12 @@
 /** The agent's `networks`: the subnets, DNS suffixes and ports that it offers in addition to its nodes. */
-import { MAX_NETWORKS_PER_AGENT, MAX_PORTS_PER_NODE, parseNetworkPattern, parsePortRange } from '@xylem/base';
-import type { PortRange } from '@xylem/base';
+import {
+  MAX_NETWORKS_PER_AGENT,
+  MAX_PORTS_PER_NODE,
+  parseNetworkPattern,
+  parsePortRange,
+  parseSubnet,
+} from '@xylem/base';
+import type { PortRange, Subnet } from '@xylem/base';
 import * as z from 'zod';
 
 /** One entry of `networks`. Subnets and suffixes are canonical network patterns, such as `*.monitoring`. */
@@ -68,3 +74,13 @@ export const networksSchema = z.array(network).superRefine((entries, context) =>
   const message = `lists ${sizes.length} subnets and DNS suffixes that take up to ${bytes} bytes with their ports, but the limits are ${MAX_NETWORKS_PER_AGENT} and ${MAX_NETWORK_LIST_BYTES}; use larger subnets, fewer port ranges or several agents`;
   context.addIssue({ code: 'custom', message });
 });
+
+/** Where a name may resolve to if its entry lists no subnets: the ranges of RFC 1918, RFC 6598 and RFC 4193. */
+const PRIVATE_SUBNETS = ['10.0.0.0/8', '172.16.0.0/12', '192.168.0.0/16', '100.64.0.0/10', 'fc00::/7'];
+
+/** Returns the subnets in which a dialled address must lie, or the addresses of a dialled name. */
+export function listOfferedSubnets(networks: readonly OfferedNetwork[], isName: boolean): readonly Subnet[] {
+  return networks
+    .flatMap(({ subnets }) => (isName && subnets.length === 0 ? PRIVATE_SUBNETS : subnets))
+    .flatMap((pattern) => parseSubnet(pattern) ?? []);
+}

@@ -72,6 +72,8 @@ export class NodeList {
   readonly #unconfirmed = new Set<string>();
   /** Called when `offered` has changed because of a database's state. */
   onChanged: () => void = () => undefined;
+  /** Whether a node may be missing only because service discovery has no answer at present. */
+  mayReturn: (name: string) => boolean = () => false;
   #nodes: ReadonlyMap<string, ReadonlyMap<number, NodeAddress>> = new Map();
   /** Sorted node list that is advertised to root proxies. Each change replaces the array. */
   offered: tunnel.Node[] = [];

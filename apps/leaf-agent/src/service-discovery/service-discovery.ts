@@ -20,7 +20,7 @@ export interface ServiceDiscoveryOptions {
   /** The port of `ops.listen`, which no discovered service may expose. */
   readonly opsPort: number;
   readonly log: Pick<Telemetry['log'], 'info' | 'warn'>;
-  /** Receives the configured and the discovered nodes whenever they change. */
+  /** Receives the configured and the discovered nodes whenever they change, or a source starts or stops answering. */
   readonly offer: (nodes: readonly ListedNode[]) => void;
 }
 
@@ -35,13 +35,20 @@ interface DiscoverySource {
 const RETRY_MS = { first: 500, longest: 15_000 } as const;
 /** Changes within this time are offered together, because each offer goes to every root proxy. */
 const BATCH_MS = 100;
+const MAX_SEEN = 65_536;
 
 export class ServiceDiscovery {
   readonly #options: ServiceDiscoveryOptions;
   readonly #stopped = new AbortController();
   readonly #candidates = new Map<string, readonly ServiceCandidate[]>();
+  /** The sources whose services are not known at present, each with the names that it last gave, if it has answered. */
+  readonly #silent = new Map<string, ReadonlySet<string> | undefined>();
+  /** The nodes that were offered while a source had not answered yet, and so are not that source's. */
+  readonly #seen = new Set<string>();
   #configured: readonly ListedNode[];
-  #offered: string;
+  #offered = '';
+  /** The values of `#silent` when the nodes were last merged. */
+  #awaited: readonly (ReadonlySet<string> | undefined)[] = [];
   /** The problems that have been logged and still exist. */
   #problems: ReadonlySet<string> = new Set();
   #timer: NodeJS.Timeout | undefined;
@@ -50,8 +57,15 @@ export class ServiceDiscovery {
   constructor(options: ServiceDiscoveryOptions) {
     this.#options = options;
     this.#configured = options.configured;
-    this.#offered = JSON.stringify(options.configured);
-    for (const source of listSources(options, this.#stopped.signal)) void this.#run(source);
+    const sources = listSources(options, this.#stopped.signal);
+    for (const { name } of sources) this.#silent.set(name, undefined);
+    this.merge(options.configured);
+    for (const source of sources) void this.#run(source);
+  }
+
+  /** Whether a source that is failing, or has not answered yet, may still have a service of this name. */
+  mayReturn(name: string): boolean {
+    return this.#awaited.some((names) => names?.has(name) ?? !this.#seen.has(name));
   }
 
   /** Replaces the configured nodes, and returns them together with the discovered ones. */
@@ -67,7 +81,10 @@ export class ServiceDiscovery {
         this.#options.log.warn(EVENT.serviceDiscoverySkipped, { source, detail });
     }
     this.#problems = new Set(problems.map(([source, detail]) => source + detail));
-    this.#offered = JSON.stringify(nodes);
+    this.#offered = JSON.stringify([nodes, [...this.#silent.keys()]]);
+    this.#awaited = [...this.#silent.values()];
+    if (this.#awaited.includes(undefined) && this.#seen.size < MAX_SEEN)
+      for (const { name } of nodes) this.#seen.add(name);
     return nodes;
   }
 
@@ -83,6 +100,7 @@ export class ServiceDiscovery {
     const onChange: CandidateListener = (candidates) => {
       if (failure !== undefined) this.#options.log.info(EVENT.serviceDiscoveryRecovered, { source: name });
       [failure, retryMs] = [undefined, RETRY_MS.first];
+      this.#silent.delete(name);
       this.#update(name, candidates);
     };
     while (!signal.aborted) {
@@ -91,7 +109,10 @@ export class ServiceDiscovery {
         const detail = `${errorMessage(error)}; ${remedy}`;
         if (detail !== failure) this.#options.log.warn(EVENT.serviceDiscoveryFailed, { source: name, detail });
         failure = detail;
-        if (!keepsServices) this.#update(name, []);
+        if (keepsServices || this.#silent.has(name)) return;
+        const last = (this.#candidates.get(name) ?? []).flatMap((each) => ('node' in each ? each.node.name : []));
+        this.#silent.set(name, new Set(last));
+        this.#update(name, []);
       });
       await delay(retryMs, undefined, { signal }).catch(() => undefined);
       retryMs = Math.min(2 * retryMs, RETRY_MS.longest);

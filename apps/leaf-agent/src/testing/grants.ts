@@ -57,7 +57,7 @@ export class GrantBench {
   readonly policy: LeafPolicyCache;
   readonly grants: OpenGrants;
   whileDialWaits = (): Promise<void> => Promise.resolve();
-  readonly #nodes: NodeList;
+  readonly nodes: NodeList;
   readonly #networks: NetworkGate;
   readonly #trustListeners: (() => void)[] = [];
   #ca = authority.ca;
@@ -75,9 +75,16 @@ export class GrantBench {
       now: () => this.clock.elapsedMs,
       wallNow: () => this.startMs + this.clock.elapsedMs + this.clock.offsetMs,
     });
-    this.#nodes = new NodeList(nodes, '');
-    this.#networks = new NetworkGate(networks, { nodes: this.#nodes, resolve, opsPort });
-    this.grants = new OpenGrants({ policy: this.policy, networks: this.#networks });
+    this.nodes = new NodeList(nodes, '');
+    this.#networks = new NetworkGate(networks, { nodes: this.nodes, resolve, opsPort });
+    this.grants = new OpenGrants({ policy: this.policy, networks: this.#networks, nodes: this.nodes });
+  }
+
+  /** Replaces what the agent offers. */
+  offer(nodes: readonly ListedNode[], networks: readonly OfferedNetwork[] = []): void {
+    this.nodes.replace(nodes);
+    this.#networks.replace(networks);
+    this.grants.decideAll();
   }
 
   /** Returns the value of `until` for a rule that expires this long after the start. */
@@ -154,7 +161,7 @@ export class GrantBench {
         waitForUpdate: () => this.whileDialWaits(),
       },
       networks: this.#networks,
-      nodes: this.#nodes,
+      nodes: this.nodes,
     });
     const target = this.#networks.find(node, port);
     assert.ok(target.kind === 'listed');
