@@ -33,6 +33,7 @@ import type { Resolver } from './nodes/resolve.ts';
 import { SshAccountGuard } from './nodes/ssh-accounts.ts';
 import { listRegistries } from './outbound.ts';
 import { RecordingGateway } from './recording/gateway.ts';
+import type { RelayRefusal } from './recording/recordings.ts';
 import { DialTelemetry } from './telemetry/dial-telemetry.ts';
 import { DialAuthenticator } from './trust/dial-admission.ts';
 import { LeafPolicyCache } from './trust/leaf-policy.ts';
@@ -105,12 +106,13 @@ function createGateways(
   const sshAccounts = new SshAccountGuard(config.sshAccounts, audit, accounts);
   const onProblem = (detail: string): void => log.error(EVENT.recordingFailed, { detail });
   const recorder = { policy, audit, tunnels, onProblem, own: () => tls.current() };
+  const onRelayRefused = (fields: RelayRefusal): void => log.warn(EVENT.relayRefused, fields);
   const onDatabaseProblem = (node: string, detail: string): void => log.error(EVENT.databaseFailed, { node, detail });
   return {
     accounts,
     sshAccounts,
-    recording: new RecordingGateway({ ...recorder, domain, registries, accounts: sshAccounts }),
-    kubectl: new KubectlGateway(config.kubernetes, recorder),
+    recording: new RecordingGateway({ ...recorder, onRelayRefused, domain, registries, accounts: sshAccounts }),
+    kubectl: new KubectlGateway(config.kubernetes, { ...recorder, onRelayRefused }),
     databases: new DatabaseGateway(nodes, {
       ...recorder,
       leaf,

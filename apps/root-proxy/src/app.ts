@@ -75,6 +75,7 @@ import type { RecordingStore } from './recordings/recordings.ts';
 import { ProxyAuthState } from './auth/auth-state.ts';
 import { SshGateway } from './ssh/gateway.ts';
 import { NodeSshClient } from './ssh/node-ssh.ts';
+import type { NodeSshClientDeps } from './ssh/node-ssh.ts';
 import { ForwardedForResolver } from './net/forwarded-for.ts';
 import { extractHost } from './net/listen.ts';
 import { TcpListener } from './net/tcp-listener.ts';
@@ -689,7 +690,10 @@ function makeUserGateways(
   const { link, peers } = components;
   const { ssh: logins, browsers } = components.security;
   const signIn = new WebSignIn({ proxy, logIn: (...call) => link.unary(RegistryService.logIn, ...call) });
+  const onRelayRefused: NodeSshClientDeps['onRelayRefused'] = (fields) =>
+    telemetry.log.warn(EVENT.relayRefused, fields);
   const nodes = new NodeSshClient({
+    onRelayRefused,
     dials,
     logins,
     gate: authorizer,
@@ -699,7 +703,7 @@ function makeUserGateways(
   });
   const refused: PublicPortDemuxDeps['refused'] = (...why) => recorder.connectionRejected(...why);
   const { clientTimeoutMs } = config.limits;
-  const ssh = new SshGateway({ proxy, link, sessions, signIn, nodes, audit, refused, clientTimeoutMs });
+  const ssh = new SshGateway({ proxy, link, sessions, signIn, nodes, audit, refused, onRelayRefused, clientTimeoutMs });
   const onFault = (where: string, cause: unknown): void => recorder.fault('public', { kind: 'handler', where, cause });
   const apps = new WebAppProxy({
     browsers,

@@ -1,11 +1,21 @@
+import { errorMessage } from '@xylem/base';
 import { sshString } from '@xylem/pki';
-import { checkPacketSize, OpenFailure, SshMessage, SshMessageReader } from './messages.ts';
+import { InputQueue } from './input-queue.ts';
+import {
+  checkPacketSize,
+  MIN_SSH_PACKET_BYTES,
+  OpenFailure,
+  SshMessage,
+  SshMessageReader,
+  WINDOW_EXCEEDED,
+} from './messages.ts';
 import type { ChannelOpen } from './messages.ts';
 import type { SshTransport } from './transport.ts';
 
 /** What to do with a channel request: pass it on, or answer it in the gateway. */
 export type RequestVerdict = 'relay' | 'refuse' | 'accept';
 
+/** If a hook throws, the channel is closed with the error's message, and the connection's other channels go on. */
 export interface ChannelHooks {
   /** Whether to keep part of the opener's window from the acceptor, for the messages of `notify`. */
   readonly showsNotices?: boolean;
@@ -19,8 +29,13 @@ export interface ChannelHooks {
    * the other peer are queued until the promise settles.
    */
   readonly onOutput?: (data: Buffer, isStderr: boolean) => Promise<unknown> | undefined;
-  /** Like `onOutput`, for the data that the opener sends. */
+  /** Like `onOutput`, for the data that the opener sends. It may overwrite the data. */
   readonly onInput?: (data: Buffer, isStderr: boolean) => Promise<unknown> | undefined;
+  /**
+   * Whether the opener's data must wait for more output. The channel then holds it back, so that the window runs out.
+   * Pausing the connection would also stop the window adjustments that the output needs, and the other channels.
+   */
+  readonly isInputBlocked?: () => boolean;
   /** Called with each request of the other peer, such as the exit status, before it is relayed. */
   readonly onAcceptorRequest?: (name: string, fields: SshMessageReader) => void;
   /** Called when nothing more will be sent to the peer that opened the channel. */
@@ -56,6 +71,8 @@ interface End {
 /** Bytes by which a peer may exceed the window. OpenSSH tolerates a similar amount, a tenth of its window. */
 const WINDOW_TOLERANCE_BYTES = 262_144;
 const MAX_PENDING_REPLIES = 1_024;
+/** Only a node that grants four times the window of OpenSSH can let a client exceed this. */
+const MAX_HELD_BYTES = 8 * 1_048_576;
 const LOCAL_WINDOW_BYTES = 2_097_152;
 const STDERR = 1;
 /** The exit status that ssh uses for its own failures. */
@@ -66,7 +83,7 @@ const MIN_SHARED_WINDOW_BYTES = 16 * NOTICE_BYTES;
 
 /**
  * Relays the messages of one channel (RFC 4254, 5) and changes only the channel number. Windows pass through as well,
- * so flow control works between the client and the node, and the gateway buffers nothing for a channel.
+ * so flow control works between the client and the node, and the gateway buffers at most a window for a channel.
  */
 export class RelayedChannel {
   readonly #deps: RelayedChannelDeps;
@@ -74,6 +91,11 @@ export class RelayedChannel {
   readonly #acceptor: End;
   #isConfirmed = false;
   #isOutputEnded = false;
+  /** Set if `close` was called before the channel was confirmed. */
+  #isAbandoned = false;
+  /** The opener's data while `isInputBlocked`, and whether its end of file follows. */
+  #held = new InputQueue(MIN_SSH_PACKET_BYTES);
+  #isEofHeld = false;
   readonly #reservedBytes: number;
   /** How much of the reserve notices have used. The opener's next window adjustments refill it. */
   #noticeBytes = 0;
@@ -100,7 +122,7 @@ export class RelayedChannel {
     }
   }
 
-  /** Handles a message for this channel. Throws if it violates the protocol. */
+  /** Handles a message for this channel. Throws if it violates the protocol of the connection. */
   receive(transport: SshTransport, payload: Buffer): void {
     const [from, to] = this.#ends(transport);
     const fields = new SshMessageReader(payload);
@@ -116,12 +138,13 @@ export class RelayedChannel {
       case SshMessage.CHANNEL_DATA:
         return this.#relayData(from, to, payload, fields.bytes());
       case SshMessage.CHANNEL_EOF:
+        if (from === this.#opener && this.#held.bytes > 0) return void (this.#isEofHeld = true);
         this.#isOutputEnded ||= to === this.#opener;
         return forward(to, payload);
       case SshMessage.CHANNEL_CLOSE:
         return this.#peerClosed(from, to);
       case SshMessage.CHANNEL_REQUEST:
-        return this.#request(from, to, payload, fields);
+        return this.#confine(() => this.#request(from, to, payload, fields));
       case SshMessage.CHANNEL_SUCCESS:
       case SshMessage.CHANNEL_FAILURE: {
         const index = to.replies.indexOf(undefined);
@@ -146,9 +169,10 @@ export class RelayedChannel {
     this.#peerClosed(from, to);
   }
 
-  /** Closes the channel towards both peers, unless it is still being opened. */
+  /** Closes the channel towards both peers, as soon as it is open. */
   close(): void {
-    if (!this.#isConfirmed) return;
+    this.#isAbandoned = !this.#isConfirmed;
+    if (this.#isAbandoned) return;
     this.#sendClose(this.#opener);
     this.#sendClose(this.#acceptor);
   }
@@ -175,6 +199,17 @@ export class RelayedChannel {
     this.#noticeBytes += text.length;
     this.#opener.window -= text.length;
     this.#sendToStderr(text);
+  }
+
+  #confine(work: () => void): void {
+    try {
+      work();
+    } catch (error) {
+      const { opener, open } = this.#deps;
+      opener.report(`closed a channel of type ${open.type}: ${errorMessage(error)}`);
+      if (open.type === 'session') this.fail(errorMessage(error));
+      this.close();
+    }
   }
 
   #sendToStderr(text: Buffer): void {
@@ -205,9 +240,11 @@ export class RelayedChannel {
     from.id = fields.uint32();
     from.window = fields.uint32();
     const packetBytes = checkPacketSize(fields.uint32());
+    this.#held = new InputQueue(packetBytes);
     this.#isConfirmed = true;
     const { id, open, opener } = this.#deps;
     opener.send(SshMessage.CHANNEL_OPEN_CONFIRMATION, open.sender, id, from.window, packetBytes, fields.rest());
+    if (this.#isAbandoned) this.close();
   }
 
   #refuse(reason: number, description: string): void {
@@ -220,12 +257,35 @@ export class RelayedChannel {
   #relayData(from: End, to: End, payload: Buffer, data: Buffer): void {
     if (to.isCloseSent) return;
     to.window -= data.length;
-    if (to.window < -WINDOW_TOLERANCE_BYTES)
-      throw new Error("the peer sent more data than the SSH channel's flow control window allows");
-    const observe = to === this.#opener ? this.#deps.onOutput : this.#deps.onInput;
-    const backlog = observe?.(data, payload[0] === SshMessage.CHANNEL_EXTENDED_DATA);
-    forward(to, payload);
-    if (backlog !== undefined) from.transport?.holdUntil(backlog);
+    if (to.window < -WINDOW_TOLERANCE_BYTES) throw new Error(WINDOW_EXCEEDED);
+    const { onInput, onOutput, isInputBlocked } = this.#deps;
+    const [isInput, isStderr] = [from === this.#opener, payload[0] === SshMessage.CHANNEL_EXTENDED_DATA];
+    this.#confine(() => {
+      if (isInput && !isStderr && (this.#held.bytes > 0 || isInputBlocked?.() === true)) return this.#hold(data);
+      const backlog = (isInput ? onInput : onOutput)?.(data, isStderr);
+      forward(to, payload);
+      if (backlog !== undefined) from.transport?.holdUntil(backlog);
+      if (!isInput && this.#held.bytes > 0) this.#releaseInput();
+    });
+  }
+
+  #hold(data: Buffer): void {
+    if (this.#held.bytes + data.length > MAX_HELD_BYTES)
+      throw new Error(`more than ${MAX_HELD_BYTES} bytes of requests wait for the node; send fewer at a time`);
+    this.#held.push(data);
+  }
+
+  #releaseInput(): void {
+    const { onInput, isInputBlocked } = this.#deps;
+    const to = this.#acceptor;
+    while (!to.isCloseSent && isInputBlocked?.() !== true) {
+      const data = this.#held.shift();
+      if (data === undefined) break;
+      // A slow recording already pauses the output, and with it these calls.
+      void onInput?.(data, false);
+      to.transport?.send(SshMessage.CHANNEL_DATA, to.id, sshString(data));
+    }
+    if (this.#isEofHeld && this.#held.bytes === 0 && !to.isCloseSent) to.transport?.send(SshMessage.CHANNEL_EOF, to.id);
   }
 
   #request(from: End, to: End, payload: Buffer, fields: SshMessageReader): void {
@@ -233,7 +293,8 @@ export class RelayedChannel {
     // A multiplexing client closes a session at the end of its output, and then waits for the exit status.
     const isLateNotice = from === this.#acceptor && !wantsReply && !to.isCloseSent;
     if (from.isCloseSent && !isLateNotice) return;
-    if (wantsReply && from.replies.push(undefined) > MAX_PENDING_REPLIES) throw new Error('too many requests');
+    if (wantsReply && from.replies.push(undefined) > MAX_PENDING_REPLIES)
+      throw new Error(`more than ${MAX_PENDING_REPLIES} requests are unanswered`);
     const apply = (verdict: RequestVerdict): void => {
       // Some implementations disconnect when they receive this OpenSSH extension.
       const isUnsafe = name === 'eow@openssh.com' && to.transport?.isOpenSsh !== true;

@@ -57,7 +57,7 @@ export async function logInToNode(
   const refusal = describeRefusal(username, own !== undefined);
   client.once('ready', ready.resolve);
   client.on('error', (error) => ready.reject(new Error(describeSshError(error, refusal))));
-  client.once('close', () => ready.reject(new Error(NODE_CLOSED)));
+  client.once('close', () => ready.reject(new Error(transport.abortCause ?? NODE_CLOSED)));
   client.connect({
     sock: stream,
     username,
@@ -74,9 +74,9 @@ export async function logInToNode(
     authHandler: (methods: readonly string[] | null, _isPartial: boolean | null, attempt: NextAuthHandler) =>
       authenticator.next(methods, attempt),
   });
-  limitSshPeer(client, stream);
   ignoreRefusedEnvironment(client);
   const transport = new SshTransport(client, stream);
+  limitSshPeer(client, transport);
   const certificate: Promise<ParsedKey | undefined> =
     own !== undefined
       ? certifiedKey(client, own.key, own.certificate).catch(() => undefined)

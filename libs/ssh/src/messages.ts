@@ -101,7 +101,7 @@ export interface ChannelOpen {
 /** Reads the common fields, and leaves `reader` at those that depend on the type. */
 export function readChannelOpen(reader: SshMessageReader): ChannelOpen {
   const [type, sender, window, packetBytes] = [reader.name(), reader.uint32(), reader.uint32(), reader.uint32()];
-  return { type, sender, window, packetBytes: checkPacketSize(packetBytes), rest: reader.rest() };
+  return { type, sender, window, packetBytes: Math.min(packetBytes, MAX_PACKET_BYTES), rest: reader.rest() };
 }
 
 /** The smallest packet size that a peer may announce. Most accept 16 KiB or more, embedded ones a few hundred bytes. */
@@ -111,6 +111,12 @@ const MAX_PACKET_BYTES = 32_768;
 
 /** Returns the maximum packet size to announce for a peer. Throws if it is tiny, because each packet costs CPU time. */
 export function checkPacketSize(bytes: number): number {
-  if (bytes < MIN_SSH_PACKET_BYTES) throw new RangeError(`an SSH packet size of ${bytes} bytes is too small`);
+  if (bytes < MIN_SSH_PACKET_BYTES) throw new RangeError(describeTinyPackets(bytes));
   return Math.min(bytes, MAX_PACKET_BYTES);
 }
+
+export function describeTinyPackets(bytes: number): string {
+  return `an SSH packet size of ${bytes} bytes is too small; the minimum is ${MIN_SSH_PACKET_BYTES}`;
+}
+
+export const WINDOW_EXCEEDED = "the peer sent more data than the SSH channel's flow control window allows";

@@ -14,6 +14,8 @@ export interface RecordedSessionDeps {
   readonly rules: Pick<ForwardAuthorizer, 'channelDenial' | 'openChannelDenial'>;
   /** Ends the session with a message for the user. */
   readonly fail: (detail: string) => void;
+  /** Logs why a request was refused. */
+  readonly report: (detail: string) => void;
 }
 
 export const START_REQUESTS: ReadonlySet<string> = new Set(['shell', 'exec', 'subsystem']);
@@ -47,6 +49,10 @@ export class RecordedSession {
     return this.#kind && this.#deps.rules.openChannelDenial(this.#kind);
   }
 
+  get isInputBlocked(): boolean {
+    return this.#sftp?.isFull === true;
+  }
+
   filter(name: string, fields: SshMessageReader): RequestVerdict | Promise<RequestVerdict> {
     if (name === 'pty-req' && this.#kind === undefined) {
       // Skip the terminal type.
@@ -69,7 +75,8 @@ export class RecordedSession {
   input(data: Buffer, isStderr: boolean): Promise<unknown> | undefined {
     if (this.#isEnded) return undefined;
     // sshd buffers early data for the program, and passes on extended data in some cases.
-    if (this.#kind === undefined || isStderr) throw new Error('unexpected data in a recorded session');
+    if (this.#kind === undefined || isStderr)
+      throw new Error('a recorded session cannot take input before its program has started, or on an extended stream');
     this.#sftp?.fromClient(data);
     if (this.#kind === 'command') this.#input.update(data);
     this.#inputBytes += data.length;
@@ -109,7 +116,7 @@ export class RecordedSession {
   }
 
   async #start(name: string, text: string): Promise<RequestVerdict> {
-    const { recordings, rules, fail } = this.#deps;
+    const { recordings, rules, fail, report } = this.#deps;
     const isSubsystem = name === 'subsystem';
     const hasTerminal = this.#size !== undefined && !isSubsystem;
     this.#kind = hasTerminal ? 'terminal' : isSubsystem && text === 'sftp' ? 'files' : 'command';
@@ -122,7 +129,7 @@ export class RecordedSession {
       return 'refuse';
     }
     const { recording, channel } = this.#use;
-    if (this.#kind === 'files') this.#sftp = new SftpObserver((operation) => recording.note(operation));
+    if (this.#kind === 'files') this.#sftp = new SftpObserver((operation) => recording.note(operation), report);
     recording.note({ kind: 'command', channel, command: isSubsystem ? `(subsystem ${text})` : text, hasTerminal });
     // The channel may have closed while the recording was being started.
     if (this.#isEnded) this.end();

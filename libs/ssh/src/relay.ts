@@ -6,7 +6,14 @@ import { ConnectionRecordings } from './connection-recordings.ts';
 import { formatForwardAddress, isNodeLoopback } from './forwarding.ts';
 import type { ForwardAuthorizer, SshForward } from './forwarding.ts';
 import type { NodeConnection } from './login.ts';
-import { OpenFailure, readChannelOpen, SshMessage, SshMessageReader } from './messages.ts';
+import {
+  describeTinyPackets,
+  MIN_SSH_PACKET_BYTES,
+  OpenFailure,
+  readChannelOpen,
+  SshMessage,
+  SshMessageReader,
+} from './messages.ts';
 import type { ChannelOpen } from './messages.ts';
 import { RecordedSession } from './recorded-session.ts';
 import { failingSessionHooks, sessionHooks } from './session.ts';
@@ -96,6 +103,8 @@ export class SshRelay {
   readonly #requested = new Map<SshForward['type'], SshForward>();
   /** Replies to the client's global requests, in order. `data` is false for a failure, and undefined while pending. */
   readonly #replies: { data: Buffer | false | undefined }[] = [];
+  /** Resumes reading from a client that had too many unanswered global requests. */
+  #onReplied: (() => void) | undefined;
   #isNodeClosed = false;
   #flushTimer: NodeJS.Timeout | undefined;
 
@@ -112,9 +121,15 @@ export class SshRelay {
     this.#recordings = new ConnectionRecordings(start, () => this.#recordingFailed());
   }
 
+  /** Why the node's connection was closed, if the user should know. */
+  get #nodeCause(): string | undefined {
+    const fault = this.#node?.transport.abortCause;
+    return this.#node?.denial() ?? (fault && `the connection was closed, because of the node's SSH server: ${fault}`);
+  }
+
   /** Takes over the connection protocol of both transports until the client disconnects. */
   start(): void {
-    const { client, node, end } = this.#deps;
+    const { client, node } = this.#deps;
     client.onMessage = (payload) => this.#fromClient(payload);
     const recheck = setInterval(() => this.#closeDenied(), RECHECK_MS).unref();
     client.stream.once('close', () => {
@@ -132,7 +147,9 @@ export class SshRelay {
     client.throttle(transport, MIB);
     // The limit exceeds OpenSSH's window, so that one upload to an unreachable node cannot block client keepalives.
     transport.throttle(client, 4 * MIB);
-    closeWhenStalled(transport.stream, node.user, end);
+    closeWhenStalled(transport.stream, node.user, () =>
+      client.abort('too many clients have stopped reading their output, and yours is one of them'),
+    );
     if (transport.stream.destroyed) setImmediate(() => this.#nodeClosed(transport));
     else transport.stream.once('close', () => this.#nodeClosed(transport));
   }
@@ -153,6 +170,8 @@ export class SshRelay {
     if (forward?.type === 'remote') forward = { type: 'remote', host: fields.name(), port: fields.uint32() };
     if (forward === undefined || !node.forwards.isAllowed(forward))
       refuse(node.transport, open, OpenFailure.PROHIBITED, 'this forward was not requested or is not allowed');
+    else if (open.packetBytes < MIN_SSH_PACKET_BYTES)
+      refuseAtLimit(node.transport, open, describeTinyPackets(open.packetBytes));
     else this.#open(open, node.transport, this.#deps.client, { forward }, {});
     return true;
   }
@@ -170,6 +189,18 @@ export class SshRelay {
     const { client } = this.#deps;
     const fields = new SshMessageReader(payload);
     const open = readChannelOpen(fields);
+    if (open.packetBytes < MIN_SSH_PACKET_BYTES)
+      return refuseAtLimit(client, open, describeTinyPackets(open.packetBytes));
+    try {
+      this.#openByType(open, fields, payload);
+    } catch (error) {
+      if (!(error instanceof RangeError)) throw error;
+      refuseAtLimit(client, open, error.message);
+    }
+  }
+
+  #openByType(open: ChannelOpen, fields: SshMessageReader, payload: Buffer): void {
+    const { client } = this.#deps;
     switch (open.type) {
       case 'session':
         return this.#openSession(open);
@@ -185,14 +216,22 @@ export class SshRelay {
     }
   }
 
+  #countSessions(): number {
+    return [...this.#channels.values()].filter(({ forward }) => forward === undefined).length;
+  }
+
   #openSession(open: ChannelOpen): void {
     const { client, node } = this.#deps;
-    if ([...this.#channels.values()].filter(({ forward }) => forward === undefined).length >= MAX_SESSIONS)
-      return refuse(client, open, OpenFailure.RESOURCE_SHORTAGE, `too many sessions (limit ${MAX_SESSIONS})`);
-    const fail = (detail: string): void => channel?.fail(detail);
+    if (this.#countSessions() >= MAX_SESSIONS)
+      return refuseAtLimit(client, open, `too many sessions (limit ${MAX_SESSIONS})`);
+    const report = (detail: string): void => client.report(detail);
+    const fail = (detail: string): void => {
+      report(`closed a channel of type session: ${detail}`);
+      channel?.fail(detail);
+    };
     const allows = (forward: SshForward): boolean => this.#request(forward);
     const [recordings, rules] = [this.#recordings, this.#node?.forwards];
-    const recorded = recordings && rules && new RecordedSession({ recordings, rules, fail });
+    const recorded = recordings && rules && new RecordedSession({ recordings, rules, fail, report });
     const hooks = typeof node === 'string' ? failingSessionHooks(() => fail(node)) : sessionHooks(allows, recorded);
     const showsNotices = this.#node?.watchNotices !== undefined;
     const entry = { forward: undefined, recorded };
@@ -244,14 +283,14 @@ export class SshRelay {
   ): RelayedChannel | undefined {
     if (this.#isNodeClosed || this.#channels.size >= MAX_CHANNELS) {
       const why = this.#isNodeClosed ? 'the node closed the connection' : `too many channels (limit ${MAX_CHANNELS})`;
-      refuse(opener, open, OpenFailure.RESOURCE_SHORTAGE, why);
+      refuseAtLimit(opener, open, why);
       return undefined;
     }
     const id = this.#nextId;
     this.#nextId += 1;
     const onClosed = (): void => {
       this.#channels.delete(id);
-      if (this.#isNodeClosed && this.#channels.size === 0) this.#deps.end(this.#node?.denial());
+      if (this.#isNodeClosed && this.#channels.size === 0) this.#deps.end(this.#nodeCause);
     };
     const channel = new RelayedChannel({ ...hooks, id, open, opener, acceptor, onClosed });
     this.#channels.set(id, { ...entry, channel });
@@ -261,13 +300,22 @@ export class SshRelay {
   /** Authorizes, audits and records a forward. The client's data waits until the recording has started. */
   #authorize(node: RelayedLogin, forward: SshForward): string | undefined {
     const denial = node.forwards.authorize(forward);
+    const { client, end } = this.#deps;
+    if (denial !== undefined) client.report(`refused a forward: ${denial}`);
     if (denial !== undefined || this.#recordings === undefined) return denial;
     const noted = this.#recordings.note({
       kind: 'forward',
       type: forward.type,
       address: formatForwardAddress(forward),
     });
-    this.#deps.client.holdUntil(noted.catch((error: unknown) => this.#deps.end(errorMessage(error))));
+    const onFailed = (error: unknown): void => {
+      client.report(`refused a forward: ${errorMessage(error)}`);
+      this.#recordingFailed();
+      // Without a session, a client shows only why it was disconnected.
+      if (this.#countSessions() === 0) end(errorMessage(error));
+      else this.#showNotice(`forward denied: ${errorMessage(error)}`);
+    };
+    client.holdUntil(noted.catch(onFailed));
     return undefined;
   }
 
@@ -295,7 +343,9 @@ export class SshRelay {
     node?.transport.send(SshMessage.GLOBAL_REQUEST, name, wantsReply, rest);
     if (!wantsReply) return;
     const reply: { data: Buffer | false | undefined } = { data: node === undefined ? false : undefined };
-    if (this.#replies.push(reply) > MAX_PENDING_REQUESTS) throw new Error('too many requests');
+    // These replies need no window, so they arrive while the client is paused.
+    if (this.#replies.push(reply) >= MAX_PENDING_REQUESTS)
+      this.#deps.client.holdUntil(new Promise<void>((resolve) => (this.#onReplied = resolve)));
     if (node === undefined) return this.#sendReplies();
     expectGlobalReply(node.client, (data) => {
       reply.data = data;
@@ -306,6 +356,7 @@ export class SshRelay {
   #sendReplies(): void {
     for (let data = this.#replies[0]?.data; data !== undefined; data = this.#replies[0]?.data) {
       this.#replies.shift();
+      this.#onReplied?.();
       if (data === false) this.#deps.client.send(SshMessage.REQUEST_FAILURE);
       else this.#deps.client.send(SshMessage.REQUEST_SUCCESS, data);
     }
@@ -330,7 +381,7 @@ export class SshRelay {
     const { client, end } = this.#deps;
     if (client.stream.destroyed) return;
     this.#isNodeClosed = true;
-    const cause = this.#node?.denial();
+    const cause = this.#nodeCause;
     if (this.#channels.size === 0) return end(cause);
     this.#flushTimer = setTimeout(() => end(cause), FLUSH_MS);
     for (const { channel } of this.#channels.values()) channel.disconnected(transport, cause);
@@ -345,4 +396,9 @@ function readRemoteForward(name: string, fields: SshMessageReader): SshForward |
 
 function refuse(opener: SshTransport, { sender }: ChannelOpen, reason: number, description: string): void {
   opener.send(SshMessage.CHANNEL_OPEN_FAILURE, sender, reason, description, '');
+}
+
+function refuseAtLimit(opener: SshTransport, open: ChannelOpen, description: string): void {
+  opener.report(`refused a channel: ${description}`);
+  refuse(opener, open, OpenFailure.RESOURCE_SHORTAGE, description);
 }

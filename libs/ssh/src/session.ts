@@ -28,6 +28,7 @@ export function sessionHooks(
   return {
     filter,
     onInput: (data, isStderr) => recorded.input(data, isStderr),
+    isInputBlocked: () => recorded.isInputBlocked,
     onOutput: (data, isStderr) => recorded.output(data, isStderr),
     onAcceptorRequest: (name, fields) => recorded.observeNode(name, fields),
     onOutputEnd: () => recorded.end(),

@@ -53,3 +53,28 @@ test('a stream that could hide an operation is refused', () => {
   assert.throws(() => observe([packet(13, 1, '/'.repeat(20_000))], []), /truncated/);
   assert.throws(() => observe([Buffer.alloc(8)], []), /empty/);
 });
+
+test('a request to open a file beyond the limit becomes one that fails, however the stream is cut', () => {
+  for (const pieceBytes of [1, 7, 32_768]) {
+    const [seen, refusals] = [[], []];
+    const observer = new SftpObserver(
+      (operation) => seen.push(describeActivity(operation).trim()),
+      (detail) => refusals.push(detail),
+    );
+    const send = (data: Buffer): Buffer => {
+      for (let at = 0; at < data.length; at += pieceBytes) observer.fromClient(data.subarray(at, at + pieceBytes));
+      return data;
+    };
+    // Each of these takes 8 KiB.
+    for (let id = 0; id < 2_048; id += 1) {
+      observer.fromClient(open(id, '/'.repeat(8_056), 1));
+      observer.fromServer(packet(102, id, String(1_000 + id)));
+    }
+    assert.deepEqual(refusals, []);
+    const sent = send(Buffer.concat([open(1, '/new', 0x1a), packet(4, 2, '1000')]));
+    assert.deepEqual(sent, Buffer.concat([packet(8, 1, Buffer.alloc(16)), packet(4, 2, '1000')]));
+    observer.fromServer(Buffer.concat([status(1, 4), status(2)]));
+    assert.deepEqual([seen[0], refusals.length], ['[upload /new, failed]', 1]);
+    assert.deepEqual(send(open(3, '/new', 0x1a)), open(3, '/new', 0x1a));
+  }
+});

@@ -1,4 +1,5 @@
 import type { Duplex } from 'node:stream';
+import { errorMessage } from '@xylem/base';
 import type { Client, Connection } from 'ssh2';
 import { encodeSshMessage, SshMessage } from './messages.ts';
 import type { SshField } from './messages.ts';
@@ -10,6 +11,10 @@ import { Ssh2Payloads } from './ssh2-internals/payloads.ts';
  */
 export const SSH_SOFTWARE_VERSION = 'OpenSSH_compatible Xylem';
 const DISCONNECT_BY_APPLICATION = 11;
+/** Time allowed for a peer to read why its connection is closed. */
+const LINGER_MS = 1_000;
+/** Bounds the log lines that one connection can cause. */
+const MAX_PROBLEMS = 16;
 
 /**
  * Gives access to the decrypted messages of an ssh2 connection without compression. ssh2's own channel API decodes
@@ -18,13 +23,19 @@ const DISCONNECT_BY_APPLICATION = 11;
 export class SshTransport {
   readonly stream: Duplex;
   /**
-   * Called for each message before ssh2 handles it. Returning true consumes the message; throwing closes the
+   * Called for each message before ssh2 handles it. Returning true consumes the message; throwing aborts the
    * connection.
    */
   onMessage: (payload: Buffer) => boolean = () => false;
+  /** Logs why a request was refused, or a channel or the connection was closed. The text may quote the peer. */
+  onProblem: (detail: string) => void = () => undefined;
+  /** Set by `abort`. */
+  abortCause: string | undefined;
+  readonly #problems = new Set<string>();
   readonly #payloads: Ssh2Payloads;
-  /** Messages that are queued until the promise passed to `holdUntil` settles. */
-  #held: Buffer[] | undefined;
+  /** Messages that are queued until the promises passed to `holdUntil` have settled. */
+  readonly #held: Buffer[] = [];
+  #holds = 0;
   #pauses = 0;
   #throttle: { readonly source: SshTransport; readonly maxBytes: number } | undefined;
   #isCongested = false;
@@ -45,7 +56,7 @@ export class SshTransport {
 
   /** Sends an encoded message. It does nothing if the connection has ended. */
   sendPayload(payload: Buffer): void {
-    if (this.#payloads.send(payload)) this.#applyBackpressure();
+    if (this.abortCause === undefined && this.#payloads.send(payload)) this.#applyBackpressure();
   }
 
   /** Ends the connection with a description that clients print. ssh2's own `end` sends none. */
@@ -53,6 +64,22 @@ export class SshTransport {
     if (!this.stream.writable) return;
     this.send(SshMessage.DISCONNECT, DISCONNECT_BY_APPLICATION, description, '');
     this.stream.end();
+  }
+
+  /** Calls `onProblem`, once for each text. */
+  report(detail: string): void {
+    if (this.#problems.has(detail) || this.#problems.size >= MAX_PROBLEMS) return;
+    this.#problems.add(detail);
+    this.onProblem(detail);
+  }
+
+  /** Closes the connection for a fault that is not confined to one channel, and tells the peer and the log why. */
+  abort(cause: string): void {
+    if (this.abortCause !== undefined) return;
+    this.disconnect(`xylem: ${cause}`);
+    this.abortCause = cause;
+    this.onProblem(`closed the SSH connection: ${cause}`);
+    setTimeout(() => this.stream.destroy(), LINGER_MS).unref();
   }
 
   /** Passes a message to ssh2 that `onMessage` consumed earlier. */
@@ -67,14 +94,14 @@ export class SshTransport {
 
   /** Delays further messages of the connection protocol, in order, until `work` has settled. */
   holdUntil(work: Promise<unknown>): void {
-    const held = (this.#held ??= []);
+    this.#holds += 1;
     const resume = this.#pause();
     const release = (): void => {
-      this.#held = undefined;
+      this.#holds -= 1;
       try {
-        for (const payload of held) this.#receive(payload);
-      } catch {
-        this.stream.destroy();
+        for (const payload of this.#held.splice(0)) this.#receive(payload);
+      } catch (error) {
+        this.abort(errorMessage(error));
       }
       resume();
     };
@@ -88,14 +115,15 @@ export class SshTransport {
 
   /** Handles one message. Returns the result of ssh2's handler, which tells ssh2's parser whether to stop. */
   #receive(payload: Buffer): unknown {
-    if (this.#held !== undefined && (payload[0] ?? 0) >= SshMessage.GLOBAL_REQUEST) {
+    if (this.abortCause !== undefined) return undefined;
+    if (this.#holds > 0 && (payload[0] ?? 0) >= SshMessage.GLOBAL_REQUEST) {
       this.#held.push(payload);
       return undefined;
     }
     try {
       if (this.onMessage(payload)) return undefined;
-    } catch {
-      this.stream.destroy();
+    } catch (error) {
+      this.abort(errorMessage(error));
       return undefined;
     }
     return this.#payloads.deliver(payload);

@@ -12,6 +12,9 @@ export interface AgentRecordingsDeps {
   readonly onProblem: (detail: string) => void;
 }
 
+/** Why a request of a recorded session was refused, or its channel or connection was closed. */
+export type RelayRefusal = Readonly<Record<'user' | 'node' | 'detail', string>>;
+
 /** Bounds the memory for segments that no root proxy has stored. */
 const MAX_RECORDINGS = 256;
 /** The last recordings are kept for users who have fewer than their share, so that a connection pool locks nobody out. */

@@ -90,7 +90,7 @@ export class SshClientConnection {
   constructor(connection: SshConnection, deps: SshClientConnectionDeps) {
     this.#deps = deps;
     this.#connection = connection;
-    this.#timer = setTimeout(() => this.end(), LOGIN_MS);
+    this.#timer = setTimeout(() => deps.transport.abort('the login took too long'), LOGIN_MS);
     deps.transport.onMessage = (payload) => answerForSsh2(deps.transport, payload, this.#attempt !== undefined);
     // Errors are followed by the 'close' event.
     connection.on('error', () => undefined);
@@ -132,7 +132,10 @@ export class SshClientConnection {
 
   async #authenticate(attempt: AuthContext): Promise<void> {
     this.#tries += 1;
-    if (this.#tries > MAX_TRIES) return this.end();
+    if (this.#tries > MAX_TRIES)
+      return this.#deps.transport.abort(
+        `more than ${MAX_TRIES} authentication attempts; offer fewer keys, as with IdentitiesOnly`,
+      );
     if (attempt.method === 'publickey') return this.#byKey(attempt);
     if (attempt.method === 'keyboard-interactive') return this.#byCode(attempt);
     attempt.reject([...AUTH_METHODS]);

@@ -9,6 +9,7 @@ import type { IncomingConnection } from '../net/tcp-listener.ts';
 import { SshClientConnection } from './client-connection.ts';
 import type { SshClientConnectionDeps } from './client-connection.ts';
 import { skipRepeatedGreeting, SSH_IDENTIFICATION } from './greeting.ts';
+import type { NodeSshClientDeps } from './node-ssh.ts';
 
 export interface SshGatewayDeps extends Pick<
   SshClientConnectionDeps,
@@ -18,6 +19,7 @@ export interface SshGatewayDeps extends Pick<
   /** How long a client may be unresponsive before it is disconnected (`limits.clientTimeoutMs`). */
   readonly clientTimeoutMs?: number | undefined;
   readonly refused: (source: string, cause: 'unreachable', detail: string) => void;
+  readonly onRelayRefused: NodeSshClientDeps['onRelayRefused'];
 }
 
 /**
@@ -25,6 +27,7 @@ export interface SshGatewayDeps extends Pick<
  * unauthenticated ones.
  */
 const MAX_USERS = 2_000;
+const EVICTED = `the SSH gateway has ${MAX_USERS} clients, and you have the most; close some of your connections`;
 /** The signature algorithms that registries can verify. ssh2's default list lacks security keys and includes SHA-1. */
 const USER_KEY_SIGNATURES = [
   'ssh-ed25519',
@@ -62,7 +65,7 @@ export class SshGateway {
 
   /** Serves one SSH connection. Never rejects. */
   async accept({ socket, source, leave }: IncomingConnection): Promise<void> {
-    const { proxy, link, refused, clientTimeoutMs = CLIENT_TIMEOUT_MS } = this.#deps;
+    const { proxy, link, refused, onRelayRefused, clientTimeoutMs = CLIENT_TIMEOUT_MS } = this.#deps;
     skipRepeatedGreeting(socket);
     try {
       const { hostKey, root } = await link.unary(RegistryService.getSshGateway, {});
@@ -79,18 +82,22 @@ export class SshGateway {
         let releaseSlot: (() => void) | undefined;
         const onAuthenticated = (user: string): void => {
           leave();
-          releaseSlot ??= this.#slots.acquire(user, end);
+          transport.onProblem = (detail) => onRelayRefused({ user, source, detail });
+          releaseSlot ??= this.#slots.acquire(user, () => transport.abort(EVICTED));
         };
-        limitSshPeer(connection, socket);
         const transport = new SshTransport(connection, socket);
-        explainOversizedPackets(connection, (description) => transport.disconnect(description));
+        transport.onProblem = (detail) => onRelayRefused({ source, detail });
+        limitSshPeer(connection, transport);
+        explainOversizedPackets(connection, transport);
         transport.announceSignatureAlgorithms(USER_KEY_SIGNATURES);
         // After an error ssh2 only half-closes the socket, which would stay open if the client is unreachable.
         connection.on('error', ({ level }: Error & { readonly level?: string }) => {
-          if (level === 'client-timeout') socket.destroy();
+          if (level === 'client-timeout') transport.abort('the client did not answer its keepalives');
         });
         socket.on('data', () => {
-          if (releaseSlot === undefined && socket.bytesRead > MAX_PRE_AUTH_BYTES) socket.destroy();
+          if (releaseSlot !== undefined || socket.bytesRead <= MAX_PRE_AUTH_BYTES) return;
+          transport.abort(`the client sent more than ${MAX_PRE_AUTH_BYTES} bytes before it logged in`);
+          socket.destroy();
         });
         const sshClient = new SshClientConnection(connection, {
           ...this.#deps,

@@ -40,10 +40,11 @@ beforeEach(async () => {
 afterEach(() => world.close());
 
 /** Makes a peer announce this window and packet size for its channels. */
-function announce(peer: object, message: 'session' | 'channelOpenConfirm', window: number, packet: number): void {
+function announce(peer: object, message: 'session' | 'channelOpenConfirm', window: number, packet: number) {
   const protocol = Reflect.get(peer, '_protocol') as Record<typeof message, (...values: number[]) => void>;
   const send = protocol[message].bind(protocol);
   protocol[message] = (...values) => send(...values.slice(0, -2), window, packet);
+  return () => (protocol[message] = send);
 }
 
 async function logIn(t: TestContext, algorithms: ssh2.Algorithms = {}, leaf = 'berlin'): Promise<ssh2.Client> {
@@ -65,20 +66,24 @@ function exec(client: ssh2.Client): Promise<ssh2.ClientChannel> {
   });
 }
 
+function logged(expected: RegExp): Promise<boolean> {
+  const matches = (line: { event: string }) => line.event === 'relay.refused' && expected.test(JSON.stringify(line));
+  return eventually(`the log has ${expected}`, () => p1.log.some(matches));
+}
+
 function allClosed(): Promise<boolean> {
   return eventually('the connection to the node has ended', () => p1.status().dials.openConnections === 0);
 }
 
-test('A44: a client with a maximum packet size of 0 is disconnected', LIMIT, async (t) => {
+test('A44: a client with a maximum packet size of 0 is refused that channel', LIMIT, async (t) => {
   const client = await logIn(t);
   await once(await exec(client), 'data');
   assert.equal(p1.status().dials.openConnections, 1);
-  const disconnected = new Promise<void>((resolve) => client.once('close', resolve));
-  announce(client, 'session', 65_536, 0);
-  await assert.rejects(exec(client));
-  await disconnected;
-  await allClosed();
-  await once(await exec(await logIn(t)), 'data');
+  const restore = announce(client, 'session', 65_536, 0);
+  await assert.rejects(exec(client), /packet size of 0 bytes is too small/);
+  await logged(/refused a channel: an SSH packet size of 0/);
+  restore();
+  await once(await exec(client), 'data');
 });
 
 test('A44: a node with a maximum packet size of 0 is disconnected', LIMIT, async (t) => {
@@ -131,6 +136,14 @@ test('A44: a client that closes a session with unread stderr keeps its other ses
   await once(await exec(client), 'data');
 });
 
+test('a client with thousands of unanswered global requests gets every answer', LIMIT, async (t) => {
+  const client = await logIn(t);
+  const cancel = promisify(client.unforwardIn.bind(client));
+  const answers = await Promise.allSettled(Array.from({ length: 3_000 }, (_, port) => cancel('localhost', port)));
+  assert.equal(answers.filter(({ reason }) => reason.message.startsWith('Unable to unbind')).length, 3_000);
+  await once(await exec(client), 'data');
+});
+
 const MIB = Buffer.alloc(1_048_576);
 
 /** Opens a session with a window of several gigabytes, and returns the client's and the node's channel. */
@@ -164,6 +177,7 @@ test('A44: a client that never finishes a key exchange is disconnected', LIMIT, 
   Reflect.get(client, '_protocol').rekey();
   for (let sent = 0; sent < 100; sent += 1) atNode.write(MIB);
   await allClosed();
+  await logged(/more than 32 MiB unread/);
 });
 
 test('A44: a node that sends beyond its window loses its connection', LIMIT, async (t) => {
@@ -173,6 +187,7 @@ test('A44: a node that sends beyond its window loses its connection', LIMIT, asy
   };
   await exec(await logIn(t));
   await allClosed();
+  await logged(/flow control window/);
 });
 
 test('A44: an unauthenticated client that floods the gateway with requests is disconnected', LIMIT, async (t) => {
@@ -183,6 +198,7 @@ test('A44: an unauthenticated client that floods the gateway with requests is di
   });
   for (let sent = 0; sent < 10_000; sent += 1) Reflect.get(client, '_protocol').ping();
   await new Promise<void>((resolve) => client.once('close', resolve));
+  await logged(/bytes before it logged in/);
 });
 
 test('a login fails over to the standby agent if the first agent disconnects before it answers', LIMIT, async (t) => {

@@ -68,6 +68,8 @@ export interface NodeSshClientDeps {
   readonly audit: ForwardAuthorizerDeps['audit'];
   /** Whether to reject requests while the audit log cannot be written (`audit.required`). */
   readonly isAuditRequired?: boolean;
+  /** Logs why a request was refused, or a channel or connection was closed. */
+  readonly onRelayRefused: (fields: Readonly<Record<string, string>>) => void;
 }
 
 /** Logs users in to SSH servers on nodes, by certificate if possible and otherwise by asking the user. */
@@ -163,6 +165,7 @@ export class NodeSshClient {
     };
     const explained = explainUngrantedLogin(dialogue, login, logins);
     const { client, transport } = await this.#logIn(server, login, own, explained, principal, address);
+    transport.onProblem = (detail) => this.#deps.onRelayRefused({ user, source, node: address, detail });
     const session = { user, source, target, login, isRecorded, mfaAtMs, lastMfaAt, aliases: grant?.aliases ?? [] };
     const databases = grant?.hostDatabases?.entries ?? [];
     const forwards = new ForwardAuthorizer({ gate, audit, isAuditRequired, databases, ...session });

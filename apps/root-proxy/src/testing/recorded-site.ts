@@ -1,6 +1,7 @@
 /** A site in this process whose agent records, with a real OpenSSH server and a client that writes its own dials. */
 import assert from 'node:assert/strict';
 import { createPrivateKey } from 'node:crypto';
+import type { KeyObject } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { duplexPair } from 'node:stream';
@@ -89,6 +90,10 @@ export class RecordedSite {
     return readIdentityDirectory(this.#home).material;
   }
 
+  get userKey(): KeyObject {
+    return createPrivateKey(this.#own.key);
+  }
+
   async close(): Promise<void> {
     await this.world.close();
     await this.sshd.dispose();
@@ -153,6 +158,11 @@ export class RecordedSite {
   /** Logs in as `xylem ssh` does, with a new certificate unless one is given. */
   async logIn(t: TestContext, target: Target, kept?: string): Promise<Client> {
     const certificate = kept ?? (await this.certify(target)).certificate;
+    return this.logInOn(t, await this.openSsh(t, target, certificate), certificate);
+  }
+
+  /** Dials the SSH server, for a client that will log in with `certificate`. */
+  async openSsh(t: TestContext, target: Target, certificate: string): Promise<{ stream: Duplex; hostKey: Buffer }> {
     const asked = { wantsHostKey: true, sshLogin: { login: SSH_ACCOUNT, certificate } };
     const { lane, userRequest, outcome } = await this.dial(t, target, asked);
     assert.ok(outcome.grant !== undefined, outcome.detail);
@@ -166,12 +176,12 @@ export class RecordedSite {
         return undefined;
       }),
     );
-    return this.logInOn(t, { stream, hostKey: await hostKey.promise }, certificate);
+    return { stream, hostKey: await hostKey.promise };
   }
 
   async logInOn(t: TestContext, server: { stream: Duplex; hostKey: Buffer }, certificate: string): Promise<Client> {
     const own = {
-      key: createPrivateKey(this.#own.key),
+      key: this.userKey,
       certificate: Buffer.from(certificate.split(' ')[1] ?? '', 'base64'),
     };
     const authenticator = new NodeAuthenticator({

@@ -588,6 +588,8 @@ export const EVENT = {
   accountsUnchecked: 'accounts.unchecked',
   /** An agent could not serve a database session, or could not check or disable the accounts. It retries the latter. */
   databaseFailed: 'database.failed',
+  /** The relay of an SSH connection or a recorded `kubectl exec` refused a request, or closed a channel or connection. */
+  relayRefused: 'relay.refused',
   /** An SSH session recording could not be written or maintained. */
   recordingFailed: 'recording.failed',
   /** A user or site has used 80% of its recording quota at a root proxy. */

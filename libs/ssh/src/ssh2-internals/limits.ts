@@ -1,7 +1,7 @@
 /** Resource limits that ssh2 lacks. */
-import type { Duplex } from 'node:stream';
 import type { Client, CompressionAlgorithm, Connection } from 'ssh2';
-import { MIN_SSH_PACKET_BYTES } from '../messages.ts';
+import { describeTinyPackets, MIN_SSH_PACKET_BYTES, WINDOW_EXCEEDED } from '../messages.ts';
+import type { SshTransport } from '../transport.ts';
 import { getChannelManager, getProtocol } from './fields.ts';
 import type { Channel } from './fields.ts';
 
@@ -24,12 +24,13 @@ const POLL_MS = 250;
  *
  * @param peer A server connection, or a client that has started connecting.
  */
-export function limitSshPeer(peer: Client | Connection, stream: Duplex): void {
+export function limitSshPeer(peer: Client | Connection, transport: SshTransport): void {
+  const { stream } = transport;
   const protocol = getProtocol(peer);
   for (const message of ['CHANNEL_OPEN', 'CHANNEL_OPEN_CONFIRMATION'] as const) {
     const handle = protocol._handlers[message];
     protocol._handlers[message] = (own, channel) => {
-      if (channel.packetSize < MIN_SSH_PACKET_BYTES) peer.end();
+      if (channel.packetSize < MIN_SSH_PACKET_BYTES) transport.abort(describeTinyPackets(channel.packetSize));
       else handle(own, channel);
     };
   }
@@ -37,7 +38,7 @@ export function limitSshPeer(peer: Client | Connection, stream: Duplex): void {
   for (const message of ['CHANNEL_DATA', 'CHANNEL_EXTENDED_DATA'] as const) {
     const handle = protocol._handlers[message];
     protocol._handlers[message] = (own, id, data, type) => {
-      if (data.length > (manager._channels[id]?.incoming?.window ?? Infinity)) stream.destroy();
+      if (data.length > (manager._channels[id]?.incoming?.window ?? Infinity)) transport.abort(WINDOW_EXCEEDED);
       else handle(own, id, data, type);
     };
   }
@@ -45,16 +46,21 @@ export function limitSshPeer(peer: Client | Connection, stream: Duplex): void {
     if (stream.destroyed) return clearInterval(timer);
     const channels = manager._channels;
     const unsentBytes = (protocol._queue ?? []).reduce((total, { length }) => total + length, stream.writableLength);
-    if (unsentBytes > MAX_UNSENT_BYTES || Object.values(channels).some(isOverrun)) stream.destroy();
+    if (unsentBytes > MAX_UNSENT_BYTES)
+      transport.abort(`the peer has left more than ${MAX_UNSENT_BYTES / MIB} MiB unread`);
+    else if (Object.values(channels).some(isOverrun)) transport.abort(WINDOW_EXCEEDED);
+    else return;
+    // ssh2 would keep buffering for its own channels.
+    stream.destroy();
   }, POLL_MS).unref();
 }
 
 /** Tells a client why it is disconnected when a packet exceeds the size that ssh2 reads. sshd accepts 256 KiB. */
-export function explainOversizedPackets(client: Connection, disconnect: (description: string) => void): void {
+export function explainOversizedPackets(client: Connection, transport: SshTransport): void {
   // ssh2 has no code for this error, and ends the stream right after it.
   client.on('error', ({ message }) => {
     if (message === 'Bad packet length')
-      disconnect('xylem: an SSH message exceeds 35,000 bytes; copy a long command to the node as a script');
+      transport.abort('an SSH message exceeds 35,000 bytes; copy a long command to the node as a script');
   });
 }
 

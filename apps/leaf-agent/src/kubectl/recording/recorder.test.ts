@@ -106,6 +106,7 @@ async function createAgent(channels?: readonly string[], more: object = {}) {
   };
   await sign(channels, more);
   const audited: AuditEntry[] = [];
+  const refusals: string[] = [];
   const store = Object.assign(new EventEmitter(), { before: (): unknown => undefined, text: '', isFinished: false });
   const unary = async (_method: unknown, batch: { segments: Buffer[]; isLast: boolean }) => {
     store.emit('offered');
@@ -120,6 +121,7 @@ async function createAgent(channels?: readonly string[], more: object = {}) {
     {
       ...{ policy: bench.policy, audit: { record: (entry) => void audited.push(entry) } },
       ...{ tunnels: () => tunnels, own: () => ({ cert, ca, key: key.reveal() }), onProblem: () => undefined },
+      onRelayRefused: ({ detail }) => void refusals.push(detail),
     },
   );
   const issue = (dial = {}) => bench.issue({ node: KUBERNETES_NODE, port: 443, isOnSealedLane: true, ...dial });
@@ -145,7 +147,7 @@ async function createAgent(channels?: readonly string[], more: object = {}) {
     assert.deepEqual(problems, []);
     return { header, text: events.map(([, code, data]) => `${code} ${data}`).join('\n') };
   };
-  return { sign, issue, send, play, store, audited };
+  return { sign, issue, send, play, store, audited, refusals };
 }
 
 for (const protocol of ['v4.channel.k8s.io', 'v5.channel.k8s.io'])
@@ -255,7 +257,7 @@ test('A200: no other path, spelling or protocol runs a command unrecorded', asyn
 });
 
 test('A201: a frame that the API server could read differently closes the session before it is forwarded', async () => {
-  const { send } = await createAgent();
+  const { send, refusals } = await createAgent();
   const fragment = message(0, 'a', true).fill(2, 0, 1);
   const compressed = message(0, 'a', true).fill(0xc2, 0, 1);
   const [error, repeated] = openSpdyStreams('error', 'error');
@@ -272,6 +274,7 @@ test('A201: a frame that the API server could read differently closes the sessio
     client.write(valid, invalid);
     await Promise.all([client.closed, server.closed]);
     assert.ok(server.seen.text.length <= valid.length);
+    assert.match(refusals.splice(0).join(), /^this session cannot be recorded: a /);
   }
 });
 

@@ -9,7 +9,7 @@ import { createRecordingId } from '@xylem/recording';
 import type { IssuedGrant } from '../../grants/issuer.ts';
 import { describeSession } from '../../grants/session.ts';
 import { AgentRecordings } from '../../recording/recordings.ts';
-import type { AgentRecordingsDeps } from '../../recording/recordings.ts';
+import type { AgentRecordingsDeps, RelayRefusal } from '../../recording/recordings.ts';
 import type { LeafPolicyCache } from '../../trust/leaf-policy.ts';
 import { RefusedRequestError, viewExchange } from '../exchange.ts';
 import { classifyRequest, isObservableSwitch, restrictProtocols } from './request.ts';
@@ -19,6 +19,7 @@ import { RecordedExec } from './session.ts';
 export interface KubectlRecorderDeps extends AgentRecordingsDeps {
   readonly policy: Pick<LeafPolicyCache, 'latest' | 'currentTimeMs' | 'onUpdate'>;
   readonly audit: Pick<AuditLog, 'record'>;
+  readonly onRelayRefused: (refusal: RelayRefusal) => void;
 }
 
 /** A request of a user whom a record rule covers. */
@@ -47,12 +48,14 @@ export class KubectlRecorder {
   readonly recordings: AgentRecordings;
   readonly #policy: KubectlRecorderDeps['policy'];
   readonly #audit: KubectlRecorderDeps['audit'];
+  readonly #onRefused: KubectlRecorderDeps['onRelayRefused'];
   readonly #open = new Set<OpenChannel>();
 
   constructor(deps: KubectlRecorderDeps) {
     this.recordings = new AgentRecordings(deps);
     this.#policy = deps.policy;
     this.#audit = deps.audit;
+    this.#onRefused = deps.onRelayRefused;
     deps.policy.onUpdate(() => this.#closeWithdrawn());
   }
 
@@ -124,9 +127,10 @@ export class KubectlRecorder {
     const startedAtMs = Date.now();
     const id = createRecordingId(startedAtMs);
     const [login, address] = [found.subject.slice(0, MAX_SUBJECT_CHARACTERS), formatTarget(dial.request)];
+    const report = (detail: string): void => this.#onRefused({ user: dial.request.user, node: address, detail });
     try {
       const recording = this.recordings.start({ id, user: dial.request.user, login, address, startedAtMs }, proxy);
-      const session = new RecordedExec(recording, found);
+      const session = new RecordedExec(recording, found, report);
       const failure = await recording.drained();
       if (failure !== undefined) throw failure;
       const started = { kind: 'recording.started', actor: `user/${dial.request.user}`, subject: address } as const;
@@ -139,6 +143,7 @@ export class KubectlRecorder {
       return session;
     } catch (error) {
       const message = `this session must be recorded, but recording failed: ${errorMessage(error)}`;
+      report(message);
       throw new RefusedRequestError(message, { cause: error });
     }
   }

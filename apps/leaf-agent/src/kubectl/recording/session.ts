@@ -19,6 +19,7 @@ export class RecordedExec {
   /** Resolves when the recording has been ended. */
   readonly closed: Promise<void>;
   readonly #onClosed: () => void;
+  readonly #report: (detail: string) => void;
   readonly #recording: SessionRecording;
   readonly #transcript: SessionTranscript;
   readonly #framing: Framing;
@@ -29,7 +30,9 @@ export class RecordedExec {
   #isInFrame = false;
   #isClosed = false;
 
-  constructor(recording: SessionRecording, request: SessionRequest) {
+  /** @param report Logs why the session cannot be recorded. */
+  constructor(recording: SessionRecording, request: SessionRequest, report: (detail: string) => void) {
+    this.#report = report;
     ({ promise: this.closed, resolve: this.#onClosed } = Promise.withResolvers<void>());
     this.#recording = recording;
     this.#transcript = new SessionTranscript(recording, request);
@@ -84,7 +87,11 @@ export class RecordedExec {
         await this.#copyFrame(frame, input, to, isClient);
       }
     } catch (error) {
-      if (!(error instanceof InputEndedError)) this.close(`this session cannot be recorded: ${errorMessage(error)}`);
+      if (!(error instanceof InputEndedError) && !this.#isClosed) {
+        const cause = `this session cannot be recorded: ${errorMessage(error)}`;
+        this.#report(cause);
+        this.close(cause);
+      }
     }
     // The client's connection can close only after its remaining bytes were read.
     if (isClient) from.resume();

@@ -39,7 +39,7 @@ export class ClientLogin {
   constructor(deps: ClientLoginDeps) {
     const { connection, transport, end } = deps;
     this.#deps = deps;
-    this.#timer = setTimeout(() => end('the login took too long'), LOGIN_MS);
+    this.#timer = setTimeout(() => transport.abort('the login took too long'), LOGIN_MS);
     transport.onMessage = (payload) => answerForSsh2(transport, payload, this.#attempt !== undefined);
     connection.on('authentication', (attempt) => {
       this.#attempt = attempt;
@@ -54,7 +54,7 @@ export class ClientLogin {
 
   async #authenticate(attempt: AuthContext): Promise<void> {
     this.#tries += 1;
-    if (this.#tries > MAX_TRIES) throw new Error('too many authentication attempts');
+    if (this.#tries > MAX_TRIES) return this.#deps.transport.abort('too many authentication attempts');
     if (attempt.method === 'keyboard-interactive') return this.#logInToNode(attempt, undefined);
     if (attempt.method !== 'publickey' || !this.#isUsersKey(attempt)) return attempt.reject([...AUTH_METHODS]);
     // A request without a signature only asks whether the key is acceptable.

@@ -32,7 +32,7 @@ import type { SshAccountGuard } from '../../nodes/ssh-accounts.ts';
 import { createStreamPair } from '../../nodes/stream-pair.ts';
 import type { LeafPolicyCache } from '../../trust/leaf-policy.ts';
 import { AgentRecordings } from '../recordings.ts';
-import type { AgentRecordingsDeps } from '../recordings.ts';
+import type { AgentRecordingsDeps, RelayRefusal } from '../recordings.ts';
 import { LoginCertificates } from './certificates.ts';
 import type { LoginCertificate, LoginCertificatesDeps } from './certificates.ts';
 import { ClientLogin } from './client-login.ts';
@@ -43,6 +43,7 @@ export interface RecordingSshServerDeps extends AgentRecordingsDeps, LoginCertif
   readonly policy: Pick<LeafPolicyCache, 'latest' | 'currentTimeMs'>;
   readonly audit: Pick<AuditLog, 'record' | 'healthy'>;
   readonly accounts: Pick<SshAccountGuard, 'check'>;
+  readonly onRelayRefused: (refusal: RelayRefusal) => void;
 }
 
 /** An authorized dial, and the agent's connection to the node's SSH server. */
@@ -96,9 +97,11 @@ export class RecordingSshServer {
     const options = serverOptions(this.#hostKey.privateKey.export({ type: 'sec1', format: 'pem' }).toString());
     const server = new ssh2.Server(options, (connection) => {
       connection.on('error', () => undefined);
-      limitSshPeer(connection, stream);
       const transport = new SshTransport(connection, stream);
-      explainOversizedPackets(connection, (description) => transport.disconnect(description));
+      const about = { user: issued.request.user, node: formatTarget(issued.request) };
+      transport.onProblem = (detail) => this.#deps.onRelayRefused({ ...about, detail });
+      limitSshPeer(connection, transport);
+      explainOversizedPackets(connection, transport);
       const end = (cause?: string): void => {
         if (cause === undefined) connection.end();
         else transport.disconnect(`xylem: ${cause}`);
@@ -106,6 +109,7 @@ export class RecordingSshServer {
       };
       const onLoggedIn = (login: AgentLogin, accept: () => void): void => {
         if (login.isRecorded) transport.send(SshMessage.USERAUTH_BANNER, RECORDING_NOTICE, '');
+        login.transport.onProblem = transport.onProblem;
         accept();
         new SshRelay({ client: transport, node: login, end, dial: () => undefined }).start();
       };
