@@ -7,11 +7,14 @@ import { toConnectError, ConnectError, connectTimeoutError, serverClosedError, s
 import { UNKNOWN_PEER, HTTP2_PROTOCOL, openMutualTls } from '@xylem/connection';
 import type { StreamPeer } from '@xylem/connection';
 import type { GrpcChannelOptions, ConnectionLoss, StreamEnd } from './api.ts';
+import { ArrivalWatch } from './arrivals.ts';
+import type { ArrivalListener } from './arrivals.ts';
 import { createClientOnSocket, startSession } from './client.ts';
 import { REASON_TRAILER, StatusError } from './errors.ts';
 import { MessageStream } from './message-stream.ts';
 import type { StreamCodec, StreamTransport } from './message-stream.ts';
 import { channelGrpcOptions, DEFAULTS } from './options.ts';
+import { Uploads } from './uploads.ts';
 
 const unchanged = (bytes: Buffer): Buffer => bytes;
 const CLOSED = 'the channel is closed';
@@ -27,6 +30,7 @@ export class GrpcChannel {
   #connecting: Promise<void> | undefined;
   #open: { readonly socket: TLSSocket; readonly client: Client } | undefined;
   #peer: StreamPeer | undefined;
+  #uploads: Uploads | undefined;
   /** The first error of the socket. */
   #failure: Error | undefined;
 
@@ -68,6 +72,7 @@ export class GrpcChannel {
     clearTimeout(late);
     if (session === undefined) throw toConnectError('http2', peer.address, this.#failure ?? serverClosedError());
     this.#peer = peer;
+    this.#uploads = new Uploads(session);
     this.#watch(session, socket);
   }
 
@@ -142,6 +147,26 @@ export class GrpcChannel {
         call.cancel();
       }, deadlineMs);
     });
+  }
+
+  /**
+   * Makes a unary call on a connected channel, for a request that may be large. It is compressed, yields to the
+   * channel's other calls, and may take any time while it makes progress. Rejects with a StatusError.
+   *
+   * @param responseMs How long the server may take once it has the request.
+   */
+  async upload<Request, Response>(
+    { path, requestSerialize, responseDeserialize }: MethodDefinition<Request, Response>,
+    request: Request,
+    responseMs: number,
+  ): Promise<Response> {
+    if (this.#open === undefined || this.#uploads === undefined) throw new StatusError(Status.UNAVAILABLE, CLOSED);
+    return responseDeserialize(await this.#uploads.call(path, requestSerialize(request), responseMs));
+  }
+
+  /** Returns undefined if the channel is closed. */
+  watchArrivals(listener: ArrivalListener): ArrivalWatch | undefined {
+    return this.#open && new ArrivalWatch(this.#open.socket, listener);
   }
 
   /** Stops TCP keepalives and WebSocket pings. The caller must then detect a dead server itself. */

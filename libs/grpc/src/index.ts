@@ -3,6 +3,7 @@
  * handlers, message streams with bounded queues, HTTP/2 flood limits, session expiry, health checks and reflection.
  */
 export type { SessionLifetimeOptions, MethodBinding, ServerFault, GrpcServerOptions, StreamEnd } from './api.ts';
+export { ArrivalWatch } from './arrivals.ts';
 export { GrpcChannel } from './channel.ts';
 export { StatusError } from './errors.ts';
 export {
@@ -17,3 +18,4 @@ export { MessageStream } from './message-stream.ts';
 export { checkRequestSize } from './request-guard.ts';
 export { GrpcServer } from './server.ts';
 export { SessionLifetime } from './session-lifetime.ts';
+export { TransferWindow } from './transfer-window.ts';
