@@ -21,11 +21,9 @@ export interface NodeConnection {
   readonly transport: SshTransport;
 }
 
-/**
- * Keepalive interval. Three missed keepalives close the connection, which takes longer than the two-minute resume
- * timeout.
- */
 const KEEPALIVE_MS = 45_000;
+/** A node that sends nothing for this many keepalives is gone. That takes longer than the two-minute resume timeout. */
+const MAX_SILENT_KEEPALIVES = 4;
 /** Time allowed for in-flight data on logout. */
 const END_MS = 5_000;
 /** Time allowed for a whole login, including the user's answers. */
@@ -42,6 +40,16 @@ const ALGORITHM_MISMATCHES = [
   { pattern: /no matching \S+ cipher/, kind: 'cipher', keyword: 'Ciphers', examples: 'aes256-gcm@openssh.com' },
   { pattern: /no matching \S+ MAC/, kind: 'MAC', keyword: 'MACs', examples: 'hmac-sha2-256-etm@openssh.com' },
 ] as const;
+
+/** ssh2 counts only the answers to its keepalives, which may wait behind minutes of output on a slow link. */
+export function closeWhenSilent(stream: Duplex): void {
+  let silent = 0;
+  const timer = setInterval(() => {
+    silent = stream.isPaused() ? 0 : silent + 1;
+    if (silent >= MAX_SILENT_KEEPALIVES) stream.destroy();
+  }, KEEPALIVE_MS).unref();
+  stream.on('data', () => (silent = 0)).once('close', () => clearInterval(timer));
+}
 
 /** Logs in to an SSH server that must present `hostKey`. Rejects with a user-facing error. */
 export async function logInToNode(
@@ -66,6 +74,7 @@ export async function logInToNode(
     algorithms: { compress: NO_COMPRESSION, serverHostKey: signatureAlgorithms(hostKey) },
     readyTimeout: LOGIN_MS,
     keepaliveInterval: KEEPALIVE_MS,
+    keepaliveCountMax: Number.MAX_SAFE_INTEGER,
     hostVerifier: (key: Buffer) => {
       if (hostKey.equals(key)) return true;
       ready.reject(new Error('The host key of the node does not match the key that its agent reported.'));
@@ -84,6 +93,7 @@ export async function logInToNode(
   authenticator.attach(client, transport, certificate, () => ready.reject(new Error(refusal)));
   try {
     await ready.promise;
+    closeWhenSilent(stream);
     return { client, transport };
   } catch (error) {
     stream.destroy();
