@@ -227,3 +227,40 @@ test('the table marks a missing segment, and ignores records of a later release'
     ['a', 'segment 1 is left out', 'c'],
   );
 });
+
+test('a session may run only as far ahead as the store takes in a short time', async (t) => {
+  let [nowMs, storeMs] = [0, 1];
+  t.mock.method(performance, 'now', () => nowMs);
+  const { recorder } = start({ store: async () => void (nowMs += storeMs) });
+  const measureBacklog = async (): Promise<number> => {
+    let kibibytes = 0;
+    for (; !recorder.needsDrain; kibibytes += 1) recorder.output(Buffer.alloc(1_010, 'x'));
+    await recorder.drained();
+    return kibibytes;
+  };
+  await recorder.drained();
+  storeMs = 6_000;
+  assert.ok((await measureBacklog()) > 100);
+  assert.ok((await measureBacklog()) < 6);
+  storeMs = 1;
+  await measureBacklog();
+  assert.ok((await measureBacklog()) > 1_000);
+  await recorder.end();
+});
+
+test('the time in which a slow store made progress does not count towards closing the session', async (t) => {
+  let [nowMs, calls] = [0, 0];
+  t.mock.method(performance, 'now', () => nowMs);
+  const store = async (): Promise<void> => {
+    if ((calls += 1) !== 2) return;
+    nowMs += 3_600_000;
+    throw new Error('the connection was lost');
+  };
+  const { recorder, segments, lost } = start({ store, limits: { retryMs: 1 } });
+  await recorder.drained();
+  recorder.output(Buffer.from('kept'));
+  const alive = setInterval(() => undefined, 1_000);
+  assert.equal(await recorder.drained().finally(() => clearInterval(alive)), undefined);
+  await recorder.end();
+  assert.deepEqual([(await play([segments])).output, lost], ['kept', []]);
+});

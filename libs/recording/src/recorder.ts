@@ -27,6 +27,12 @@ const RECORDER_LIMITS = {
   /** The session pauses when this much is not stored, or a segment has waited for `pauseMs`. */
   waitingBytes: 1_048_576,
   pauseMs: 10_000,
+  /**
+   * Without a journal, it also pauses when storing the rest would take this much longer than a round trip. The output
+   * shares the link with its recording, so this keeps the link's queue short.
+   */
+  backlogMs: 500,
+  minBacklogBytes: 4_096,
   /** The session is closed after this wait, which is also how long a connection may take to resume. */
   closeMs: 120_000,
   giveUpMs: 900_000,
@@ -80,6 +86,9 @@ export class Recorder implements SessionRecording {
   #journal: JournalWriter | undefined;
   #through = 0;
   #waitingBytes = 0;
+  /** What the store takes in its shortest time plus `backlogMs`. */
+  #backlogBytes = 0;
+  #shortestStoreMs = Infinity;
   #sequence = 0;
   #flushTimer: NodeJS.Timeout | undefined;
   #isSending = false;
@@ -102,7 +111,9 @@ export class Recorder implements SessionRecording {
 
   get needsDrain(): boolean {
     const oldestAt = this.#waiting[0]?.openedAt ?? Infinity;
-    return this.#waitingBytes > this.#limits.waitingBytes || performance.now() - oldestAt > this.#limits.pauseMs;
+    const { waitingBytes, minBacklogBytes, pauseMs } = this.#limits;
+    const backlogBytes = this.#deps.journal === undefined ? Math.max(minBacklogBytes, this.#backlogBytes) : Infinity;
+    return this.#waitingBytes > Math.min(waitingBytes, backlogBytes) || performance.now() - oldestAt > pauseMs;
   }
 
   async drained(): Promise<Error | undefined> {
@@ -229,7 +240,9 @@ export class Recorder implements SessionRecording {
       const segment = await this.#chain.append(body.lines, this.#seconds, body.isLast);
       const { header, journal } = this.#deps;
       await this.#journal?.addSegment(segment, body.through, body.isLast);
+      const sentAt = performance.now();
       await this.#store({ header, firstSequence: this.#sequence, segments: [segment], isLast: body.isLast });
+      this.#measure(segment.length, performance.now() - sentAt);
       this.#journal?.markStored();
       if (journal !== undefined && !body.isLast) this.#journal ??= new JournalWriter(journal, header, this.#chain);
       this.#sequence += 1;
@@ -241,15 +254,24 @@ export class Recorder implements SessionRecording {
     this.#isSending = false;
   }
 
+  /** A small segment that is stored promptly shows only a lower bound of the rate. */
+  #measure(bytes: number, tookMs: number): void {
+    this.#shortestStoreMs = Math.min(this.#shortestStoreMs, tookMs);
+    const allowedMs = this.#shortestStoreMs + this.#limits.backlogMs;
+    this.#backlogBytes = Math.max((bytes * allowedMs) / tookMs, tookMs > allowedMs ? 0 : this.#backlogBytes);
+  }
+
   /** Keeps trying after the session is closed, because the user has seen what is waiting. */
   async #store(batch: SegmentBatch): Promise<void> {
     const { retryMs, closeMs, giveUpMs } = this.#limits;
-    const startedAt = performance.now();
+    let failedAt: number | undefined;
     for (;;) {
       try {
         return await this.#deps.store(batch);
       } catch (error) {
-        const waitedMs = performance.now() - startedAt;
+        // The time in which a slow store made progress does not count.
+        failedAt ??= performance.now();
+        const waitedMs = performance.now() - failedAt;
         if (error instanceof SegmentsRefusedError || waitedMs > closeMs) this.#close(error);
         // Nothing runs before the first segment is stored.
         const hasNothingToKeep = this.#failure !== undefined && this.#sequence === 0;

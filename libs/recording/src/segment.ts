@@ -56,7 +56,7 @@ export interface SegmentBatch {
   readonly isLast: boolean;
 }
 
-/** Resolves when the batch is stored, within a bounded time. If it rejects, the same batch is offered again. */
+/** Resolves when the batch is stored, and rejects if that makes no progress. If it rejects, the same batch is offered again. */
 export type SegmentStore = (batch: SegmentBatch) => Promise<void>;
 
 export function formatEvent(...event: RecordedEvent): string {

@@ -33,9 +33,9 @@ function drain(queue: AuditEventQueue): tunnel.AgentAuditEvent[] {
 }
 
 function fakeTunnel(proxy: string, respond: (events: tunnel.AgentAuditEvent[]) => number): ReportTunnel {
-  const unary = (_method: unknown, { events }: tunnel.StoreAuditEventsRequest): Promise<unknown> =>
+  const upload = (_method: unknown, { events }: tunnel.StoreAuditEventsRequest): Promise<unknown> =>
     Promise.resolve({ accepted: respond(events), retryAfterMs: 0 });
-  return { proxy, channel: { unary } } as ReportTunnel;
+  return { proxy, channel: { upload } } as ReportTunnel;
 }
 
 function startReporter(t: TestContext, file: string, tunnels: readonly ReportTunnel[]) {

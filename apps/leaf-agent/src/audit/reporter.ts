@@ -10,7 +10,7 @@ import { AuditEventQueue } from './queue.ts';
 
 export interface ReportTunnel {
   readonly proxy: string;
-  readonly channel: Pick<GrpcChannel, 'unary'>;
+  readonly channel: Pick<GrpcChannel, 'upload'>;
 }
 
 export interface AuditReporterDeps {
@@ -99,7 +99,7 @@ export class AuditReporter implements Pick<AuditLog, 'record' | 'healthy'> {
     let problem = 'the agent is not connected to a root proxy';
     for (const { proxy, channel } of this.#deps.tunnels().toSorted((a, b) => isCurrent(b) - isCurrent(a))) {
       try {
-        const { accepted, retryAfterMs } = await channel.unary(TunnelService.storeAuditEvents, { events }, CALL_MS);
+        const { accepted, retryAfterMs } = await channel.upload(TunnelService.storeAuditEvents, { events }, CALL_MS);
         this.#current = proxy;
         this.#queue.acknowledge(Math.min(accepted, events.length));
         return { retryAfterMs: accepted < events.length ? Math.max(retryAfterMs, RETRY.minMs) : 0 };

@@ -12,7 +12,7 @@ test('an idle recording repeats its last segment, follows a failover, and is sil
   const tunnels = ['p1', 'p2'].map((proxy) => ({
     proxy,
     channel: {
-      unary: async (_method: unknown, { firstSequence, segments }) => {
+      upload: async (_method: unknown, { firstSequence, segments }) => {
         if (down.has(proxy)) throw new Error('unreachable');
         calls.push(`${proxy} ${firstSequence} ${segments.join('')}`);
       },
@@ -36,4 +36,31 @@ test('an idle recording repeats its last segment, follows a failover, and is sil
   await store(2, 'c', true);
   await idleForAMinute();
   assert.deepEqual(calls, ['p1 0 a', 'p1 1 b', 'p1 1 b', 'p2 0 ab', 'p2 2 c']);
+});
+
+test('a root proxy gets only the segments that it has not acknowledged, unless it has restarted', async () => {
+  const calls: string[] = [];
+  let [proxy, incarnation, failingAt] = ['p1', 1n, -1];
+  const upload = async (_method: unknown, { firstSequence, segments }) => {
+    if (firstSequence === failingAt) throw new Error('the connection was lost');
+    calls.push(`${proxy} ${segments.map((segment) => segment.toString('utf8', 0, 1)).join('')}`);
+  };
+  // Each call is a new tunnel. Two of these segments fit in a request.
+  const uplink = new RecordingUplink(() => [{ proxy, incarnation, channel: { upload } }], 'p1');
+  const store = async (firstSequence: number): Promise<string[]> => {
+    const segments = [Buffer.alloc(40_000, `${firstSequence}`)];
+    await uplink.store({ header, firstSequence, segments, isLast: false }).catch(() => calls.push('failed'));
+    return calls.splice(0);
+  };
+
+  for (const sequence of [0, 1, 2]) assert.deepEqual(await store(sequence), [`p1 ${sequence}`]);
+  [proxy, failingAt] = ['p2', 2];
+  assert.deepEqual(await store(3), ['p2 01', 'failed']);
+  failingAt = -1;
+  assert.deepEqual(await store(3), ['p2 23']);
+  proxy = 'p1';
+  assert.deepEqual(await store(4), ['p1 34']);
+  incarnation = 2n;
+  assert.deepEqual(await store(5), ['p1 01', 'p1 23', 'p1 45']);
+  uplink.close();
 });

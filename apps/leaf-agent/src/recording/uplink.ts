@@ -1,5 +1,5 @@
 /** Sends the segments of the agent's recordings to whichever root proxy can store them. */
-import { errorMessage } from '@xylem/base';
+import { BoundedMap, errorMessage } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import type { GrpcChannel } from '@xylem/grpc';
 import { MAX_BATCH_BYTES, SegmentsRefusedError } from '@xylem/recording';
@@ -8,9 +8,11 @@ import { TunnelService } from '@xylem/wire';
 
 export interface RecordingTunnel {
   readonly proxy: string;
-  readonly channel: Pick<GrpcChannel, 'unary'>;
+  readonly incarnation: bigint;
+  readonly channel: Pick<GrpcChannel, 'upload'>;
 }
 
+/** How long a root proxy may take once the segments have arrived. */
 const STORE_MS = 5_000;
 /**
  * The latest stored segments are sent again to the next root proxy, because the previous one may have lost its disk or
@@ -22,20 +24,23 @@ const REPEAT_MS = 60_000;
 /** The gRPC codes of a root proxy that works but does not record: invalid argument, precondition, unimplemented. */
 const REFUSALS: ReadonlySet<number> = new Set([3, 9, 12]);
 const UNIMPLEMENTED = 12;
+const MAX_REMEMBERED = 16;
 
 /** The destination of one recording. It stays with a root proxy until that fails. */
 export class RecordingUplink {
   readonly #tunnels: () => readonly RecordingTunnel[];
-  #current: RecordingTunnel | undefined;
+  #current: string;
+  /** The next segment that each root proxy needs. One that has restarted counts as another. */
+  readonly #acknowledged = new BoundedMap<string, number>(MAX_REMEMBERED);
   readonly #retained: Buffer[] = [];
   #retainedBytes = 0;
   #idle: NodeJS.Timeout | undefined;
   #repeating: Promise<void> | undefined;
 
-  /** @param first The tunnel that the session came through. */
+  /** @param first The root proxy that the session came through. */
   constructor(tunnels: () => readonly RecordingTunnel[], first: string) {
     this.#tunnels = tunnels;
-    this.#current = tunnels().find(({ proxy }) => proxy === first);
+    this.#current = first;
   }
 
   /** Tries each root proxy once. Rejects with a SegmentsRefusedError if all of them refuse. */
@@ -62,14 +67,14 @@ export class RecordingUplink {
   }
 
   async #storeAnywhere(batch: SegmentBatch): Promise<void> {
-    const tunnels = this.#tunnels().toSorted((a, b) => Number(b === this.#current) - Number(a === this.#current));
+    const isCurrent = ({ proxy }: RecordingTunnel): number => Number(proxy === this.#current);
+    const tunnels = this.#tunnels().toSorted((a, b) => isCurrent(b) - isCurrent(a));
     const refusals: string[] = [];
     let failure = 'the agent is not connected to a root proxy';
     for (const tunnel of tunnels) {
       try {
         return await this.#storeAt(tunnel, batch);
       } catch (error) {
-        this.#current = undefined;
         if (!(error instanceof StatusError) || !REFUSALS.has(error.code)) failure = errorMessage(error);
         else refusals.push(error.code === UNIMPLEMENTED ? `root proxy ${tunnel.proxy} needs an upgrade` : error.detail);
       }
@@ -81,9 +86,9 @@ export class RecordingUplink {
 
   async #storeAt(tunnel: RecordingTunnel, batch: SegmentBatch): Promise<void> {
     const { header, segments, isLast } = batch;
-    const repeated = tunnel !== this.#current ? this.#retained : segments.length === 0 ? this.#retained.slice(-1) : [];
-    const left = [...repeated, ...segments];
+    const key = `${tunnel.proxy} ${tunnel.incarnation}`;
     const next = batch.firstSequence + segments.length;
+    const left = [...this.#retained, ...segments].slice(-Math.max(1, next - (this.#acknowledged.get(key) ?? 0)));
     while (left.length > 0) {
       const firstSequence = next - left.length;
       let bytes = 0;
@@ -95,9 +100,10 @@ export class RecordingUplink {
         startedAtMs: BigInt(header.startedAtMs),
         isLast: isLast && left.length === 0,
       };
-      await tunnel.channel.unary(TunnelService.storeRecording, request, STORE_MS);
+      await tunnel.channel.upload(TunnelService.storeRecording, request, STORE_MS);
+      this.#acknowledged.set(key, next - left.length);
     }
-    this.#current = tunnel;
+    this.#current = tunnel.proxy;
     this.#retained.push(...segments);
     for (const { length } of segments) this.#retainedBytes += length;
     while (this.#retainedBytes > RETAINED_BYTES) this.#retainedBytes -= this.#retained.shift()?.length ?? 0;

@@ -199,7 +199,7 @@ test('A179: a session pauses while its recording is not stored, and closes when 
   t.mock.method(RecordingIntake.prototype, 'append', () => stall.promise);
   let bytes = 0;
   channel.on('data', (chunk: Buffer) => (bytes += chunk.length)).write('\n');
-  await eventually('the buffer is nearly full', () => bytes > 0.9 * MIB, DEADLINE_MS);
+  await eventually('output that is not stored', () => bytes > 2_048, DEADLINE_MS);
   // Another login takes many round trips, during which a session that did not pause would print much more.
   await site.logIn(t, WEB);
   stall.reject(new SegmentsRefusedError('disk full'));

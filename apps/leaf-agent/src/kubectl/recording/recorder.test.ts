@@ -108,14 +108,14 @@ async function createAgent(channels?: readonly string[], more: object = {}) {
   const audited: AuditEntry[] = [];
   const refusals: string[] = [];
   const store = Object.assign(new EventEmitter(), { before: (): unknown => undefined, text: '', isFinished: false });
-  const unary = async (_method: unknown, batch: { segments: Buffer[]; isLast: boolean }) => {
+  const upload = async (_method: unknown, batch: { segments: Buffer[]; isLast: boolean }) => {
     store.emit('offered');
     await store.before();
     store.text += batch.segments.join('');
     store.isFinished = batch.isLast;
     store.emit('stored');
   };
-  const tunnels = [{ proxy: 'p1', channel: { unary } }];
+  const tunnels = [{ proxy: 'p1', channel: { upload } }];
   const gateway = new KubectlGateway(
     { impersonate: true, server: `https://127.0.0.1:${port}`, serviceAccountDir: directory },
     {
