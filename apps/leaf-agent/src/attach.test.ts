@@ -58,6 +58,41 @@ describe('attaching to a root proxy', { timeout: 30_000 }, () => {
     assert.equal(inspect(hello, { depth: null }).includes('10.0.0.5'), false);
   });
 
+  test('pings while bulk data arrives, although none of its own PINGs is due', async () => {
+    await startAgent();
+    const tunnel = await root.attached();
+    tunnel.accept({ pingIntervalMs: 500_000, deadAfterMs: 600_000 });
+    await tunnel.next('poolReport');
+    tunnel.send({ $case: 'upgradeOrder', value: { statement: 'x'.repeat(50_000) } });
+    assert.equal((await tunnel.next('ping')).value.nonce, 0n);
+  });
+
+  test('after a slow dial, sends a long node list behind the hello', async () => {
+    const ports = [{ port: 80, address: '10.0.0.5:80' }];
+    await startAgent({ nodes: Array.from({ length: 1_000 }, (_, index) => ({ name: `node-${index}`, ports })) });
+    const slow = await root.attached();
+    assert.equal(slow.hello.nodes.length, 1_000);
+    await sleep(1_600);
+    slow.stream.cancel('timed out waiting for the hello message');
+    const next = await root.attached();
+    assert.deepEqual(next.hello.nodes, []);
+    next.accept();
+    assert.equal((await next.next('offer')).value.nodes.length, 1_000);
+  });
+
+  test('sends only the latest node list when lists change faster than the tunnel carries them', async () => {
+    const { agent, log } = await startAgent();
+    const tunnel = await root.attached();
+    tunnel.accept();
+    await log.has({ event: 'claim.granted' });
+    const ports = [{ port: 80, address: '10.0.0.5:80' }];
+    for (let count = 971; count <= 1_000; count += 1) {
+      const nodes = Array.from({ length: count }, (_, index) => ({ name: `n${index}`.padEnd(60, 'x'), ports }));
+      agent.reconfigure({ kind: 'loaded', config: { nodes, networks: [] } });
+    }
+    for (const count of [971, 972, 1_000]) assert.equal((await tunnel.next('offer')).value.nodes.length, count);
+  });
+
   test('claims its root proxy and discovers the others from gossip', async () => {
     const { agent, log } = await startAgent();
     const tunnel = await root.attached();

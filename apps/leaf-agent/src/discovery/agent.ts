@@ -10,8 +10,8 @@ import type { StatementVerifier } from '@xylem/pki/statements';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/platform';
 import { ATTRIBUTE, EVENT, SPAN } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
-import { RenewalService } from '@xylem/wire';
-import type { enrolment, tunnel as wire } from '@xylem/wire';
+import { RenewalService, tunnel as wire } from '@xylem/wire';
+import type { enrolment } from '@xylem/wire';
 import { VERSION } from '@xylem/service/version';
 import { CAPABILITIES } from '@xylem/policy';
 import { DiscoveryRecorder } from '../telemetry/recorder.ts';
@@ -78,6 +78,9 @@ const HANDOVER_GOODBYE_MS = 200;
 /** Timeout for a renewal call. It exceeds the 6 s that a root proxy waits for its registry. */
 const RENEWAL_MS = 7_000;
 const PROBE_CONNECT_MS = 15_000;
+/** After a dial that took longer, a node list above this size follows the hello, which has a fixed deadline. */
+const SLOW_DIAL_MS = 1_500;
+const SLOW_HELLO_BYTES = 8_192;
 
 /** Opens and closes tunnels as requested by AgentRunner, and passes the tunnels' messages back to AgentRunner. */
 export class DiscoveryAgent implements AgentHost {
@@ -93,6 +96,7 @@ export class DiscoveryAgent implements AgentHost {
   readonly #tunnels = new Map<TunnelId, AgentTunnel>();
   readonly #policyReceivers = new WeakMap<AgentTunnel, PolicyReceiver>();
   #serial = 0;
+  #wasDialSlow = false;
   #isHandingOver = false;
   #left: (() => void) | undefined;
 
@@ -265,6 +269,8 @@ export class DiscoveryAgent implements AgentHost {
     else span.setAttribute(ATTRIBUTE.proxy, result.attached.proxy);
     span.end();
     const tookMs = Math.round(performance.now() - started);
+    // A dial that did not connect says nothing about the link's rate.
+    this.#wasDialSlow = tookMs > SLOW_DIAL_MS && (result.kind === 'attached' || result.error === undefined);
     const details = { target, tookMs, traceparent: span.traceparent };
     this.#dialEnded(effect.dial, id, result, details, hello.nodes);
     this.#resolveIfDrained();
@@ -302,6 +308,9 @@ export class DiscoveryAgent implements AgentHost {
   }
 
   #hello(tunnelId: string, target: ProxyId | undefined, replaces: TunnelId | undefined, traceparent: string) {
+    const { nodes, networks } = this.#deps.dialDeps;
+    const offer = { nodes: nodes.offered, networks: networks.offered };
+    const isDeferred = this.#wasDialSlow && wire.Offer.encode(offer).finish().length > SLOW_HELLO_BYTES;
     return {
       minVersion: PROTOCOL_VERSIONS.min,
       maxVersion: PROTOCOL_VERSIONS.max,
@@ -311,8 +320,7 @@ export class DiscoveryAgent implements AgentHost {
       tunnelId,
       replacesTunnelId: replaces ?? '',
       wantedProxy: target ?? '',
-      nodes: this.#deps.dialDeps.nodes.offered,
-      networks: this.#deps.dialDeps.networks.offered,
+      ...(isDeferred ? { nodes: [], networks: undefined } : offer),
       software: VERSION,
       host: describeHost(),
       upgrade: this.upgrades?.status ?? NOT_OPTED_IN,

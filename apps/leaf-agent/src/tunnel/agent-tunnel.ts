@@ -1,6 +1,7 @@
 import { Liveness, PingRunner } from '@xylem/control';
 import type { AgentRunner, FenceMark, LeafCloseReason, PingHost, RootCloseReason } from '@xylem/control';
 import type { Instant, TunnelId } from '@xylem/base';
+import type { ArrivalWatch } from '@xylem/grpc';
 import { carry } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
 import { randomBytes } from 'node:crypto';
@@ -78,6 +79,9 @@ export class AgentTunnel implements PingHost {
   readonly #gossip = new GossipRepeater((request) => void this.#agent.gossipRepeated(this, request));
   readonly #recordingsFinished: DialHandlerDeps['recordingsFinished'];
   readonly #lanes: SpareLanePool;
+  readonly #arrivals: ArrivalWatch | undefined;
+  /** Set while the control stream is congested. Only the latest offer waits for it. */
+  #congestion: { offer?: tunnel.Offer } | undefined;
   #goodbye: TunnelCloseInfo | undefined;
   /** Outstanding barrier PING. Its PONG confirms that the root proxy has read all earlier messages. */
   #barrier: { readonly nonce: bigint; readonly passed: () => void } | undefined;
@@ -101,6 +105,7 @@ export class AgentTunnel implements PingHost {
     const { pingIntervalMs, deadAfterMs } = attached;
     const liveness = new Liveness({ intervalMs: pingIntervalMs, deadAfterMs }, SYSTEM_RANDOM, SYSTEM_CLOCK.now());
     this.pings = new PingRunner(liveness, SYSTEM_CLOCK, this);
+    this.#arrivals = attached.channel.watchArrivals(this.pings);
     void this.#read();
   }
 
@@ -113,7 +118,17 @@ export class AgentTunnel implements PingHost {
   }
 
   offer(nodes: tunnel.Node[], networks: tunnel.NetworkList | undefined): void {
-    this.#send({ $case: 'offer', value: { nodes, networks } });
+    const { stream } = this.attached;
+    if (this.#congestion !== undefined) this.#congestion.offer = { nodes, networks };
+    else if (!stream.send({ kind: { $case: 'offer', value: { nodes, networks } } })) void this.#offerWhenDrained();
+  }
+
+  async #offerWhenDrained(): Promise<void> {
+    this.#congestion = {};
+    await this.attached.stream.drained();
+    const { offer } = this.#congestion;
+    this.#congestion = undefined;
+    if (offer !== undefined) this.offer(offer.nodes, offer.networks);
   }
 
   requestPolicy(): void {
@@ -208,6 +223,7 @@ export class AgentTunnel implements PingHost {
     const { messages, stream } = this.attached;
     for (let next = await messages.next(); next.done !== true; next = await messages.next()) {
       if (this.#ended) return;
+      this.#arrivals?.messageReceived();
       await this.#receive(next.value);
     }
     const end = await stream.closed;
@@ -282,6 +298,7 @@ export class AgentTunnel implements PingHost {
     this.#over.resolve();
     this.#gossip.stop();
     this.pings.stop();
+    this.#arrivals?.stop();
     this.connections.abortAll('tunnel-lost', 'the tunnel to the root proxy was lost');
     this.#lanes.tunnelClosed(this.attached.proxy, this.id);
     this.attached.channel.close();

@@ -4,6 +4,7 @@ import { toPrintableAscii, isName } from '@xylem/base';
 import type { ProxyId } from '@xylem/base';
 import { Liveness, MAX_IDLE_MS, PingRunner, splitStatement } from '@xylem/control';
 import type { LivenessConfig, PingHost, ProxyRecord, MembershipSnapshot } from '@xylem/control';
+import { ArrivalWatch } from '@xylem/grpc';
 import type { MessageStream } from '@xylem/grpc';
 import type { StreamPeer } from '@xylem/connection';
 import { stopKeepalives, WebSocketStream } from '@xylem/net';
@@ -73,6 +74,7 @@ export class Tunnel implements PingHost {
   readonly #observer: TunnelObserver;
   readonly #liveness: Liveness;
   readonly #pings: PingRunner;
+  readonly #arrivals: ArrivalWatch;
   /** The most recently sent PING. */
   #ping = { nonce: 0n, sentAt: 0 };
   /** Several PINGs can be outstanding, because every open web terminal sends its own. */
@@ -96,6 +98,7 @@ export class Tunnel implements PingHost {
     this.idleTraffic = new IdleTraffic(WebSocketStream.beneath(connection.socket) !== undefined, now());
     this.#liveness = new Liveness(liveness, SYSTEM_RANDOM, now());
     this.#pings = new PingRunner(this.#liveness, SYSTEM_CLOCK, this);
+    this.#arrivals = new ArrivalWatch(connection.socket, this.#pings);
     stopKeepalives(connection.socket);
   }
 
@@ -196,6 +199,7 @@ export class Tunnel implements PingHost {
   /** Reads messages until the tunnel closes. */
   async run(messages: AsyncIterator<wire.AttachRequest>): Promise<void> {
     for (let next = await messages.next(); next.done !== true && !this.#ended; next = await messages.next()) {
+      this.#arrivals.messageReceived();
       this.#receive(next.value.kind);
       const isAnswer = next.value.kind?.$case === 'pong' && this.#unansweredPings > 0;
       if (isAnswer) this.#unansweredPings -= 1;
@@ -284,6 +288,7 @@ export class Tunnel implements PingHost {
     if (this.#ended) return;
     this.#ended = true;
     this.#pings.stop();
+    this.#arrivals.stop();
     this.#stream.end();
     // Release the socket even if the agent never closes its end.
     const close = setTimeout(() => this.connection.socket.destroy(), end.graceful ? GOODBYE_GRACE_MS : 0);

@@ -29,9 +29,14 @@ export class PingRunner {
     this.#host.sendPing('pong', nonce);
   }
 
-  /** Records a message other than PING or PONG, which also shows that the peer is alive. */
+  /** Records data other than a PING or PONG, which also shows that the peer is alive. */
   receivedOther(): void {
     this.#driver.feed({ type: 'messageReceived' });
+  }
+
+  /** Shows a peer that is sending bulk data that this end is alive, because the peer's own PING waits behind that data. */
+  receivedBulk(): void {
+    this.#host.sendPing('ping', 0n);
   }
 
   /** Sets whether dials or connections are using the tunnel. A dead peer is detected sooner while they are. */
