@@ -39,7 +39,7 @@ type Outcome = Pick<RolloutResult, 'result' | 'detail'>;
 
 /** Time allowed for an agent to acknowledge an order. */
 const ACKNOWLEDGE_MS = 30_000;
-/** An agent abandons a download after an hour. */
+/** An agent abandons a download after an hour without a report of progress. */
 const DOWNLOAD_MS = 3_660_000;
 /** Time allowed, beyond the reconnect timeout, for an agent to drain, and to reconnect after a rollback. */
 const RESTART_MARGIN_MS = 120_000;

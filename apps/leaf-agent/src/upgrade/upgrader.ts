@@ -34,6 +34,7 @@ export interface UpgraderDeps {
 }
 
 const READ_MS = 30_000;
+/** The time for each tenth of the file. */
 const DOWNLOAD_MS = 3_600_000;
 /** How long a new build must stay connected. With a short reconnect timeout, it is a quarter of that instead. */
 const SETTLE_MS = 10_000;
@@ -121,16 +122,22 @@ export class AgentUpgrader {
     const directory = this.#directory;
     mkdirSync(directory.path, { recursive: true, mode: 0o700 });
     this.#storeFailure('the agent restarted during the download');
-    const late = AbortSignal.timeout(DOWNLOAD_MS);
+    const late = new AbortController();
+    const timer = setTimeout(() => late.abort(), DOWNLOAD_MS).unref();
     const build = await downloadBuild({
       order,
       directory,
       sources: () => this.#sources(),
-      onProgress: (percent) => this.#update({ detail: `${percent}%` }),
-      signal: AbortSignal.any([this.#stopped.signal, late]),
-    }).catch((cause: unknown) => {
-      throw late.aborted ? new Error('the download did not finish within an hour', { cause }) : cause;
-    });
+      onProgress: (percent) => {
+        timer.refresh();
+        this.#update({ detail: `${percent}%` });
+      },
+      signal: AbortSignal.any([this.#stopped.signal, late.signal]),
+    })
+      .finally(() => clearTimeout(timer))
+      .catch((cause: unknown) => {
+        throw late.signal.aborted ? new Error('the download advanced by less than 10% in an hour', { cause }) : cause;
+      });
     const { nonce, reconnectTimeoutMs } = order;
     const trial = { build, nonce, reconnectTimeoutMs, isStarted: false };
     directory.write({ ...directory.read(), trial, outcome: undefined });

@@ -34,13 +34,13 @@ function connect(methods: readonly MethodBinding[], caller: Identity) {
 }
 
 /** Returns a root proxy without tunnels, whose peer has the only tunnel of berlin/a1. */
-function startProxies() {
+function startProxies(catalog = new ExecutableCatalog({ directory: import.meta.dirname, onInvalid() {} })) {
   const sent: unknown[] = [];
   const tunnel = { hello: { agent: 'a1', software: '1.0.0' }, send: (message: unknown) => sent.push(message) };
   const common = {
     guard: { domain: DOMAIN, denied() {} },
     authorizer: { isAdmin: (user: string) => user === 'root', mayAudit: (user: string) => user === 'root' },
-    catalog: new ExecutableCatalog({ directory: import.meta.dirname, onInvalid() {} }),
+    catalog,
     peers: { names: () => [], get: () => undefined },
   };
   const leaves = new Map([['berlin', new Set([tunnel as unknown as Tunnel])]]);
@@ -73,4 +73,22 @@ test('refuses a user who is not an administrator', async () => {
     reason: 'role',
   });
   await assert.rejects(call(ReleaseFileService.read, { sha256: '', offset: 0 }), /may not call/);
+});
+
+test("the chunks of a release file follow the rate of the agent's link", async (t) => {
+  let nowMs = 0;
+  t.mock.method(performance, 'now', () => nowMs);
+  const catalog = { list: async () => [{ file: { sha256: 'a', path: process.execPath, size: 1_000_000 } }] };
+  const call = connect(startProxies(catalog).methods, { kind: 'agent', leaf: 'berlin', agent: 'a1' });
+  const download = async (bytesPerMs: number): Promise<number[]> => {
+    const sizes: number[] = [];
+    while (sizes.length < 10) {
+      const { data } = await call(ReleaseFileService.read, { sha256: 'a', offset: 0 });
+      sizes.push(data.length);
+      nowMs += 300 + data.length / bytesPerMs;
+    }
+    return sizes;
+  };
+  assert.ok(Math.max(...(await download(8))) < 8_000);
+  assert.equal((await download(10_000)).at(-1), 65_536);
 });

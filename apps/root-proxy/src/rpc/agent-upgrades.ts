@@ -6,7 +6,7 @@ import { open } from 'node:fs/promises';
 import { status } from '@grpc/grpc-js';
 import type { MethodDefinition } from '@grpc/grpc-js';
 import type { StreamPeer } from '@xylem/connection';
-import { handleUnary, StatusError } from '@xylem/grpc';
+import { handleUnary, StatusError, TransferWindow } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
 import type { ExecutableCatalog } from '@xylem/service/executables';
 import { MAX_DESCRIBED_AGENTS, ReleaseFileService, UpgradePeerService, UpgradeService } from '@xylem/wire/upgrade';
@@ -14,11 +14,11 @@ import type { upgrade } from '@xylem/wire/upgrade';
 import type { DialAuthorizer } from '../auth/authorizer.ts';
 import { authorise } from '../auth/roles.ts';
 import type { RoleGuard } from '../auth/roles.ts';
+import { now } from '../clock.ts';
 import type { PeerPool } from '../peers/peers.ts';
 import type { Tunnel } from '../tunnels/tunnel.ts';
 
 const PEER_MS = 2_000;
-const CHUNK_BYTES = 64 * 1_024;
 const MAX_ORDER_CHARACTERS = 4_096;
 
 export interface AgentUpgradeDeps {
@@ -33,6 +33,7 @@ export interface AgentUpgradeDeps {
 /** Returns the upgrade methods of the public port, for administrators and agents. */
 export function publicUpgradeServices(deps: AgentUpgradeDeps): readonly MethodBinding[] {
   const { guard, authorizer } = deps;
+  const downloads = new WeakMap<StreamPeer, { readonly window: TransferWindow; answeredAt?: number }>();
   const requireAdmin = (method: 'DescribeAgents' | 'DeliverOrder', peer: StreamPeer): void => {
     const { user } = authorise(`/xylem.upgrade.v1.UpgradeService/${method}`, peer, guard);
     if (!(method === 'DescribeAgents' ? authorizer.mayAudit(user) : authorizer.isAdmin(user)))
@@ -58,7 +59,13 @@ export function publicUpgradeServices(deps: AgentUpgradeDeps): readonly MethodBi
     }),
     handleUnary(ReleaseFileService.read, async (request, { peer }) => {
       authorise('/xylem.upgrade.v1.ReleaseFileService/Read', peer, guard);
-      return readReleaseFile(deps, request);
+      // An agent asks for the next chunk when it has the last, which measures its link.
+      const download = downloads.get(peer) ?? { window: new TransferWindow() };
+      downloads.set(peer, download);
+      if (download.answeredAt !== undefined) download.window.adapt(now() - download.answeredAt);
+      const chunk = await readReleaseFile(deps, request, download.window.bytes);
+      download.answeredAt = now();
+      return chunk;
     }),
   ];
 }
@@ -115,6 +122,7 @@ async function callPeers<Request, Response>(
 async function readReleaseFile(
   { catalog }: AgentUpgradeDeps,
   { sha256, offset }: upgrade.ReadRequest,
+  maxBytes: number,
 ): Promise<upgrade.ReadResponse> {
   const file = (await catalog.list()).find((entry) => entry.file.sha256 === sha256)?.file;
   if (file === undefined)
@@ -124,7 +132,7 @@ async function readReleaseFile(
     );
   const handle = await open(file.path);
   try {
-    const { buffer, bytesRead } = await handle.read(Buffer.alloc(CHUNK_BYTES), 0, CHUNK_BYTES, offset);
+    const { buffer, bytesRead } = await handle.read(Buffer.alloc(maxBytes), 0, maxBytes, offset);
     return { data: buffer.subarray(0, bytesRead), size: file.size };
   } finally {
     await handle.close();
