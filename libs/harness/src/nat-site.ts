@@ -5,6 +5,7 @@
 import { execFileSync } from 'node:child_process';
 import { networkInterfaces } from 'node:os';
 import { EVENT } from '@xylem/service';
+import type { Command } from './config.ts';
 import type { Rig, RigAgentOptions } from './rig.ts';
 
 const READY_MS = 120_000;
@@ -22,6 +23,24 @@ const METER_RULES = `table ip traffic {
   chain received { type filter hook input priority 0; iifname uplink counter; }
   chain sent { type filter hook output priority 0; oifname uplink counter; }
 }`;
+
+/** Returns each packet to a new TUN device after a delay. Unlike netem, such a device is in almost every kernel. */
+const DELAY_LINE = `use Time::HiRes 'time'; $| = 1; my ($seconds, $request, @queue) = ($ARGV[0], pack('Z16 s x22', 'delay', 0x1001));
+open(TUN, '+<', '/dev/net/tun') && ioctl(TUN, 0x400454ca, $request) or die "cannot create a TUN device: $!";
+print '${READY_LINE}', "\\n"; vec(my $watched, fileno(TUN), 1) = 1; vec($watched, fileno(STDIN), 1) = 1;
+while (1) {
+  select(my $ready = $watched, undef, undef, @queue ? $queue[0][0] - time : undef);
+  exit if vec($ready, fileno(STDIN), 1);
+  if (vec($ready, fileno(TUN), 1)) { sysread(TUN, my $packet, 65536); push @queue, [time + $seconds, $packet] }
+  syswrite(TUN, (shift @queue)->[1]) while @queue && $queue[0][0] <= time;
+}`;
+
+export interface SlowLink {
+  readonly kilobitsPerSecond: number;
+  readonly roundTripMs: number;
+  /** The NAT drops a packet that would wait for longer. */
+  readonly queueMs: number;
+}
 
 export class NatSite {
   static readonly ROOT_HOST = '192.0.2.1';
@@ -79,6 +98,36 @@ export class NatSite {
     runIn(this.#natPid, `sysctl -qw net.netfilter.nf_conntrack_tcp_timeout_established=${seconds}`);
   }
 
+  /** A command that runs another one in the site. */
+  get launcher(): Command {
+    return ['nsenter', `--target=${this.#sitePid}`, '--net'];
+  }
+
+  /** Limits the rate in each direction, and delays the packets that the site sends. Needs perl and tc. */
+  async slowDown({ kilobitsPerSecond, roundTripMs, queueMs }: SlowLink): Promise<void> {
+    const [program, ...args] = [...this.launcher, 'perl', '-e', DELAY_LINE, `${roundTripMs / 1_000}`] as const;
+    const { name } = this.#rig.run(`${this.name}-delay`, program, args);
+    const { recorder } = this.#rig;
+    await recorder.until(`${name} is ready`, () => recorder.events(EVENT.serviceReady, name)[0], READY_MS);
+    runIn(
+      this.#sitePid,
+      'sysctl -qw net.ipv4.ip_forward=1 net.ipv4.conf.delay.accept_local=1',
+      'sysctl -qw net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.delay.rp_filter=0',
+      'ip link set dev delay gso_max_segs 1 up',
+      'ip route add default dev delay src 10.0.0.2 table 7',
+      'ip rule add iif lo lookup 7',
+    );
+    const limit = `root tbf rate ${kilobitsPerSecond}kbit burst 1600 latency ${queueMs}ms`;
+    runIn(this.#natPid, `tc qdisc add dev wan ${limit}`, `tc qdisc add dev lan ${limit}`);
+  }
+
+  /** Forwards port 22 of the NAT to the site, and returns the NAT's address. */
+  forwardSsh(): string {
+    const rule = 'type nat hook prerouting priority -100; iifname wan tcp dport 22 dnat to 10.0.0.2;';
+    runIn(this.#natPid, `nft 'table ip nat { chain inbound { ${rule} }; }'`);
+    return /inet ([\d.]+)/.exec(runIn(this.#natPid, 'ip -4 address show dev wan'))?.[1] ?? '';
+  }
+
   /** Starts the site's agent, and resolves when it holds a claim. `options.root` is a loopback address of the caller. */
   async startAgent(options: RigAgentOptions): Promise<void> {
     const { recorder } = this.#rig;
@@ -86,7 +135,7 @@ export class NatSite {
       ...options,
       root: options.root.replace('127.0.0.1', NatSite.ROOT_HOST),
       echo: `127.0.0.1:${ECHO_PORT}`,
-      launcher: ['nsenter', `--target=${this.#sitePid}`, '--net'],
+      launcher: this.launcher,
     });
     const claimed = (): unknown => recorder.events(EVENT.claimGranted, this.agent)[0];
     await recorder.until(`${this.agent} holds a claim`, claimed, READY_MS);

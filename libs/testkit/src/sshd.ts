@@ -21,6 +21,8 @@ export interface SshdProcess {
 export interface SshdOptions {
   /** Absolute path of sshd. The default is the system's. */
   readonly program?: string;
+  /** A command that runs sshd, such as nsenter. */
+  readonly launcher?: readonly string[];
   /** sshd_config lines that override the defaults, such as `MaxAuthTries 2`. */
   readonly config?: readonly string[];
 }
@@ -43,11 +45,11 @@ export async function startSshd(options: SshdOptions = {}): Promise<SshdProcess>
 class Sshd implements SshdProcess {
   readonly address: string;
   readonly directory: string;
-  readonly #program: string;
+  readonly #command: readonly string[];
   #child: ChildProcess | undefined;
 
-  constructor(directory: string, address: string, { program, config = [] }: SshdOptions) {
-    this.#program = program ?? programPath('sshd', 'openssh-server');
+  constructor(directory: string, address: string, { program, launcher = [], config = [] }: SshdOptions) {
+    this.#command = [...launcher, program ?? programPath('sshd', 'openssh-server')];
     this.directory = directory;
     this.address = address;
     const [host, port] = address.split(':');
@@ -76,8 +78,8 @@ class Sshd implements SshdProcess {
     await this.#stop();
     rmSync(this.#path('host_key'), { force: true });
     execFileSync('ssh-keygen', ['-q', '-t', 'ed25519', '-N', '', '-f', this.#path('host_key')]);
-    const args = ['-D', '-e', '-f', this.#path('sshd_config')];
-    const child = spawn(this.#program, args, { stdio: ['ignore', 'ignore', 'pipe'] });
+    const [program, ...args] = [...this.#command, '-D', '-e', '-f', this.#path('sshd_config')];
+    const child = spawn(program, args, { stdio: ['ignore', 'ignore', 'pipe'] });
     this.#child = child;
     guardChild(child, this.directory);
     let log = '';
