@@ -22,7 +22,8 @@ export interface SshSetup {
 
 export type SshOption = readonly [name: string, value: string];
 
-const CERTIFICATE_TYPE = 'ecdsa-sha2-nistp256-cert-v01@openssh.com';
+/** ssh also tries the bare key beside a certificate, and prints an error if the key's type is not accepted. */
+const KEY_TYPES = ['ecdsa-sha2-nistp256-cert-v01@openssh.com', 'ecdsa-sha2-nistp256'];
 
 /** ssh's default identity files, which it stops trying once any IdentityFile is configured. */
 const OWN_KEYS = ['rsa', 'ecdsa', 'ecdsa_sk', 'ed25519', 'ed25519_sk'].map((kind) => `.ssh/id_${kind}`);
@@ -87,12 +88,13 @@ export function certificateOptions(
   return [...key, ['CertificateFile', sshConfigPath(directory, `${name}-cert.pub`)]];
 }
 
-/** Adds the type of Xylem's certificate to a user's list that lacks it, such as one with only Ed25519 and RSA. */
+/** Adds the types of Xylem's key and certificate to a user's list that lacks them, such as one with only Ed25519 and RSA. */
 function keyTypeOptions(settings: SshSettings): readonly SshOption[] {
   const accepted = settings('pubkeyacceptedalgorithms') ?? settings('pubkeyacceptedkeytypes');
-  if (accepted === undefined || accepted.split(',').includes(CERTIFICATE_TYPE)) return [];
+  const missing = KEY_TYPES.filter((type) => accepted?.split(',').includes(type) === false);
+  if (missing.length === 0) return [];
   // OpenSSH 8.5 renamed the keyword, and still accepts this name.
-  return [['PubkeyAcceptedKeyTypes', `${accepted},${CERTIFICATE_TYPE}`]];
+  return [['PubkeyAcceptedKeyTypes', [accepted, ...missing].join()]];
 }
 
 /**
