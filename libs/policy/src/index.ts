@@ -93,7 +93,7 @@ export {
 export type { NetworkPorts, TargetAlias } from './rules/network-access.ts';
 export { isRestrictingRule, matchesTargetHost } from './rules/networks.ts';
 export { matchesPattern } from './rules/pattern.ts';
-export { isAdmin, mayAudit } from './rules/principals.ts';
+export { isAdmin, matchesSubject, mayAudit, resolvePrincipals } from './rules/principals.ts';
 export { formatDenial, permitsConnection } from './rules/reason.ts';
 export {
   coversNodeWithRecording,

@@ -3,7 +3,7 @@ import { removeByteOrderMarks } from '@xylem/base/yaml-characters';
 import type { AuditLog } from '@xylem/audit';
 import { IDENTITIES_PREFIX, POLICY_KEY, USERS_PREFIX, decodeIdentity, compareUnchanged } from '@xylem/pki';
 import type { VersionedRecord } from '@xylem/pki';
-import { findRedactedHeaders, formatPolicyProblem, readNewPolicy, isAdmin } from '@xylem/policy';
+import { findRedactedHeaders, formatPolicyProblem, readNewPolicy, isAdmin, redactPolicyText } from '@xylem/policy';
 import type { KnownNames, Policy } from '@xylem/policy';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { RegistryRequestError, notFoundError } from '../errors.ts';
@@ -131,9 +131,9 @@ export class PolicyStore {
     const details = { version, before: version - 1, sha256: createHash('sha256').update(yaml).digest('hex') };
     const put = { type: 'put' as const, key: POLICY_KEY, value, lease: 0n };
     const plan = { compares: [compareUnchanged(read)], steps: [put] };
-    const done = await runAudited(audit, { kind: 'policy.set', actor, subject: 'policy', details }, () =>
-      store.commit(plan),
-    );
+    const change = { yaml: redactPolicyText(yaml) };
+    const entry = { kind: 'policy.set', actor, subject: 'policy', details, change } as const;
+    const done = await runAudited(audit, entry, () => store.commit(plan));
     await this.#deleteTexts(done ? earlier.slice(MAX_HISTORY) : [{ text }]);
     if (done) return version;
     throw conflict(undefined, version - 1);

@@ -1,9 +1,6 @@
-/** Handles the changes that the audit log cannot reproduce: the policy, pinned certificates and the CA. */
-import { createHash, randomBytes } from 'node:crypto';
-import { POLICY_KEY, TRUST_KEY, advanceRotation, encodeRecord, rollBackRotation } from '@xylem/pki';
+/** Handles the changes that the audit log cannot reproduce: pinned certificates and the CA. */
+import { TRUST_KEY, advanceRotation, encodeRecord, rollBackRotation } from '@xylem/pki';
 import type { TrustRecord } from '@xylem/pki';
-import { formatPolicyProblem, readNewPolicy, readPolicy } from '@xylem/policy';
-import type { Policy } from '@xylem/policy';
 import {
   RETIRED_ROOTS_PREFIX,
   decodeRetiredRoot,
@@ -11,8 +8,6 @@ import {
   markCompromised,
   retireRoot,
 } from '../../ca/retired-roots.ts';
-import { MAX_HISTORY, decodePolicyRecord, encodePolicyRecord, policyTextKey } from '../../policy/policy-record.ts';
-import { BackupError } from '../archive.ts';
 import { readInteger, readText } from './events.ts';
 import type { ReplayEvent } from './events.ts';
 import { xylem } from './restored-store.ts';
@@ -20,32 +15,11 @@ import type { RestoredStore } from './restored-store.ts';
 
 type DeploymentEvent = ReplayEvent<'deployment'>;
 
-/** A policy that replaces the one in the backup. */
-export interface PolicyFile {
-  readonly path: string;
-  readonly yaml: string;
-}
-
-const NO_POLICY: Policy = { groups: new Map(), admins: [], rules: [], cutOpenConnections: true };
-
-/**
- * Settles which policy the restored store has, and returns it. Throws a BackupError if `replacement` is invalid.
- *
- * @param trust The CA in the backup.
- */
-export function replayDeployment(
-  store: RestoredStore,
-  events: readonly DeploymentEvent[],
-  trust: TrustRecord,
-  replacement: PolicyFile | undefined,
-): Policy {
+/** @param trust The CA in the backup. */
+export function replayDeployment(store: RestoredStore, events: readonly DeploymentEvent[], trust: TrustRecord): void {
   const restored = removeDistrustedRoot(store, events, trust);
-  let lastPolicy: DeploymentEvent | undefined;
   for (const event of events) {
     switch (event.kind) {
-      case 'policy.set':
-        lastPolicy = event;
-        break;
       case 'app.pinned':
         if (store.includes(event)) break;
         store.undecided.push({
@@ -67,14 +41,6 @@ export function replayDeployment(
       }
     }
   }
-  const savedVersion = store.get(POLICY_KEY, decodePolicyRecord)?.version ?? 0;
-  const lastVersion = lastPolicy === undefined ? 0 : (readInteger(lastPolicy, 'version') ?? Infinity);
-  if (replacement !== undefined) replacePolicy(store, replacement, Number.isFinite(lastVersion) ? lastVersion : 0);
-  const yaml = store.get(POLICY_KEY, decodePolicyRecord)?.yaml ?? '';
-  if (lastPolicy !== undefined && (lastVersion > savedVersion || !store.includes(lastPolicy)))
-    comparePolicy(store, lastPolicy, yaml, replacement);
-  const outcome = readPolicy(yaml);
-  return outcome.ok ? outcome.policy : NO_POLICY;
 }
 
 /** If one of the two roots of a rotation was distrusted, ends the rotation with the other. Returns the resulting CA. */
@@ -113,35 +79,4 @@ function replayDistrust(store: RestoredStore, { subject, time }: DeploymentEvent
       command: trusted.state === 'active' ? xylem('ca', 'rotate') : xylem('ca', 'distrust', name),
     });
   } else if (!isCompromised(root)) store.withdrawn.add(`root CA ${name}: declared compromised`);
-}
-
-function comparePolicy(store: RestoredStore, last: DeploymentEvent, yaml: string, replacement?: PolicyFile): void {
-  const sha256 = readText(last, 'sha256');
-  if (sha256 === undefined ? replacement !== undefined : sha256 === createHash('sha256').update(yaml).digest('hex'))
-    return;
-  const change = `policy version ${readInteger(last, 'version')}, which ${last.actor} set at ${last.time}`;
-  const text =
-    replacement === undefined
-      ? `the backup's policy is older than ${change}, and may allow more; restore again with the latest policy, or set the policy right after the start`
-      : `${replacement.path} differs from ${change}; restore again with the latest policy, or set the policy right after the start`;
-  store.undecided.push({ text, repeatWith: 'policy', command: xylem('policy', 'set', 'FILE') });
-}
-
-function replacePolicy(store: RestoredStore, { path, yaml }: PolicyFile, lastVersion: number): void {
-  const outcome = readNewPolicy(yaml);
-  if (!outcome.ok)
-    throw new BackupError(`invalid policy ${path}: ${outcome.problems.map(formatPolicyProblem).join('; ')}`);
-  const saved = store.get(POLICY_KEY, decodePolicyRecord);
-  const earlier = (saved === undefined ? [] : [saved, ...saved.history]).map(({ version, setBy, setAtMs, text }) => ({
-    version,
-    setBy,
-    setAtMs,
-    text,
-  }));
-  for (const { text } of earlier.slice(MAX_HISTORY)) store.delete(policyTextKey(text));
-  const [version, text] = [Math.max(saved?.version ?? 0, lastVersion) + 1, randomBytes(16).toString('hex')];
-  const history = earlier.slice(0, MAX_HISTORY);
-  store.put(policyTextKey(text), yaml);
-  store.put(POLICY_KEY, encodePolicyRecord({ version, yaml, setBy: 'restore', setAtMs: store.nowMs, text, history }));
-  store.withdrawn.add(`policy: replaced by ${path}, as version ${version}`);
 }

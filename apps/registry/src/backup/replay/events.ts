@@ -46,7 +46,7 @@ const TOPICS = {
   'user.published': ['grants'],
   'access.denied': ['grants'],
   'access.revoked': ['grants'],
-  'policy.set': ['deployment'],
+  'policy.set': ['policy'],
   'app.pinned': ['deployment'],
   'authority.rotated': ['deployment'],
   'authority.distrusted': ['deployment'],
@@ -123,6 +123,7 @@ type Topic =
   | 'workloads'
   | 'scim'
   | 'grants'
+  | 'policy'
   | 'deployment'
   | 'log';
 

@@ -1,7 +1,11 @@
 /** A group or label can grant access, restrict it, or both. Removing one that restricts would give access. */
+import { USERS_PREFIX } from '@xylem/pki';
 import { matchesLabelSelector } from '@xylem/policy/labels';
 import { isRestrictingRule } from '@xylem/policy';
 import type { Policy, Rule, Subject } from '@xylem/policy';
+import { decodeUser } from '../../users/user-record.ts';
+import type { UserRecord } from '../../users/user-record.ts';
+import type { RestoredStore } from './restored-store.ts';
 
 export type PolicyEffect = 'none' | 'grants' | 'restricts' | 'both';
 
@@ -31,6 +35,18 @@ export function listRestrictingGroups({ rules, requireMfa = [] }: Policy): reado
 export function listNamedGroups({ rules, admins, auditors = [], requireMfa = [] }: Policy): readonly string[] {
   const inRules = rules.flatMap(({ subjects, requestable }) => [...subjects, ...(requestable?.approvers ?? [])]);
   return listGroups([...inRules, ...admins, ...auditors, ...requireMfa]);
+}
+
+/** Returns the groups that restrict a user, which include lapsed ones. */
+export function listAllGroups({ groups, external }: UserRecord): readonly string[] {
+  return [...groups, ...(external?.groups ?? [])];
+}
+
+/** Returns the end of an undecided entry, which names the enabled users who pass the test. */
+export function nameUsers(store: RestoredStore, mayGain: (user: UserRecord) => boolean): string {
+  const users = [...store.list(USERS_PREFIX, decodeUser).values()].filter((user) => !user.disabled && mayGain(user));
+  const names = users.map(({ name }) => `user/${name}`).sort();
+  return names.length === 0 ? '' : `; these users may gain access: ${names.join(', ')}`;
 }
 
 function listGroups(subjects: readonly Subject[]): readonly string[] {

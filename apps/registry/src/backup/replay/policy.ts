@@ -1,0 +1,159 @@
+/** Settles which policy the restored store has, and names the users to whom it may allow more than the latest did. */
+import { createHash, randomBytes } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
+import { POLICY_KEY } from '@xylem/pki';
+import {
+  formatPolicyProblem,
+  isRestrictingRule,
+  listSubjectUses,
+  matchesSubject,
+  readNewPolicy,
+  readPolicy,
+  redactPolicyText,
+  resolvePrincipals,
+} from '@xylem/policy';
+import type { Policy } from '@xylem/policy';
+import * as z from 'zod';
+import { MAX_HISTORY, decodePolicyRecord, encodePolicyRecord, policyTextKey } from '../../policy/policy-record.ts';
+import { getUserGroups } from '../../users/user-record.ts';
+import type { UserRecord } from '../../users/user-record.ts';
+import { BackupError } from '../archive.ts';
+import { readInteger, readText } from './events.ts';
+import type { ReplayEvent } from './events.ts';
+import { listAllGroups, nameUsers } from './policy-effect.ts';
+import { xylem } from './restored-store.ts';
+import type { RestoredStore } from './restored-store.ts';
+
+/** A policy that replaces the one in the backup. */
+export interface PolicyFile {
+  readonly path: string;
+  readonly yaml: string;
+}
+
+const NO_POLICY: Policy = { groups: new Map(), admins: [], rules: [], cutOpenConnections: true };
+
+const policyChange = z.object({ yaml: z.string() });
+
+export class PolicyReplay {
+  readonly #store: RestoredStore;
+  readonly #replacement: PolicyFile | undefined;
+  readonly #restored: Policy;
+  /** The last change, if the restored policy may differ from it. */
+  readonly #missed: ReplayEvent<'policy'> | undefined;
+  /** The policy of that change, if the log has it. It is never restored, because a log must not grant anything. */
+  readonly #latest: Policy | undefined;
+
+  /** Throws a BackupError if `replacement` is invalid. */
+  constructor(store: RestoredStore, events: readonly ReplayEvent<'policy'>[], replacement: PolicyFile | undefined) {
+    this.#store = store;
+    this.#replacement = replacement;
+    const last = events.at(-1);
+    const savedVersion = store.get(POLICY_KEY, decodePolicyRecord)?.version ?? 0;
+    const lastVersion = last === undefined ? 0 : (readInteger(last, 'version') ?? Infinity);
+    if (replacement !== undefined) replacePolicy(store, replacement, Number.isFinite(lastVersion) ? lastVersion : 0);
+    const yaml = store.get(POLICY_KEY, decodePolicyRecord)?.yaml ?? '';
+    const restored = parse(yaml);
+    // The log has no values of request headers, so the policies are compared without them.
+    this.#restored = restored === undefined ? NO_POLICY : (parse(redactPolicyText(yaml)) ?? restored);
+    if (last === undefined || (lastVersion <= savedVersion && store.includes(last))) return;
+    const sha256 = readText(last, 'sha256');
+    if (sha256 === undefined ? replacement !== undefined : sha256 === createHash('sha256').update(yaml).digest('hex'))
+      return;
+    const logged = policyChange.safeParse(last.change).data;
+    this.#missed = last;
+    this.#latest = logged && parse(logged.yaml);
+  }
+
+  /**
+   * The rules of the restored and of the latest policy. They decide together what a group or label does, so that the
+   * restored records stay safe when the operator sets the latest policy.
+   */
+  get combined(): Policy {
+    const both = [this.#restored, this.#latest ?? NO_POLICY];
+    const groups = new Map<string, readonly string[]>();
+    for (const [name, members] of both.flatMap((each) => [...each.groups]))
+      groups.set(name, [...(groups.get(name) ?? []), ...members]);
+    return {
+      ...this.#restored,
+      groups,
+      admins: both.flatMap(({ admins }) => admins),
+      auditors: both.flatMap(({ auditors = [] }) => auditors),
+      requireMfa: both.flatMap(({ requireMfa = [] }) => requireMfa),
+      rules: both.flatMap(({ rules }) => rules),
+    };
+  }
+
+  /** Call it after the users have been replayed. */
+  report(): void {
+    const [store, last, latest] = [this.#store, this.#missed, this.#latest];
+    if (last === undefined) return;
+    const change = `policy version ${readInteger(last, 'version')}, which ${last.actor} set at ${last.time}`;
+    const problem =
+      this.#replacement === undefined
+        ? `the backup's policy is older than ${change}, and may allow more`
+        : `${this.#replacement.path} differs from ${change}`;
+    const users = nameUsers(
+      store,
+      latest === undefined ? () => true : createGainTest(this.#restored, latest, store.nowMs),
+    );
+    const text = `${problem}; restore again with the latest policy, or set the policy right after the start${users}`;
+    store.undecided.push({ text, repeatWith: 'policy', command: xylem('policy', 'set', 'FILE') });
+  }
+}
+
+function parse(yaml: string): Policy | undefined {
+  const outcome = readPolicy(yaml);
+  return outcome.ok ? outcome.policy : undefined;
+}
+
+/** Returns whether a user has a right in `restored` that `latest` does not give, or lacks one of its restrictions. */
+function createGainTest(restored: Policy, latest: Policy, nowMs: number): (user: UserRecord) => boolean {
+  const hasOtherApp = [...(restored.apps ?? [])].some(([host, app]) => !isDeepStrictEqual(app, latest.apps?.get(host)));
+  if (hasOtherApp || (latest.cutOpenConnections && !restored.cutOpenConnections)) return () => true;
+  const [inRestored, inLatest] = [indexTerms(restored), indexTerms(latest)];
+  const exceeds = (one: Set<string>, other: Set<string>): boolean => [...one].some((term) => !other.has(term));
+  return (user) => {
+    const [valid, all] = [getUserGroups(user, nowMs), listAllGroups(user)];
+    return (
+      exceeds(inRestored('grants', user.name, valid), inLatest('grants', user.name, valid)) ||
+      exceeds(inLatest('restricts', user.name, all), inRestored('restricts', user.name, all))
+    );
+  };
+}
+
+/** Returns a function that lists what a policy says about a user, as texts that are equal for equal rules. */
+function indexTerms(
+  policy: Policy,
+): (effect: 'grants' | 'restricts', user: string, groups: readonly string[]) => Set<string> {
+  const terms = listSubjectUses(policy).map(({ subject, role, rule }) => ({
+    subject,
+    text: JSON.stringify([role, { ...rule, subjects: [] }]),
+    grants: rule === undefined ? role !== 'require-mfa' : rule.effect === 'allow',
+    restricts: rule === undefined ? role === 'require-mfa' : isRestrictingRule(rule),
+  }));
+  return (effect, user, groups) => {
+    const principals = resolvePrincipals(policy, user, groups);
+    return new Set(
+      terms.flatMap((term) => (term[effect] && matchesSubject(term.subject, principals) ? term.text : [])),
+    );
+  };
+}
+
+function replacePolicy(store: RestoredStore, { path, yaml }: PolicyFile, lastVersion: number): void {
+  const outcome = readNewPolicy(yaml);
+  if (!outcome.ok)
+    throw new BackupError(`invalid policy ${path}: ${outcome.problems.map(formatPolicyProblem).join('; ')}`);
+  const saved = store.get(POLICY_KEY, decodePolicyRecord);
+  const earlier = (saved === undefined ? [] : [saved, ...saved.history]).map(({ version, setBy, setAtMs, text }) => ({
+    version,
+    setBy,
+    setAtMs,
+    text,
+  }));
+  for (const { text } of earlier.slice(MAX_HISTORY)) store.delete(policyTextKey(text));
+  const [version, text] = [Math.max(saved?.version ?? 0, lastVersion) + 1, randomBytes(16).toString('hex')];
+  const history = earlier.slice(0, MAX_HISTORY);
+  store.put(policyTextKey(text), yaml);
+  store.put(POLICY_KEY, encodePolicyRecord({ version, yaml, setBy: 'restore', setAtMs: store.nowMs, text, history }));
+  store.withdrawn.add(`policy: replaced by ${path}, as version ${version}`);
+}
