@@ -38,7 +38,7 @@ import { readPruningCutoff } from './prune-identities.ts';
 import type { ReturnQueue } from './returns.ts';
 import { RegistryRequestError } from '../errors.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
-import { planTokenLabels } from './token-labels.ts';
+import { listPlannedLabels, planTokenLabels } from './token-labels.ts';
 import { checkTokenSource } from './token-sources.ts';
 import type { JoinOrigin } from './token-sources.ts';
 import { mergeTransactions, retryOnConflict } from '../store/transaction.ts';
@@ -161,6 +161,7 @@ export class EnrolmentService {
           kind: 'identity.joined',
           actor: address,
           details: { token: hash.slice(0, 8), ...(labels && { labels: formatLabels(labels).join(',') }) },
+          change: {},
         },
       );
     });
@@ -284,7 +285,8 @@ export class EnrolmentService {
       const agentKind = isRefresh ? 'identity.renewed' : 'identity.joined';
       const kind = recordedKey === undefined ? 'user.login' : agentKind;
       const actor = kind === 'identity.joined' ? address : name;
-      return this.#issue({ ...grant, ttlMs, chooseIssueTime }, request, address, buildPlan, { kind, actor, details });
+      const line = { kind, actor, details, change: { key: recordedKey } } as const;
+      return this.#issue({ ...grant, ttlMs, chooseIssueTime }, request, address, buildPlan, line);
     });
   }
 
@@ -324,6 +326,7 @@ export class EnrolmentService {
       subject: grant.identity,
       outcome: 'done',
       details: { ...line.details, generation: grant.generation, repeat: grant.repeat, ...issued },
+      change: line.change && { ...line.change, labels: listPlannedLabels(plan) },
     });
     return { identity: grant.identity, generation: grant.generation, certificate, trustGeneration: trust };
   }

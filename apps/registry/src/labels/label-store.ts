@@ -35,18 +35,17 @@ export class LabelStore {
     const { node } = change;
     if (!isName(leaf) || (node !== '' && !isName(node)))
       throw new RegistryRequestError('invalid', 'invalid site or node name', 'see: xylem machines ls');
-    const describe = ({ labels, nodes }: SiteLabels): string =>
-      formatLabels(node === '' ? labels : (nodes.get(node) ?? NO_LABELS)).join(',');
+    const list = ({ labels, nodes }: SiteLabels): string[] =>
+      formatLabels(node === '' ? labels : (nodes.get(node) ?? NO_LABELS));
     return retryOnConflict(async () => {
       const read = await this.#deps.store.read(labelsKey(leaf), decodeLabelRecord);
       const before = read.record ?? emptySiteLabels(leaf);
       const site = rejectInvalidLabels(() => changeSiteLabels(before, change));
       if (isDeepStrictEqual(site, before)) return { site, isChanged: false };
       const subject = node === '' ? leaf : `${node}.${leaf}`;
-      // The change is logged too, because the log shortens a long list of labels.
       const [set, removed] = [formatLabels(change.set).join(','), change.remove.join(',')];
-      const details = { before: describe(before), after: describe(site), set, removed };
-      const entry = { kind: 'labels.changed', actor, subject, details } as const;
+      const details = { before: list(before).join(','), after: list(site).join(','), set, removed };
+      const entry = { kind: 'labels.changed', actor, subject, details, change: { labels: list(site) } } as const;
       const plan = mergeTransactions(planLabelWrite(read, site), await this.#planRemovals(before, site));
       return (await commitAudited(this.#deps, plan, entry)) ? { site, isChanged: true } : undefined;
     });
@@ -63,6 +62,7 @@ export class LabelStore {
       actor,
       subject: leaf,
       details: { before, after: '', isSiteRemoved: true },
+      change: { labels: [] },
     } as const;
     await commitAudited(this.#deps, plan, entry);
   }

@@ -66,9 +66,11 @@ export class ScimGroups implements ResourceKind<ScimGroupRecord> {
     return Boolean(one.externalId) && Boolean(other.externalId) && one.externalId !== other.externalId;
   }
 
-  describe(change: ResourceChange<ScimGroupRecord>): NonNullable<ChangeEntry['details']> {
+  describe(change: ResourceChange<ScimGroupRecord>): Pick<ChangeEntry, 'details' | 'change'> {
     const { externalId = '' } = (change.after ?? change.before)?.attributes ?? {};
-    return { externalId, members: listMembers(change.after).size, removed: listRemoved(change).length };
+    const [members, removed] = [listMembers(change.after), listRemoved(change)];
+    const details = { externalId, members: members.size, removed: removed.length };
+    return { details, change: { added: listAbsent(members, change.before), removed } };
   }
 
   /**

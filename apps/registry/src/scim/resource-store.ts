@@ -42,8 +42,8 @@ export interface ResourceKind<Record extends Resource> {
   mayShareName?(one: Record, other: Record): boolean;
   /** Withdraws the access that a change takes away, or plans to. `after` is undefined for a deletion. */
   enforce(change: ResourceChange<Record>): Promise<Effects>;
-  /** The details of the change's audit event, from which a restore rebuilds the resource. */
-  describe(change: ResourceChange<Record>): NonNullable<ChangeEntry['details']>;
+  /** The parts of the change's audit event from which a restore rebuilds the resource. */
+  describe(change: ResourceChange<Record>): Pick<ChangeEntry, 'details' | 'change'>;
 }
 
 export interface ResourceChange<Record> {
@@ -180,11 +180,13 @@ export class ResourceStore<Record extends Resource> {
     const own = isSame ? { compares: [compareUnchanged(read)], steps: [] } : planWrite(read, after);
     const plan = mergeTransactions(own, ...naming, ...plans);
     const action = before === undefined ? 'created' : after === undefined ? 'deleted' : 'changed';
+    const described = this.#kind.describe(change);
     const entry: ChangeEntry = {
       kind: this.type.name === 'User' ? 'scim.user' : 'scim.group',
       actor,
       subject: this.#nameOf(after ?? before),
-      details: { id, action, ...this.#kind.describe(change) },
+      details: { id, action, ...described.details },
+      change: described.change,
     };
     const commit = ([first, ...rest]: readonly ChangeEntry[]): Promise<boolean> =>
       first === undefined ? this.#store.commit(plan) : runAudited(this.#audit, first, () => commit(rest));

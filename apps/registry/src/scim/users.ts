@@ -70,11 +70,11 @@ export class ScimUsers implements ResourceKind<ScimUserRecord> {
     return { ...next, formerUsers: formerUsers.slice(0, MAX_FORMER_USERS) };
   }
 
-  describe({ before, after }: ResourceChange<ScimUserRecord>): NonNullable<ChangeEntry['details']> {
+  describe({ before, after }: ResourceChange<ScimUserRecord>): Pick<ChangeEntry, 'details'> {
     const person = after ?? before;
     const email = person && listCandidateNames(person).at(-1);
     const { externalId = '' } = person?.attributes ?? {};
-    return { active: after?.attributes.active ?? false, externalId, email: email ?? '' };
+    return { details: { active: after?.attributes.active ?? false, externalId, email: email ?? '' } };
   }
 
   async enforce({ before, after, actor }: ResourceChange<ScimUserRecord>): Promise<Effects> {

@@ -84,7 +84,7 @@ export class WorkloadRuleStore {
     const claims = rule.claims.map(({ claim, patterns }) => `${claim}=${patterns.join('|')}`).join(' ');
     const keys = rule.jwks === '' ? 'fetched' : 'pasted';
     const details = { issuer, audience, claims, account, leaf, labels: rule.labels.join(','), keys };
-    const entry = { kind: 'workload-rule.put', actor, subject: rule.name, details } as const;
+    const entry = { kind: 'workload-rule.put', actor, subject: rule.name, details, change: rule } as const;
     if (!(await commitAudited(this.#deps, planWrite(read, record), entry))) throw conflictError();
     await this.#waitForMirror(read.key, JSON.stringify(record));
     return record;

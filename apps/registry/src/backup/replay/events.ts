@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { readAuditLog } from '@xylem/audit';
 import type { AuditKind, AuditLogFiles, AuditLogSummary, LocatedAuditLine } from '@xylem/audit';
 import { CLOCK_TOLERANCE_MS } from '@xylem/pki/statements';
+import * as z from 'zod';
 import type { Backup } from '../archive.ts';
 
 /**
@@ -16,10 +17,10 @@ const TOPICS = {
   // It only ends an earlier denial.
   'device.approved': ['returns'],
   'identity.joined': ['machines', 'fleet', 'labels', 'workloads'],
-  'identity.renewed': ['machines', 'workloads'],
+  'identity.renewed': ['machines', 'labels', 'workloads'],
   'identity.revoked': ['machines', 'users', 'labels'],
   'labels.changed': ['labels'],
-  'workload-rule.put': ['workloads'],
+  'workload-rule.put': ['workloads', 'labels'],
   'workload-rule.removed': ['workloads'],
   'api-key.added': ['workloads'],
   'api-key.revoked': ['workloads', 'users'],
@@ -147,6 +148,8 @@ export interface History {
   readonly gaps: readonly string[];
 }
 
+const labelChange = z.object({ labels: z.array(z.string()) });
+
 const TOPICS_BY_KIND: ReadonlyMap<string, readonly Topic[]> = new Map(Object.entries(TOPICS));
 
 export function selectEvents<Of extends Topic>(
@@ -167,9 +170,9 @@ export function readInteger({ details }: LocatedAuditLine, key: string): number 
   return typeof value === 'number' && Number.isSafeInteger(value) ? value : undefined;
 }
 
-/** Whether the audit log shortened a detail. */
-export function isTruncated(text: string): boolean {
-  return text.length > 256;
+/** Returns the labels that the event's site or node has afterwards, if the event changed them. */
+export function readChangedLabels({ change }: LocatedAuditLine): readonly string[] | undefined {
+  return labelChange.safeParse(change).data?.labels;
 }
 
 /**
@@ -213,7 +216,7 @@ class ChangeList {
 
   add(event: LocatedAuditLine): void {
     const { kind, outcome, subject, atMs } = event;
-    if (kind === 'identity.renewed' && outcome === 'done') {
+    if (kind === 'identity.renewed' && outcome === 'done' && readChangedLabels(event) === undefined) {
       // An ID token can be replayed until it expires, so each one counts.
       const id = `${subject} ${(readInteger(event, 'idTokenUntilMs') ?? 0) > Date.now() && readText(event, 'idToken')}`;
       if (atMs >= (this.#done.get(id)?.atMs ?? 0)) this.#done.set(id, event);

@@ -19,10 +19,11 @@ import {
   labelRemovalsKey,
   labelsKey,
 } from '../../labels/label-record.ts';
-import { isTruncated, readText } from './events.ts';
+import { WORKLOAD_RULES_PREFIX, decodeWorkloadRule } from '../../workloads/workload-records.ts';
+import { readChangedLabels, readText } from './events.ts';
 import type { ReplayEvent } from './events.ts';
 import { parseAgent } from './machines.ts';
-import { getLabelEffect } from './policy-effect.ts';
+import { getLabelEffect, nameUsersRestrictedBy } from './policy-effect.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';
 
@@ -34,11 +35,24 @@ const SITE_REMOVAL_REASON = 'the site was removed';
 export function replayLabels(store: RestoredStore, events: readonly LabelEvent[], policy: Policy): void {
   const leafOf = ({ kind, subject }: LabelEvent): string | undefined =>
     kind === 'labels.changed' ? subject.split('.').at(-1) : parseAgent(subject)?.leaf;
-  for (const [leaf, ofSite] of Map.groupBy(events, leafOf)) {
+  for (const [leaf, ofSite] of Map.groupBy(addRuleLabels(store, events), leafOf)) {
     if (leaf === undefined) continue;
     if (isName(leaf)) new SiteReplay(store, policy, leaf).run(ofSite);
     else for (const event of ofSite) store.cannotReplay(event, 'does not name a site');
   }
+}
+
+/** Earlier releases did not log the labels of a join with an ID token, so this takes them from its workload rule. */
+function addRuleLabels(store: RestoredStore, events: readonly LabelEvent[]): readonly LabelEvent[] {
+  const logged = new Map<string, string | undefined>();
+  return events.map((event) => {
+    if (event.kind === 'workload-rule.put') logged.set(event.subject, readText(event, 'labels'));
+    const rule = event.change === undefined ? readText(event, 'rule') : undefined;
+    if (rule === undefined) return event;
+    const labels =
+      logged.get(rule) ?? store.getSaved(`${WORKLOAD_RULES_PREFIX}${rule}`, decodeWorkloadRule)?.labels.join(',');
+    return { ...event, details: { ...event.details, labels: labels ?? '' } };
+  });
 }
 
 class SiteReplay {
@@ -64,13 +78,17 @@ class SiteReplay {
         this.#apply(event);
       } catch (error) {
         if (!(error instanceof LabelError)) throw error;
-        this.#store.cannotReplay(event, 'has invalid labels');
+        this.#cannotReplay(event, 'has invalid labels');
       }
     }
     for (const [node, latest] of this.#latest) {
       const saved = node === '' ? this.#saved.labels : (this.#saved.nodes.get(node) ?? NO_LABELS);
-      for (const key of Object.keys({ ...saved, ...latest }))
-        this.#settle(node, key, getLabel(saved, key), getLabel(latest, key));
+      for (const key of Object.keys({ ...saved, ...latest })) {
+        const [was, is] = [getLabel(saved, key), getLabel(latest, key)];
+        // A node that now inherits its label has not lost it.
+        if (was === undefined || was !== getLabel(this.#latest.get('') ?? NO_LABELS, key))
+          this.#settle(node, key, was, is);
+      }
     }
     const { leaf } = this.#site;
     if (this.#removals.size > 0) this.#store.put(labelRemovalsKey(leaf), encodeLabelRemovals(this.#removals));
@@ -83,29 +101,53 @@ class SiteReplay {
     if (event.details['isSiteRemoved'] === true || readText(event, 'reason') === SITE_REMOVAL_REASON) {
       if (!this.#store.includes(event)) for (const node of this.#latest.keys()) this.#latest.set(node, NO_LABELS);
     }
-    if (event.kind === 'identity.joined' && !this.#store.includes(event)) {
-      const added = Object.entries(parseList(readText(event, 'labels') ?? '')).filter(
-        ([key]) => !this.#removals.has(key),
-      );
-      this.#latest.set('', { ...Object.fromEntries(added), ...this.#latest.get('') });
+    const changed = readChangedLabels(event);
+    if (event.kind !== 'labels.changed') {
+      if (changed !== undefined) this.#set('', parseLabels(changed));
+      else if (event.change === undefined && !this.#store.includes(event)) this.#joinAtEarlierRelease(event);
+      return;
     }
-    if (event.kind !== 'labels.changed') return;
     const node = event.subject.slice(0, Math.max(0, event.subject.lastIndexOf('.')));
-    const after = readText(event, 'after');
-    if (after === undefined || (node !== '' && !isName(node))) throw new LabelError('invalid event');
+    if (node !== '' && !isName(node)) throw new LabelError('invalid event');
     const before = this.#latest.get(node) ?? NO_LABELS;
-    const labels = isTruncated(after) ? this.#complete(event, before, parseList(after)) : parseList(after);
-    this.#latest.set(node, labels);
+    const labels = changed === undefined ? this.#readFromText(event, before) : parseLabels(changed);
+    this.#set(node, labels);
     if (node !== '' || event.details['isSiteRemoved'] === true) return;
     for (const key of Object.keys({ ...before, ...parseList(readText(event, 'before') ?? '') }))
       if (getLabel(labels, key) === undefined && !this.#store.includes(event)) this.#removals.set(key, event.atMs);
   }
 
-  /** Returns the labels after an event whose list was too long for the log. */
-  #complete(event: LabelEvent, before: Labels, visible: Labels): Labels {
+  /** A node loses its own label when the leaf cluster gets one with that key. */
+  #set(node: string, labels: Labels): void {
+    for (const [each, own] of node === '' ? this.#latest : [])
+      this.#latest.set(each, Object.fromEntries(Object.entries(own).filter(([key]) => !Object.hasOwn(labels, key))));
+    this.#latest.set(node, labels);
+  }
+
+  /** The event lists the token's labels. A key that was removed came back only if the token was newer than that. */
+  #joinAtEarlierRelease(event: LabelEvent): void {
+    const text = readText(event, 'labels') ?? '';
+    if (isTruncated(text)) this.#cannotReplay(event, 'lists only some labels');
+    const added = Object.entries(parseList(text)).filter(
+      ([key, value]) =>
+        !this.#removals.has(key) || ['restricts', 'both'].includes(getLabelEffect(this.#policy, key, value)),
+    );
+    this.#set('', { ...Object.fromEntries(added), ...this.#latest.get('') });
+  }
+
+  #cannotReplay(event: LabelEvent, cause: string): void {
+    this.#store.cannotReplay(event, cause, nameUsersRestrictedBy(this.#store, this.#policy));
+  }
+
+  /** Returns the labels after an event of an earlier release, whose list may have been too long for the log. */
+  #readFromText(event: LabelEvent, before: Labels): Labels {
+    const after = readText(event, 'after');
+    if (after === undefined) throw new LabelError('invalid event');
+    const visible = parseList(after);
+    if (!isTruncated(after)) return visible;
     const [set, removed] = [readText(event, 'set'), readText(event, 'removed')];
     if (set === undefined || removed === undefined || isTruncated(set) || isTruncated(removed)) {
-      this.#store.cannotReplay(event, 'lists only some labels, so the others were removed');
+      this.#cannotReplay(event, 'lists only some labels, so the others were removed');
       return visible;
     }
     const kept = Object.entries(before).filter(([key]) => !removed.split(',').includes(key));
@@ -125,6 +167,14 @@ class SiteReplay {
         ? xylem('machines', 'label', target, '--remove', key)
         : xylem('machines', 'label', target, `${key}=${latest}`);
     const item = { text: `${target} ${change}`, command };
+    const leaveUndecided = (problem: string): void => {
+      const users = nameUsersRestrictedBy(
+        this.#store,
+        this.#policy,
+        latest === undefined ? NO_LABELS : { [key]: latest },
+      );
+      this.#store.undecided.push({ text: `${item.text}, ${problem}${users}`, command });
+    };
     try {
       if (latest !== undefined && is === 'restricts') {
         this.#site = changeSiteLabels(this.#site, { node, set: { [key]: latest }, remove: [] });
@@ -137,14 +187,18 @@ class SiteReplay {
         // Without this, a token could fill the gap with the value that the administrator replaced.
         if (node === '' && latest !== undefined) this.#removals.set(key, this.#store.nowMs);
       }
-      if (is === 'both')
-        this.#store.undecided.push({ ...item, text: `${item.text}, which both grants and restricts access` });
+      if (is === 'both') leaveUndecided('which both grants and restricts access');
       else if (latest !== undefined || was === 'restricts') this.#store.lost.push(item);
     } catch (error) {
       if (!(error instanceof LabelError)) throw error;
-      this.#store.undecided.push({ ...item, text: `${item.text}, but ${error.message}` });
+      leaveUndecided(`but ${error.message}`);
     }
   }
+}
+
+/** Whether the log cut a detail after 256 characters. It keeps `labels` whole since release 0.4. */
+function isTruncated(text: string): boolean {
+  return text.length === 259 && text.endsWith('...');
 }
 
 /** Parses a list of labels from an event. If the log shortened it, the incomplete last label is left out. */

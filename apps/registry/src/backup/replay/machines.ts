@@ -11,6 +11,7 @@ import {
   inventoryKey,
 } from '@xylem/pki';
 import type { IdentityRecord, TrustRecord } from '@xylem/pki';
+import * as z from 'zod';
 import { formatWorkloadOwner } from '../../ca/workload-owner.ts';
 import { ASSUMED_CERTIFICATE_TTL_MS } from '../../membership/unknown-agents.ts';
 import { readInteger, readText } from './events.ts';
@@ -22,6 +23,9 @@ type MachineEvent = ReplayEvent<'machines'>;
 
 /** How long before its event a certificate may have been issued, for events that do not have the time. */
 const ISSUE_DELAY_MS = 10_000;
+
+/** What the identity record has as its key. The details of a workload may be too short to derive it. */
+const keyChange = z.object({ key: z.string() });
 
 /** Returns the names in an agent's identity, or undefined for any other text. */
 export function parseAgent(identity: string): { readonly leaf: string; readonly agent: string } | undefined {
@@ -88,7 +92,7 @@ function applyIssuance(record: IdentityRecord, event: MachineEvent): IdentityRec
   const notAfterMs = readInteger(event, 'notAfterMs') ?? event.atMs + lifetimeMs;
   const [issuer, subject] = [readText(event, 'issuer'), readText(event, 'sub')];
   const owner = issuer === undefined || subject === undefined ? undefined : formatWorkloadOwner(issuer, subject);
-  const key = owner ?? readText(event, 'keyFingerprint');
+  const key = keyChange.safeParse(event.change).data?.key ?? owner ?? readText(event, 'keyFingerprint');
   const previousKey = readText(event, 'previousKeyFingerprint');
   // Earlier releases do not log the key of a renewal.
   const unverified = key === undefined && { isKeyUnverified: true as const };

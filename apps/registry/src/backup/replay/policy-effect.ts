@@ -1,7 +1,8 @@
 /** A group or label can grant access, restrict it, or both. Removing one that restricts would give access. */
 import { USERS_PREFIX } from '@xylem/pki';
 import { matchesLabelSelector } from '@xylem/policy/labels';
-import { isRestrictingRule } from '@xylem/policy';
+import type { Labels } from '@xylem/policy/labels';
+import { isRestrictingRule, matchesSubject, resolvePrincipals } from '@xylem/policy';
 import type { Policy, Rule, Subject } from '@xylem/policy';
 import { decodeUser } from '../../users/user-record.ts';
 import type { UserRecord } from '../../users/user-record.ts';
@@ -21,9 +22,26 @@ export function getGroupEffect(policy: Policy, group: string): PolicyEffect {
 }
 
 export function getLabelEffect(policy: Policy, key: string, value: string): PolicyEffect {
-  const selects = ({ labels = [] }: Rule): boolean =>
-    labels.some((requirement) => matchesLabelSelector([requirement], { [key]: value }));
-  return combine(policy.rules.filter(selects), false, false);
+  return combine(
+    policy.rules.filter((rule) => selects(rule, { [key]: value })),
+    false,
+    false,
+  );
+}
+
+/** Like `nameUsers`, for those who are restricted by one of the given labels, or by any label. */
+export function nameUsersRestrictedBy(store: RestoredStore, policy: Policy, labels?: Labels): string {
+  const subjects = policy.rules
+    .filter((rule) => isRestrictingRule(rule) && (labels === undefined ? rule.labels : selects(rule, labels)))
+    .flatMap((rule) => rule.subjects);
+  return nameUsers(store, (user) => {
+    const principals = resolvePrincipals(policy, user.name, listAllGroups(user));
+    return subjects.some((subject) => matchesSubject(subject, principals));
+  });
+}
+
+function selects({ labels: selector = [] }: Rule, labels: Labels): boolean {
+  return selector.some((requirement) => matchesLabelSelector([requirement], labels));
 }
 
 /** Returns the groups that restrict their members. */

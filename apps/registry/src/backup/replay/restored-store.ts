@@ -33,10 +33,12 @@ export class RestoredStore {
   readonly undecided: UndecidedItem[] = [];
   /** Access that someone should have, and that an administrator must grant again. */
   readonly lost: RestoreItem[] = [];
+  readonly #saved: ReadonlyMap<string, SnapshotRecord>;
   readonly #records: Map<string, SnapshotRecord>;
 
   constructor({ records, createdAtMs }: Backup, nowMs: number) {
-    this.#records = new Map(records.map((record) => [record.key, record]));
+    this.#saved = new Map(records.map((record) => [record.key, record]));
+    this.#records = new Map(this.#saved);
     this.backupAtMs = createdAtMs;
     this.nowMs = nowMs;
   }
@@ -48,6 +50,12 @@ export class RestoredStore {
   /** Returns undefined for an invalid record too. Registries grant nothing from such a record. */
   get<Record>(key: string, decode: RecordDecoder<Record>): Record | undefined {
     const value = this.#records.get(key)?.value;
+    return value === undefined ? undefined : decode(value);
+  }
+
+  /** Like `get`, but returns the record as the backup has it. */
+  getSaved<Record>(key: string, decode: RecordDecoder<Record>): Record | undefined {
+    const value = this.#saved.get(key)?.value;
     return value === undefined ? undefined : decode(value);
   }
 
@@ -90,9 +98,13 @@ export class RestoredStore {
     return atMs < this.backupAtMs && changedAtMs >= atMs - 1_000;
   }
 
-  /** Lists an event that the replay cannot act on. */
-  cannotReplay({ position, kind, subject, time }: LocatedAuditLine, cause: string): void {
-    const text = `${position}: ${kind} of ${subject} at ${time} ${cause}; repeat the change if it took access away`;
+  /**
+   * Lists an event that the replay cannot act on.
+   *
+   * @param users The result of `nameUsers`.
+   */
+  cannotReplay({ position, kind, subject, time }: LocatedAuditLine, cause: string, users = ''): void {
+    const text = `${position}: ${kind} of ${subject} at ${time} ${cause}; repeat the change if it took access away${users}`;
     this.undecided.push({ text, command: xylem('audit', '--since', time, '--search', subject) });
   }
 }

@@ -2,7 +2,9 @@
  * Replays what happened to SCIM tokens, users and groups. An identity provider addresses a user or group by the ID that
  * it was given, so one that the backup lacks is rebuilt. Otherwise its later deactivation would find nothing.
  */
+import * as z from 'zod';
 import {
+  MAX_MEMBERS,
   SCIM_GROUPS_PREFIX,
   SCIM_ID,
   SCIM_TOKENS_PREFIX,
@@ -23,6 +25,9 @@ import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';
 
 type ScimEvent = ReplayEvent<'scim'>;
+
+const memberIds = z.array(z.string().regex(SCIM_ID));
+const memberChange = z.object({ added: memberIds, removed: memberIds });
 
 export function replayScim(store: RestoredStore, events: readonly ScimEvent[]): void {
   const addedTokens = new Set<string>();
@@ -86,17 +91,21 @@ function replayUser(store: RestoredStore, id: string, event: ScimEvent): void {
   store.put(deletedUserKey(event.subject), JSON.stringify({ names: [...names] }));
 }
 
-/** Returns whether the group's members may differ from the backup's. */
+/** Returns whether the group may lack members, because an earlier release logged only their number. */
 function replayGroup(store: RestoredStore, id: string, event: ScimEvent): boolean {
   const key = `${SCIM_GROUPS_PREFIX}${id}`;
   const saved = store.get(key, decodeScimGroup);
   if (store.includes(event, saved?.changedAtMs ?? 0)) return false;
   const externalId = readText(event, 'externalId') || undefined;
-  const attributes = { ...saved?.attributes, displayName: event.subject, externalId };
+  const change = memberChange.safeParse(event.change).data;
+  const ids = new Set([...(change?.added ?? []), ...(saved?.attributes.members ?? []).map(({ value }) => value)]);
+  for (const removed of change?.removed ?? []) ids.delete(removed);
+  const members = [...ids].slice(0, MAX_MEMBERS).map((value) => ({ value }));
+  const attributes = { displayName: event.subject, externalId, members };
   const times = { createdAtMs: saved?.createdAtMs ?? event.atMs, changedAtMs: event.atMs };
   const record = { id, ...times, attributes, formerNames: listFormerNames(saved, attributes) };
   write(store, 'Group', key, saved?.attributes.displayName, event, record);
-  return event.details['members'] !== 0;
+  return change === undefined && event.details['members'] !== 0;
 }
 
 /** Stores or deletes a resource together with the record of its name. */

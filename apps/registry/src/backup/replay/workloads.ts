@@ -1,4 +1,5 @@
 /** Replays what happened to workload rules, API keys and ID tokens. */
+import { isDeepStrictEqual } from 'node:util';
 import {
   API_KEYS_PREFIX,
   USED_ID_TOKENS_PREFIX,
@@ -6,7 +7,7 @@ import {
   decodeApiKey,
   decodeWorkloadRule,
 } from '../../workloads/workload-records.ts';
-import { isTruncated, readInteger, readText } from './events.ts';
+import { readInteger, readText } from './events.ts';
 import type { ReplayEvent } from './events.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';
@@ -60,18 +61,12 @@ function compareRule(store: RestoredStore, event: WorkloadEvent): void {
   const rule = store.get(key, decodeWorkloadRule);
   const command = xylem('workload-rules', 'add', name, '--replace', '...');
   if (rule === undefined) return void store.lost.push({ text: `workload rule ${name} was added`, command });
-  const { issuer, audience, account, leaf } = rule;
-  const claims = rule.claims.map(({ claim, patterns }) => `${claim}=${patterns.join('|')}`).join(' ');
-  const keys = rule.jwks === '' ? 'fetched' : 'pasted';
-  const saved = Object.entries({ issuer, audience, claims, account, leaf, labels: rule.labels.join(','), keys });
-  if (saved.some(([field, value]) => readText(event, field)?.slice(0, 256) !== value.slice(0, 256))) {
-    store.delete(key);
-    store.withdrawn.add(`workload rule ${name}: removed, because it was changed`);
-    store.lost.push({ text: `workload rule ${name} was changed`, command });
-  } else if (!store.includes(event) && (keys === 'pasted' || saved.some(([, value]) => isTruncated(value)))) {
-    const text = `workload rule ${name} was replaced, and the log does not show all of its keys and claims`;
-    store.undecided.push({ text, command });
-  }
+  const { createdAtMs: _createdAtMs, ...saved } = rule;
+  // The text that an earlier release logged omits the keys, the CA and the lifetime, so it proves no rule unchanged.
+  if (event.change === undefined ? store.includes(event) : isDeepStrictEqual(event.change, saved)) return;
+  store.delete(key);
+  store.withdrawn.add(`workload rule ${name}: removed, because it was changed`);
+  store.lost.push({ text: `workload rule ${name} was changed`, command });
 }
 
 function expireReplacedKey(store: RestoredStore, event: WorkloadEvent): void {
