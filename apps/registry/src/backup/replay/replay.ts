@@ -17,6 +17,7 @@ import { invalidateUnverifiedFleetTokens, replayFleet } from './fleet.ts';
 import { listUnverifiedApprovals, replayGrants } from './grants.ts';
 import { replayLabels } from './labels.ts';
 import { markKeysUnverified, replayMachines } from './machines.ts';
+import { nameUsers } from './policy-effect.ts';
 import { PolicyReplay } from './policy.ts';
 import type { PolicyFile } from './policy.ts';
 import { RestoredStore, xylem } from './restored-store.ts';
@@ -24,7 +25,7 @@ import type { RestoreItem, UndecidedItem } from './restored-store.ts';
 import { replayReturns } from './returns.ts';
 import { replayScim } from './scim.ts';
 import { distrustRecoveryCodes, invalidateSingleUseSecrets } from './single-use.ts';
-import { endUnverifiedLogins } from './unverified-logins.ts';
+import { endAllLogins, endLoginsOfSubject } from './unverified-logins.ts';
 import { replayUsers } from './users.ts';
 import { replayWorkloads } from './workloads.ts';
 
@@ -90,8 +91,14 @@ function cancelUnfinishedApply(store: RestoredStore): void {
 }
 
 function reportUncertainty(store: RestoredStore, { logs, ignoredLogs, gaps, failed, unknown }: History): void {
-  for (const event of failed) store.cannotReplay(event, 'was reported as failed, but may have been stored');
-  for (const event of unknown) store.cannotReplay(event, 'is unknown to this release');
+  for (const event of [...failed, ...unknown]) {
+    const cause = failed.includes(event)
+      ? 'was reported as failed, but may have been stored'
+      : 'is unknown to this release';
+    const concernsAll = event.kind === 'policy.set' || event.kind === 'labels.changed';
+    store.cannotReplay(event, cause, concernsAll ? nameUsers(store, () => true) : '');
+    endLoginsOfSubject(store, event.subject);
+  }
   if (logs.length > 0 && gaps.length === 0) return;
   const absent = ignoredLogs.length === 0 ? 'no audit log was read' : "none of the audit logs is a registry's";
   const cause = logs.length === 0 ? absent : 'the audit log is incomplete';
@@ -105,7 +112,7 @@ function reportUncertainty(store: RestoredStore, { logs, ignoredLogs, gaps, fail
       command: xylem('identities', 'revoke', '--force', 'IDENTITY'),
     },
   );
-  endUnverifiedLogins(store);
+  endAllLogins(store);
   markKeysUnverified(store);
   distrustRecoveryCodes(store);
   invalidateUnverifiedFleetTokens(store);

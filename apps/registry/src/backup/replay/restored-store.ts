@@ -36,7 +36,7 @@ export class RestoredStore {
   readonly #saved: ReadonlyMap<string, SnapshotRecord>;
   readonly #records: Map<string, SnapshotRecord>;
 
-  constructor({ records, createdAtMs }: Backup, nowMs: number) {
+  constructor({ records, createdAtMs }: Pick<Backup, 'records' | 'createdAtMs'>, nowMs: number) {
     this.#saved = new Map(records.map((record) => [record.key, record]));
     this.#records = new Map(this.#saved);
     this.backupAtMs = createdAtMs;

@@ -15,7 +15,7 @@ import {
 import { readInteger } from './events.ts';
 import type { ReplayEvent } from './events.ts';
 import { describeLostUser } from './lost-users.ts';
-import type { RestoredStore } from './restored-store.ts';
+import { RestoredStore, xylem } from './restored-store.ts';
 import { UserReplay } from './user-replay.ts';
 import type { UserChange } from './user-replay.ts';
 
@@ -46,9 +46,38 @@ function replayUser(store: RestoredStore, name: string, events: readonly UserEve
   else if (events.some((event) => event.kind === 'user.removed' && !store.includes(event, saved.changedAtMs)))
     removeUser(store, name);
   else return replayChanges(store, saved, events, policy);
+  if (keepRestrictions(store, name, events, policy)) return;
   const lost = describeLostUser(name, events, policy);
   if (lost !== undefined) store.lost.push(lost);
   else if (saved === undefined) keepDeparture(store, name, events);
+}
+
+/**
+ * Stores what restricts a user who was added after the backup without a password. Single sign-on would otherwise add
+ * them again, enabled and without their groups. Returns whether it did.
+ */
+function keepRestrictions(store: RestoredStore, name: string, all: readonly UserEvent[], policy: Policy): boolean {
+  const events = all.slice(all.findLastIndex(({ kind }) => kind === 'user.removed') + 1);
+  const hasPassword = ({ kind, details }: UserEvent): boolean =>
+    kind === 'user.invited' ||
+    kind === 'user.reset' ||
+    details['password'] === 'set' ||
+    details['serviceAccount'] === true;
+  const changes = events.filter((event) => !store.includes(event));
+  // A sign-on brings its own groups again, so only the changes of an administrator or of SCIM count.
+  const isChanged = changes.some(({ kind }) => kind === 'user.put' || kind === 'user.deactivated');
+  if (!isChanged || events.some(hasPassword)) return false;
+  const lists = { groups: [], sshKeys: [], passkeys: [], published: [] };
+  const times = { createdAtMs: store.nowMs, changedAtMs: store.nowMs };
+  const blank = { name, ...lists, ...times, disabled: false, changedBy: 'restore' };
+  const trial = new RestoredStore({ records: [], createdAtMs: store.backupAtMs }, store.nowMs);
+  replayChanges(trial, blank, changes, policy);
+  const { disabled, groups } = trial.get(userKey(name), decodeUser) ?? blank;
+  if (!disabled && groups.length === 0 && trial.undecided.length === 0) return false;
+  replayChanges(store, blank, changes, policy);
+  const text = `user/${name} was added, and is restored with nothing but their restrictions`;
+  if (!disabled) store.lost.push({ text, command: xylem('users', 'set', name, '--add-group', 'GROUP') });
+  return true;
 }
 
 /** Leaves a trace of a user who came and left after the backup, so that machines still lock their Unix accounts. */
