@@ -71,6 +71,8 @@ export {
   selectUserLogins,
 } from './rules/grant.ts';
 export type { AccessPath, Grant, GrantDenial, GrantRequest, Privilege } from './rules/grant.ts';
+export { HostIndex, isLoopbackLabel } from './rules/hosts.ts';
+export type { AddressReport } from './rules/hosts.ts';
 export { isClusterTarget, isKubernetesSystemName, KUBERNETES_NODE, KUBERNETES_PORT } from './rules/kubernetes.ts';
 export { selectBasicLabels, withoutExtendedNames } from './rules/extended-names.ts';
 export { restoreLabelRules, toLabelFallback } from './rules/label-rules.ts';

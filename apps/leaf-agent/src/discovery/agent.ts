@@ -104,8 +104,9 @@ export class DiscoveryAgent implements AgentHost {
     this.#config = config;
     this.#deps = deps;
     const { hostKeys, nodes } = deps.dialDeps;
-    hostKeys.onPinned = (node, port) => (nodes.foundSshServer(node, port) ? this.#advertise() : undefined);
-    nodes.onChanged = () => this.#advertise();
+    hostKeys.onPinned = (node, port) => (nodes.foundSshServer(node, port) ? this.#offerChanged() : undefined);
+    nodes.onChanged = () => this.#offerChanged();
+    deps.policy.onUpdate(() => this.#refreshAddresses());
     const discovery = new LeafDiscovery(config, SYSTEM_RANDOM, SYSTEM_CLOCK.now());
     this.runner = new AgentRunner(discovery, new DialFence(), SYSTEM_CLOCK, this);
     this.#recorder = new DiscoveryRecorder(deps.telemetry, deps.audit, this.status(), deps.root);
@@ -136,16 +137,27 @@ export class DiscoveryAgent implements AgentHost {
    * connections to what is no longer offered.
    */
   offer(nodes: readonly ListedNode[], networks?: readonly OfferedNetwork[]): void {
-    const { nodes: list, networks: gate, grants } = this.#deps.dialDeps;
+    const { nodes: list, networks: gate } = this.#deps.dialDeps;
     list.replace(nodes);
     if (networks !== undefined) gate.replace(networks);
-    grants.decideAll();
-    this.#advertise();
+    this.#offerChanged();
+    this.#refreshAddresses();
   }
 
-  #advertise(): void {
+  #offerChanged(): void {
+    this.#deps.dialDeps.grants.decideAll();
+    const offer = this.#describeOffer();
+    for (const tunnel of this.#tunnels.values()) tunnel.offer(offer);
+  }
+
+  #describeOffer(): wire.Offer {
     const { nodes, networks } = this.#deps.dialDeps;
-    for (const tunnel of this.#tunnels.values()) tunnel.offer(nodes.offered, networks.offered);
+    return { nodes: nodes.offered, networks: networks.offered, addresses: nodes.addressReport };
+  }
+
+  #refreshAddresses(): void {
+    const policy = this.#deps.policy.latest()?.policy;
+    if (policy !== undefined) void this.#deps.dialDeps.networks.refreshAddresses(policy);
   }
 
   /** Drains and closes all tunnels. Resolves when they are closed, or shortly after the deadline at the latest. */
@@ -300,16 +312,14 @@ export class DiscoveryAgent implements AgentHost {
     tunnel.report(buildPoolReport(this.status()));
     // The status may have changed since the hello was sent.
     if (this.upgrades !== undefined) tunnel.reportUpgrade(this.upgrades.status);
-    const { offered } = this.#deps.dialDeps.nodes;
-    if (offered !== advertised) tunnel.offer(offered, this.#deps.dialDeps.networks.offered);
+    if (this.#deps.dialDeps.nodes.offered !== advertised) tunnel.offer(this.#describeOffer());
     this.runner.feed(event);
     // The root proxy's certificate may have been revoked since the handshake.
     this.#dropIfRevoked(tunnel);
   }
 
   #hello(tunnelId: string, target: ProxyId | undefined, replaces: TunnelId | undefined, traceparent: string) {
-    const { nodes, networks } = this.#deps.dialDeps;
-    const offer = { nodes: nodes.offered, networks: networks.offered };
+    const offer = this.#describeOffer();
     const isDeferred = this.#wasDialSlow && wire.Offer.encode(offer).finish().length > SLOW_HELLO_BYTES;
     return {
       minVersion: PROTOCOL_VERSIONS.min,
@@ -320,7 +330,7 @@ export class DiscoveryAgent implements AgentHost {
       tunnelId,
       replacesTunnelId: replaces ?? '',
       wantedProxy: target ?? '',
-      ...(isDeferred ? { nodes: [], networks: undefined } : offer),
+      ...(isDeferred ? { nodes: [], networks: undefined, addresses: { hosts: [], machineAddresses: [] } } : offer),
       software: VERSION,
       host: describeHost(),
       upgrade: this.upgrades?.status ?? NOT_OPTED_IN,

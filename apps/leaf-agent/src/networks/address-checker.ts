@@ -3,6 +3,7 @@ import { isIP, isIPv4 } from 'node:net';
 import { containsSubnet, foldCase, formatSubnetAddress, isUdp, parseSubnet, udpPort } from '@xylem/base';
 import { listRestrictingRules } from '@xylem/policy';
 import type { GrantRequest, Policy, PolicyQuery, TargetAlias } from '@xylem/policy';
+import { listAddressLabels } from '../nodes/address-book.ts';
 import {
   MAX_ADDRESSES,
   findSpecialPrefix,
@@ -16,7 +17,7 @@ import type { NodeDialFailure } from '../nodes/connect.ts';
 import type { NodeAddress, NodeList } from '../nodes/list.ts';
 import { systemResolver } from '../nodes/resolve.ts';
 import type { Resolver } from '../nodes/resolve.ts';
-import { AliasFinder, THIS_MACHINE, isRestricted, listAddressLabels } from './aliases.ts';
+import { AliasFinder, THIS_MACHINE, isRestricted } from './aliases.ts';
 import { inferPort, isSameSocket, listDatabasePorts } from './database-ports.ts';
 import type { DatabasePort } from './database-ports.ts';
 import { listOfferedSubnets } from './schema.ts';

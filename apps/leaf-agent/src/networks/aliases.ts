@@ -2,8 +2,9 @@
 import { networkInterfaces } from 'node:os';
 import { BoundedMap, formatAddressLabel, formatSubnetAddress, isUdp, parseSubnet, portNumber } from '@xylem/base';
 import type { Subnet } from '@xylem/base';
-import { findMfaRequirement, findRestrictingRule, listRestrictingRules } from '@xylem/policy';
+import { findMfaRequirement, findRestrictingRule, isLoopbackLabel, listRestrictingRules } from '@xylem/policy';
 import type { Policy, PolicyQuery, TargetAlias } from '@xylem/policy';
+import { listAddressLabels } from '../nodes/address-book.ts';
 import { findSpecialPrefix } from '../nodes/connect.ts';
 import { isNoSuchName } from '../nodes/dns-search.ts';
 import type { NodeList } from '../nodes/list.ts';
@@ -24,24 +25,10 @@ interface FoundAliases {
 
 /** Stands for every address of the agent's own machine, where one service may listen on all of them. */
 export const THIS_MACHINE = 'this machine';
-const LOOPBACK_LABEL = /^(?:(?:127|0)(?:-[0-9]+){3}|0--[01])$/;
-const NAT64_PREFIX = 0x64_ff9b_0000_0000_0000_0000n;
 const CACHE_MS = 5_000;
 const MAX_CACHED_NAMES = 8_192;
 const LOOKUP_TIMEOUT_MS = 5_000;
 const CONCURRENT_LOOKUPS = 32;
-
-/** Returns the labels of addresses, and for a NAT64 address also that of the IPv4 address that it reaches. */
-export function listAddressLabels(addresses: readonly string[]): readonly string[] {
-  return addresses
-    .flatMap((address) => parseSubnet(address.replace(/%.*/, '')) ?? [])
-    .flatMap((address): readonly Subnet[] =>
-      address.bits === 128 && address.value >> 32n === NAT64_PREFIX
-        ? [address, { bits: 32, value: BigInt.asUintN(32, address.value), prefix: 32 }]
-        : [address],
-    )
-    .map(formatAddressLabel);
-}
 
 /** Reports whether a deny, record, seal or `mfa` rule covers a port of the queried name, which may be an SSH server. */
 export function isRestricted(policy: Policy, query: PolicyQuery, port: number | 'any'): boolean {
@@ -79,7 +66,7 @@ export class AliasFinder {
     }
     const { labels } = this.#own;
     return listAddressLabels(addresses).map((label) =>
-      labels.has(label) || LOOPBACK_LABEL.test(label) ? THIS_MACHINE : label,
+      labels.has(label) || isLoopbackLabel(label) ? THIS_MACHINE : label,
     );
   }
 

@@ -15,10 +15,11 @@ import {
   isExtendedNetworkPattern,
 } from '@xylem/base';
 import { isRestrictingRule } from '@xylem/policy';
-import type { GrantRequest, Policy } from '@xylem/policy';
+import type { GrantRequest, Policy, Rule } from '@xylem/policy';
 import type { tunnel } from '@xylem/wire';
 import type { NodeDialFailure } from '../nodes/connect.ts';
 import type { NodeAddress, NodeLookup } from '../nodes/list.ts';
+import { systemResolver } from '../nodes/resolve.ts';
 import type { AddressChecker, AddressCheckerDeps, AliasQuery, DialledHost, ResolvedHost } from './address-checker.ts';
 import type { DatabasePort } from './database-ports.ts';
 import { listOfferedSubnets } from './schema.ts';
@@ -118,6 +119,14 @@ export class NetworkGate {
   /** Returns the databases on a resolved host, which SSH forwards must not reach. */
   async findDatabases({ resolved: addresses = ['127.0.0.1'] }: NodeAddress): Promise<readonly DatabasePort[]> {
     return this.#deps.nodes.databases.size === 0 ? [] : (await this.#loadChecker()).findDatabases(addresses);
+  }
+
+  /** Resolves the names of the nodes, unless no rule and no network can give a node another name that matters. */
+  async refreshAddresses({ rules }: Policy): Promise<void> {
+    const { nodes, resolve = systemResolver } = this.#deps;
+    const matters = ({ effect, targets }: Rule): boolean =>
+      effect === 'record' || targets.some(({ node }) => isNetworkPattern(node));
+    if (this.#networks.length > 0 || rules.some(matters)) await nodes.refreshAddresses(resolve);
   }
 
   #loadChecker(): Promise<AddressChecker> {

@@ -6,7 +6,10 @@ import type { ServiceAddress } from '@xylem/service';
 import { formatLabels, encodeReportedLabels } from '@xylem/policy/labels';
 import type { Labels } from '@xylem/policy/labels';
 import { KUBERNETES_NODE } from '@xylem/policy';
-import type { tunnel } from '@xylem/wire';
+import { tunnel } from '@xylem/wire';
+import { MAX_NETWORK_LIST_BYTES } from '../networks/schema.ts';
+import { AddressBook } from './address-book.ts';
+import type { Resolver } from './resolve.ts';
 
 export const DATABASE_PORTS: Readonly<Record<DatabaseProtocol, number>> = { postgres: 5432, mysql: 3306 };
 
@@ -58,6 +61,8 @@ export type NodeLookup =
   | { readonly kind: 'no-such-node'; readonly detail: string }
   | { readonly kind: 'invalid'; readonly detail: string };
 
+/** Root proxies accept an agent's hello up to 128 KiB; its other fields take less than 512 bytes. */
+export const MAX_NODE_LIST_BYTES = 128 * 1_024 - 512;
 const SSH_PORT = 22;
 const LOOPBACK = /^(?:localhost|127\.[\d.]+|::1)$/;
 
@@ -65,12 +70,13 @@ function isOnThisMachine(address: ServiceAddress): boolean {
   return 'path' in address || LOOPBACK.test(address.host);
 }
 
-/** Allowlist of the nodes that may be dialled. Their addresses are never sent outside this process. */
+/** Allowlist of the nodes that may be dialled. */
 export class NodeList {
+  readonly book = new AddressBook();
   readonly #machine: string;
   readonly #isSshServer: (node: string, port: number) => boolean;
   readonly #unconfirmed = new Set<string>();
-  /** Called when `offered` has changed because of a database's state. */
+  /** Called when `offered` has changed because of a database's state or a node's addresses. */
   onChanged: () => void = () => undefined;
   /** Whether a node may be missing only because service discovery has no answer at present. */
   mayReturn: (name: string) => boolean = () => false;
@@ -100,6 +106,7 @@ export class NodeList {
   /** Replaces all nodes. Throws if an address is invalid. */
   replace(nodes: readonly ListedNode[]): void {
     this.#nodes = new Map(nodes.map(({ name, ports }) => [name, parseAddresses(name, ports)]));
+    this.book.update(this.#nodes);
     const labels = new Map(nodes.flatMap((node) => (node.labels ? [[node.name, formatLabels(node.labels)]] : [])));
     this.offersCluster = nodes.some(({ isCluster }) => isCluster === true);
     this.databases = new Map(nodes.flatMap(({ name, database }) => (database ? [[name, database]] : [])));
@@ -115,6 +122,19 @@ export class NodeList {
       }))
       .map((node) => this.#withSshPorts(node))
       .sort((a, b) => (a.name < b.name ? -1 : 1));
+  }
+
+  /** The addresses that are advertised with `offered`, in the room that it leaves. */
+  get addressReport(): tunnel.AddressReport {
+    const used = tunnel.Offer.encode({ nodes: this.offered }).finish().length;
+    return this.book.report(MAX_NODE_LIST_BYTES - MAX_NETWORK_LIST_BYTES - used);
+  }
+
+  /** Resolves the nodes' names if that is due, and advertises any change. Never rejects. */
+  async refreshAddresses(resolve: Resolver): Promise<void> {
+    if (!(await this.book.refresh(resolve))) return;
+    this.offered = [...this.offered];
+    this.onChanged();
   }
 
   /** Updates the advertised SSH ports of a node. Returns whether the list has changed. */

@@ -16,13 +16,10 @@ import { LABEL_LIMITS, formatLabels } from '@xylem/policy/labels';
 import { expandHome } from '@xylem/pki';
 import { tunnel } from '@xylem/wire';
 import * as z from 'zod';
-import { NodeList } from './list.ts';
+import { MAX_NODE_LIST_BYTES, NodeList } from './list.ts';
 import type { ListedNode } from './list.ts';
 import { machineFingerprint } from './machine.ts';
 import { reportedLabelsSchema } from './reported-labels.ts';
-
-/** Root proxies accept an agent's hello up to 128 KiB; its other fields take less than 512 bytes. */
-const MAX_NODE_LIST_BYTES = 128 * 1_024 - 512;
 
 type ListedPort = ListedNode['ports'][number];
 

@@ -117,10 +117,10 @@ export class AgentTunnel implements PingHost {
     this.#send({ $case: 'poolReport', value: report });
   }
 
-  offer(nodes: tunnel.Node[], networks: tunnel.NetworkList | undefined): void {
+  offer(value: tunnel.Offer): void {
     const { stream } = this.attached;
-    if (this.#congestion !== undefined) this.#congestion.offer = { nodes, networks };
-    else if (!stream.send({ kind: { $case: 'offer', value: { nodes, networks } } })) void this.#offerWhenDrained();
+    if (this.#congestion !== undefined) this.#congestion.offer = value;
+    else if (!stream.send({ kind: { $case: 'offer', value } })) void this.#offerWhenDrained();
   }
 
   async #offerWhenDrained(): Promise<void> {
@@ -128,7 +128,7 @@ export class AgentTunnel implements PingHost {
     await this.attached.stream.drained();
     const { offer } = this.#congestion;
     this.#congestion = undefined;
-    if (offer !== undefined) this.offer(offer.nodes, offer.networks);
+    if (offer !== undefined) this.offer(offer);
   }
 
   requestPolicy(): void {

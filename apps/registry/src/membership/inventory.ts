@@ -4,6 +4,7 @@ import { isName, parseAddressLabel } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 import * as z from 'zod';
 import type { RegistryStore } from '../store/registry-store.ts';
+import { addressReportSchema } from './address-report.ts';
 import { ASSUMED_CERTIFICATE_TTL_MS, MAX_AGENTS, recordUnknownAgent } from './unknown-agents.ts';
 import { jsonDecoder } from '../store/collection.ts';
 
@@ -19,6 +20,8 @@ const record = z.object({
       sshPorts: z.object({ ports: z.array(z.int()) }).optional(),
     }),
   ),
+  /** Absent if the agent, or the root proxy that reported it, is of an older release. */
+  addresses: addressReportSchema,
   /** When the agent was last known to be connected, and to which root proxy. */
   seenAtMs: z.int(),
   proxy: z.string(),
@@ -124,8 +127,10 @@ export class RegistryInventory {
       }));
     const detail =
       absentMs === 0 ? '' : reported.detail.slice(0, MAX_DETAIL).replaceAll(/[^\x20-\x7e]/g, '?') || 'disconnected';
-    const entry = { leaf, agent, nodes, seenAtMs: Date.now() - absentMs, proxy, detail };
-    const isSame = known !== undefined && JSON.stringify(known.nodes) === JSON.stringify(nodes);
+    const addresses = addressReportSchema.parse(reported.addresses);
+    const entry = { leaf, agent, nodes, addresses, seenAtMs: Date.now() - absentMs, proxy, detail };
+    const isSame =
+      known !== undefined && JSON.stringify([known.nodes, known.addresses]) === JSON.stringify([nodes, addresses]);
     if (isSame && absentMs === 0 && known.detail === '') return undefined;
     if (isSame && absentMs > 0 && known.detail !== '' && entry.seenAtMs < known.seenAtMs + SAME_DEPARTURE_MS) {
       return undefined;

@@ -38,6 +38,8 @@ export interface AcceptedHello {
   readonly nodes: readonly wire.Node[];
   /** Absent if the agent offers no networks. */
   readonly networks?: readonly NetworkPorts[];
+  /** Only registries read and validate it. Absent for older agents. */
+  readonly addresses?: wire.AddressReport | undefined;
   readonly software: string;
   /** Undefined for older agents. */
   readonly host: wire.HostInfo | undefined;
@@ -162,6 +164,7 @@ function accepted(hello: wire.AgentHello, version: number, nodes: readonly wire.
     tunnel: tunnelName(hello, hello.tunnelId),
     replaces: hello.replacesTunnelId === '' ? undefined : tunnelName(hello, hello.replacesTunnelId),
     nodes,
+    ...(hello.addresses && { addresses: hello.addresses }),
     software: toPrintableAscii(hello.software, MAX_TEXT),
     host: hello.host && sanitizeHost(hello.host),
     ...(hello.upgrade && { upgrade: sanitizeUpgradeStatus(hello.upgrade) }),

@@ -9,7 +9,10 @@ import { findRequestableRules } from './requests.ts';
 import type { Policy, PolicyDecision, PolicyQuery, PortSpec, Rule } from './types.ts';
 
 /** Another name for the host and port that a dial reaches: a node, a DNS name or an address label. */
-export type TargetAlias = Pick<PolicyQuery, 'node' | 'port' | 'isListedNode' | 'isDatabase'>;
+export interface TargetAlias extends Pick<PolicyQuery, 'node' | 'port' | 'isListedNode' | 'isDatabase'> {
+  /** Set if only the record rules of this name apply, as between two nodes, which may differ in access on purpose. */
+  readonly isRecordOnly?: boolean | undefined;
+}
 
 /** A network pattern and the ports that are open in it. */
 export interface NetworkPorts {
@@ -50,7 +53,8 @@ export function listRestrictingRules(policy: Policy, query: Omit<PolicyQuery, 'n
 export function listAliasRules(policy: Policy, query: PolicyQuery, aliases: readonly TargetAlias[]): readonly Rule[] {
   return aliases.flatMap((alias) => {
     const isDatabase = alias.node === query.node && query.isDatabase;
-    return listMatchingRules(policy, { ...query, isListedNode: false, isDatabase, ...alias });
+    const rules = listMatchingRules(policy, { ...query, isListedNode: false, isDatabase, ...alias });
+    return alias.isRecordOnly === true ? rules.filter(({ effect }) => effect === 'record') : rules;
   });
 }
 

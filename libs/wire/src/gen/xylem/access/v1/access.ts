@@ -21,7 +21,15 @@ import {
   type UntypedServiceImplementation,
 } from "@grpc/grpc-js";
 import { Frame, Target } from "../../carry/v1/carry.ts";
-import { HostInfo, LabelList, NetworkList, Node, PoolReport, ProxyInfo } from "../../tunnel/v1/tunnel.ts";
+import {
+  AddressReport,
+  HostInfo,
+  LabelList,
+  NetworkList,
+  Node,
+  PoolReport,
+  ProxyInfo,
+} from "../../tunnel/v1/tunnel.ts";
 
 export const protobufPackage = "xylem.access.v1";
 
@@ -190,6 +198,8 @@ export interface KnownAgent {
   lastProxy: string;
   /** Short description of why its last tunnel closed. */
   detail: string;
+  /** Set only in a root proxy's report to a registry, and absent for older agents. */
+  addresses?: AddressReport | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2150,7 +2160,16 @@ export const Stamp: MessageFns<Stamp> = {
 };
 
 function createBaseKnownAgent(): KnownAgent {
-  return { leaf: "", agent: "", nodes: [], absentMs: 0n, lastProxy: "", detail: "", _unknownFields: {} };
+  return {
+    leaf: "",
+    agent: "",
+    nodes: [],
+    absentMs: 0n,
+    lastProxy: "",
+    detail: "",
+    addresses: undefined,
+    _unknownFields: {},
+  };
 }
 
 export const KnownAgent: MessageFns<KnownAgent> = {
@@ -2175,6 +2194,9 @@ export const KnownAgent: MessageFns<KnownAgent> = {
     }
     if (message.detail !== "") {
       writer.uint32(50).string(message.detail);
+    }
+    if (message.addresses !== undefined) {
+      AddressReport.encode(message.addresses, writer.uint32(58).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2248,6 +2270,14 @@ export const KnownAgent: MessageFns<KnownAgent> = {
             message.detail = reader.string();
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.addresses = AddressReport.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2279,6 +2309,9 @@ export const KnownAgent: MessageFns<KnownAgent> = {
     message.absentMs = (object.absentMs !== undefined && object.absentMs !== null) ? BigInt(object.absentMs) : 0n;
     message.lastProxy = object.lastProxy ?? "";
     message.detail = object.detail ?? "";
+    message.addresses = (object.addresses !== undefined && object.addresses !== null)
+      ? AddressReport.fromPartial(object.addresses)
+      : undefined;
     return message;
   },
 };

@@ -190,7 +190,11 @@ export interface AgentHello {
     | Capabilities
     | undefined;
   /** The agent's traffic is charged by volume, so the root proxy sends nothing on a timer while the tunnel is idle. */
-  metered?: boolean | undefined;
+  metered?:
+    | boolean
+    | undefined;
+  /** Older agents omit it. */
+  addresses?: AddressReport | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -211,7 +215,7 @@ export interface HostInfo {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** A node that the agent can dial. Only its name is sent; its address never leaves the leaf cluster. */
+/** A node that the agent can dial. */
 export interface Node {
   name: string;
   /** Ports, encoded as in xylem.carry.v1.Target. */
@@ -243,6 +247,33 @@ export interface Node {
     | undefined;
   /** Set while a database's server has not confirmed the end of a personal account's access. */
   hasUnconfirmedRevocation?: boolean | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/**
+ * Where an agent's nodes are. Registries use it to find the other names of a host. It grants nothing, and root proxies
+ * show it to no user.
+ */
+export interface AddressReport {
+  /** A node is left out if the report would be too large. */
+  hosts: NodeHost[];
+  /** The addresses of the agent's machine, as labels such as `10-1-0-5`. */
+  machineAddresses: string[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** A host to which some of a node's ports lead. */
+export interface NodeHost {
+  node: string;
+  /** The configured DNS name in lower case. Empty for an address or a Unix socket. */
+  dnsName: string;
+  /** Labels such as `10-1-0-5`. Empty for a Unix socket, and for a name that has not been resolved. */
+  addresses: string[];
+  /** Whether the host is the agent's machine. */
+  isLocal: boolean;
+  /** The node's ports, and for each the port on the host, or 0 for a Unix socket. */
+  ports: number[];
+  hostPorts: number[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -281,7 +312,11 @@ export interface ExtendedNetworkList {
 export interface Offer {
   nodes: Node[];
   /** Absent if the agent offers no networks. */
-  networks?: NetworkList | undefined;
+  networks?:
+    | NetworkList
+    | undefined;
+  /** Older agents omit it. */
+  addresses?: AddressReport | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1734,6 +1769,7 @@ function createBaseAgentHello(): AgentHello {
     upgrade: undefined,
     capabilities: undefined,
     metered: undefined,
+    addresses: undefined,
     _unknownFields: {},
   };
 }
@@ -1793,6 +1829,9 @@ export const AgentHello: MessageFns<AgentHello> = {
     }
     if (message.metered !== undefined) {
       writer.uint32(320).bool(message.metered);
+    }
+    if (message.addresses !== undefined) {
+      AddressReport.encode(message.addresses, writer.uint32(330).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1954,6 +1993,14 @@ export const AgentHello: MessageFns<AgentHello> = {
             message.metered = reader.bool();
             continue;
           }
+          case 41: {
+            if (tag !== 330) {
+              break;
+            }
+
+            message.addresses = AddressReport.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2002,6 +2049,9 @@ export const AgentHello: MessageFns<AgentHello> = {
       ? Capabilities.fromPartial(object.capabilities)
       : undefined;
     message.metered = object.metered ?? undefined;
+    message.addresses = (object.addresses !== undefined && object.addresses !== null)
+      ? AddressReport.fromPartial(object.addresses)
+      : undefined;
     return message;
   },
 };
@@ -2366,6 +2416,248 @@ export const Node: MessageFns<Node> = {
       ? LabelList.fromPartial(object.extendedLabels)
       : undefined;
     message.hasUnconfirmedRevocation = object.hasUnconfirmedRevocation ?? undefined;
+    return message;
+  },
+};
+
+function createBaseAddressReport(): AddressReport {
+  return { hosts: [], machineAddresses: [], _unknownFields: {} };
+}
+
+export const AddressReport: MessageFns<AddressReport> = {
+  encode(message: AddressReport, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.hosts) {
+      NodeHost.encode(v!, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.machineAddresses) {
+      writer.uint32(18).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AddressReport {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAddressReport();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.hosts.push(NodeHost.decode(reader, reader.uint32()));
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.machineAddresses.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<AddressReport>, I>>(base?: I): AddressReport {
+    return AddressReport.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<AddressReport>, I>>(object: I): AddressReport {
+    const message = createBaseAddressReport();
+    message.hosts = object.hosts?.map((e) => NodeHost.fromPartial(e)) || [];
+    message.machineAddresses = object.machineAddresses?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseNodeHost(): NodeHost {
+  return { node: "", dnsName: "", addresses: [], isLocal: false, ports: [], hostPorts: [], _unknownFields: {} };
+}
+
+export const NodeHost: MessageFns<NodeHost> = {
+  encode(message: NodeHost, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.node !== "") {
+      writer.uint32(10).string(message.node);
+    }
+    if (message.dnsName !== "") {
+      writer.uint32(18).string(message.dnsName);
+    }
+    for (const v of message.addresses) {
+      writer.uint32(26).string(v!);
+    }
+    if (message.isLocal !== false) {
+      writer.uint32(32).bool(message.isLocal);
+    }
+    if (message.ports.length !== 0) {
+      writer.uint32(42).fork();
+      for (const v of message.ports) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    if (message.hostPorts.length !== 0) {
+      writer.uint32(50).fork();
+      for (const v of message.hostPorts) {
+        writer.uint32(v);
+      }
+      writer.join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): NodeHost {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseNodeHost();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.node = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.dnsName = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.addresses.push(reader.string());
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.isLocal = reader.bool();
+            continue;
+          }
+          case 5: {
+            if (tag === 40) {
+              message.ports.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 42) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.ports.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+          case 6: {
+            if (tag === 48) {
+              message.hostPorts.push(reader.uint32());
+
+              continue;
+            }
+
+            if (tag === 50) {
+              const end2 = reader.uint32() + reader.pos;
+              while (reader.pos < end2) {
+                message.hostPorts.push(reader.uint32());
+              }
+
+              continue;
+            }
+
+            break;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<NodeHost>, I>>(base?: I): NodeHost {
+    return NodeHost.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<NodeHost>, I>>(object: I): NodeHost {
+    const message = createBaseNodeHost();
+    message.node = object.node ?? "";
+    message.dnsName = object.dnsName ?? "";
+    message.addresses = object.addresses?.map((e) => e) || [];
+    message.isLocal = object.isLocal ?? false;
+    message.ports = object.ports?.map((e) => e) || [];
+    message.hostPorts = object.hostPorts?.map((e) => e) || [];
     return message;
   },
 };
@@ -2766,7 +3058,7 @@ export const ExtendedNetworkList: MessageFns<ExtendedNetworkList> = {
 };
 
 function createBaseOffer(): Offer {
-  return { nodes: [], networks: undefined, _unknownFields: {} };
+  return { nodes: [], networks: undefined, addresses: undefined, _unknownFields: {} };
 }
 
 export const Offer: MessageFns<Offer> = {
@@ -2776,6 +3068,9 @@ export const Offer: MessageFns<Offer> = {
     }
     if (message.networks !== undefined) {
       NetworkList.encode(message.networks, writer.uint32(18).fork()).join();
+    }
+    if (message.addresses !== undefined) {
+      AddressReport.encode(message.addresses, writer.uint32(26).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2817,6 +3112,14 @@ export const Offer: MessageFns<Offer> = {
             message.networks = NetworkList.decode(reader, reader.uint32());
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.addresses = AddressReport.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2845,6 +3148,9 @@ export const Offer: MessageFns<Offer> = {
     message.nodes = object.nodes?.map((e) => Node.fromPartial(e)) || [];
     message.networks = (object.networks !== undefined && object.networks !== null)
       ? NetworkList.fromPartial(object.networks)
+      : undefined;
+    message.addresses = (object.addresses !== undefined && object.addresses !== null)
+      ? AddressReport.fromPartial(object.addresses)
       : undefined;
     return message;
   },

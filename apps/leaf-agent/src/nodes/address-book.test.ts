@@ -1,0 +1,40 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { NodeList } from './list.ts';
+
+const node = (name: string, address: string, port = 22) => ({ name, ports: [{ port, address }] });
+const listNodeAliases = ({ book }: NodeList, name: string): readonly string[] =>
+  book.index.listNodeAliases(name, 22).flatMap((alias) => (alias.isListedNode ? `${alias.node}:${alias.port}` : []));
+
+test('two nodes are one server only at the same address and port, also through DNS', async (t) => {
+  const nodes = new NodeList(
+    [
+      node('web', '10.9.0.5:22'),
+      node('www', 'WWW.corp.test:22', 2_222),
+      node('container', '10.9.0.5:2222'),
+      node('db', '10.9.0.6:22'),
+    ],
+    '',
+  );
+  nodes.onChanged = t.mock.fn();
+  assert.deepEqual([listNodeAliases(nodes, 'web'), nodes.book.index.isResolved('www')], [[], false]);
+  const resolve = t.mock.fn(async () => ['10.9.0.5']);
+  await nodes.refreshAddresses(resolve);
+  await nodes.refreshAddresses(resolve);
+  assert.deepEqual(listNodeAliases(nodes, 'web'), ['www:2222']);
+  assert.deepEqual([resolve.mock.callCount(), nodes.onChanged.mock.callCount()], [1, 1]);
+
+  const later = performance.now() + 3_600_000;
+  t.mock.method(performance, 'now', () => later);
+  await nodes.refreshAddresses(() => Promise.reject(new Error('no answer')));
+  assert.deepEqual(listNodeAliases(nodes, 'web'), ['www:2222']);
+});
+
+test('a report that would be too large leaves out whole nodes', () => {
+  const many = Array.from({ length: 1_000 }, (_, index) => ({
+    name: `node-${index}`,
+    ports: [22, 80].map((port) => ({ port, address: `10.9.${port}.1:${index + 1}` })),
+  }));
+  const { hosts } = new NodeList(many, '').addressReport;
+  assert.ok(hosts.length > 200 && hosts.length < 2_000 && hosts.length % 2 === 0, String(hosts.length));
+});

@@ -1,0 +1,23 @@
+/** Validates what an agent says about the addresses of its nodes. */
+import { isName, isPort, MAX_PORTS_PER_NODE, parseAddressLabel } from '@xylem/base';
+import * as z from 'zod';
+
+const MAX_HOSTS = 1_024;
+const addresses = z.array(z.string().refine((label) => parseAddressLabel(label) !== undefined)).max(32);
+const ports = z.array(z.int().refine((port) => port === 0 || isPort(port))).max(MAX_PORTS_PER_NODE);
+const host = z
+  .object({
+    node: z.string().refine(isName),
+    dnsName: z.string().regex(/^[\x21-\x7e]{0,253}$/),
+    addresses,
+    isLocal: z.boolean(),
+    ports,
+    hostPorts: ports,
+  })
+  .refine((each) => each.ports.length === each.hostPorts.length);
+
+/** An invalid report becomes an empty one, in which the addresses of all nodes are unknown. */
+export const addressReportSchema = z
+  .object({ hosts: z.array(host).max(MAX_HOSTS), machineAddresses: addresses })
+  .catch({ hosts: [], machineAddresses: [] })
+  .optional();

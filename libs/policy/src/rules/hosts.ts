@@ -1,0 +1,120 @@
+/**
+ * Relates the names of a host from what agents know about their nodes. Another name can restrict access and widen a
+ * report, but it never grants anything.
+ */
+import type { TargetAlias } from './network-access.ts';
+
+/** A host to which some of a node's ports lead. `NodeHost` in tunnel.proto describes the fields. */
+export interface NodeHost {
+  readonly node: string;
+  readonly dnsName: string;
+  readonly addresses: readonly string[];
+  readonly isLocal: boolean;
+  readonly ports: readonly number[];
+  readonly hostPorts: readonly number[];
+}
+
+/** Where the nodes of one agent are. */
+export interface AddressReport {
+  readonly hosts: readonly NodeHost[];
+  readonly machineAddresses: readonly string[];
+}
+
+interface LocatedHost extends NodeHost {
+  readonly report: AddressReport;
+  /** Caches `#listSameHosts`. */
+  same?: readonly LocatedHost[];
+}
+
+const LOOPBACK_LABEL = /^(?:(?:127|0)(?:-[0-9]+){3}|0--[01])$/;
+
+export function isLoopbackLabel(label: string): boolean {
+  return LOOPBACK_LABEL.test(label);
+}
+
+/** The nodes of one site, by name and by address. */
+export class HostIndex {
+  readonly #byNode: ReadonlyMap<string, readonly LocatedHost[]>;
+  readonly #byName = new Map<string, LocatedHost[]>();
+
+  constructor(reports: readonly AddressReport[]) {
+    const hosts = reports.flatMap((report) => report.hosts.map((host) => ({ ...host, report })));
+    this.#byNode = Map.groupBy(hosts, ({ node }) => node);
+    for (const host of hosts) {
+      for (const name of listAllNames(host)) {
+        const known = this.#byName.get(name);
+        if (known === undefined) this.#byName.set(name, [host]);
+        else known.push(host);
+      }
+    }
+  }
+
+  has(node: string): boolean {
+    return this.#byNode.has(node);
+  }
+
+  /** Whether the addresses of all of the node's ports are known. */
+  isResolved(node: string): boolean {
+    return this.#byNode.get(node)?.every(({ addresses, isLocal }) => addresses.length > 0 || isLocal) === true;
+  }
+
+  /**
+   * Returns the other names of the server behind a node's port, or behind each of its ports: its addresses, its DNS name,
+   * and the nodes that lead to the same port of the same host.
+   */
+  listNodeAliases(node: string, port: number | 'any'): readonly TargetAlias[] {
+    return (this.#byNode.get(node) ?? []).flatMap((host) => {
+      const own = listOwnNames(host);
+      const others = this.#listSameHosts(host).filter((other) => other.node !== node);
+      const hostPorts = host.hostPorts.filter((_, index) => port === 'any' || host.ports[index] === port);
+      return hostPorts.flatMap((hostPort) => [
+        ...listAllNames(host)
+          .filter((name) => name.includes('.') || name !== host.dnsName)
+          .map((name) => ({
+            node: name,
+            port: hostPort,
+            isListedNode: false,
+            ...(!own.includes(name) && RECORD_ONLY),
+          })),
+        ...(hostPort === 0 ? [] : others)
+          .flatMap((other) => listForwardedPorts(other, hostPort))
+          .map((alias) => ({ ...alias, ...RECORD_ONLY })),
+      ]);
+    });
+  }
+
+  /** Returns the nodes at an address or DNS name, each with the same port and with the ports that lead to it. */
+  listHostAliases(name: string, port: number): readonly TargetAlias[] {
+    return (this.#byName.get(name) ?? []).flatMap((host) => [
+      { node: host.node, port, isListedNode: true },
+      ...listForwardedPorts(host, port),
+    ]);
+  }
+
+  /** Many machines have an address in common, such as Docker's bridge, so one of the two must be configured with it. */
+  #listSameHosts(host: LocatedHost): readonly LocatedHost[] {
+    if (host.same !== undefined) return host.same;
+    const own = listOwnNames(host);
+    const found = listAllNames(host).flatMap((name) =>
+      (this.#byName.get(name) ?? [])
+        .filter((other) => other.report === host.report || !(isLoopbackLabel(name) || name === 'localhost'))
+        .filter((other) => own.includes(name) || listOwnNames(other).includes(name)),
+    );
+    return (host.same = [...new Set(found)]);
+  }
+}
+
+const RECORD_ONLY = { isRecordOnly: true } as const;
+
+function listOwnNames({ dnsName, addresses }: NodeHost): readonly string[] {
+  return dnsName === '' ? addresses : [...addresses, dnsName];
+}
+
+/** A service on the agent's machine may listen on all of its addresses. */
+function listAllNames(host: LocatedHost): readonly string[] {
+  return [...new Set([...listOwnNames(host), ...(host.isLocal ? host.report.machineAddresses : [])])];
+}
+
+function listForwardedPorts({ node, ports, hostPorts }: NodeHost, hostPort: number): readonly TargetAlias[] {
+  return ports.filter((_, index) => hostPorts[index] === hostPort).map((port) => ({ node, port, isListedNode: true }));
+}
