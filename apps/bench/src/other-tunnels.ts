@@ -121,7 +121,7 @@ async function prepareOpenSsh({ tunnel, files }: TunnelLayout): Promise<{
   readonly server: BenchCommand;
   readonly forward: (flag: '-L' | '-R', from: number, to: number, host: string) => BenchCommand;
 }> {
-  const sshd = await prepareSshd(tools, files.component('ssh'), files, `127.0.0.1:${tunnel}`);
+  const sshd = await prepareSshd(tools, files.component('ssh'), files, [`127.0.0.1:${tunnel}`]);
   if (sshd === undefined) throw new Error('ssh-keygen is not installed');
   const settings = [
     'Ciphers=aes128-gcm@openssh.com',

@@ -26,7 +26,7 @@ type RunXylem = (...args: readonly string[]) => Promise<string>;
 /** Measures `xylem ssh` and `xylem scp` to one SSH server under two node names, one of which is recorded. */
 export async function benchRecordedSsh({ options, report }: BenchRun): Promise<void> {
   report.version('xylem', xylemVersion());
-  const [rig, sshd] = await Promise.all([Rig.create({ policy: POLICY }), startSshd()]);
+  const [rig, sshd] = await Promise.all([Rig.create({ policy: POLICY }), startSshd({ hasSecondPort: true })]);
   try {
     const xylem = await startSite(rig, sshd);
     const [source, copy] = [join(rig.directory, 'source'), join(rig.directory, 'copy')];
@@ -60,7 +60,10 @@ export async function benchRecordedSsh({ options, report }: BenchRun): Promise<v
 async function startSite(rig: Rig, sshd: SshdProcess): Promise<RunXylem> {
   await rig.startRegistry();
   const root = (await rig.startProxy('p1')).addresses.public;
-  const nodes = NODES.map((name) => ({ name, ports: [{ port: 22, address: sshd.address }] }));
+  const nodes = NODES.map((name) => ({
+    name,
+    ports: [{ port: 22, address: name === 'recorded' ? sshd.secondAddress : sshd.address }],
+  }));
   const agent = await rig.startAgent('berlin', 'a1', { root, config: { nodes } });
   const xylem: RunXylem = async (...words) => {
     const [program, ...args] = userCommand(rig, root, ...words);

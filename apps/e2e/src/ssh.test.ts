@@ -59,13 +59,15 @@ describe('with a login and no keys', { timeout: 300_000 }, () => {
   };
 
   before(async () => {
-    [web, old] = await Promise.all([startSshd(), startSshd()]);
+    [web, old] = await Promise.all([startSshd({ hasSecondPort: true }), startSshd()]);
     deployment = await JoinedDeployment.create({ certificateTtlMs: HOUR_MS, policy: POLICY, isAudited: true });
     home = join(deployment.directory, 'alice');
     await deployment.startRegistry();
     ({ public: root, ops } = (await deployment.startProxy('p1')).addresses);
     await deployment.joinAgent('berlin', 'a1', root);
-    const nodes = Object.entries({ web, db: web, old }).map(([name, { address }]) => ({ name, port: 22, address }));
+    const nodes = Object.entries({ web: web.address, db: web.secondAddress, old: old.address }).map(
+      ([name, address]) => ({ name, port: 22, address }),
+    );
     await deployment.startAgent('berlin', 'a1', root, { nodes });
     const claimed = (): true | undefined =>
       deployment.recorder.events(EVENT.claimRecorded, 'berlin/a1').length > 0 || undefined;

@@ -71,7 +71,7 @@ describe('the web UI', { timeout: 360_000 }, () => {
     await deployment.startRegistry();
     proxies = [await deployment.startProxy('p1'), await deployment.startProxy('p2')];
     balancer.setBackends(proxies.map(({ addresses }) => addresses.public));
-    sshd = await startSshd();
+    sshd = await startSshd({ hasSecondPort: true });
     const { directory } = sshd;
     const key = join(directory, 'user_key');
     execFileSync('ssh-keygen', ['-q', '-t', 'ed25519', '-N', '', '-f', key]);
@@ -81,7 +81,11 @@ describe('the web UI', { timeout: 360_000 }, () => {
     await once(wiki, 'listening');
     const wikiNode = { name: 'wiki', port: 80, address: `127.0.0.1:${(wiki.address() as AddressInfo).port}` };
     await deployment.joinAgent('berlin', 'a1', root);
-    const nodes = ['web', 'vault'].map((name) => ({ name, port: SSH_PORT, address: sshd.address }));
+    const nodes = Object.entries({ web: sshd.address, vault: sshd.secondAddress }).map(([name, at]) => ({
+      name,
+      port: SSH_PORT,
+      address: at,
+    }));
     await deployment.startAgent('berlin', 'a1', root, { nodes: [...nodes, wikiNode] });
     const claimed = (): true | undefined =>
       deployment.recorder.events(EVENT.claimRecorded, 'berlin/a1').length >= 2 || undefined;

@@ -15,6 +15,9 @@ interface NodeProgram {
   readonly announces: boolean;
 }
 
+/** A record rule covers every node that leads to the same port, so `vault` has its own. */
+type DemoSshd = SshNode & { readonly address: string; readonly vaultAddress: string };
+
 interface LeafAddresses {
   readonly http: string;
   readonly echo: string;
@@ -28,12 +31,9 @@ interface LeafAddresses {
  */
 export class DemoNodes {
   readonly #addresses: ReadonlyMap<Leaf, LeafAddresses>;
-  readonly #ssh: (SshNode & { readonly address: string }) | undefined;
+  readonly #ssh: DemoSshd | undefined;
 
-  private constructor(
-    addresses: ReadonlyMap<Leaf, LeafAddresses>,
-    ssh: (SshNode & { readonly address: string }) | undefined,
-  ) {
+  private constructor(addresses: ReadonlyMap<Leaf, LeafAddresses>, ssh: DemoSshd | undefined) {
     this.#addresses = addresses;
     this.#ssh = ssh;
   }
@@ -50,9 +50,9 @@ export class DemoNodes {
       addresses.set(leaf, { http, echo, closed });
       preferred += 10;
     }
-    const address = await ports.address(preferred);
-    const ssh = await prepareSshd(tools, files.component('ssh'), files, address);
-    return new DemoNodes(addresses, ssh === undefined ? undefined : { ...ssh, address });
+    const [address, vaultAddress] = [await ports.address(preferred), await ports.address(preferred + 1)];
+    const ssh = await prepareSshd(tools, files.component('ssh'), files, [address, vaultAddress]);
+    return new DemoNodes(addresses, ssh === undefined ? undefined : { ...ssh, address, vaultAddress });
   }
 
   /** Names of nodes with an SSH server. */
@@ -85,13 +85,13 @@ export class DemoNodes {
   nodeConfig(leaf: Leaf): readonly object[] {
     const addresses = this.#addresses.get(leaf);
     if (addresses === undefined) return [];
-    const { address = '' } = (leaf === 'berlin' && this.#ssh) || {};
+    const { address = '', vaultAddress } = (leaf === 'berlin' && this.#ssh) || {};
     const ssh = (): readonly object[] => (address === '' ? [] : [{ port: SSH_PORT, address }]);
     const http = { port: HTTP_PORT, address: addresses.http };
     return [
       { name: 'web', ports: [...ssh(), http, { port: CLOSED_PORT, address: addresses.closed }] },
       { name: 'echo', ports: [{ port: ECHO_PORT, address: addresses.echo }] },
-      ...(address === '' ? [] : [{ name: 'vault', ports: ssh() }]),
+      ...(address === '' ? [] : [{ name: 'vault', ports: [{ port: SSH_PORT, address: vaultAddress }] }]),
     ];
   }
 

@@ -24,7 +24,7 @@ export async function prepareSshd(
   tools: HostTools,
   component: ComponentFiles,
   files: DeploymentFiles,
-  address: string,
+  addresses: readonly string[],
 ): Promise<SshNode | undefined> {
   const { sshd, sshKeygen } = tools;
   if (sshd === undefined || sshKeygen === undefined) return undefined;
@@ -41,10 +41,8 @@ export async function prepareSshd(
     if (!existsSync(path)) await run(sshKeygen, ['-q', '-t', 'ed25519', '-N', '', '-C', comment, '-f', path]);
   }
   const authorities = join(component.path, 'authorities');
-  const colon = address.lastIndexOf(':');
   const lines = [
-    `ListenAddress ${address.slice(0, colon)}`,
-    `Port ${address.slice(colon + 1)}`,
+    ...addresses.map((address) => `ListenAddress ${address}`),
     `HostKey ${quoted(hostKey)}`,
     `AuthorizedKeysFile ${quoted(`${userKey}.pub`)}`,
     `TrustedUserCAKeys ${quoted(authorities)}`,

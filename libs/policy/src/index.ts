@@ -39,6 +39,8 @@ export {
   readsRuleRequirements,
   RULE_REQUIREMENTS,
 } from './rules/capabilities.ts';
+export { needsTicket } from './rules/certificates.ts';
+export type { SiteFacts } from './rules/certificates.ts';
 export { describeDatabaseRoles, findDatabaseAccess, isDatabaseRule, listNodeRoles } from './rules/databases.ts';
 export type { GrantedRole } from './rules/databases.ts';
 export {
@@ -88,6 +90,7 @@ export {
 export {
   evaluatePolicyWithAliases,
   inferHostKind,
+  listAliasRules,
   listAllowedNetworks,
   listRestrictingRules,
   mergeNetworks,
@@ -97,13 +100,7 @@ export { isRestrictingRule, matchesTargetHost } from './rules/networks.ts';
 export { matchesPattern } from './rules/pattern.ts';
 export { isAdmin, matchesSubject, mayAudit, resolvePrincipals } from './rules/principals.ts';
 export { formatDenial, permitsConnection } from './rules/reason.ts';
-export {
-  coversNodeWithRecording,
-  encodeEncryptedRecordRules,
-  findChannelDenial,
-  mayAgentRecord,
-  recordsParameters,
-} from './rules/recording.ts';
+export { encodeEncryptedRecordRules, findChannelDenial, mayAgentRecord, recordsParameters } from './rules/recording.ts';
 export { findLoginEnd, findRequestableLogin } from './rules/requested-logins.ts';
 export {
   findRequestableRules,

@@ -51,6 +51,8 @@ export interface ForwardAuthorizerDeps {
   /** Login name on the node. */
   readonly login: string;
   readonly isRecorded: boolean;
+  /** Set for a login whose forwards nobody would see if its client reached the node itself. They are only audited. */
+  readonly allowsAllForwards?: boolean;
   /** The host's addresses and other names, from the agent's grant. Their restrictions apply to forwards too. */
   readonly aliases: readonly HostAlias[];
   /** The databases on the host, from the agent's grant. Their own ports are closed to a recorded login's forwards. */
@@ -157,6 +159,7 @@ export class ForwardAuthorizer {
     const { gate, user, target, isRecorded } = this.#deps;
     const dial = { ...target, user };
     if (!gate.mayDial(dial)) return `the policy no longer allows you to reach ${formatTarget(target)}`;
+    if (this.#deps.allowsAllForwards === true) return undefined;
     // The agent's grant covers the rules for a recorded session's own port.
     const restriction = isRecorded ? this.channelDenial('forward') : this.#findRestriction(target.port);
     if (restriction !== undefined) return restriction;
@@ -207,7 +210,7 @@ export class ForwardAuthorizer {
   #mfaDenial(forward: SshForward): string | undefined {
     const { gate, target } = this.#deps;
     const port = 'port' in forward ? forward.port : forward.type === 'local-socket' ? 'any' : undefined;
-    if (port === undefined) return undefined;
+    if (port === undefined || this.#deps.allowsAllForwards === true) return undefined;
     const [required] = this.#listNames()
       .flatMap((dial) => gate.mfaRequirementOnNode(dial, port) ?? [])
       .sort((a, b) => a.maxAgeMs - b.maxAgeMs);

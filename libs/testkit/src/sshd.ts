@@ -11,6 +11,8 @@ import { guardChild, programPath, waitForExit } from './process.ts';
 export interface SshdProcess {
   /** Listening address, as host:port. */
   readonly address: string;
+  /** Set with `hasSecondPort`. A node at this address does not share the record rules of one at the first. */
+  readonly secondAddress: string;
   /** Directory of `authorities` (TrustedUserCAKeys) and `authorized_keys`. Both start empty and are read per login. */
   readonly directory: string;
   /** Restarts with a new host key, simulating a reinstalled server. */
@@ -25,6 +27,7 @@ export interface SshdOptions {
   readonly launcher?: readonly string[];
   /** sshd_config lines that override the defaults, such as `MaxAuthTries 2`. */
   readonly config?: readonly string[];
+  readonly hasSecondPort?: boolean;
 }
 
 const START_TIMEOUT_MS = 10_000;
@@ -37,26 +40,39 @@ export async function startSshd(options: SshdOptions = {}): Promise<SshdProcess>
     mkdirSync(PRIVILEGE_SEPARATION_DIRECTORY, { recursive: true, mode: 0o755 });
   }
   const directory = await mkdtemp(join(tmpdir(), 'xylem-sshd-'));
-  const sshd = new Sshd(directory, await freeAddress(), options);
+  const sshd = new Sshd(
+    directory,
+    await freeAddress(),
+    options.hasSecondPort === true ? await freeAddress() : '',
+    options,
+  );
   await sshd.restartWithNewHostKey();
   return sshd;
 }
 
 class Sshd implements SshdProcess {
   readonly address: string;
+  readonly secondAddress: string;
   readonly directory: string;
   readonly #command: readonly string[];
   #child: ChildProcess | undefined;
 
-  constructor(directory: string, address: string, { program, launcher = [], config = [] }: SshdOptions) {
+  constructor(
+    directory: string,
+    address: string,
+    secondAddress: string,
+    { program, launcher = [], config = [] }: SshdOptions,
+  ) {
     this.#command = [...launcher, program ?? programPath('sshd', 'openssh-server')];
     this.directory = directory;
     this.address = address;
+    this.secondAddress = secondAddress;
     const [host, port] = address.split(':');
     const lines = [
       // sshd uses the first value of each keyword.
       ...config,
       `ListenAddress ${host}:${port}`,
+      ...(secondAddress === '' ? [] : [`ListenAddress ${secondAddress}`]),
       `HostKey ${this.#path('host_key')}`,
       `TrustedUserCAKeys ${this.#path('authorities')}`,
       `AuthorizedKeysFile ${this.#path('authorized_keys')}`,

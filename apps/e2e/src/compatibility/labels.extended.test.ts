@@ -39,7 +39,12 @@ test(`A71: no component of ${release.name} ignores a label rule`, { timeout: 400
   const tokens = await Promise.all(
     ['new', 'old', 'late'].map((site) => deployment.token('--site', site, '--label', 'env=prod')),
   );
-  const nodes = NODES.map((name) => ({ name, port: 7, address: deployment.echoAddress }));
+  // The record rule would cover every node at the same address.
+  const nodes = NODES.map((name) => ({
+    name,
+    port: 7,
+    address: name === 'recorded' ? '127.0.0.1:1' : deployment.echoAddress,
+  }));
   const start = async (name: string, program: typeof current, token: string | undefined): Promise<string> => {
     deployment.program = program;
     const root = (await deployment.startProxy(name)).addresses.public;

@@ -82,7 +82,14 @@ const requestSchema = z.object({
   leaf: z.string(),
   node: z.string(),
   port: count,
-  aliases: z.array(z.object({ node: z.string(), port: count, isListedNode: z.boolean().exactOptional() })),
+  aliases: z.array(
+    z.object({
+      node: z.string(),
+      port: count,
+      isListedNode: z.boolean().exactOptional(),
+      isRecordOnly: z.boolean().optional(),
+    }),
+  ),
   isListedNode: z.boolean().exactOptional(),
   isCluster: z.boolean().exactOptional(),
   isDatabase: z.boolean().exactOptional(),

@@ -130,7 +130,7 @@ export class AliasFinder {
     const names = [...patterns]
       .filter((pattern) => pattern.includes('.') && !/[*/]/.test(pattern))
       .map((host) => ({ host, alias: { node: host, port, isListedNode: false } }));
-    // Two listed nodes may share an address on purpose, so the rules of one do not apply to the other.
+    // Two listed nodes may share an address on purpose, so only the record rules of one apply to the other.
     const nodes = query.isListedNode === true ? [] : this.#listNodeNames(port);
     return [...names, ...nodes].filter(({ alias, host }) => {
       // A root proxy applies later rules to these names, so they include every node that needs no DNS lookup.

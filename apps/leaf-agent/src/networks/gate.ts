@@ -14,8 +14,8 @@ import {
   portNumber,
   isExtendedNetworkPattern,
 } from '@xylem/base';
-import { isRestrictingRule } from '@xylem/policy';
-import type { GrantRequest, Policy, Rule } from '@xylem/policy';
+import { isRestrictingRule, listAliasRules } from '@xylem/policy';
+import type { GrantRequest, Policy, Rule, TargetAlias } from '@xylem/policy';
 import type { tunnel } from '@xylem/wire';
 import type { NodeDialFailure } from '../nodes/connect.ts';
 import type { NodeAddress, NodeLookup } from '../nodes/list.ts';
@@ -103,15 +103,18 @@ export class NetworkGate {
     timeoutMs: number,
   ): Promise<ResolvedHost | NodeDialFailure> {
     const { policy, request, isOpen = false } = query;
-    const unchanged = { kind: 'resolved', address: host.address, aliases: [] } as const;
-    const needsAliases = this.needsAliases(host, policy);
+    const recorded = this.#listRecordedNames(query);
+    const unchanged = { kind: 'resolved', address: host.address, aliases: recorded } as const;
+    const needsAliases = this.#needsLookup(host, policy);
     const mayBypassDatabase =
       this.#deps.nodes.databases.size > 0 && request.isDatabase !== true && !isOpen && !isUdp(request.port);
     if (!needsAliases && !mayBypassDatabase) return unchanged;
     const checker = await this.#loadChecker();
     const deadline = AbortSignal.any([signal, AbortSignal.timeout(timeoutMs)]);
-    const found = needsAliases ? await checker.check(host, query, deadline) : unchanged;
-    if (found.kind === 'failed' || !mayBypassDatabase) return found;
+    const checked = needsAliases ? await checker.check(host, query, deadline) : { ...unchanged, aliases: [] };
+    if (checked.kind === 'failed') return checked;
+    const found = { ...checked, aliases: [...recorded, ...checked.aliases] };
+    if (!mayBypassDatabase) return found;
     const address = await checker.excludeDatabases(found.address, request.leaf, deadline);
     return 'kind' in address ? address : { ...found, address };
   }
@@ -133,8 +136,24 @@ export class NetworkGate {
     return (this.#checker ??= import('./address-checker.ts').then((file) => new file.AddressChecker(this.#deps)));
   }
 
+  /** Whether a rule may restrict the host under another name. */
+  needsAliases(host: DialledHost, policy: Policy): boolean {
+    return this.#needsLookup(host, policy) || hasRecordRule(policy);
+  }
+
+  /** Returns the other nodes of a node's server, and the addresses of the agent's machine, that a record rule covers. */
+  #listRecordedNames({ policy, request, nowMs }: AliasQuery): readonly TargetAlias[] {
+    if (request.isListedNode !== true || !hasRecordRule(policy)) return [];
+    // The port may turn out to be an SSH server.
+    const query = { ...request, isSsh: true, groups: [], nowMs };
+    return this.#deps.nodes.book.index
+      .listNodeAliases(request.node, request.port)
+      .filter(({ isRecordOnly }) => isRecordOnly === true)
+      .filter((alias) => listAliasRules(policy, query, [alias]).length > 0);
+  }
+
   /** A listed node has to be resolved only if a rule restricts a network, which may contain the node. */
-  needsAliases({ networks, allowsSshForwards }: DialledHost, policy: Policy): boolean {
+  #needsLookup({ networks, allowsSshForwards }: DialledHost, policy: Policy): boolean {
     if (networks !== undefined || allowsSshForwards) return true;
     const restricts =
       this.#restrictsNetworks.get(policy) ??
@@ -142,6 +161,10 @@ export class NetworkGate {
     this.#restrictsNetworks.set(policy, restricts);
     return restricts;
   }
+}
+
+function hasRecordRule({ rules }: Policy): boolean {
+  return rules.some(({ effect }) => effect === 'record');
 }
 
 function formatAddress(address: NodeAddress): string {

@@ -18,14 +18,25 @@ export class RecordingGateway {
   /** Takes over the connection to the node, and closes it on a failure. */
   async open(dial: RelayedDial): Promise<(RelayedConnection & { readonly kind: 'connected' }) | NodeDialFailure> {
     try {
-      const { RecordingSshServer: Server } = await import('./ssh/server.ts');
-      this.#server ??= new Server(this.#deps);
-      return { kind: 'connected', ...this.#server.open(dial) };
+      return { kind: 'connected', ...(await this.#load()).open(dial) };
     } catch (error) {
       dial.node.stream.destroy();
       this.#deps.onProblem(`cannot start a recorded session: ${errorMessage(error)}`);
       return nodeDialFailure('denied', "this session must be recorded, but the agent's recorder failed; see its log");
     }
+  }
+
+  /** As `RecordingSshServer.isTicketUseful`. Never rejects. */
+  async isTicketUseful(...args: Parameters<RecordingSshServer['isTicketUseful']>): Promise<boolean> {
+    return this.#load().then(
+      (server) => server.isTicketUseful(...args),
+      () => false,
+    );
+  }
+
+  async #load(): Promise<RecordingSshServer> {
+    const { RecordingSshServer: Server } = await import('./ssh/server.ts');
+    return (this.#server ??= new Server(this.#deps));
   }
 
   /** Resolves when the recordings that have started so far are stored or given up. */

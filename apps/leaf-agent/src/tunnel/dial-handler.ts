@@ -58,7 +58,7 @@ export interface DialHandlerDeps {
   readonly sshAccounts: SshAccountGuard;
   readonly kubectl: KubectlGateway;
   readonly databases: Pick<DatabaseGateway, 'open'>;
-  readonly recording: Pick<RecordingGateway, 'open'>;
+  readonly recording: Pick<RecordingGateway, 'open' | 'isTicketUseful'>;
   /** Resolves when the recordings that have started so far are stored or given up. */
   readonly recordingsFinished: () => Promise<unknown>;
   /** Returns the agent's current certificate and key. */
@@ -371,8 +371,12 @@ export class TunnelDialHandler {
       result.socket.destroy();
       return refusal;
     }
-    // A client keeps its ticket for some minutes after a record rule is removed, and only the agent can use it.
-    const isRelayed = mustRelay || isRecordingTicket(sshLogin?.certificate ?? '');
+    // A registry issues a ticket wherever a rule may apply, and only the agent can use it.
+    const isRelayed =
+      mustRelay ||
+      (sshLogin !== undefined &&
+        isRecordingTicket(sshLogin.certificate) &&
+        (await this.#deps.recording.isTicketUseful(issued, sshLogin, head.key, () => connectNode(options))));
     if (isRelayed && who?.$case === 'certificate') {
       const { publicKey: userKey } = new X509Certificate(who.value.certificates[0] ?? '');
       const server = { stream: result.socket, hostKey: head.key };

@@ -128,7 +128,7 @@ export class SshCertificateIssuer {
         ),
       };
     if (isForRootProxy) return { ...issued, certificate: certify(key, logins) };
-    if (policy.isNodeRecorded(question)) return { ...issued, certificate: certify(key, logins, RECORDING_TICKETS) };
+    if (policy.needsTicket(question)) return { ...issued, certificate: certify(key, logins, RECORDING_TICKETS) };
     const bound = policy.portBoundLoginsFor(question);
     if (bound.length === 0) return { ...issued, certificate: certify(key, logins) };
     const portBound = {
@@ -142,7 +142,7 @@ export class SshCertificateIssuer {
 
   /**
    * Returns the user of a valid recording ticket for the node. A certificate of the node's or the port's own CA counts too,
-   * because it may be older than the record rule, or the rule may name an address that only agents know.
+   * because it may be older than the record rule.
    */
   verifyTicket({ node, leaf, port }: Target, ticket: string): string | undefined {
     const authorities = this.#deps.keyring.secrets.flatMap((secret) =>
@@ -166,12 +166,12 @@ export class SshCertificateIssuer {
         question,
         'this account requires host-bound authentication (OpenSSH 8.9 or later on client and server)',
       );
-    if (policy.isNodeRecorded(question))
-      return this.#refuse(question, 'sessions on this node are recorded; connect again');
     if (!request.hostKey.equals(hostKey))
       return this.#refuse(question, `the host key does not match the SSH server at ${formatTarget(question)}`);
     if (!policy.loginsFor(question).includes(request.login))
       return this.#refuse(question, 'the policy does not allow this login name');
+    if (policy.needsTicket(question))
+      return this.#refuse(question, 'sessions on this node are recorded or pass through its agent; connect again');
     return new SshLoginSigner(keyring.secrets[0], question.user, question).sign(data);
   }
 

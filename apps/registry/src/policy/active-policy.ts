@@ -2,7 +2,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { POLICY_KEY, USERS_PREFIX } from '@xylem/pki';
 import {
-  coversNodeWithRecording,
   encodeAppsWithOptions,
   readPolicy,
   evaluatePolicy,
@@ -16,6 +15,7 @@ import {
   allowedSshLogins,
   listLoginExpiries,
   listPortBoundLogins,
+  needsTicket,
 } from '@xylem/policy';
 import type { GrantedRole, PolicyDecision, PolicyQuery, RequestableRule, Policy, Rule } from '@xylem/policy';
 import { ACCESS_REQUESTS_PREFIX, decodeAccessRequest } from '../access-requests/access-request-record.ts';
@@ -28,6 +28,7 @@ import {
   findDatabasePort,
   findIsCluster,
   findReportedPorts,
+  findSiteFacts,
   isAddressInGrantedSubnet,
   isAddressListedAsNode,
 } from './listed-nodes.ts';
@@ -194,9 +195,10 @@ export class ActivePolicy {
     return evaluatePolicy(this.#rules.policy, this.#buildQuery(question, extra));
   }
 
-  /** Whether a record rule covers any port of the node for the user, who must then hold no certificate that logs in. */
-  isNodeRecorded(question: UserTarget): boolean {
-    return coversNodeWithRecording(this.#rules.policy, this.#buildQuery(question));
+  /** Whether a rule may restrict the target's server for the user, who must then hold no certificate that logs in. */
+  needsTicket(question: UserTarget): boolean {
+    const [ports, site] = [findReportedPorts(this.#mirror, question), findSiteFacts(this.#mirror, question)];
+    return needsTicket(this.#rules.policy, this.#buildQuery(question), ports, site);
   }
 
   /** Returns the name of a rule that requires a sealed lane for the dial, if there is one. */

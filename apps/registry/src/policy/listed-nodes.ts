@@ -1,10 +1,11 @@
-/** What agents have reported about a node: its ports, and what a name such as `10-1-0-5` or `xylem-kubernetes` means. */
+/** What agents have reported about a node: its ports and host, and what a name such as `10-1-0-5` means. */
 import { matchesNetworkPattern, parseAddressLabel } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { INVENTORY_PREFIX } from '@xylem/pki';
-import { KUBERNETES_NODE, slicePolicyForLeaf } from '@xylem/policy';
-import type { Policy, ReportedPorts } from '@xylem/policy';
+import { HostIndex, KUBERNETES_NODE, slicePolicyForLeaf } from '@xylem/policy';
+import type { Policy, ReportedPorts, SiteFacts } from '@xylem/policy';
 import * as z from 'zod';
+import { addressReportSchema } from '../membership/address-report.ts';
 import type { StoreMirror } from '../store/mirror.ts';
 
 type Host = Pick<Target, 'leaf' | 'node'>;
@@ -16,7 +17,12 @@ const reportedNode = z.object({
   isCluster: z.boolean().optional(),
   databaseProtocol: z.string().optional(),
 });
-const inventoryEntry = z.object({ leaf: z.string(), nodes: z.array(reportedNode), detail: z.string().default('') });
+const inventoryEntry = z.object({
+  leaf: z.string(),
+  nodes: z.array(reportedNode),
+  addresses: addressReportSchema,
+  detail: z.string().default(''),
+});
 
 /** For each state of the inventory, the few entries that list a database, so that other decisions need no scan. */
 const entriesWithDatabases = new WeakMap<readonly string[], readonly string[]>();
@@ -25,15 +31,36 @@ function findReportedNodes(
   mirror: Pick<StoreMirror, 'under'>,
   { leaf, node }: Host,
 ): readonly (z.output<typeof reportedNode> & { readonly isOnline: boolean })[] {
-  return mirror.under(INVENTORY_PREFIX).flatMap((text) => {
-    const entry =
-      text.includes(`"${leaf}"`) && text.includes(`"${node}"`)
-        ? inventoryEntry.safeParse(JSON.parse(text)).data
-        : undefined;
-    return entry?.leaf === leaf
-      ? entry.nodes.filter(({ name }) => name === node).map((each) => ({ ...each, isOnline: entry.detail === '' }))
-      : [];
-  });
+  return listEntries(mirror, leaf, node).flatMap(({ nodes, detail }) =>
+    nodes.filter(({ name }) => name === node).map((each) => ({ ...each, isOnline: detail === '' })),
+  );
+}
+
+/** @param mentioned A name that the entry must contain. */
+function listEntries(
+  mirror: Pick<StoreMirror, 'under'>,
+  leaf: string,
+  mentioned = leaf,
+): readonly z.output<typeof inventoryEntry>[] {
+  return mirror
+    .under(INVENTORY_PREFIX)
+    .filter((text) => text.includes(`"${leaf}"`) && text.includes(`"${mentioned}"`))
+    .flatMap((text) => inventoryEntry.safeParse(JSON.parse(text)).data ?? [])
+    .filter((entry) => entry.leaf === leaf);
+}
+
+export function findSiteFacts(mirror: Pick<StoreMirror, 'under'>, { leaf, node }: Host): SiteFacts {
+  const entries = listEntries(mirror, leaf);
+  const listing = entries.filter(({ nodes }) => nodes.some(({ name }) => name === node));
+  const serving = listing.length > 0 ? listing : entries;
+  const hosts = entries.flatMap(({ addresses }) => addresses?.hosts ?? []);
+  return {
+    hosts: new HostIndex(entries.flatMap(({ addresses }) => addresses ?? [])),
+    nodes: [
+      ...new Set([...entries.flatMap(({ nodes }) => nodes.map(({ name }) => name)), ...hosts.map((host) => host.node)]),
+    ],
+    hasOnlyOlderAgents: serving.length > 0 && serving.every(({ addresses }) => addresses === undefined),
+  };
 }
 
 /** Reports whether the name is an address label that an agent of the leaf cluster has reported as one of its nodes. */

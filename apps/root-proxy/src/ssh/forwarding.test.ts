@@ -26,7 +26,10 @@ let deployment: SshDeployment;
 
 before(async () => {
   const x11 = ['X11Forwarding yes', 'XAuthLocation /bin/true', 'AddressFamily inet'];
-  [sshd, closed] = await Promise.all([startSshd({ config: x11 }), startSshd({ config: ['AllowTcpForwarding no'] })]);
+  [sshd, closed] = await Promise.all([
+    startSshd({ config: x11, hasSecondPort: true }),
+    startSshd({ config: ['AllowTcpForwarding no'] }),
+  ]);
   services = [{ host: '127.0.0.1', port: 0 }, { path }].map((address) =>
     createServer((socket) => socket.on('error', () => undefined).pipe(socket)).listen(address),
   );
@@ -39,7 +42,8 @@ before(async () => {
   - { name: private, seal: [everyone], leaves: ['*'], nodes: ['sealed:${port}'] }
   - { name: lan, allow: [bob], leaves: [berlin], networks: ['*.corp'] }
 `;
-  const nodes = { web: sshd, db: sshd, vault: sshd, second: sshd, guarded: sshd, sealed: sshd, closed };
+  const vault = { ...sshd, address: sshd.secondAddress };
+  const nodes = { web: sshd, db: sshd, vault, second: sshd, guarded: sshd, sealed: sshd, closed };
   deployment = await SshDeployment.start(nodes, policy);
 });
 after(async () => {

@@ -3,15 +3,16 @@ import assert from 'node:assert/strict';
 import { generateKeyPairSync } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { connect } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
 import type { TestContext } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { requestRecordedSshCertificate } from '@xylem/api';
 import type { Target } from '@xylem/base';
-import { ResumableEndpoint } from '@xylem/connection';
+import { PreambleEndpoint, ResumableEndpoint } from '@xylem/connection';
+import { isRecordingTicket } from '@xylem/pki';
 import type { Identity } from '@xylem/pki';
 import { SegmentsRefusedError } from '@xylem/recording';
 import type { Client, ClientChannel } from 'ssh2';
@@ -118,19 +119,52 @@ test('A175: a certificate from before the rule opens only a recorded session', a
 });
 
 test("A175: the node's SSH server does not accept a certificate from after the rule", async (t) => {
-  const hostKey = Buffer.from(
-    readFileSync(join(site.sshd.directory, 'host_key.pub'), 'utf8').split(' ')[1] ?? '',
-    'base64',
-  );
-  const logInDirectly = async (target: Target): Promise<Client> => {
-    const { certificate } = await site.certify(target);
-    return site.logInOn(t, { stream: connect(site.realPort, '127.0.0.1'), hostKey }, certificate);
-  };
   await site.setRules(t);
-  await logInDirectly(WEB);
+  await site.logInDirectly(t, WEB);
   await site.setRules(t, RECORDED);
   for (const target of [WEB, OTHER_PORT])
-    await assert.rejects(logInDirectly(target), /Authentication to the node failed/);
+    await assert.rejects(site.logInDirectly(t, target), /Authentication to the node failed/);
+});
+
+test('a certificate opens no server that a rule restricts by its address or another name', async (t) => {
+  await site.trust('web', 'www', address.node);
+  t.after(() => site.trust('web'));
+  const record = { name: 'recorded', record: ['everyone'] };
+  const deny = { name: 'denied', deny: ['alice'] };
+  const www = { ...WEB, node: 'www' };
+  // The agent's report of its addresses takes some seconds to reach the registry.
+  await site.setRules(t, { ...deny, networks: ['240.0.0.0/24'] });
+  while (isRecordingTicket((await site.certify(WEB)).certificate)) await sleep(100, undefined, { signal: t.signal });
+  for (const target of [WEB, www, address]) await site.logInDirectly(t, target);
+  for (const [rule, target] of [
+    [{ ...record, networks: [`127.0.0.0/24:${site.realPort}`] }, WEB],
+    [{ ...record, nodes: ['web'] }, address],
+    [{ ...record, nodes: ['web'] }, www],
+    [{ ...deny, networks: ['127.0.0.1'] }, WEB],
+    [{ ...deny, nodes: ['web'] }, address],
+  ]) {
+    await site.setRules(t, rule);
+    await assert.rejects(site.logInDirectly(t, target), /Authentication to the node failed/);
+    if ('record' in rule) await assertRecorded(await site.logIn(t, target), target.node);
+    else await assert.rejects(site.logIn(t, target), /denie/);
+  }
+});
+
+test("a server outside a recorded subnet is used unrecorded, with all forwards or the user's own key", async (t) => {
+  await site.setRules(t, { name: 'elsewhere', record: ['everyone'], networks: ['240.0.0.0/24'] });
+  const client = await site.logIn(t, WEB);
+  assert.equal(await run(client, 'echo ran', false), 'ran\n');
+  // 127.1 reaches this machine, but is not among the spellings that count as the node's own loopback address.
+  const channel = await promisify(client.forwardOut.bind(client))('', 0, '127.1', site.realPort);
+  assert.match(String((await once(channel, 'data'))[0]), /^SSH-2.0-OpenSSH/);
+
+  // The server does not trust the CA of www, so the client must see the server itself.
+  const www = { ...WEB, node: 'www' };
+  const { certificate } = await site.certify(www);
+  assert.ok(isRecordingTicket(certificate));
+  const { lane } = await site.dial(t, www, { wantsHostKey: true, sshLogin: { login: SSH_ACCOUNT, certificate } });
+  const { stream } = attachStream(new PreambleEndpoint(new ResumableEndpoint(lane), () => undefined));
+  assert.match(String((await once(stream, 'data'))[0]), /^SSH-2.0-OpenSSH/);
 });
 
 test('a login that the node refuses is audited with the session whose recording never starts', async (t) => {

@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict';
 import { createPrivateKey } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { connect } from 'node:net';
 import { join } from 'node:path';
 import { duplexPair } from 'node:stream';
 import type { Duplex } from 'node:stream';
@@ -35,7 +36,7 @@ const DEADLINE_MS = 30_000;
 const HOUR_MS = 3_600_000;
 const NO_DIALOGUE = { challenge: () => Promise.resolve(undefined), notice: () => undefined };
 
-/** The SSH server is ports 22 and 2222 of the node `web`, and an address in the offered subnet. */
+/** The SSH server is ports 22 and 2222 of the node `web`, the node `www`, and an address in the offered subnet. */
 export class RecordedSite {
   readonly world: World;
   readonly proxy: WorldProxy;
@@ -63,15 +64,35 @@ export class RecordedSite {
     const probe = { name: 'probe', ports: [{ port: 80, address: `127.0.0.1:${world.nodes.get('probe')}` }] };
     world.agentKeys = {
       identity: { dir, enrol: site.registries.map(({ host, port }) => `${host}:${port}`) },
-      nodes: [{ name: 'web', ports: [22, 2_222].map((port) => ({ port, address: sshd.address })) }, probe],
+      nodes: [
+        { name: 'web', ports: [22, 2_222].map((port) => ({ port, address: sshd.address })) },
+        { name: 'www', ports: [{ port: 22, address: sshd.address }] },
+        probe,
+      ],
       networks: [{ subnets: ['127.0.0.1/32'], dnsSuffixes: [], ports: [{ from: site.realPort, to: site.realPort }] }],
     };
     await world.agent('berlin', 'a1');
     await eventually('the root proxy is claimed', () => claimedBy(site.proxy, 'a1'), DEADLINE_MS);
     await site.addLogin('alice');
-    const { authorities } = await site.certify({ leaf: 'berlin', node: 'web', port: 22 });
-    writeFileSync(join(sshd.directory, 'authorities'), `${authorities.join('\n')}\n`);
+    await site.trust('web');
     return site;
+  }
+
+  /** Makes the SSH server trust the CAs of these names, and no other. */
+  async trust(...nodes: readonly string[]): Promise<void> {
+    const answers = await Promise.all(nodes.map((node) => this.certify({ leaf: 'berlin', node, port: 22 })));
+    const lines = answers.flatMap(({ authorities }) => authorities);
+    writeFileSync(join(this.sshd.directory, 'authorities'), `${lines.join('\n')}\n`);
+  }
+
+  /** Logs in at the SSH server itself, with the certificate that alice gets for the target. */
+  async logInDirectly(t: TestContext, target: Target): Promise<Client> {
+    const hostKey = Buffer.from(
+      readFileSync(join(this.sshd.directory, 'host_key.pub'), 'utf8').split(' ')[1] ?? '',
+      'base64',
+    );
+    const { certificate } = await this.certify(target);
+    return this.logInOn(t, { stream: connect(this.realPort, '127.0.0.1'), hostKey }, certificate);
   }
 
   /** Logs alice in with a new key, and returns the login's directory. */

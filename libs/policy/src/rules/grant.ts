@@ -34,6 +34,8 @@ export type AccessPath =
 /** Who asks for what, and by which route. */
 export interface GrantRequest
   extends Target, Pick<PolicyQuery, 'user' | 'isListedNode' | 'isCluster' | 'isDatabase' | 'isSsh'> {
+  /** The user's groups, unless the policy has all memberships, as a leaf policy does. */
+  readonly groups?: readonly string[];
   /** The other names and the addresses of the host. Their restrictions apply too. */
   readonly aliases: readonly TargetAlias[];
   /** Whether a root proxy records the session. */
@@ -61,9 +63,9 @@ export interface GrantDenial extends Denial {
   readonly isWithdrawn: boolean;
 }
 
-/** Decides a request against a leaf policy, in which group memberships are merged. */
+/** Decides a request. Whatever is decided beside a connection, such as a certificate or an account, uses it too. */
 export function evaluateGrant(policy: Policy, request: GrantRequest, nowMs: number): Grant | GrantDenial {
-  const query = { ...request, groups: [], nowMs };
+  const query = { groups: [], ...request, nowMs };
   const decision = evaluatePolicyWithAliases(policy, query, request.aliases);
   const { allowed, mfa, recordedBy, sealedBy, untilMs = Infinity } = decision;
   const isRecordedByAgent = request.isRecordedByAgent === true && mayAgentRecord(policy, decision);

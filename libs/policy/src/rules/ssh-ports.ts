@@ -37,7 +37,11 @@ export function listPortBoundLogins(
  * if it looks like an SSH server and a rule gives the user `logins` there. A database or a Git server with its own keys
  * must not cost the certificates for port 22 their validity with plain ssh.
  */
-function listSshPorts(policy: Policy, query: PolicyQuery, reported: ReportedPorts | undefined): readonly number[] {
+export function listSshPorts(
+  policy: Policy,
+  query: PolicyQuery,
+  reported: ReportedPorts | undefined,
+): readonly number[] {
   const rulesOn = (port: number) => listMatchingRules(policy, { ...query, port });
   const listed = listUserRules(policy, query).flatMap((rule) =>
     rule.targets

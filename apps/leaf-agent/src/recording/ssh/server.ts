@@ -5,7 +5,7 @@ import type { Socket } from 'node:net';
 import { EnrolmentError } from '@xylem/api';
 import { withDetails } from '@xylem/audit';
 import type { AuditLog } from '@xylem/audit';
-import { errorMessage, escapeUnprintable, formatTarget } from '@xylem/base';
+import { BoundedMap, errorMessage, escapeUnprintable, formatTarget } from '@xylem/base';
 import { SocketEndpoint } from '@xylem/connection';
 import type { Endpoint } from '@xylem/connection';
 import { isCertificateForKey, sshPublicKey } from '@xylem/pki';
@@ -28,6 +28,7 @@ import ssh2 from 'ssh2';
 import type { IssuedGrant } from '../../grants/issuer.ts';
 import { describeSession } from '../../grants/session.ts';
 import { aliasToWire } from '../../grants/wire.ts';
+import type { connectNode } from '../../nodes/connect.ts';
 import type { SshAccountGuard } from '../../nodes/ssh-accounts.ts';
 import { createStreamPair } from '../../nodes/stream-pair.ts';
 import type { LeafPolicyCache } from '../../trust/leaf-policy.ts';
@@ -35,6 +36,7 @@ import { AgentRecordings } from '../recordings.ts';
 import type { AgentRecordingsDeps, RelayRefusal } from '../recordings.ts';
 import { LoginCertificates } from './certificates.ts';
 import type { LoginCertificate, LoginCertificatesDeps } from './certificates.ts';
+import { isCertificateRefused } from './certificate-trial.ts';
 import { ClientLogin } from './client-login.ts';
 import type { AgentLogin } from './client-login.ts';
 import { createPolicyGate } from './policy-gate.ts';
@@ -61,18 +63,22 @@ export interface RelayedDial {
 
 export interface RelayedConnection {
   readonly side: Endpoint;
-  /** Undefined if the policy has stopped requiring a recording since the client got its ticket. */
+  /** Undefined if the client has a ticket although the policy requires no recording. */
   readonly recording: string | undefined;
 }
 
 /** Time allowed for a client to read the cause and close its end. */
 const LINGER_MS = 5_000;
 const MAX_ACCOUNT_CHARACTERS = 256;
+const MAX_TRIALS = 1_024;
+/** How long the outcome of trying a certificate is reused. */
+const TRIAL_MS = 300_000;
 
 export class RecordingSshServer {
   readonly recordings: AgentRecordings;
   readonly #deps: RecordingSshServerDeps;
   readonly #certificates: LoginCertificates;
+  readonly #trials = new BoundedMap<string, { readonly atMs: number; readonly isUseful: Promise<boolean> }>(MAX_TRIALS);
   /** Each dial attests the key, so it need not outlive the process. */
   readonly #hostKey = generateKeyPairSync('ec', { namedCurve: 'P-256' });
 
@@ -118,6 +124,34 @@ export class RecordingSshServer {
     });
     server.injectSocket(stream as Socket);
     return { side: new SocketEndpoint(far), recording };
+  }
+
+  /**
+   * Whether the server of an unrecorded dial accepts the certificate for a ticket. If it does not, or no registry answers,
+   * the client must reach the server itself, to log in with its own keys. Never rejects.
+   */
+  async isTicketUseful(
+    issued: IssuedGrant,
+    { login, certificate: ticket }: carry.SshLogin,
+    hostKey: Buffer,
+    connect: () => ReturnType<typeof connectNode>,
+  ): Promise<boolean> {
+    const own = await this.#certify(issued, ticket, login).catch(() => undefined);
+    if (own === undefined) return false;
+    const { user, node, leaf, port } = issued.request;
+    const key = `${login}@${node}:${port}`;
+    const known = this.#trials.get(key);
+    if (known !== undefined && performance.now() - known.atMs < TRIAL_MS) return known.isUseful;
+    const wanted = { user, node: `${node}.${leaf}`, port, address: issued.host.address, login, certificate: own.line };
+    // The relay tells the user what is wrong with the account.
+    if ((await this.#deps.accounts.check(wanted)) !== undefined) return true;
+    const isUseful = connect().then(
+      async (result) =>
+        result.kind === 'failed' ||
+        !(await isCertificateRefused({ stream: result.socket.on('error', () => undefined), hostKey }, login, own)),
+    );
+    this.#trials.set(key, { atMs: performance.now(), isUseful });
+    return isUseful;
   }
 
   /** Resolves to undefined if the grant lacks the account, which the node may still admit by a password. */
@@ -176,6 +210,7 @@ export class RecordingSshServer {
       target,
       login,
       isRecorded,
+      allowsAllForwards: !isRecorded,
       databases: issued.hostDatabases ?? [],
       aliases: request.aliases.map(aliasToWire),
       mfaAtMs: requester.mfaAtMs,

@@ -1,0 +1,74 @@
+/** Decides whether a user may hold an SSH certificate that a server accepts, and so could use it without the agent. */
+import { isNetworkPattern, parseAddressLabel } from '@xylem/base';
+import { listUserRules } from './decide.ts';
+import { evaluateGrant } from './grant.ts';
+import type { HostIndex } from './hosts.ts';
+import { KUBERNETES_NODE } from './kubernetes.ts';
+import { matchesPattern } from './pattern.ts';
+import { includesPort, SSH_PORT } from './ports.ts';
+import { coversNodeWithRecording } from './recording.ts';
+import { listSshPorts } from './ssh-ports.ts';
+import type { ReportedPorts } from './ssh-ports.ts';
+import type { Policy, PolicyQuery, Rule, TargetPattern } from './types.ts';
+
+/** What a site's agents have reported. */
+export interface SiteFacts {
+  readonly hosts: HostIndex;
+  /** The names of their nodes. */
+  readonly nodes: readonly string[];
+  /** Whether all agents that may serve the target are of an earlier release, which reports no addresses. */
+  readonly hasOnlyOlderAgents: boolean;
+}
+
+/**
+ * Whether the user gets a ticket, which only an agent accepts, because a rule may restrict the server under any of its
+ * names. The agent then decides the login with all facts.
+ */
+export function needsTicket(
+  policy: Policy,
+  query: PolicyQuery,
+  reported: ReportedPorts | undefined,
+  site: SiteFacts,
+): boolean {
+  const isNode = query.isListedNode === true;
+  // A certificate is valid on all SSH servers of the node.
+  const aliases = [...new Set([query.port, ...listSshPorts(policy, query, reported)])].flatMap((port) =>
+    isNode ? site.hosts.listNodeAliases(query.node, port) : site.hosts.listHostAliases(query.node, port),
+  );
+  const request = { ...query, aliases, isSsh: true, isRecorded: false, isSealed: true };
+  if (evaluateGrant(policy, request, query.nowMs).kind === 'denied' || coversNodeWithRecording(policy, query))
+    return true;
+  // An older agent would keep users from logging in to an unrestricted server with their own keys, or at all.
+  if (site.hasOnlyOlderAgents) return false;
+  return listUserRules(policy, query).some(
+    (rule) =>
+      (rule.effect === 'record' || rule.effect === 'deny') &&
+      rule.targets.some((target) => mayCoverServer(rule, target, query, site)),
+  );
+}
+
+/**
+ * Whether a rule's target may be the server under another name. A reported address rules that out only for a deny rule,
+ * or between two nodes. For a record rule, a stale report would leave a login without any evidence.
+ */
+function mayCoverServer(
+  { effect, databaseRoles }: Rule,
+  target: TargetPattern,
+  { node, port, isListedNode }: PolicyQuery,
+  { hosts, nodes }: SiteFacts,
+): boolean {
+  if (databaseRoles !== undefined || target.node === KUBERNETES_NODE) return false;
+  const isRecord = effect === 'record';
+  const isSubnet = target.node.includes('/');
+  const isDnsName = isNetworkPattern(target.node) && !isSubnet && !target.node.includes('*');
+  const coversSsh = includesPort(target, port) || includesPort(target, SSH_PORT);
+  if (isListedNode === true) {
+    if (!isNetworkPattern(target.node)) return isRecord && nodes.length > 0 && !hosts.has(node);
+    // The node's port may lead to any port of its host.
+    return isRecord || !hosts.isResolved(node) || (isDnsName && coversSsh);
+  }
+  const isAddress = parseAddressLabel(node) !== undefined;
+  if (isNetworkPattern(target.node)) return coversSsh && (isDnsName || (isSubnet && !isAddress));
+  const isUnknown = (name: string): boolean => !isAddress || !hosts.isResolved(name);
+  return isRecord || (coversSsh && nodes.some((name) => matchesPattern(target.node, name) && isUnknown(name)));
+}
