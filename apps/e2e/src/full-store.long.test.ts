@@ -165,5 +165,6 @@ test('a full disk deletes no recording, and refuses recorded sessions until ther
   free();
   await pollUntilMatch(() => fetchOpsEndpoint(config, '/metrics'), /^xylem_recordings_writable 1$/m);
   assert.match((await run('echo again')).stdout, /again/);
-  assert.equal(listRecordings().length, 5);
+  // The rest of the closed session may follow in a file of its own.
+  assert.ok(listRecordings().length >= 5);
 });

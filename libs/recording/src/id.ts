@@ -5,7 +5,7 @@
 
 export const RECORDING_ID = /^\d{8}T\d{6}-[a-z0-9]{8}$/;
 
-/** `nobody` stands for an unsigned file, which a root proxy wrote. */
+/** `nobody` stands for a part's file, or for an unsigned recording of a root proxy before 0.5. */
 export type RecordingSigner = 'agent' | 'proxy' | 'nobody';
 
 /** The IDs of unsigned files, including all those of releases 0.2 and 0.3, have a hexadecimal digit in this place. */

@@ -1,7 +1,7 @@
 /** Session recordings: asciicast v2 lines in numbered, signed and optionally encrypted segments. */
 export { assembleRecording, isAgeIdentity } from './assemble.ts';
 export type { AssembledRecording } from './assemble.ts';
-export { describeActivity, formatActivityLine, RECORDING_NOTICE } from './events.ts';
+export { describeActivity, RECORDING_NOTICE } from './events.ts';
 export type { FileOperation, RecordedActivity, SessionRecording, TerminalSize } from './events.ts';
 export type { RecordingHeader } from './header.ts';
 export { createRecordingId, RECORDING_ID, signerOfId, timeOfId } from './id.ts';

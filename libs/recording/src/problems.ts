@@ -46,7 +46,8 @@ interface Findings {
 
 export const UNSIGNED_VERDICT: RecordingVerdict = {
   status: 'unsigned',
-  summary: 'A root proxy made this recording without signatures, so changes to it cannot be detected.',
+  summary:
+    'A root proxy of an earlier release made this recording without signatures, so changes to it cannot be detected.',
   problems: [],
 };
 

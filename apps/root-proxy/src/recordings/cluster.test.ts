@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -95,15 +95,18 @@ test('a recording whose first root proxy is lost plays whole once that part is i
 });
 
 for (const [recipients, expected] of [
-  [[], { status: 'unsigned', output: 'hello', encryptedSegments: 0 }],
-  [[RECIPIENT], { status: 'verified', signedBy: 'proxy/p2', output: '', encryptedSegments: 1 }],
+  [[], { status: 'verified', signedBy: 'proxy/p2', output: 'hello', encryptedSegments: 0 }],
+  [[RECIPIENT], { status: 'verified', signedBy: 'proxy/p2', output: '', encryptedSegments: 2 }],
 ] as const)
   test(`a session of the gateway with ${recipients.length} recipients is ${expected.status}`, async (t) => {
     const { p2, read } = await setUp(t);
-    const recording = await p2.intake.start(SHELL, SIZE, () => recipients);
+    const recording = await p2.intake.start(SHELL, { columns: 132, rows: 43 }, () => recipients);
     recording.output(Buffer.from('hello'));
     await recording.end();
     assert.partialDeepStrictEqual(await read(), expected);
+    const [{ id, partOf, isEncrypted = false }, ...others] = await p2.store.list();
+    assert.deepEqual([partOf, isEncrypted, others], [recording.id, recipients.length > 0, []]);
+    assert.match(readFileSync(p2.store.pathOf(id), 'utf8'), /^{"version":2,"width":132,"height":43,/);
   });
 
 test("A184: a site's agents are refused at its quota, and other sites and the gateway still record", async (t) => {

@@ -2,7 +2,7 @@ import { errorMessage, parseTarget } from '@xylem/base';
 import type { TlsMaterial } from '@xylem/pki';
 import { createRecordingId, isEncryptedSegment, Recorder, SegmentsRefusedError } from '@xylem/recording';
 import type { SegmentBatch, SessionRecording, TerminalSize } from '@xylem/recording';
-import type { Recording } from './recording.ts';
+import type { PartFile } from './part-file.ts';
 import type { OwnedShell, RecordingStore } from './recordings.ts';
 
 export interface RecordingIntakeDeps {
@@ -12,11 +12,17 @@ export interface RecordingIntakeDeps {
   readonly onLost: (detail: string) => void;
 }
 
+/** What a root proxy knows of a session that it records itself. */
+interface OwnSession {
+  readonly userId: string | undefined;
+  readonly size: TerminalSize;
+}
+
 /** The file that holds this root proxy's segments of one recording. */
 interface Part {
   readonly source: string;
   readonly isEncrypted: boolean;
-  readonly file: Promise<Recording>;
+  readonly file: Promise<PartFile>;
   readonly idle: NodeJS.Timeout | undefined;
   nextSequence: number;
 }
@@ -34,6 +40,8 @@ const MAX_PARTS_OF_A_SOURCE = 1_024;
 const MAX_PARTS = 4_096;
 const DEFAULT_SIZE: TerminalSize = { columns: 80, rows: 24 };
 const OWN_SOURCE = '';
+/** A refusal closes the session. Each attempt to store what the user has already seen may start another file. */
+const OWN_LIMITS = { retryMs: 60_000 };
 
 /** Stores the recordings of this root proxy's own sessions, and the segments that agents send. */
 export class RecordingIntake {
@@ -48,20 +56,20 @@ export class RecordingIntake {
 
   /** Starts recording a session of the gateway or the web UI. Rejects with a user-facing message. */
   async start(shell: OwnedShell, size: TerminalSize, recipients: () => readonly string[]): Promise<SessionRecording> {
-    const { store, own, onLost } = this.#deps;
-    if (recipients().length === 0) return store.start(shell, size);
+    const { own, onLost } = this.#deps;
     const { user, userId, login, address } = shell;
     const header = { id: createRecordingId(Date.now(), 'proxy'), user, login, address, startedAtMs: Date.now() };
     const append = async (batch: SegmentBatch): Promise<void> => {
       if (batch.isLast) this.#recorders.delete(recorder);
-      await this.append(OWN_SOURCE, batch, userId);
+      await this.append(OWN_SOURCE, batch, { userId, size });
     };
-    const recorder: Recorder = new Recorder({ header, own, recipients, onLost, store: append });
+    const recorder: Recorder = new Recorder({ header, own, recipients, onLost, store: append, limits: OWN_LIMITS });
+    // With an event, the first segment shows whether the recording is encrypted.
+    recorder.resize(size.columns, size.rows);
     const failure = await recorder.drained();
     if (failure !== undefined) throw failure;
     this.#recorders.add(recorder);
     void recorder.failed.then(() => this.#recorders.delete(recorder));
-    recorder.resize(size.columns, size.rows);
     return recorder;
   }
 
@@ -71,13 +79,13 @@ export class RecordingIntake {
    *
    * @param source The sender as `site/agent`, which cannot add to the parts of another.
    */
-  async append(source: string, batch: SegmentBatch, userId?: string): Promise<void> {
+  async append(source: string, batch: SegmentBatch, session?: OwnSession): Promise<void> {
     const key = `${source} ${batch.header.id}`;
-    const isEncrypted = source === OWN_SOURCE || batch.segments.some(isEncryptedSegment);
+    const isEncrypted = batch.segments.some(isEncryptedSegment);
     const known = this.#parts.get(key);
     // A file's header says whether it is encrypted, and the policy may gain recipients during a session.
     if (known !== undefined && isEncrypted && !known.isEncrypted) void this.#close(key, known);
-    const part = this.#parts.get(key) ?? this.#open(key, source, batch, { userId, isEncrypted });
+    const part = this.#parts.get(key) ?? this.#open(key, source, batch, { ...session, isEncrypted });
     this.#parts.delete(key);
     this.#parts.set(key, part);
     part.idle?.refresh();
@@ -107,10 +115,12 @@ export class RecordingIntake {
     key: string,
     source: string,
     { header }: SegmentBatch,
-    more: { readonly userId: string | undefined; readonly isEncrypted: boolean },
+    { size = DEFAULT_SIZE, ...more }: Partial<OwnSession> & { readonly isEncrypted: boolean },
   ): Part {
-    const own = [...this.#parts].filter(([, part]) => part.source === source);
-    const [oldest] = own.length >= MAX_PARTS_OF_A_SOURCE ? own : this.#parts.size >= MAX_PARTS ? this.#parts : [];
+    // This root proxy's own parts end with their sessions, which have their own limits.
+    const sent = [...this.#parts].filter(([, part]) => part.source !== OWN_SOURCE);
+    const same = sent.filter(([, part]) => part.source === source);
+    const [oldest] = same.length >= MAX_PARTS_OF_A_SOURCE ? same : sent.length >= MAX_PARTS ? sent : [];
     if (oldest !== undefined) void this.#close(...oldest);
     const { id: partOf, user, login, address } = header;
     const site = source === OWN_SOURCE ? undefined : source.split('/')[0];
@@ -118,7 +128,7 @@ export class RecordingIntake {
     const isDatabase = parsed.ok && this.#deps.findIsDatabase?.(parsed.target.leaf, parsed.target.node) === true;
     const file = this.#deps.store.start(
       { ...more, ...(isDatabase && { isDatabase }), user, partOf, site, login, address },
-      DEFAULT_SIZE,
+      size,
     );
     const idle = site === undefined ? undefined : setTimeout(() => void this.#close(key, part), IDLE_MS).unref();
     const part: Part = { source, isEncrypted: more.isEncrypted, file, idle, nextSequence: 0 };

@@ -5,6 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { formatEvent } from '@xylem/recording';
 import { GrpcChannel } from '@xylem/grpc';
 import { Bucket } from '@xylem/net/s3';
 import { S3Mock } from '@xylem/testkit';
@@ -72,7 +73,7 @@ test("A105: a new user with a removed user's name cannot list, search or play th
         { ...owner, login: 'root', address: 'db.berlin:22' },
         { columns: 80, rows: 24 },
       );
-      recording.output(Buffer.from('a secret\r\n'));
+      recording.append(formatEvent(0, 'o', 'a secret\r\n'));
       await recording.end();
     }
     await new RecordingUploader(store, bucket, 'p1').flush(t.signal);

@@ -4,7 +4,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { Recording } from './recording.ts';
+import { formatEvent } from '@xylem/recording';
+import { PartFile } from './part-file.ts';
 import { RecordingStore } from './recordings.ts';
 import { searchText } from './search.ts';
 
@@ -49,7 +50,7 @@ function eventsOf(text: string): readonly (readonly [string, string])[] {
  */
 async function record(recordings: RecordingStore, user: string, bytes: number): Promise<string | undefined> {
   const recording = await recordings.start({ ...SHELL, user }, SIZE);
-  recording.output(Buffer.alloc(bytes, 'x'));
+  recording.append(formatEvent(0, 'o', 'x'.repeat(bytes)));
   return Promise.race([recording.failed, recording.end().then(() => undefined)]);
 }
 
@@ -68,7 +69,7 @@ function recordOnFakeDisk(room: number, ready: Promise<void> = Promise.resolve()
     close: async () => undefined,
   };
   const deps = { file, reserve: async () => undefined, onWriteFailed: () => undefined };
-  return { file, recording: new Recording(deps, {}) };
+  return { file, recording: new PartFile(deps, {}) };
 }
 
 describe('recordings', () => {
@@ -76,10 +77,7 @@ describe('recordings', () => {
     const directory = join(makeTempDir(t), 'recordings');
     const recordings = makeRecordings(directory);
     const recording = await recordings.start(SHELL, SIZE);
-    const heart = Buffer.from('♥ \u001b[1mhi');
-    recording.output(heart.subarray(0, 2));
-    recording.output(heart.subarray(2));
-    recording.resize(100, 30);
+    recording.append(formatEvent(0, 'o', '♥ \u001b[1mhi') + formatEvent(1, 'r', '100x30'));
     assert.equal((await recordings.list())[0]?.isRunning, true);
     await recording.end();
     const [listed, ...others] = await recordings.list({ user: 'alice', userId: undefined, userCreatedAtMs: 0 });
@@ -135,7 +133,7 @@ describe('recordings', () => {
       'pt\u001b[0m\r\nkept\r\n',
       '\u001b[2;1Hone\u001b[3;1Htwo',
     ])
-      recording.output(Buffer.from(piece));
+      recording.append(formatEvent(0, 'o', piece));
     await recording.end();
     const found = async (text: string): Promise<readonly string[]> => {
       const [{ id } = { id: '' }] = await recordings.list();
@@ -212,19 +210,6 @@ describe('recordings', () => {
     assert.deepEqual([await record(recordings, 'alice', 10), recordings.problem], [undefined, undefined]);
   });
 
-  test('make the shell wait for a slow disk, and omit nothing', async () => {
-    const disk = Promise.withResolvers<void>();
-    const { recording, file } = recordOnFakeDisk(Infinity, disk.promise);
-    await new Promise(setImmediate);
-    for (let piece = 0; piece < 20; piece += 1) recording.output(Buffer.alloc(100_000, 'x'));
-    assert.equal(recording.needsDrain, true);
-    disk.resolve();
-    assert.deepEqual(
-      [await recording.drained(), recording.needsDrain, eventsOf(file.text).length],
-      [undefined, false, 20],
-    );
-  });
-
   test('fail on a disk that hangs', async (t) => {
     t.mock.timers.enable({ apis: ['setTimeout'] });
     const { recording } = recordOnFakeDisk(Infinity, new Promise(() => undefined));
@@ -235,7 +220,7 @@ describe('recordings', () => {
 
   test('keep the complete lines that fitted on a full disk', async () => {
     const { recording, file } = recordOnFakeDisk(250);
-    for (let piece = 0; piece < 3; piece += 1) recording.output(Buffer.alloc(100, 'x'));
+    for (let piece = 0; piece < 3; piece += 1) recording.append(formatEvent(0, 'o', 'x'.repeat(100)));
     assert.match(await recording.failed, /no space left; free space/);
     assert.deepEqual([eventsOf(file.text).length, recording.extent.bytes], [2, file.text.length]);
   });

@@ -10,7 +10,7 @@ import * as z from 'zod';
 import { onDisk, probeDisk } from './disk.ts';
 import { isOwnedBy } from './ownership.ts';
 import type { RecordingOwner } from './ownership.ts';
-import { Recording } from './recording.ts';
+import { PartFile } from './part-file.ts';
 import { assertQuota, MAX_RECORDINGS, QuotaError, selectExpired } from './retention.ts';
 import type { Excess, RetainedRecording } from './retention.ts';
 import { SearchIndex } from './search-index.ts';
@@ -51,7 +51,7 @@ interface StoredRecording extends OwnedShell, RetainedRecording {
   /** File size, which grows while the shell is open. */
   bytes: number;
   /** The recording in progress, or the metadata read from a file that was written before the last restart. */
-  recording: Pick<Recording, 'durationMs' | 'activeMs' | 'isRunning' | 'extent'>;
+  recording: Pick<PartFile, 'durationMs' | 'activeMs' | 'isRunning' | 'extent'>;
   readonly index: SearchIndex;
   /** Whether the bucket has a complete copy. */
   isUploaded: boolean;
@@ -130,8 +130,8 @@ export class RecordingStore implements SearchableRecordings {
     return this.#alarm?.detail;
   }
 
-  /** Starts recording a shell, and resolves once the file's header is written. Rejects with a user-facing message. */
-  async start(shell: OwnedShell, size: TerminalSize): Promise<Recording> {
+  /** Creates a file for segments, and resolves once its header is written. Rejects with a user-facing message. */
+  async start(shell: OwnedShell, size: TerminalSize): Promise<PartFile> {
     const { onProblem, maxBytes } = this.#options;
     const earlierAlarm = this.#alarm;
     try {
@@ -164,16 +164,15 @@ export class RecordingStore implements SearchableRecordings {
     kept: Map<string, StoredRecording>,
     { user, userId, partOf, site, isDatabase, isEncrypted, login, address }: OwnedShell,
     { columns: width, rows: height }: TerminalSize,
-  ): Promise<readonly [id: string, Recording]> {
+  ): Promise<readonly [id: string, PartFile]> {
     const shell = { user, userId, partOf, site, isDatabase, isEncrypted, login, address };
     const startedAtMs = Date.now();
     const id = createRecordingId(startedAtMs, 'nobody');
     const file = await onDisk(open(this.pathOf(id), 'ax', 0o600)).catch((error: unknown) =>
       this.#raiseAndThrow(error, 0),
     );
-    const recording = new Recording(
+    const recording = new PartFile(
       {
-        id,
         file,
         reserve: (bytes) => this.#reserve(kept, id, bytes),
         onWriteFailed: (detail, unusedBytes) => {
@@ -299,7 +298,7 @@ export class RecordingStore implements SearchableRecordings {
     const recordings = [...(await this.#stored.catch(() => new Map<string, StoredRecording>())).values()].map(
       ({ recording }) => recording,
     );
-    await Promise.all(recordings.filter((recording) => recording instanceof Recording).map((each) => each.end()));
+    await Promise.all(recordings.filter((recording) => recording instanceof PartFile).map((each) => each.end()));
     await this.#indexing;
   }
 
@@ -493,8 +492,8 @@ export class RecordingStore implements SearchableRecordings {
 }
 
 /** A part stays open after its agent has switched to another root proxy. */
-function durationOf({ partOf, recording }: StoredRecording): number {
-  return partOf === undefined ? recording.durationMs : recording.activeMs;
+function durationOf({ site, recording }: StoredRecording): number {
+  return site === undefined ? recording.durationMs : recording.activeMs;
 }
 
 /** Reads a recording's metadata. Returns undefined if the file is not a recording or has no header yet. */

@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
+import { Recorder } from '@xylem/recording';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
 import { WebSocket } from 'ws';
@@ -19,7 +20,7 @@ const POLICY = `${SSH_POLICY}  - { name: watched, record: [everyone], leaves: ['
 const OUTPUT_BYTES = 2_200_000;
 const COMMAND = `head -c ${OUTPUT_BYTES} /dev/zero | tr -c x =`;
 /** The buffer of 1 MiB, and the packet that fills it. */
-const MAX_WRITE_BYTES = 1_200_000;
+const MAX_WAITING_BYTES = 1_200_000;
 
 let sshd: SshdProcess;
 let deployment: SshDeployment;
@@ -35,22 +36,26 @@ afterEach(async () => {
 
 function countRecordedBytes(): number {
   const files = globSync(join(deployment.directory, '**', '*.cast'));
-  return files.map((file) => readFileSync(file, 'utf8').replaceAll(/[^=]+/g, '')).join('').length;
+  const outputs = files.flatMap((file) => readFileSync(file, 'utf8').match(/"o",.*/g) ?? []);
+  return outputs.join('').replaceAll(/[^=]+/g, '').length;
 }
 
-/** Runs a shell while each write of its output takes a second, and checks its recording. */
+/** Runs a shell while each write of its output takes 100 ms, and checks its recording. */
 async function assertRecordedWhole(t: TestContext, runShell: () => Promise<unknown>): Promise<void> {
   await using handle = await open(import.meta.filename);
   const prototype = Object.getPrototypeOf(handle) as FileHandle;
-  let largestWrite = 0;
+  const output = t.mock.method(Recorder.prototype, 'output');
+  let [mostWaiting, writtenBytes] = [0, 0];
   t.mock.method(prototype, 'appendFile', async function (this: FileHandle, data: Buffer | string) {
-    largestWrite = Math.max(largestWrite, data.length);
-    if (data.includes('=====')) await delay(1_000);
+    const shownBytes = output.mock.calls.reduce((sum, { arguments: [bytes] }) => sum + bytes.length, 0);
+    mostWaiting = Math.max(mostWaiting, shownBytes - writtenBytes);
+    writtenBytes += data.length;
+    if (data.includes('=====')) await delay(100);
     await this.writeFile(data);
   });
   await runShell();
   await eventually('the recording is complete', () => countRecordedBytes() >= OUTPUT_BYTES, 20_000);
-  assert.ok(largestWrite < MAX_WRITE_BYTES, `${largestWrite} bytes waited for the disk`);
+  assert.ok(mostWaiting < MAX_WAITING_BYTES, `${mostWaiting} bytes waited for the disk`);
 }
 
 test('a session through the SSH gateway waits for a slow disk', (t) =>

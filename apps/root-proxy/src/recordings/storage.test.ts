@@ -13,7 +13,7 @@ import { RecordingStore } from './recordings.ts';
 import { BLOCK_BYTES } from './search-index.ts';
 import { searchText } from './search.ts';
 import type { SearchableRecordings } from './search.ts';
-import { buildGramFilter } from '@xylem/recording';
+import { buildGramFilter, formatEvent } from '@xylem/recording';
 import { RecordingUploader } from './uploader.ts';
 
 const SHELL = { user: 'alice', login: 'root', address: 'web.berlin:22' };
@@ -138,7 +138,7 @@ describe('recordings in a bucket', () => {
       const recording = await store.start(SHELL, SIZE);
       const id = (await store.list())[0]?.id ?? '';
       for (const output of ['first\r\n', 'second']) {
-        recording.output(Buffer.from(output));
+        recording.append(formatEvent(0, 'o', output));
         const isWritten = (): boolean =>
           readFileSync(store.pathOf(id), 'utf8').includes(output.trim()) &&
           recording.extent.bytes === statSync(store.pathOf(id)).size;
@@ -159,7 +159,7 @@ describe('recordings in a bucket', () => {
     const { store, uploader } = restart();
     const record = async (user: string): Promise<Error | undefined> => {
       const recording = await store.start({ ...SHELL, user }, SIZE);
-      recording.output(Buffer.alloc(user === 'uploaded' ? 20_000 : 22_000, 'x'));
+      recording.append(formatEvent(0, 'o', 'x'.repeat(user === 'uploaded' ? 20_000 : 22_000)));
       await recording.end();
       return recording.drained();
     };

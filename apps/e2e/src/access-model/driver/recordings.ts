@@ -98,6 +98,7 @@ export class Recordings {
     this.#named.delete(name);
     const [part, ...others] = this.#listParts().filter(({ id }) => !this.#existing.has(id));
     if (part === undefined) return 'no recording';
+    if (part.partOf === undefined) return 'a recording without signed segments';
     if (others.some(({ id }) => id !== part.id)) return 'a recording and another one';
     if (part.user !== user.name || part.login.replace(ACCOUNT_SUFFIX, '') !== login || part.address !== address)
       return `a recording of ${part.user} as ${part.login} on ${part.address}`;

@@ -6,6 +6,7 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { formatEvent } from '@xylem/recording';
 import { Bucket } from '@xylem/net/s3';
 import { S3Mock } from '@xylem/testkit';
 import type { ArchiveListing, RecordingSearchResult } from '@xylem/web';
@@ -57,7 +58,7 @@ test("another root proxy's recording is served from the bucket to its owner and 
     { user: 'ann', login: 'root', address: 'db.berlin:22' },
     { columns: 80, rows: 24 },
   );
-  recording.output(Buffer.from('a secret\r\n'));
+  recording.append(formatEvent(0, 'o', 'a secret\r\n'));
   await recording.end();
   await new RecordingUploader(first, bucket, 'p1').flush(new AbortController().signal);
   const file = `/${(await first.list())[0]?.id}.cast`;

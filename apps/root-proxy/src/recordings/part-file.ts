@@ -1,14 +1,10 @@
 import type { FileHandle } from 'node:fs/promises';
-import { StringDecoder } from 'node:string_decoder';
 import { errorMessage } from '@xylem/base';
-import { describeActivity, formatActivityLine } from '@xylem/recording';
-import type { RecordedActivity, SessionRecording } from '@xylem/recording';
 import { now } from '../clock.ts';
 import { onDisk } from './disk.ts';
 import type { RecordingExtent } from './search-index.ts';
 
-export interface RecordingDeps {
-  readonly id: string;
+export interface PartFileDeps {
   readonly file: Pick<FileHandle, 'appendFile' | 'stat' | 'truncate' | 'close'>;
   /** Reserves storage for more bytes. Rejects if none is available. */
   readonly reserve: (bytes: number) => Promise<void>;
@@ -18,38 +14,28 @@ export interface RecordingDeps {
   readonly onClosed?: () => void;
 }
 
-/** The amount of output waiting for the disk at which the shell is paused. */
-const MAX_WAITING_CHARACTERS = 1_048_576;
-const MS_PER_SECOND = 1_000;
-const MICROSECONDS = 1e6;
-
-/** Writes one shell session to an asciicast v2 file. It omits nothing: on a slow disk the shell waits, and after a failure it is closed. */
-export class Recording implements SessionRecording {
-  /** Resolves to a user-facing message if writing fails, after which the shell must be closed. */
+/** An asciicast v2 file that holds segments of one recording. */
+export class PartFile {
+  /** Resolves to a user-facing message if writing fails. */
   readonly failed: Promise<string>;
   readonly #fail: (detail: string) => void;
-  readonly #deps: RecordingDeps;
+  readonly #deps: PartFileDeps;
   readonly #startedAt = now();
-  readonly #decoder = new StringDecoder('utf8');
   #appendedAt = this.#startedAt;
   #waiting = '';
   /** Bytes written to the file, always ending at a line boundary. */
   #written = 0;
   #writing: Promise<void> | undefined;
-  /** Set when the shell has ended or writing has failed. */
+  /** Set when the file has ended or writing has failed. */
   #endedAt: number | undefined;
   #failure: Error | undefined;
   #isClosed = false;
 
   /** @param header First line of the file. */
-  constructor(deps: RecordingDeps, header: object) {
+  constructor(deps: PartFileDeps, header: object) {
     this.#deps = deps;
     ({ promise: this.failed, resolve: this.#fail } = Promise.withResolvers<string>());
-    this.#add(header);
-  }
-
-  get id(): string {
-    return this.#deps.id;
+    this.append(`${JSON.stringify(header)}\n`);
   }
 
   get isRunning(): boolean {
@@ -69,39 +55,13 @@ export class Recording implements SessionRecording {
     return { bytes: this.#written, isClosed: this.#isClosed };
   }
 
-  /** Whether the disk is behind, so that the caller must stop reading the shell's output until `drained` resolves. */
-  get needsDrain(): boolean {
-    return this.#waiting.length > MAX_WAITING_CHARACTERS;
-  }
-
   /** Resolves when everything so far is written, or to the error if writing has failed. */
   async drained(): Promise<Error | undefined> {
     await this.#writing;
     return this.#failure;
   }
 
-  /** Records output of the shell. Check `needsDrain` afterwards. */
-  output(bytes: Buffer): void {
-    const text = this.#decoder.write(bytes);
-    if (text !== '') this.#event('o', text);
-  }
-
-  resize(columns: number, rows: number): void {
-    this.#event('r', `${columns}x${rows}`);
-  }
-
-  note(activity: RecordedActivity): void {
-    this.#event('x-activity', formatActivityLine(activity));
-    const text = describeActivity(activity);
-    if (text !== '') this.#event('o', text);
-  }
-
-  statements(output: string, record: string): void {
-    this.#event('o', output);
-    this.#event('x-statements', `[${record}]`);
-  }
-
-  /** Appends whole event lines unchanged, because they are signed. */
+  /** Appends whole event lines unchanged, because they are signed. Await `drained` before appending more. */
   append(lines: string): void {
     if (!this.isRunning) return;
     this.#waiting += lines;
@@ -109,24 +69,13 @@ export class Recording implements SessionRecording {
     this.#startWriting();
   }
 
-  /** Ends the recording and resolves when the file is complete. Never rejects. */
+  /** Resolves when the file is complete. Never rejects. */
   async end(): Promise<void> {
-    const incomplete = this.#decoder.end();
-    if (incomplete !== '') this.#event('o', incomplete);
     this.#endedAt ??= now();
     await this.#writing;
     await onDisk(this.#deps.file.close()).catch(() => undefined);
     this.#isClosed = true;
     this.#deps.onClosed?.();
-  }
-
-  #event(kind: 'o' | 'r' | 'x-activity' | 'x-statements', text: string): void {
-    const seconds = Math.round((this.durationMs / MS_PER_SECOND) * MICROSECONDS) / MICROSECONDS;
-    this.#add([seconds, kind, text]);
-  }
-
-  #add(line: object): void {
-    this.append(`${JSON.stringify(line)}\n`);
   }
 
   #startWriting(): void {
@@ -140,7 +89,7 @@ export class Recording implements SessionRecording {
   }
 
   async #write(): Promise<void> {
-    // Batch the output of one tick into one write.
+    // Batch the lines of one tick into one write.
     await Promise.resolve();
     while (this.#waiting !== '') {
       const lines = Buffer.from(this.#waiting);
