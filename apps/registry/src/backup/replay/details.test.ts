@@ -7,12 +7,14 @@ import type { TestContext } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { findAuditLogs, openAudit } from '@xylem/audit';
 import type { AuditEntry } from '@xylem/audit';
-import { TRUST_KEY, createInitialTrust, createRootCa, userKey } from '@xylem/pki';
+import { POLICY_KEY, TRUST_KEY, createInitialTrust, createRootCa, revocationKey, userKey } from '@xylem/pki';
 import { fleetDeviceKey } from '../../fleet/records.ts';
 import { factorKey } from '../../mfa/factor-record.ts';
 import { labelsKey } from '../../labels/label-record.ts';
 import { describeWithdrawals } from '../../users/user-withdrawals.ts';
 import { RETIRED_ROOTS_PREFIX } from '../../ca/retired-roots.ts';
+import { encodePolicyRecord } from '../../policy/policy-record.ts';
+import { WORKLOAD_RULES_PREFIX } from '../../workloads/workload-records.ts';
 import { createTempDir } from '../../testing/world.ts';
 import { prepareBackup } from './replay.ts';
 
@@ -159,4 +161,61 @@ test('deletes the hand-over of a root that was distrusted, and lists one that th
   assert.deepEqual([read(key), withdrawn], [old, ['root CA old: declared compromised']]);
   assert.equal(read(`${RETIRED_ROOTS_PREFIX}${active}`).signature, undefined);
   assert.match(undecided.map(({ text }) => text).join(), /the backup trusts the root CA .* declared compromised/);
+});
+
+test('removes a workload rule that differs in anything, or that an earlier release replaced', async (t) => {
+  const claims = [{ claim: 'sub', patterns: ['a', 'b'] }];
+  const rule = {
+    name: 'ci',
+    issuer: 'i',
+    audience: 'a',
+    claims,
+    account: 'ci',
+    ttlSeconds: 900,
+    leaf: '',
+    labels: [],
+    jwks: '',
+    ca: '',
+  };
+  const key = `${WORKLOAD_RULES_PREFIX}ci`;
+  const joined = [{ claim: 'sub', patterns: ['a|b'] }];
+  for (const change of [
+    rule,
+    { ...rule, ttlSeconds: 60 },
+    { ...rule, ca: 'pem' },
+    { ...rule, claims: joined },
+    undefined,
+  ]) {
+    const { read } = await replay(
+      t,
+      { [key]: { ...rule, createdAtMs: 1 } },
+      { kind: 'workload-rule.put', subject: 'ci', change },
+    );
+    assert.equal(read(key) !== null, change === rule);
+  }
+});
+
+test('sets the restricting label of a join at an earlier release: last in a long list, or from a rule', async (t) => {
+  const yaml = "rules: [{ name: q, deny: [everyone], labels: { quarantine: 'yes' } }]";
+  const saved = {
+    [POLICY_KEY]: JSON.parse(
+      encodePolicyRecord({ version: 1, yaml, setBy: '', setAtMs: 1, text: 'a'.repeat(32), history: [] }),
+    ),
+  };
+  const labels = `a=${'x'.repeat(256)},quarantine=yes`;
+  const { read } = await replay(
+    t,
+    saved,
+    { kind: 'workload-rule.put', subject: 'ci', details: { labels } },
+    { kind: 'identity.joined', subject: 'leaf/berlin/agent/a', details: { labels } },
+    { kind: 'identity.joined', subject: 'leaf/paris/agent/a', details: { rule: 'ci' } },
+  );
+  for (const leaf of ['berlin', 'paris']) assert.deepEqual(read(labelsKey(leaf)).labels, ['quarantine=yes']);
+});
+
+test('ends the logins of a user whose change was reported as failed, or is unknown', async (t) => {
+  for (const entry of [{ kind: 'user.put', outcome: 'failed' }, { kind: 'user.frozen' }]) {
+    const { read, undecided } = await replay(t, { [userKey('alice')]: ALICE }, entry);
+    assert.deepEqual([read(revocationKey('user/alice'))?.identity, undecided.length], ['user/alice', 1]);
+  }
 });
