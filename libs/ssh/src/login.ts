@@ -42,7 +42,7 @@ const ALGORITHM_MISMATCHES = [
 ] as const;
 
 /** ssh2 counts only the answers to its keepalives, which may wait behind minutes of output on a slow link. */
-export function closeWhenSilent(stream: Duplex): void {
+function closeWhenSilent(stream: Duplex): void {
   let silent = 0;
   const timer = setInterval(() => {
     silent = stream.isPaused() ? 0 : silent + 1;

@@ -236,7 +236,7 @@ test('a reload offers a fixed account, and disables the accounts of a removed en
   rmSync(passwordFile);
   await eventually(() => xylem('tester', 'ls'), /fixed/);
   assert.equal(await (await site.connect('tester', 'tester', 'fixed')).finish('SELECT current_user'), 'shared');
-  assert.equal(await session.finish('SELECT 1'), '1');
+  assert.match(await session.finish('SELECT 1'), /the agent no longer offers orders\.berlin/);
   // Another agent may still serve the database.
   await site.expectDisabled(account, 1);
 });

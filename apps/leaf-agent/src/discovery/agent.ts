@@ -29,7 +29,8 @@ import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
 import { PolicyReceiver } from '../trust/policy-receiver.ts';
 import type { PolicyMessage } from '../trust/policy-receiver.ts';
 import { PROTOCOL_VERSIONS } from '../version.ts';
-import { describeHost } from './host-info.ts';
+import { MAX_NETWORK_LIST_BYTES } from '../networks/schema.ts';
+import { describeHost } from '../nodes/host-info.ts';
 import { PoolReporter, buildPoolReport } from './pool-report.ts';
 
 export interface DiscoveryAgentDeps {
@@ -152,7 +153,8 @@ export class DiscoveryAgent implements AgentHost {
 
   #describeOffer(): wire.Offer {
     const { nodes, networks } = this.#deps.dialDeps;
-    return { nodes: nodes.offered, networks: networks.offered, addresses: nodes.addressReport };
+    const report = nodes.reportAddresses(MAX_NETWORK_LIST_BYTES);
+    return { nodes: nodes.offered, networks: networks.offered, addresses: { ...report, offersNetworks: networks.offered !== undefined } };
   }
 
   #refreshAddresses(): void {

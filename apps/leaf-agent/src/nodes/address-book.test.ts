@@ -35,6 +35,6 @@ test('a report that would be too large leaves out whole nodes', () => {
     name: `node-${index}`,
     ports: [22, 80].map((port) => ({ port, address: `10.9.${port}.1:${index + 1}` })),
   }));
-  const { hosts } = new NodeList(many, '').addressReport;
+  const { hosts } = new NodeList(many, '').reportAddresses(16_384);
   assert.ok(hosts.length > 200 && hosts.length < 2_000 && hosts.length % 2 === 0, String(hosts.length));
 });

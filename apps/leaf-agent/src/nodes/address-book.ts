@@ -4,7 +4,7 @@ import type { Subnet } from '@xylem/base';
 import { HostIndex, isLoopbackLabel } from '@xylem/policy';
 import type { ServiceAddress } from '@xylem/service';
 import { tunnel } from '@xylem/wire';
-import { describeHost } from '../discovery/host-info.ts';
+import { describeHost } from './host-info.ts';
 import type { Resolver } from './resolve.ts';
 
 type Nodes = ReadonlyMap<string, ReadonlyMap<number, ServiceAddress>>;

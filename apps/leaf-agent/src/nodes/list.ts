@@ -7,7 +7,6 @@ import { formatLabels, encodeReportedLabels } from '@xylem/policy/labels';
 import type { Labels } from '@xylem/policy/labels';
 import { KUBERNETES_NODE } from '@xylem/policy';
 import { tunnel } from '@xylem/wire';
-import { MAX_NETWORK_LIST_BYTES } from '../networks/schema.ts';
 import { AddressBook } from './address-book.ts';
 import type { Resolver } from './resolve.ts';
 
@@ -124,10 +123,10 @@ export class NodeList {
       .sort((a, b) => (a.name < b.name ? -1 : 1));
   }
 
-  /** The addresses that are advertised with `offered`, in the room that it leaves. */
-  get addressReport(): tunnel.AddressReport {
+  /** Returns the addresses that are advertised with `offered`, in the room that it and the reserved bytes leave. */
+  reportAddresses(reservedBytes: number): tunnel.AddressReport {
     const used = tunnel.Offer.encode({ nodes: this.offered }).finish().length;
-    return this.book.report(MAX_NODE_LIST_BYTES - MAX_NETWORK_LIST_BYTES - used);
+    return this.book.report(MAX_NODE_LIST_BYTES - reservedBytes - used);
   }
 
   /** Resolves the nodes' names if that is due, and advertises any change. Never rejects. */

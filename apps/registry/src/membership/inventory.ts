@@ -4,7 +4,7 @@ import { isName, parseAddressLabel } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 import * as z from 'zod';
 import type { RegistryStore } from '../store/registry-store.ts';
-import { addressReportSchema } from './address-report.ts';
+import { addressReportSchema } from './address-record.ts';
 import { ASSUMED_CERTIFICATE_TTL_MS, MAX_AGENTS, recordUnknownAgent } from './unknown-agents.ts';
 import { jsonDecoder } from '../store/collection.ts';
 

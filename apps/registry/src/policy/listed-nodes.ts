@@ -5,7 +5,7 @@ import { INVENTORY_PREFIX } from '@xylem/pki';
 import { HostIndex, KUBERNETES_NODE, slicePolicyForLeaf } from '@xylem/policy';
 import type { Policy, ReportedPorts, SiteFacts } from '@xylem/policy';
 import * as z from 'zod';
-import { addressReportSchema } from '../membership/address-report.ts';
+import { addressReportSchema } from '../membership/address-record.ts';
 import type { StoreMirror } from '../store/mirror.ts';
 
 type Host = Pick<Target, 'leaf' | 'node'>;

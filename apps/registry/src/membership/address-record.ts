@@ -18,6 +18,6 @@ const host = z
 
 /** An invalid report becomes an empty one, in which the addresses of all nodes are unknown. */
 export const addressReportSchema = z
-  .object({ hosts: z.array(host).max(MAX_HOSTS), machineAddresses: addresses })
+  .object({ hosts: z.array(host).max(MAX_HOSTS), machineAddresses: addresses, offersNetworks: z.boolean().optional() })
   .catch({ hosts: [], machineAddresses: [] })
   .optional();
