@@ -73,6 +73,7 @@ export {
   selectUserLogins,
 } from './rules/grant.ts';
 export type { AccessPath, Grant, GrantDenial, GrantRequest, Privilege } from './rules/grant.ts';
+export { listAccountHolders } from './rules/account-holders.ts';
 export { HostIndex, isLoopbackLabel } from './rules/hosts.ts';
 export type { AddressReport } from './rules/hosts.ts';
 export { isClusterTarget, isKubernetesSystemName, KUBERNETES_NODE, KUBERNETES_PORT } from './rules/kubernetes.ts';

@@ -92,6 +92,12 @@ test('an account is shared through a rule, or with a user who was there before i
   await setPolicy(`rules:
   - { name: own, allow: [carol], sites: [berlin], nodes: [web], logins: [cw] }
   - { name: elsewhere, allow: [everyone], sites: [paris], nodes: [web], logins: [cw] }
+  - { name: other-labels, allow: [dave], labels: { env: prod }, logins: [cw] }
+  - { name: other-node, allow: [dave], sites: [berlin], nodes: [db], logins: [cw] }
+  - { name: other-subnet, allow: [dave], sites: [berlin], networks: [10.8.0.0/24], logins: [cw] }
+  - { name: nobody, allow: [former, barred], sites: [berlin], nodes: [web], logins: [cw] }
+  - { name: barred, deny: [barred], sites: [berlin], nodes: [web] }
+  - { name: port, allow: [dave], sites: [berlin], nodes: ['web:2222'], logins: [ported] }
   - name: on-call
     allow: [everyone]
     sites: [berlin]
@@ -100,9 +106,10 @@ test('an account is shared through a rule, or with a user who was there before i
     requestable: { approvers: [dave], maxDuration: 1h }`);
   await putUser('carol', { logins: { names: ['deploy', 'app'] } });
   await putUser('dave', { logins: { names: ['deploy'] } });
+  await putUser('barred');
   await call(AdminService.removeUser, { name: 'carol' });
   await putUser('successor', { password: 'correct horse', logins: { names: ['app'] } });
-  for (const login of ['oncall', 'deploy', 'dave']) await expectState({ isShared: true }, login);
+  for (const login of ['oncall', 'ported', 'deploy', 'dave']) await expectState({ isShared: true }, login);
   for (const login of ['cw', 'app', 'carol']) await expectState({ isShared: false }, login);
   await putUser('dave', { disabled: true });
   await expectState({ isShared: false }, 'deploy');

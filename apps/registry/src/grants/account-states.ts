@@ -2,10 +2,11 @@
 import type { SshAccountsRequest } from '@xylem/api';
 import { signAccountStates, SshNodeAuthority, TRUST_KEY, userKey } from '@xylem/pki';
 import type { AccountState, SignedAccountStates } from '@xylem/pki';
-import { hasRuleExpired, matchesPattern } from '@xylem/policy';
-import type { Rule } from '@xylem/policy';
+import { listAccountHolders } from '@xylem/policy';
+import type { Subject } from '@xylem/policy';
 import type { CaService } from '../ca/ca-service.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
+import { findSiteFacts } from '../policy/listed-nodes.ts';
 import { APPLY_PROGRESS_KEY } from '../resources/resource-records.ts';
 import { StoreDownError } from '../store/registry-store.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
@@ -28,17 +29,18 @@ export async function describeAccounts(
   { node, accounts }: SshAccountsRequest,
   services: Services,
 ): Promise<SignedAccountStates> {
-  const { access, caService } = services;
+  const { store, access, caService } = services;
   await access.activePolicy.catchUp();
   const doubt = findDoubt(services);
   if (doubt !== undefined) throw new StoreDownError(doubt);
-  const rules = access.activePolicy.rules.policy.rules.filter(({ leaves }) =>
-    leaves.some((each) => matchesPattern(each, leaf)),
-  );
+  const { policy, groups } = access.activePolicy.rules;
+  const machine = { leaf, node, isListedNode: access.activePolicy.isNode({ leaf, node }), nowMs: Date.now() };
+  const site = findSiteFacts(store.mirror, machine);
+  const listHolders = (login: string): readonly Subject[] => listAccountHolders(policy, groups, machine, site, login);
   const states = {
     node: `${node}.${leaf}`,
     issuedAtMs: Date.now(),
-    accounts: accounts.flatMap((account) => describeAccount(account, rules, services) ?? []),
+    accounts: accounts.flatMap((account) => describeAccount(account, listHolders(account.login), services) ?? []),
   };
   return signAccountStates(
     states,
@@ -54,13 +56,16 @@ function findDoubt({ store: { mirror }, access }: Services): string | undefined 
   return access.activePolicy.isUnreadable ? 'this registry cannot read the policy' : undefined;
 }
 
-function describeAccount(account: Account, rules: readonly Rule[], services: Services): AccountState | undefined {
+function describeAccount(account: Account, holders: readonly Subject[], services: Services): AccountState | undefined {
   const { store, access, callers } = services;
   const { record, state } = access.directory.get(account.user);
   // A user that this release cannot read has not been removed.
   if (record === undefined && store.mirror.get(userKey(account.user)) !== undefined) return undefined;
   const absence = state === undefined ? 'unknown' : 'removed';
   const inactive = record === undefined ? absence : 'disabled';
+  // A group counts even while it has no other member, because a new one could not open a locked account.
+  const isOther = (holder: Subject): boolean =>
+    holder.kind !== 'user' || (holder.user !== account.user && !callers.isDeactivated(`user/${holder.user}`));
   return {
     ...account,
     status: callers.isDeactivated(`user/${account.user}`) ? inactive : 'active',
@@ -68,18 +73,8 @@ function describeAccount(account: Account, rules: readonly Rule[], services: Ser
     createdAtMs: state?.createdAtMs ?? 0,
     isFirstHolder: state !== undefined && isFirstHolder(state),
     revokedBeforeMs: state?.revokedBeforeMs ?? 0,
-    isShared: isGrantedByRule(account, rules) || isHeldByAnother(account, state?.revokedBeforeMs, services),
+    isShared: holders.some(isOther) || isHeldByAnother(account, state?.revokedBeforeMs, services),
   };
-}
-
-function isGrantedByRule({ login, user }: Account, rules: readonly Rule[]): boolean {
-  return rules.some(
-    (rule) =>
-      rule.effect === 'allow' &&
-      rule.logins?.includes(login) === true &&
-      !hasRuleExpired(rule, Date.now()) &&
-      rule.subjects.some((subject) => subject.kind !== 'user' || subject.user !== user),
-  );
 }
 
 /** A user who was added after the account's user had left is a successor, and does not share the account. */

@@ -30,10 +30,9 @@ export function needsTicket(
   reported: ReportedPorts | undefined,
   site: SiteFacts,
 ): boolean {
-  const isNode = query.isListedNode === true;
   // A certificate is valid on all SSH servers of the node.
   const aliases = [...new Set([query.port, ...listSshPorts(policy, query, reported)])].flatMap((port) =>
-    isNode ? site.hosts.listNodeAliases(query.node, port) : site.hosts.listHostAliases(query.node, port),
+    site.hosts.listAliases(query, port),
   );
   const request = { ...query, aliases, isSsh: true, isRecorded: false, isSealed: true };
   if (evaluateGrant(policy, request, query.nowMs).kind === 'denied' || coversNodeWithRecording(policy, query))

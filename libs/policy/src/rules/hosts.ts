@@ -20,6 +20,8 @@ export interface AddressReport {
   readonly machineAddresses: readonly string[];
 }
 
+type HostName = Pick<TargetAlias, 'node' | 'isListedNode'>;
+
 interface LocatedHost extends NodeHost {
   readonly report: AddressReport;
   /** Caches `#listSameHosts`. */
@@ -58,6 +60,18 @@ export class HostIndex {
     return this.#byNode.get(node)?.every(({ addresses, isLocal }) => addresses.length > 0 || isLocal) === true;
   }
 
+  /** Returns the other names of a node or a network host, with the port that the connection has under each. */
+  listAliases({ node, isListedNode }: HostName, port: number): readonly TargetAlias[] {
+    return isListedNode === true ? this.listNodeAliases(node, port) : this.#listHostAliases(node, port);
+  }
+
+  /** Returns the other names for all ports. */
+  listOtherNames(name: HostName): readonly HostName[] {
+    const all =
+      name.isListedNode === true ? this.listNodeAliases(name.node, 'any') : this.#listHostAliases(name.node, 0);
+    return [...new Map(all.map(({ node, isListedNode = false }) => [node, { node, isListedNode }])).values()];
+  }
+
   /**
    * Returns the other names of the server behind a node's port, or behind each of its ports: its addresses, its DNS name,
    * and the nodes that lead to the same port of the same host.
@@ -84,7 +98,7 @@ export class HostIndex {
   }
 
   /** Returns the nodes at an address or DNS name, each with the same port and with the ports that lead to it. */
-  listHostAliases(name: string, port: number): readonly TargetAlias[] {
+  #listHostAliases(name: string, port: number): readonly TargetAlias[] {
     return (this.#byName.get(name) ?? []).flatMap((host) => [
       { node: host.node, port, isListedNode: true },
       ...listForwardedPorts(host, port),

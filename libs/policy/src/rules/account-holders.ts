@@ -1,0 +1,48 @@
+/** Finds those to whom the policy gives one Unix account of a machine, who would lose it if it were locked. */
+import type { SiteFacts } from './certificates.ts';
+import { evaluateGrant } from './grant.ts';
+import { toRanges } from './network-access.ts';
+import { matchesPattern } from './pattern.ts';
+import { SSH_PORT } from './ports.ts';
+import type { Policy, PolicyQuery, Subject } from './types.ts';
+
+type Machine = Pick<PolicyQuery, 'leaf' | 'node' | 'isListedNode' | 'nowMs'>;
+
+/**
+ * Returns the subjects of the rules that list the account, if a grant on the machine would include it, at once or after a
+ * request. Every name of the machine counts.
+ *
+ * @param groups Group memberships by user name.
+ */
+export function listAccountHolders(
+  stored: Policy,
+  groups: ReadonlyMap<string, readonly string[]>,
+  machine: Machine,
+  site: SiteFacts,
+  login: string,
+): readonly Subject[] {
+  const ofSite = stored.rules.filter(({ leaves }) => leaves.some((each) => matchesPattern(each, machine.leaf)));
+  const listing = ofSite
+    .filter(({ effect, logins }) => effect === 'allow' && logins?.includes(login) === true)
+    .map(({ requestable: _requestable, ...rule }) => rule);
+  if (listing.length === 0) return [];
+  const policy = { ...stored, rules: [...listing, ...ofSite.filter(({ effect }) => effect === 'deny')] };
+  const { hosts, nodes, hasOnlyOlderAgents } = site;
+  // An older agent does not say which of its nodes are one machine.
+  const others = hasOnlyOlderAgents
+    ? nodes.map((node) => ({ node, isListedNode: true }))
+    : hosts.listOtherNames(machine);
+  const route = { leaf: machine.leaf, isSsh: true, isRecorded: true, isSealed: true };
+  const isGranted = (subject: Subject, port: number): boolean => {
+    const user = subject.kind === 'user' ? subject.user : '';
+    const who = { user, groups: subject.kind === 'group' ? [subject.group] : (groups.get(user) ?? []) };
+    return [machine, ...others].some((name) => {
+      const request = { ...route, ...who, ...name, port, aliases: hosts.listAliases(name, port) };
+      return evaluateGrant(policy, request, machine.nowMs).kind === 'grant';
+    });
+  };
+  return listing.flatMap(({ subjects, targets }) => {
+    const listed = targets.flatMap(({ ports = [] }) => toRanges(ports).map(({ from }) => from));
+    return subjects.filter((subject) => [...new Set([SSH_PORT, ...listed])].some((port) => isGranted(subject, port)));
+  });
+}
