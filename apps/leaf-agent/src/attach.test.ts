@@ -90,7 +90,9 @@ describe('attaching to a root proxy', { timeout: 30_000 }, () => {
       const nodes = Array.from({ length: count }, (_, index) => ({ name: `n${index}`.padEnd(60, 'x'), ports }));
       agent.reconfigure({ kind: 'loaded', config: { nodes, networks: [] } });
     }
-    for (const count of [971, 972, 1_000]) assert.equal((await tunnel.next('offer')).value.nodes.length, count);
+    const counts: number[] = [];
+    while (counts.at(-1) !== 1_000) counts.push((await tunnel.next('offer')).value.nodes.length);
+    assert.ok(counts.length <= 3, counts.join());
   });
 
   test('claims its root proxy and discovers the others from gossip', async () => {

@@ -24,3 +24,8 @@ test('the first screen loads at most 60 KB in eight files', async () => {
     `${[...needed].join(', ')} take ${bytes} bytes`,
   );
 });
+
+test('no page calls a method that the build removes from generated messages', async () => {
+  for (const [path, { gzipped }] of await buildWebAssets())
+    assert.ok(!gunzipSync(gzipped).includes('fromPartial'), path);
+});

@@ -23,13 +23,16 @@ const FIRST_SCREEN_STYLES: ReadonlySet<string> = new Set(['style.css', 'sites.cs
 /** Replaces the Node-only modules that shared code imports. */
 const BROWSER_STUBS = join(SOURCE_DIRECTORY, 'not-in-browsers.ts');
 
-/** Removes the generated gRPC stubs, so that unused messages can be tree-shaken. */
+/** The last two methods of a generated message, which no page calls. */
+const FACTORY_METHODS = /^ {2}(?:create|fromPartial)<.*\n(?: {4}.*\n)* {2}\},\n/gm;
+
+/** Removes the generated gRPC stubs, so that unused messages can be tree-shaken, and the messages' factory methods. */
 const WITHOUT_STUBS: Plugin = {
   name: 'without-stubs',
   setup(bundler) {
     bundler.onLoad({ filter: /\/wire\/src\/gen\/.*\.ts$/ }, async ({ path }) => {
       const contents = (await readFile(path, 'utf8')).replaceAll('= makeGeneric', '= /* @__PURE__ */ makeGeneric');
-      return { contents, loader: 'ts' };
+      return { contents: contents.replace(FACTORY_METHODS, ''), loader: 'ts' };
     });
   },
 };
