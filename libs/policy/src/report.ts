@@ -4,7 +4,8 @@ export { AccessReportTooLargeError, listAccess } from './report/list-access.ts';
 export { describePorts, describeScope } from './report/describe.ts';
 export { intersectPeriods, joinPeriods, overlaps, splitPeriod } from './report/periods.ts';
 export { mergeReportRows } from './report/rows.ts';
-export { selectsHost } from './report/targets.ts';
+export { listSelectedHosts, selectsHost } from './report/targets.ts';
+export { listUncertainRules } from './report/uncertain-rules.ts';
 export type {
   ApprovedRule,
   Period,

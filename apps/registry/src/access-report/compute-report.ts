@@ -3,6 +3,7 @@ import type { Policy } from '@xylem/policy';
 import {
   joinPeriods,
   listAccess,
+  listUncertainRules,
   mergeReportRows,
   overlaps,
   intersectPeriods,
@@ -31,7 +32,8 @@ export interface ReportNotice {
     | 'history-unreadable'
     | 'no-such-user'
     | 'no-such-target'
-    | 'external-ca';
+    | 'external-ca'
+    | 'unknown-addresses';
   readonly message: string;
 }
 
@@ -41,6 +43,8 @@ export interface ComputedReport {
   readonly policyVersions: readonly number[];
   readonly notices: readonly ReportNotice[];
 }
+
+const MAX_NAMED_RULES = 10;
 
 /** Answers a question from the changes of facts. It yields after each small step. */
 export function* computeReport(
@@ -53,6 +57,7 @@ export function* computeReport(
   const sites = timeline.sites.filter(({ leaf }) => leaf === (question.leaf ?? leaf));
   const rows: (readonly ReportRow[])[] = [];
   const administrators: ComputedReport['administrators'][number][] = [];
+  const uncertain = new Set<string>();
   for (const { period, yaml } of timeline.policies) {
     const stored = parsePolicyVersion(yaml);
     yield;
@@ -66,6 +71,7 @@ export function* computeReport(
     const approved = yield* listPastApprovals({ policy, period }, recorded, timeline);
     const state = { period, policy, approved, users, sites: sites.filter((each) => overlaps(each.period, period)) };
     rows.push(yield* listAccess(state, question), yield* listPublications(state, recorded, question));
+    for (const name of yield* listUncertainRules(state, question)) uncertain.add(name);
     for (const { name, kind, groups, groupsAfterSignOn = groups, period: own } of users)
       if (isAdmin(policy, name, groupsAfterSignOn))
         administrators.push({ name, kind, period: intersectPeriods(own, period) });
@@ -75,7 +81,7 @@ export function* computeReport(
     rows: yield* mergeReportRows(rows.flat()),
     administrators: joinPeriods(administrators, (a, b) => a.name === b.name && a.kind === b.kind),
     policyVersions: timeline.policies.map(({ version }) => version),
-    notices: listNotices({ ...timeline, sites, users: versions }, question),
+    notices: listNotices({ ...timeline, sites, users: versions }, question, [...uncertain].sort()),
   };
 }
 
@@ -115,7 +121,11 @@ function listCertificateHolders(
 }
 
 /** Explains a report that would otherwise look as if nobody had access. */
-function listNotices({ sites, users }: Timeline, question: ReportQuestion): readonly ReportNotice[] {
+function listNotices(
+  { sites, users }: Timeline,
+  question: ReportQuestion,
+  uncertain: readonly string[],
+): readonly ReportNotice[] {
   const { user, node, leaf, labels = [], hasExternalCa } = question;
   const notices: ReportNotice[] = [];
   if (hasExternalCa) {
@@ -130,5 +140,10 @@ function listNotices({ sites, users }: Timeline, question: ReportQuestion): read
   );
   if (!isSelected && (leaf !== undefined || labels.length > 0))
     notices.push({ code: 'no-such-target', message: 'no site or node matched the filter at that time' });
+  if (uncertain.length > 0) {
+    const rules = uncertain.length > MAX_NAMED_RULES ? [...uncertain.slice(0, MAX_NAMED_RULES), '...'] : uncertain;
+    const message = `these hosts may have names or addresses that agents have not reported, and that these rules allow: ${rules.join(', ')}; a report of the whole site lists their users`;
+    notices.push({ code: 'unknown-addresses', message });
+  }
   return notices;
 }

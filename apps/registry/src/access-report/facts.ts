@@ -2,8 +2,10 @@
  * Facts are the parts of the stored records that decide access. They hold no credentials, and most writes, such as
  * renewals, change none. A key is a subject (`policy`, `user/alice`, `site/berlin` or `request/<id>`), a space and a part.
  */
+import { isNetworkPattern, matchesNetworkPattern } from '@xylem/base';
 import { IDENTITIES_PREFIX, INVENTORY_PREFIX, POLICY_KEY, USERS_PREFIX, decodeIdentity } from '@xylem/pki';
-import { redactPolicyText } from '@xylem/policy';
+import { matchesPattern, readPolicy, redactPolicyText } from '@xylem/policy';
+import type { Rule } from '@xylem/policy';
 import * as z from 'zod';
 import {
   ACCESS_REQUESTS_PREFIX,
@@ -11,6 +13,7 @@ import {
   getOriginalId,
 } from '../access-requests/access-request-record.ts';
 import { LABELS_PREFIX } from '../labels/label-record.ts';
+import { addressReportSchema } from '../membership/address-record.ts';
 import { MAX_NODES, decodeInventoryEntry } from '../membership/inventory.ts';
 import { decodePolicyRecord } from '../policy/policy-record.ts';
 import { jsonDecoder } from '../store/collection.ts';
@@ -20,7 +23,7 @@ import type { UserRecord } from '../users/user-record.ts';
 import { USER_STATES_PREFIX, decodeUserState } from '../users/user-state-record.ts';
 import { getServiceAccountId } from '../workloads/workload-records.ts';
 
-type Mirror = Pick<StoreMirror, 'get' | 'under'>;
+type Mirror = Pick<StoreMirror, 'get' | 'under' | 'keys'>;
 /** An undefined value means that the fact does not exist. */
 export type Fact = readonly [key: string, value: string | undefined];
 
@@ -37,9 +40,16 @@ const userFact = z.object({
 
 export const decodePolicyFact = jsonDecoder(z.object({ version: z.int(), yaml: z.string() }));
 export const decodeAgentFact = jsonDecoder(
-  z.object({ nodes: texts, clusters: texts, databases: texts.default([]), hasAllNodes: z.boolean() }),
+  z.object({
+    nodes: texts,
+    clusters: texts,
+    databases: texts.default([]),
+    hasAllNodes: z.boolean(),
+    addresses: addressReportSchema,
+  }),
 );
 const decodeUserPart = jsonDecoder(userFact);
+const networkRules = new WeakMap<Mirror, { readonly text: string; readonly rules: readonly Rule[] }>();
 
 /** Returns the facts that depend on a store key. */
 export function readFacts(mirror: Mirror, key: string): readonly Fact[] {
@@ -48,7 +58,10 @@ export function readFacts(mirror: Mirror, key: string): readonly Fact[] {
     return prefix === undefined ? undefined : key.slice(prefix.length);
   };
   const text = mirror.get(key);
-  if (key === POLICY_KEY) return [['policy text', text && encodePolicyFact(text)]];
+  if (key === POLICY_KEY) {
+    const agents = [...mirror.keys()].filter((each) => each.startsWith(INVENTORY_PREFIX));
+    return [['policy text', text && encodePolicyFact(text)], ...agents.flatMap((each) => readFacts(mirror, each))];
+  }
   const agent = after(`${IDENTITIES_PREFIX}leaf/`, `${INVENTORY_PREFIX}leaf/`);
   if (agent !== undefined) return [[`site/${agent.replace('/', ' ')}`, readAgentFact(mirror, `leaf/${agent}`)]];
   const user = after(USERS_PREFIX, USER_STATES_PREFIX);
@@ -81,18 +94,39 @@ function readAgentFact(mirror: Mirror, identity: string): string | undefined {
   const joined = mirror.get(`${IDENTITIES_PREFIX}${identity}`);
   if (joined === undefined || decodeIdentity(joined)?.revoked !== undefined) return undefined;
   const entry = mirror.get(`${INVENTORY_PREFIX}${identity}`);
-  const reported = entry === undefined ? undefined : decodeInventoryEntry(entry)?.nodes;
+  const { leaf = '', nodes: reported, addresses } = decodeInventoryEntry(entry ?? '') ?? {};
   const list = (isCluster: boolean): readonly string[] =>
     (reported ?? []).flatMap((node) => ((node.isCluster === true) === isCluster ? node.name : [])).sort();
   const hasAllNodes = reported !== undefined && reported.length < MAX_NODES;
   // Databases are also among the nodes, which is all that an older registry reads.
   const databases = (reported ?? []).flatMap((node) => (node.databaseProtocol === undefined ? [] : node.name)).sort();
+  // The addresses of mobile devices change often, and would use up the history.
+  const isAllowed = (address: string): boolean =>
+    listNetworkRules(mirror).some(
+      ({ leaves, targets }) =>
+        leaves.some((each) => matchesPattern(each, leaf)) &&
+        targets.some(({ node }) => isNetworkPattern(node) && matchesNetworkPattern(node, address)),
+    );
   return JSON.stringify({
     nodes: list(false),
     clusters: list(true),
     hasAllNodes,
     ...(databases.length > 0 && { databases }),
+    addresses: addresses && { ...addresses, machineAddresses: addresses.machineAddresses.filter(isAllowed) },
   });
+}
+
+/** Returns the allow rules that list networks. */
+function listNetworkRules(mirror: Mirror): readonly Rule[] {
+  const text = mirror.get(POLICY_KEY) ?? '';
+  const known = networkRules.get(mirror);
+  if (known?.text === text) return known.rules;
+  const read = readPolicy(decodePolicyRecord(text)?.yaml ?? '');
+  const rules = (read.ok ? read.policy.rules : []).filter(
+    ({ effect, targets }) => effect === 'allow' && targets.some(({ node }) => isNetworkPattern(node)),
+  );
+  networkRules.set(mirror, { text, rules });
+  return rules;
 }
 
 /** A disabled user has no facts. The end of a sign-on is a fact of its own, because it changes daily. */

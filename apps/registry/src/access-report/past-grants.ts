@@ -2,7 +2,14 @@
 import { evaluatePolicy, mayPublish } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import type { SiteLabels } from '@xylem/policy/labels';
-import { intersectPeriods, joinPeriods, overlaps, selectsHost, splitPeriod } from '@xylem/policy/report';
+import {
+  intersectPeriods,
+  joinPeriods,
+  listSelectedHosts,
+  overlaps,
+  selectsHost,
+  splitPeriod,
+} from '@xylem/policy/report';
 import type {
   ApprovedRule,
   Period,
@@ -108,10 +115,10 @@ export function* listPublications(
       ...expiries,
       ...approved.flatMap(({ period, rule }) => [period, { ...period, untilMs: rule.untilMs ?? 0 }]),
     ];
-    for (const publication of user.record.published.filter(({ port }) => port === (filter.port ?? port))) {
+    for (const publication of user.record.published) {
       for (const site of sites.get(publication.leaf) ?? []) {
         const whole = intersectPeriods(state.period, user.period);
-        if (!overlaps(whole, site.period) || !selectsHost(filter, site, publication.node)) continue;
+        if (!overlaps(whole, site.period) || !selectsPublication(filter, site, publication)) continue;
         const offered = site.nodes.filter(({ name }) => name === publication.node);
         if (offered.length > 0 && offered.every(({ isDatabase }) => isDatabase)) continue;
         for (const period of splitPeriod(intersectPeriods(whole, site.period), edges)) {
@@ -124,6 +131,11 @@ export function* listPublications(
     }
   }
   return rows;
+}
+
+function selectsPublication(filter: ReportFilter, site: ReportSite, { node, port }: PublicationRecord): boolean {
+  const names = selectsHost(filter, site, node) ? [{ node, port: filter.port }] : listSelectedHosts(filter, site);
+  return names.some((name) => name.node === node && port === (name.port ?? port));
 }
 
 function toPublishedRow(

@@ -1,5 +1,5 @@
 /** Turns facts and their changes into versions of the policy, users, sites and requests. */
-import { readPolicy } from '@xylem/policy';
+import { HostIndex, readPolicy } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import { splitPeriod } from '@xylem/policy/report';
 import type { Period, ReportSite } from '@xylem/policy/report';
@@ -102,11 +102,14 @@ function toSite(leaf: string, { period, parts }: Version): ReportSite {
   const ordinary = agents.flatMap((agent) => agent.nodes.filter((name) => !agent.databases.includes(name)));
   const names = new Set([...ordinary, ...clusters, ...unknown]);
   const databases = new Set([...agents.flatMap((agent) => agent.databases), ...unknown]);
+  const reports = agents.flatMap(({ addresses }) => addresses ?? []);
   return {
     period,
     leaf,
     labels,
     hasAllNodes,
+    hosts: reports.length === 0 ? undefined : new HostIndex(reports),
+    gateways: agents.filter(({ addresses }) => addresses?.offersNetworks !== false).map(({ nodes }) => nodes),
     nodes: [
       ...[...names].map((name) => ({ name, isCluster: clusters.has(name) })),
       ...[...databases].map((name) => ({ name, isCluster: false, isDatabase: true })),

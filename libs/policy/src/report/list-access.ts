@@ -42,7 +42,7 @@ export function* listAccess(state: ReportState, filter: ReportFilter): Generator
     const open = new Map<string, OpenRow>();
     for (const group of groups) {
       const byPeriod = [...Map.groupBy(group.targets, ({ period }) => periodKey(period)).values()];
-      for (const { terms, users } of yield* groupUsers(group, members, filter.port)) {
+      for (const { terms, users } of yield* groupUsers(group, members)) {
         for (const targets of byPeriod)
           yield count(addToRow(open, { source: group.allowing.source, terms, users }, targets));
       }
@@ -61,7 +61,6 @@ function identifySource({ rule, request }: TimedRule): Rule | string {
 function* groupUsers(
   group: TargetGroup,
   members: RuleMembers,
-  port: number | undefined,
 ): Generator<void, readonly Pick<OpenRow, 'terms' | 'users'>[]> {
   const rules = [group.allowing, ...group.restricting].map(({ source }) => source.rule);
   const sets = rules.map((rule) => members.of(rule));
@@ -77,7 +76,7 @@ function* groupUsers(
     const key = describeMatches(member, rules, sets);
     let lists = decided.get(key);
     if (lists === undefined) {
-      lists = findTerms(group, member, port).map(findUsers);
+      lists = findTerms(group, member).map(findUsers);
       yield void decided.set(key, lists);
     }
     for (const list of lists) list.push(member);

@@ -8,7 +8,7 @@ import { isClusterTarget, KUBERNETES_NODE } from '../rules/kubernetes.ts';
 import { coversTargetPattern, isRestrictingRule, matchesTargetHost } from '../rules/networks.ts';
 import { matchesPattern } from '../rules/pattern.ts';
 import { findLeafRules } from '../rules/rule-index.ts';
-import type { Policy, PortSpec, Rule, TargetPattern } from '../rules/types.ts';
+import type { Policy, PolicyQuery, PortSpec, Rule, TargetPattern } from '../rules/types.ts';
 import { intersectPeriods, isEmptyPeriod, overlaps } from './periods.ts';
 import type { ApprovedRule, Period, ReportFilter, ReportSite, ReportState, RowTarget } from './types.ts';
 
@@ -33,6 +33,8 @@ export interface TargetGroup {
   readonly allowing: HostRule;
   readonly restricting: readonly HostRule[];
   readonly isCluster: boolean;
+  /** The only port that was asked for. */
+  readonly port: number | undefined;
   readonly targets: RowTarget[];
 }
 
@@ -42,10 +44,38 @@ interface SiteRule {
   readonly source: TimedRule;
 }
 
+/** A node or network host that a filter selects, by this name or by another. */
+export interface SelectedHost extends Pick<PolicyQuery, 'node' | 'isListedNode' | 'isDatabase'> {
+  readonly isCluster: boolean;
+  readonly port: number | undefined;
+}
+
 /** Whether a filter's site, node and labels select a host. */
 export function selectsHost(filter: ReportFilter, site: Pick<ReportSite, 'leaf' | 'labels'>, host: string): boolean {
   const { leaf = site.leaf, node = host, labels = [] } = filter;
   return leaf === site.leaf && node === host && matchesLabelSelector(labels, getNodeLabels(site.labels, host));
+}
+
+/** Returns the hosts that a filter selects, and their other names. */
+export function listSelectedHosts(filter: ReportFilter, site: ReportSite): readonly SelectedHost[] {
+  const { port } = filter;
+  const named = listNodes(site, filter)
+    .filter(({ name }) => selectsHost(filter, site, name))
+    .map(({ name: node, ...kind }) => ({ node, port, ...kind }));
+  const { hosts } = site;
+  // A whole site is reported with all its nodes and networks anyway.
+  if (hosts === undefined || selectsHost(filter, site, '*')) return named;
+  const others = named
+    .flatMap((host) => (port === undefined ? hosts.listOtherNames(host) : hosts.listAliases(host, port)))
+    .filter(({ node }) => !named.some((host) => host.node === node))
+    .flatMap(({ node, isListedNode, ...alias }): readonly SelectedHost[] => {
+      const at = { node, port: 'port' in alias ? Number(alias.port) : undefined };
+      const listed = site.nodes.filter(({ name }) => name === node);
+      // A node takes precedence over an address of the same name.
+      if (isListedNode !== true) return listed.length > 0 ? [] : [{ ...at, isCluster: false, isListedNode: false }];
+      return listed.map(({ name: _name, ...kind }) => ({ ...at, ...kind, isListedNode }));
+    });
+  return [...named, ...new Map(others.map((host) => [JSON.stringify(host), host])).values()];
 }
 
 export class TargetGrouper {
@@ -79,7 +109,7 @@ export class TargetGrouper {
   /** Adds the selected hosts of a site, and returns by how much the groups have grown. */
   add(site: ReportSite): number {
     const { leaf, labels, period } = site;
-    const nodes = listNodes(site, this.#filter).filter(({ name }) => selectsHost(this.#filter, site, name));
+    const nodes = listSelectedHosts(this.#filter, site);
     const hasPatterns = selectsHost(this.#filter, site, '*');
     if (nodes.length === 0 && !hasPatterns) return 0;
     const siteLabels = new Map(labels === undefined ? [] : [[leaf, labels]]);
@@ -87,12 +117,17 @@ export class TargetGrouper {
     const allowing = rules.filter(({ rule }) => rule.effect === 'allow');
     const restricting = rules.filter(({ rule }) => rule.requestable === undefined && isRestrictingRule(rule));
     let added = 0;
-    for (const { name: node, ...kind } of nodes) {
-      const query = { node, ...kind };
-      const match = (each: SiteRule): HostRule | undefined =>
-        toHostRule(each, (target) => matchesTargetHost(each.rule, target.node, query));
-      const target = { leaf, host: node, period };
-      added += this.#put(target, kind.isCluster, allowing.map(match), restricting.map(match));
+    for (const host of nodes) {
+      const match = (each: SiteRule, names = [host, ...listGuardingNodes(site, host)]): HostRule | undefined =>
+        toHostRule(each, (target) => names.some((name) => matchesTargetHost(each.rule, target.node, name)));
+      const target = { leaf, host: host.node, period };
+      const restrictions = restricting.map((each) => match(each));
+      added += this.#put(
+        target,
+        host,
+        allowing.map((each) => match(each, [host])),
+        restrictions,
+      );
     }
     for (const each of hasPatterns ? allowing : []) {
       for (const host of listPatterns(each.rule, site)) {
@@ -100,7 +135,12 @@ export class TargetGrouper {
           .filter(({ rule }) => isDatabaseRule(each.rule) || !isDatabaseRule(rule))
           .flatMap((other) => [coverPattern(other, host), findDeniedParts(other, host)]);
         const isCluster = !isDatabaseRule(each.rule) && isClusterTarget({ node: host });
-        added += this.#put({ leaf, host, period }, isCluster, [coverPattern(each, host)], restrictions);
+        added += this.#put(
+          { leaf, host, period },
+          { isCluster, port: this.#filter.port },
+          [coverPattern(each, host)],
+          restrictions,
+        );
       }
     }
     return added;
@@ -117,22 +157,31 @@ export class TargetGrouper {
 
   #put(
     target: RowTarget,
-    isCluster: boolean,
+    { isCluster, port }: Pick<TargetGroup, 'isCluster' | 'port'>,
     allowingRules: readonly (HostRule | undefined)[],
     restrictingRules: readonly (HostRule | undefined)[],
   ): number {
     const restricting = restrictingRules.filter((each) => each !== undefined);
-    const key = `${isCluster} ${restricting.map((each) => each.key).join(' ')}`;
+    const key = `${isCluster} ${port} ${restricting.map((each) => each.key).join(' ')}`;
     const groups = this.#groups.get(key) ?? new Map<string, TargetGroup>();
     this.#groups.set(key, groups);
     const matching = allowingRules.filter((each) => each !== undefined);
     for (const allowing of matching) {
       const group = groups.get(allowing.key);
-      if (group === undefined) groups.set(allowing.key, { allowing, restricting, isCluster, targets: [target] });
+      if (group === undefined) groups.set(allowing.key, { allowing, restricting, isCluster, port, targets: [target] });
       else group.targets.push(target);
     }
     return matching.length;
   }
+}
+
+/** Returns the nodes at an address whose restrictions hold there, whichever agent serves the dial. */
+function listGuardingNodes(
+  { hosts, gateways = [] }: ReportSite,
+  host: SelectedHost,
+): readonly Pick<SelectedHost, 'node' | 'isListedNode'>[] {
+  if (hosts === undefined || host.isListedNode === true) return [];
+  return hosts.listOtherNames(host).filter(({ node }) => gateways.every((nodes) => nodes.includes(node)));
 }
 
 function listNodes(

@@ -32,7 +32,7 @@ export function appliesTo({ subjects }: Rule, principals: Principals): boolean {
 }
 
 /** Returns the terms for each part of the rule's period. Parts in which everything is denied are left out. */
-export function findTerms(group: TargetGroup, member: Member, port: number | undefined): readonly Terms[] {
+export function findTerms(group: TargetGroup, member: Member): readonly Terms[] {
   const { principals, beforeSignOn = principals } = member;
   const restricting = group.restricting.filter(
     ({ source: { rule } }) => appliesTo(rule, principals) || appliesTo(rule, beforeSignOn),
@@ -43,13 +43,13 @@ export function findTerms(group: TargetGroup, member: Member, port: number | und
   );
   const terms = periods.map((period) => {
     const active = restricting.filter(({ source }) => overlaps(source.period, period));
-    return decidePorts({ ...group, restricting: active }, member, period, port);
+    return decidePorts({ ...group, restricting: active }, member, period);
   });
   return joinPeriods(terms, (a, b) => a.key === b.key).filter(({ ports }) => ports.length > 0);
 }
 
-function decidePorts(group: TargetGroup, member: Member, period: Period, only: number | undefined): Terms {
-  const { allowing, restricting, isCluster } = group;
+function decidePorts(group: TargetGroup, member: Member, period: Period): Terms {
+  const { allowing, restricting, isCluster, port: only } = group;
   const { principals, beforeSignOn } = member;
   const node = isCluster ? KUBERNETES_NODE : 'node';
   const isDatabase = isDatabaseRule(allowing.source.rule);

@@ -1,6 +1,7 @@
 import type { PortRange } from '@xylem/base';
 import type { LabelSelector } from '../labels/selector.ts';
 import type { SiteLabels } from '../labels/site-labels.ts';
+import type { HostIndex } from '../rules/hosts.ts';
 import type { Policy, Rule } from '../rules/types.ts';
 
 /** From `fromMs` up to, but not including, `untilMs`, in Unix milliseconds. */
@@ -31,6 +32,10 @@ export interface ReportSite {
   readonly nodes: readonly { readonly name: string; readonly isCluster: boolean; readonly isDatabase?: boolean }[];
   /** If the site may have more nodes, the node patterns of rules are reported as well. */
   readonly hasAllNodes: boolean;
+  /** Absent if no agent has reported addresses. */
+  readonly hosts?: HostIndex | undefined;
+  /** For each agent that may offer networks, its nodes, whose restrictions it also applies to their addresses. */
+  readonly gateways?: readonly (readonly string[])[];
 }
 
 /** The rule of an approved request, for the period in which it was in effect. */

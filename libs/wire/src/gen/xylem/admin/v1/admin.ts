@@ -652,7 +652,10 @@ export interface AccessReportSummary {
 }
 
 export interface AccessReportNotice {
-  /** `before-history`, `history-gap`, `history-unreadable`, `no-such-user`, `no-such-target` or `external-ca`. */
+  /**
+   * `before-history`, `history-gap`, `history-unreadable`, `no-such-user`, `no-such-target`, `external-ca` or
+   * `unknown-addresses`.
+   */
   code: string;
   message: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
