@@ -67,7 +67,7 @@ export function encodeAgentEvent(id: string, atMs: number, entry: AuditEntry): t
 export function acceptAgentEvent(
   event: tunnel.AgentAuditEvent,
   { leaf, agent }: ReportingAgent,
-  describeNode: (node: Target) => Readonly<Record<string, string>>,
+  describeNode: (node: Target, hostNodes: string) => Readonly<Record<string, string>>,
 ): AuditEntry {
   const identity = `leaf/${leaf}/agent/${agent}`;
   const stamp = {
@@ -98,7 +98,7 @@ export function acceptAgentEvent(
     actor: isUser ? actor : identity,
     subject,
     outcome,
-    details: { ...stamp, ...describeNode(node.target), ...details },
+    details: { ...stamp, ...describeNode(node.target, String(details['hostNodes'] ?? '')), ...details },
   };
 }
 

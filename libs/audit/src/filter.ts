@@ -1,5 +1,6 @@
 import { parseDuration } from '@xylem/base';
 import { matchesLabelSelector, parseLabelSelector } from '@xylem/policy/labels';
+import type { LabelSelector } from '@xylem/policy/labels';
 import type { access } from '@xylem/wire/access';
 import { describeAuditEvent } from './wording.ts';
 import type { AuditLine } from './wording.ts';
@@ -89,7 +90,13 @@ export function createAuditMatcher(request: AuditQuery, onUnlabelled?: () => voi
     const labels = LABELS_DETAIL.exec(text)?.[1];
     if (labels === undefined && text.includes('"kind":"dial.allowed"')) onUnlabelled?.();
     const pairs = labels?.split(',').map((pair) => pair.split(/=(.*)/, 2) as [string, string]);
-    return pairs !== undefined && matchesLabelSelector(selector, Object.fromEntries(pairs));
+    // A host with several nodes may have several values for a key.
+    const meets = (requirement: LabelSelector[number]): boolean => {
+      const own = pairs?.filter(([key]) => key === requirement.key) ?? [];
+      const sets = own.length === 0 ? [{}] : own.map((pair) => Object.fromEntries([pair]));
+      return sets.some((set) => matchesLabelSelector([requirement], set));
+    };
+    return pairs !== undefined && selector.every(meets);
   };
 }
 

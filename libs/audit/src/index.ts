@@ -19,3 +19,4 @@ export { verifyAuditSegments } from './verify-segments.ts';
 export { verifyAudit } from './verify.ts';
 export type { AuditReport } from './verify.ts';
 export { chainLine } from './chain.ts';
+export { MAX_LABELS_CHARACTERS } from './line.ts';

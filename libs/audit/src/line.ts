@@ -5,7 +5,8 @@ export const MAX_DETAILS = 28;
 /** How much of a `change` one line holds. Escaping a part can double its length. */
 const MAX_CHANGE_CHARACTERS = 16_384;
 /** The labels of a site and a node are kept whole, because searches select by them. */
-const LABELS = /^[\w.:/@+=, -]{0,8192}$/;
+export const MAX_LABELS_CHARACTERS = 8_192;
+const LABELS = new RegExp(`^[\\w.:/@+=, -]{0,${MAX_LABELS_CHARACTERS}}$`);
 
 /** Identifies the process that writes the log. */
 export interface AuditWriter {

@@ -112,6 +112,13 @@ test('a label or a request finds the whole session, although it resumed under ot
       assert.deepEqual(summarize(await find(log, query, { isOld })), ['s1 closed 9m 20B'], JSON.stringify(query));
 });
 
+test('a session on a host with several nodes is found by the labels of each', async () => {
+  const log = leg(0, 5, 'p1', { labels: 'env=prod,role=db,env=test' });
+  const count = async (labels: string) => (await find(log, { labels })).length;
+  const selectors = ['env=prod', 'env=test', 'env=prod,role=db', 'team!=a', 'env=dev', 'role!=db'];
+  assert.deepEqual(await Promise.all(selectors.map(count)), [1, 1, 1, 1, 0, 0]);
+});
+
 test('a request finds the sessions of its extensions, with their recordings', async () => {
   const recorded = event(1, 'p1', 'recording.started', { session: 's1', requests: 'r2', recording: 'rec1' });
   const sessions = await find([...leg(0, 5, 'p1', { requests: 'r2', extends: 'r1' }), recorded], { request: 'r1' });

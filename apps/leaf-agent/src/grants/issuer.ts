@@ -20,7 +20,7 @@ export interface GrantIssuerDeps {
   readonly authenticator: Pick<DialAuthenticator, 'check'>;
   readonly policy: Pick<LeafPolicyCache, 'current' | 'signer' | 'currentTimeMs' | 'waitForUpdate' | 'findRevocation'>;
   readonly networks: Pick<NetworkGate, 'resolve' | 'findDatabases'>;
-  readonly nodes: Pick<NodeList, 'offersCluster' | 'databases'>;
+  readonly nodes: Pick<NodeList, 'offersCluster' | 'databases' | 'book'>;
 }
 
 /** A dial to a target that the agent's own configuration offers. */
@@ -57,6 +57,8 @@ export interface IssuedGrant {
   readonly databaseProtocol?: string | undefined;
   /** The databases on the host, if the connection can have SSH forwards. */
   readonly hostDatabases?: readonly carry.HostDatabase[];
+  /** The agent's other nodes on the host, separated by commas. */
+  readonly hostNodes?: string | undefined;
   /** Set if the dial opens no new connection to the node. */
   readonly resume?: carry.Resume | undefined;
 }
@@ -148,7 +150,11 @@ export class GrantIssuer {
     const decision = { policy, policyRoot: this.#deps.policy.signer, grant, privileges: all, issuedAtMs };
     const { userRequest, resume } = dial.open;
     const announced = userRequest?.sshLogin;
-    const audited = { session: deriveSessionId(dial.open), account: announced?.login.slice(0, MAX_SHOWN_ACCOUNT) };
+    const audited = {
+      session: deriveSessionId(dial.open),
+      account: announced?.login.slice(0, MAX_SHOWN_ACCOUNT),
+      hostNodes: this.#deps.nodes.book.listHostNodes(request),
+    };
     const issued = { kind: 'granted', requester, request, host, ...decision, ...audited, resume } as const;
     if (request.isDatabase === true)
       return {

@@ -2,7 +2,11 @@ import { listGrantRequests } from '@xylem/policy';
 import type { IssuedGrant } from './issuer.ts';
 
 /** Returns the audit details that tie an event to the session in which it happened, and to that session's requests. */
-export function describeSession({ session, grant }: IssuedGrant): Readonly<Record<string, string>> {
+export function describeSession({ session, grant, hostNodes }: IssuedGrant): Readonly<Record<string, string>> {
   const requests = listGrantRequests(grant).join(',');
-  return { ...(session !== undefined && { session }), ...(requests !== '' && { requests }) };
+  return {
+    ...(session !== undefined && { session }),
+    ...(requests !== '' && { requests }),
+    ...(hostNodes !== undefined && { hostNodes }),
+  };
 }

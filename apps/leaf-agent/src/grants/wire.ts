@@ -21,6 +21,7 @@ export function grantToWire({
   resume,
   databaseProtocol,
   hostDatabases = [],
+  hostNodes,
 }: IssuedGrant): carry.Grant {
   const names = (wanted: Privilege['kind']): string[] =>
     privileges.flatMap(({ kind, name }) => (kind === wanted ? (name ?? []) : [])).slice(0, MAX_NAMES);
@@ -50,9 +51,15 @@ export function grantToWire({
     sealedBy: grant.sealedBy ?? '',
     untilMs: grant.untilMs === Infinity ? 0n : BigInt(grant.untilMs),
     ...(privilegesUntilMs < grant.untilMs && { privilegesUntilMs: BigInt(privilegesUntilMs) }),
+    ...(hostNodes !== undefined && { hostNodes }),
     aliases: distinct.map(aliasToWire),
     ...(requester.proxy !== undefined && ports.size > 0 && { hostDatabases: { entries: [...ports.values()] } }),
   };
+}
+
+/** Returns the grant for the other end of its lane, which is the user if the lane is sealed. */
+export function hideHostNodes(grant: carry.Grant, { request }: IssuedGrant): carry.Grant {
+  return request.isSealed ? { ...grant, hostNodes: undefined } : grant;
 }
 
 export function aliasToWire({ node, isListedNode = false, port }: TargetAlias): carry.HostAlias {

@@ -2,6 +2,7 @@
 import { foldCase, formatAddressLabel, isUdp, parseSubnet, udpPort } from '@xylem/base';
 import type { Subnet } from '@xylem/base';
 import { HostIndex, isLoopbackLabel } from '@xylem/policy';
+import type { GrantRequest } from '@xylem/policy';
 import type { ServiceAddress } from '@xylem/service';
 import { tunnel } from '@xylem/wire';
 import { describeHost } from './host-info.ts';
@@ -13,6 +14,7 @@ const NAT64_PREFIX = 0x64_ff9b_0000_0000_0000_0000n;
 const LOCALHOST = ['127-0-0-1', '0--1'];
 const MAX_REPORT_BYTES = 16 * 1_024;
 const MAX_ADDRESSES = 16;
+const MAX_HOST_NODES = 64;
 /** Names are not resolved again sooner than this. */
 const REFRESH_MS = 240_000;
 const LOOKUP_TIMEOUT_MS = 5_000;
@@ -45,6 +47,18 @@ export class AddressBook {
     if (left < 0) return { hosts: [], machineAddresses: [] };
     const nodes = [...Map.groupBy(hosts, ({ node }) => node).values()];
     return { hosts: nodes.filter((own) => (left -= measure({ hosts: own })) >= 0).flat(), machineAddresses };
+  }
+
+  /** Returns the other nodes that a dial reaches, separated by commas, or undefined if there are none. */
+  listHostNodes({ node, port, isListedNode, aliases }: GrantRequest): string | undefined {
+    const names =
+      isListedNode === true
+        ? [{ node, isListedNode }]
+        : [{ node }, ...aliases.filter((each) => each.isListedNode !== true)];
+    const nodes = names
+      .flatMap((name) => this.index.listAliases(name, port))
+      .filter((each) => each.isListedNode === true);
+    return [...new Set(nodes.map((each) => each.node))].slice(0, MAX_HOST_NODES).join(',') || undefined;
   }
 
   /** Replaces the nodes. Returns whether an address has changed. */

@@ -18,7 +18,7 @@ import type { DatabaseGateway } from '../databases/gateway.ts';
 import { NO_POLICY } from '../grants/issuer.ts';
 import type { GrantIssuer, IssuedGrant } from '../grants/issuer.ts';
 import type { OpenGrants } from '../grants/open-grants.ts';
-import { grantToWire } from '../grants/wire.ts';
+import { grantToWire, hideHostNodes } from '../grants/wire.ts';
 import type { KubectlGateway } from '../kubectl/gateway.ts';
 import type { NetworkGate } from '../networks/gate.ts';
 import { checkDescriptorsForDial, connectNode, openUdpFlow, nodeDialFailure } from '../nodes/connect.ts';
@@ -157,7 +157,10 @@ export class TunnelDialHandler {
     if (result.kind === 'resumed') {
       const grant = grantToWire(result.issued);
       record.outcome('connected', 'resumed', grant);
-      this.#answer(lane, 'connected', { grant, receivedBytes: BigInt(result.receivedBytes) });
+      this.#answer(lane, 'connected', {
+        grant: hideHostNodes(grant, result.issued),
+        receivedBytes: BigInt(result.receivedBytes),
+      });
       this.#occupy(lane);
       result.side.attach(lane, Number(open.resume?.receivedBytes));
       return true;
@@ -430,7 +433,10 @@ export class TunnelDialHandler {
   ): void {
     const grant = { ...grantToWire(issued), ...(recording !== undefined && { recording }) };
     // Send the outcome before any bookkeeping, because the user is waiting for it.
-    this.#answer(lane, 'connected', { grant, earlyDataToken: this.#earlyDataToken(issued) });
+    this.#answer(lane, 'connected', {
+      grant: hideHostNodes(grant, issued),
+      earlyDataToken: this.#earlyDataToken(issued),
+    });
     record.outcome('connected', '', grant);
     const { resumable, grants, connections } = this.#deps;
     const { owner } = issued.requester;

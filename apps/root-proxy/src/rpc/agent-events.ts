@@ -27,7 +27,8 @@ const MAX_SITES = 20_000;
 /** Returns the method with which an agent adds events of its own site to this root proxy's audit log. */
 export function storeAuditEventsMethod({ guard, audit, authorizer }: AgentEventsDeps): MethodBinding {
   const quota = new RateQuota(EVENTS_OF_A_SITE, MAX_SITES);
-  const describeNode = (node: Target): Readonly<Record<string, string>> => describeLabels(authorizer.labels, node);
+  const describeNode = (node: Target, hostNodes: string): Readonly<Record<string, string>> =>
+    describeLabels(authorizer.labels, node, hostNodes);
   return handleUnary(TunnelService.storeAuditEvents, async ({ events }, { peer }) => {
     const caller = authorise('/xylem.tunnel.v1.TunnelService/StoreAuditEvents', peer, guard);
     const entries: AuditEntry[] = [];

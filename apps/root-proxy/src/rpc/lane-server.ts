@@ -291,7 +291,8 @@ export async function serveDial(
     return true;
   }
   const { receivedBytes, grant } = connection.dial;
-  answer(requester, 'connected', '', { ...route, receivedBytes, grant });
+  const shown = caller.path === 'peer' ? grant : grant && { ...grant, hostNodes: undefined };
+  answer(requester, 'connected', '', { ...route, receivedBytes, grant: shown });
   connection.carry(requester, requester instanceof Lane ? connection.lane : connection.usersEnd());
   return true;
 }

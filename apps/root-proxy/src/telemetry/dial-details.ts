@@ -1,5 +1,5 @@
 /** The details that connection events have in the audit log. */
-import { deriveSessionId, describeGrant } from '@xylem/audit';
+import { deriveSessionId, describeGrant, MAX_LABELS_CHARACTERS } from '@xylem/audit';
 import { escapeUnprintable } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { isStandbyRequest } from '@xylem/connection';
@@ -18,12 +18,19 @@ const MAX_ACCOUNT_CHARACTERS = 256;
 
 export type DialDetails = Readonly<Record<string, string | boolean>>;
 
-/** Returns the trusted labels of a node. The detail is absent if the labels are not known, and empty if there are none. */
+/**
+ * Returns the trusted labels of a target and of its host's other nodes, so a key may have several values. The detail is
+ * absent if the labels are not known, and empty if there are none.
+ */
 export function describeLabels(
   sites: SiteLabelMap | undefined,
   { leaf, node }: Pick<Target, 'leaf' | 'node'>,
+  hostNodes = '',
 ): Readonly<Record<string, string>> {
-  return sites === undefined ? {} : { labels: formatLabels(getNodeLabels(sites.get(leaf), node)).join(',') };
+  if (sites === undefined) return {};
+  const pairs = [node, ...hostNodes.split(',')].flatMap((name) => formatLabels(getNodeLabels(sites.get(leaf), name)));
+  let left = MAX_LABELS_CHARACTERS + 1;
+  return { labels: [...new Set(pairs)].filter((pair) => (left -= pair.length + 1) >= 0).join(',') };
 }
 
 /** Returns the details that the events at both ends of a connection share. */
@@ -44,7 +51,7 @@ export function describeDial(dial: DialSummary, { labels, approvedRequests }: Di
     approvedBy: [...new Set(requests.map(({ approvedBy }) => approvedBy))].join(','),
   };
   const given = Object.entries(details).flatMap(([key, value]) => (value ? [[key, value] as const] : []));
-  return { ...Object.fromEntries(given), ...describeLabels(labels, dial) };
+  return { ...Object.fromEntries(given), ...describeLabels(labels, dial, grant?.hostNodes) };
 }
 
 function describeOpenDial(dial: DialSummary): Readonly<Record<string, string | boolean | undefined>> {
@@ -63,5 +70,9 @@ function describeOpenDial(dial: DialSummary): Readonly<Record<string, string | b
 export function describeSession(dial: DialSummary, sites: SiteLabelMap | undefined): Readonly<Record<string, string>> {
   const { requests } = describeGrant(dial.grant);
   const session = deriveSessionId(dial);
-  return { ...(session && { session }), ...(requests && { requests }), ...describeLabels(sites, dial) };
+  return {
+    ...(session && { session }),
+    ...(requests && { requests }),
+    ...describeLabels(sites, dial, dial.grant?.hostNodes),
+  };
 }

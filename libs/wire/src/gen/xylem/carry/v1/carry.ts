@@ -562,7 +562,11 @@ export interface Grant {
   /** The roles that the rules grant in any database of that server, sorted. */
   databaseRoles: string[];
   /** The databases on the host, for checking SSH forwards. They are sent like `aliases`. */
-  hostDatabases?: HostDatabases | undefined;
+  hostDatabases?:
+    | HostDatabases
+    | undefined;
+  /** The agent's other nodes on the host, separated by commas, whose labels the audit log adds. Never sent to a user. */
+  hostNodes?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3413,6 +3417,7 @@ function createBaseGrant(): Grant {
     databaseProtocol: undefined,
     databaseRoles: [],
     hostDatabases: undefined,
+    hostNodes: undefined,
     _unknownFields: {},
   };
 }
@@ -3493,6 +3498,9 @@ export const Grant: MessageFns<Grant> = {
     }
     if (message.hostDatabases !== undefined) {
       HostDatabases.encode(message.hostDatabases, writer.uint32(178).fork()).join();
+    }
+    if (message.hostNodes !== undefined) {
+      writer.uint32(186).string(message.hostNodes);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3694,6 +3702,14 @@ export const Grant: MessageFns<Grant> = {
             message.hostDatabases = HostDatabases.decode(reader, reader.uint32());
             continue;
           }
+          case 23: {
+            if (tag !== 186) {
+              break;
+            }
+
+            message.hostNodes = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3747,6 +3763,7 @@ export const Grant: MessageFns<Grant> = {
     message.hostDatabases = (object.hostDatabases !== undefined && object.hostDatabases !== null)
       ? HostDatabases.fromPartial(object.hostDatabases)
       : undefined;
+    message.hostNodes = object.hostNodes ?? undefined;
     return message;
   },
 };

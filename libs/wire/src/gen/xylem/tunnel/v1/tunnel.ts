@@ -259,6 +259,7 @@ export interface AddressReport {
   hosts: NodeHost[];
   /** The addresses of the agent's machine, as labels such as `10-1-0-5`. */
   machineAddresses: string[];
+  offersNetworks?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2421,7 +2422,7 @@ export const Node: MessageFns<Node> = {
 };
 
 function createBaseAddressReport(): AddressReport {
-  return { hosts: [], machineAddresses: [], _unknownFields: {} };
+  return { hosts: [], machineAddresses: [], offersNetworks: undefined, _unknownFields: {} };
 }
 
 export const AddressReport: MessageFns<AddressReport> = {
@@ -2431,6 +2432,9 @@ export const AddressReport: MessageFns<AddressReport> = {
     }
     for (const v of message.machineAddresses) {
       writer.uint32(18).string(v!);
+    }
+    if (message.offersNetworks !== undefined) {
+      writer.uint32(24).bool(message.offersNetworks);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2472,6 +2476,14 @@ export const AddressReport: MessageFns<AddressReport> = {
             message.machineAddresses.push(reader.string());
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.offersNetworks = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2499,6 +2511,7 @@ export const AddressReport: MessageFns<AddressReport> = {
     const message = createBaseAddressReport();
     message.hosts = object.hosts?.map((e) => NodeHost.fromPartial(e)) || [];
     message.machineAddresses = object.machineAddresses?.map((e) => e) || [];
+    message.offersNetworks = object.offersNetworks ?? undefined;
     return message;
   },
 };
