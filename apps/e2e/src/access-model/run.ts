@@ -9,7 +9,7 @@ import { DEADLINE_MS } from './driver/channel.ts';
 import type { Observation } from './driver/channel.ts';
 import { observeCheck } from './driver/checks.ts';
 import { ModelDeployment } from './driver/deployment.ts';
-import { findDatabaseLeftovers } from './driver/leftovers.ts';
+import { findDatabaseLeftovers, findUnixLeftovers } from './driver/leftovers.ts';
 import { CONTAINER } from './driver/paths/kubectl.ts';
 import { applyStep, expectStep } from './oracle/oracle.ts';
 import { createState } from './oracle/state.ts';
@@ -157,9 +157,12 @@ export class ModelRun {
   }
 
   async #confirmNoLeftovers(step: Step): Promise<void> {
+    const { nodes } = this.#deployment;
     let found: readonly string[] = [];
-    for await (const _ of this.#hasUsedDatabase ? this.#tries() : [])
-      if ((found = await findDatabaseLeftovers(this.#deployment.nodes, this.#state)).length === 0) break;
+    for await (const _ of this.#tries()) {
+      const inDatabase = this.#hasUsedDatabase ? await findDatabaseLeftovers(nodes, this.#state) : [];
+      if ((found = [...inDatabase, ...findUnixLeftovers(nodes, this.#state)]).length === 0) break;
+    }
     if (found.length > 0) throw new Disagreement(formatStep(step), 'nothing left behind', found.join('; '));
   }
 

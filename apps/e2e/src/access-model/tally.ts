@@ -9,7 +9,8 @@ export class Tally {
   readonly #checks = new Set<string>();
 
   noteStep(step: Step, outcome: string): void {
-    if ('check' in step) this.#checks.add(step.check);
+    // The auditor's searches are compared by what they find, and are never refused.
+    if ('check' in step && step.check !== 'hostReport' && step.check !== 'sessions') this.#checks.add(step.check);
     this.#note(`${'do' in step ? step.do : 'check' in step ? step.check : step.open} ${outcome}`);
     if (!('policy' in step)) return;
     const ofRules = step.policy.rules.flatMap((rule) => [rule.effect, ...Object.keys(rule)]);

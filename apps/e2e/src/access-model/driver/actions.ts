@@ -1,13 +1,15 @@
 /** Performs each action on the deployment. An action uses the CLI where the CLI has a part in its meaning. */
-import { cpSync, mkdtempSync, rmSync } from 'node:fs';
+import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { EnrolmentError, logOut, sendAccessCommand, sendAccountRequest, sendPublishRequest } from '@xylem/api';
 import { AdminService, WorkloadService, admin, workload } from '@xylem/wire/admin';
 import * as z from 'zod';
+import { createdLoginOf } from '../oracle/machine.ts';
+import { listGainers } from '../oracle/restore.ts';
 import { createState, userNameOf } from '../oracle/state.ts';
 import type { Labelled, State } from '../oracle/state.ts';
-import { WITHOUT_FACTOR, WITH_FACTOR } from '../oracle/steps.ts';
+import { NAMING, WITHOUT_FACTOR, WITH_FACTOR } from '../oracle/steps.ts';
 import type { Action, Actions } from '../oracle/steps.ts';
 import { keysOf } from '../oracle/world.ts';
 import { applyChange } from './apply.ts';
@@ -16,8 +18,9 @@ import { pollUntil, refused } from './channel.ts';
 import type { Observation } from './channel.ts';
 import { BRIEF_MS, WORKLOAD_RULE } from './deployment.ts';
 import type { ModelDeployment } from './deployment.ts';
-import { KEEPER } from './policy-text.ts';
-import { deleteScimResources, setScimActive, setScimGroup } from './scim.ts';
+import { forgetCertificates } from './paths/cli.ts';
+import { KEEPER, formatPolicy } from './policy-text.ts';
+import { deleteScimResources, deleteScimUser, setScimActive, setScimGroup } from './scim.ts';
 
 /** `state` is the oracle's state before the action. A returned string is the detail that the oracle predicts. */
 type Performer<Kind extends keyof Actions> = (
@@ -34,7 +37,7 @@ const LAPSE_MARGIN_MS = 3_000;
 const BRIEF_APPROVAL_MS = 30_000;
 const downloadOffer = z.object({ downloads: z.object({ path: z.string() }) });
 
-function administer({ programs, registry }: ModelDeployment, ...args: readonly string[]): Promise<void> {
+function administer({ programs, registry }: ModelDeployment, ...args: readonly string[]): Promise<unknown> {
   return programs.run(...args, ...registry.adminFlags);
 }
 
@@ -78,6 +81,9 @@ async function readmitTokyo(deployment: ModelDeployment, _: object, { labels }: 
 }
 
 async function reset(deployment: ModelDeployment, _: object, state: State): Promise<void> {
+  deployment.sessionsSince = new Date();
+  await deployment.nodes.machine.deleteCreatedAccounts();
+  for (const host of state.withdrawn) await deployment.offer(host, true);
   if (state.isBrief) await deployment.startRegistry(false);
   await finishRotation(deployment, state);
   if (state.isTokyoRevoked) await readmitTokyo(deployment, {}, state);
@@ -104,6 +110,14 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
     await sleep(Math.max(0, at.getTime() - Date.now()));
   },
   label: setLabel,
+  offer: (deployment, { host, isOffered }) => deployment.offer(host, isOffered),
+  createAccount({ programs, people, nodes }, action) {
+    const session = people.session(action.login);
+    forgetCertificates(session);
+    const destination = `${createdLoginOf(action)}@${nodes.locate('web:ssh').name}`;
+    return programs.run(...session.flags, 'ssh', '-o', 'BatchMode=yes', destination, nodes.machine.lastingCommand);
+  },
+  deleteAccounts: ({ nodes }) => nodes.machine.deleteCreatedAccounts(),
   addUser: (deployment, { user: name, groups, as }) =>
     as === 'service'
       ? deployment.registry.call(WorkloadService.addServiceAccount, { name, groups: [...groups] })
@@ -140,11 +154,19 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
   revokeUser: (deployment, { user }) => revoke(deployment, `user/${user}`),
   removeUser,
   scimSetActive: setScimActive,
+  scimDelete: deleteScimUser,
   scimSetGroup: setScimGroup,
   async addApiKey({ registry, people }, { user: account }) {
     const request = workload.AddApiKeyRequest.fromPartial({ account, ttlSeconds: 86_400 });
     const { key, secret } = await registry.call(WorkloadService.addApiKey, request);
     people.person(account).apiKey = { id: key?.id ?? '', secret };
+  },
+  async rotateApiKey({ registry, people }, { user }) {
+    const request = { id: people.person(user).apiKey?.id ?? '', ttlSeconds: 86_400, graceSeconds: 0 };
+    const { added } = await registry.call(WorkloadService.rotateApiKey, request);
+    const old = await people.logIn('replaced-key', user, false).catch(() => undefined);
+    if (old !== undefined) throw new Error('the replaced key still logs in');
+    people.person(user).apiKey = { id: added?.key?.id ?? '', secret: added?.secret ?? '' };
   },
   removeApiKey: ({ registry, people }, { user }) =>
     registry.call(WorkloadService.revokeApiKey, { id: people.person(user).apiKey?.id ?? '' }),
@@ -215,6 +237,7 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
       : revoke(deployment, 'leaf/tokyo/agent/a1'),
   readmitTokyo,
   rotateCa,
+  retireCa: rotateCa,
   distrustCa,
   restartRegistry: (deployment, { isBrief }) => deployment.startRegistry(isBrief),
   restartProxy: (deployment) => deployment.startProxies(),
@@ -229,14 +252,20 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
     rmSync(join(deployment.directory, 'model.backup'), { force: true });
     return administer(deployment, 'backup', join(deployment.directory, 'model.backup'));
   },
-  async restore(deployment, { noReplay }) {
+  async restore(deployment, action, state) {
     const { registry, programs, people, directory } = deployment;
+    const { noReplay, withPolicy } = action;
     await registry.stop();
     const flags = ['--config', registry.configFile, '--force', ...(noReplay ? ['--no-replay'] : [])];
-    await programs.run('restore', ...flags, join(directory, 'model.backup'));
+    writeFileSync(join(directory, 'policy.yaml'), formatPolicy(state.policy, deployment));
+    if (withPolicy) flags.push('--policy', join(directory, 'policy.yaml'));
+    const { stdout, stderr } = await programs.run('restore', ...flags, join(directory, 'model.backup'));
     people.discardRecoveryCodes();
     await deployment.startRegistry(false);
     if (noReplay) await pollUntil('the keeper to log in again', () => people.logIn(KEEPER, KEEPER, false));
+    const [undecided = ''] = /^UNDECIDED.*(?:\n .*)*/m.exec(stdout + stderr) ?? [];
+    const isNamed = (name: string): boolean => new RegExp(`user/${name}\\b`).test(undecided);
+    return [NAMING, ...listGainers(state, action).filter(isNamed)].join(' ');
   },
   /** The run closes every connection that the oracle has forgotten. */
   close: () => Promise.resolve(),

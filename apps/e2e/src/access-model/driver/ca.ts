@@ -1,4 +1,4 @@
-/** Rotates the CA as after an incident: two steps, and then the distrust of the old root. */
+/** Rotates the CA: two steps, and then the third or the distrust of the old root. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { AdminService, admin } from '@xylem/wire/admin';

@@ -15,9 +15,10 @@ import { ALLOWED, DEADLINE_MS, refused } from './channel.ts';
 import type { Observation } from './channel.ts';
 import type { ModelDeployment } from './deployment.ts';
 import { renewLate, returnLate } from './late-renewal.ts';
+import { presentCertificates } from './paths/cli.ts';
 import { recordingMark } from './recordings.ts';
 import { toEnrolmentAddresses, withChannel } from './registry.ts';
-import { readReport } from './report.ts';
+import { findHostUsers, findSessions, readReport } from './report.ts';
 
 /** A change of credentials needs a login from the last 15 minutes. */
 const RECENT_LOGIN_MS = 14 * 60_000;
@@ -105,6 +106,12 @@ const CHECKERS: Checkers = {
     if (login !== undefined) return callRegistry(deployment, login, read);
     return { kind: 'allowed', detail: await deployment.registry.asAdministrator(read) };
   },
+  hostReport: async (deployment, { by }, state) => ({
+    kind: 'allowed',
+    detail: await findHostUsers(deployment, by, state),
+  }),
+  sessions: async (deployment, _, state) => ({ kind: 'allowed', detail: await findSessions(deployment, state) }),
+  certificate: presentCertificates,
   lateRenewal: (deployment, { isRevoked }) => renewLate(deployment, isRevoked),
   lateReturn: (deployment, { decisions }) => returnLate(deployment, decisions),
 };

@@ -1,5 +1,5 @@
 /** The real deployment that a run drives: a registry, root proxies and two agents as processes, and their nodes. */
-import { appendFileSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { appendFileSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -12,9 +12,10 @@ import { Secret } from '@xylem/pki';
 import { requestSshCertificate, formatCaPin } from '@xylem/api';
 import { joinByIdToken } from '@xylem/api/workloads';
 import { AdminService, WorkloadService, admin, workload } from '@xylem/wire/admin';
+import { parse, stringify } from 'yaml';
 import type { Policy } from '../oracle/state.ts';
 import { HOSTS } from '../oracle/world.ts';
-import type { Place, Service as NodeService, Site } from '../oracle/world.ts';
+import type { Host, Place, Service as NodeService, Site } from '../oracle/world.ts';
 import { DEADLINE_MS, Transcript, awaitGreeting, pollUntil } from './channel.ts';
 import type { Channel, Observation } from './channel.ts';
 import { DB_ADDRESS, LOOPBACK, Nodes, SUBNET, WEB_ADDRESS, freePort } from './nodes.ts';
@@ -70,12 +71,15 @@ export class ModelDeployment {
   readonly channels = new Map<string, Channel>();
   /** The registry's IDs of access requests, by the names that the steps gave them. */
   readonly requestIds = new Map<string, string>();
+  /** When the audit log was last searched for sessions, or the deployment was reset. */
+  sessionsSince = new Date();
   readonly #parts: Parts;
   readonly #running = new Map<string, Service>();
   /** The socket through which berlin's agent hands over. */
   readonly #handoverSocket: ReturnType<typeof bindWithoutAccepting>;
   #idTokenTimer: NodeJS.Timeout | undefined;
   #changes = 0;
+  readonly #withdrawn = new Set<Host>();
 
   private constructor(parts: Parts) {
     this.#parts = parts;
@@ -189,7 +193,24 @@ export class ModelDeployment {
 
   async startAgent(site: Site): Promise<void> {
     await this.stopAgent(site);
+    const config = { ...(await this.#describeAgent(site)), ops: { listen: await freeAddress() } };
+    const own = site === 'berlin' && { handoverSocket: this.#handoverSocket, wrapper: this.nodes.machine.wrapper };
+    await launch(this.#parts.home, this.#running, { name: site, app: 'leaf-agent', config, ...own });
+  }
+
+  /** Edits the configuration file of berlin's running agent. */
+  async offer(host: Host, isOffered: boolean): Promise<void> {
+    if (isOffered) this.#withdrawn.delete(host);
+    else this.#withdrawn.add(host);
+    const file = join(this.directory, 'berlin.yaml');
+    const earlier = parse(readFileSync(file, 'utf8')) as object;
+    writeFileSync(`${file}.new`, stringify({ ...earlier, ...(await this.#describeAgent('berlin')) }), { mode: 0o600 });
+    renameSync(`${file}.new`, file);
+  }
+
+  async #describeAgent(site: Site): Promise<object> {
     const { nodes } = this;
+    const ifOffered = (host: Host, entry: object): readonly object[] => (this.#withdrawn.has(host) ? [] : [entry]);
     const written = (port: number, service: NodeService): string => `${port}${service === 'udp' ? '/udp' : ''}`;
     const listed = (name: 'web' | 'db' | 'app', host: string): object => ({
       name,
@@ -203,17 +224,22 @@ export class ModelDeployment {
     const berlin = {
       identity: { dir },
       metered: true,
-      nodes: [listed('web', WEB_ADDRESS), listed('db', DB_ADDRESS), { name: 'canary', ports }],
-      networks: [
-        { subnets: [SUBNET], ports: HOSTS.address.services.map((each) => written(nodes.realPort(each), each)) },
+      nodes: [
+        ...ifOffered('web', listed('web', WEB_ADDRESS)),
+        ...ifOffered('db', listed('db', DB_ADDRESS)),
+        { name: 'canary', ports },
       ],
+      networks: ifOffered('address', {
+        subnets: [SUBNET],
+        ports: HOSTS.address.services.map((each) => written(nodes.realPort(each), each)),
+      }),
       databases: [await nodes.prepareDatabase()],
       kubernetes: {
         impersonate: true,
         server: `https://${LOOPBACK}:${nodes.realPort('api')}`,
         serviceAccountDir: nodes.directory,
       },
-      sshAccounts: { onMissing: 'ignore' },
+      sshAccounts: { onMissing: 'create', authoritiesFile: nodes.authoritiesFile('ssh') },
       // An open kubectl session delays a handover for this long.
       drain: { deadlineMs: 500 },
     };
@@ -221,15 +247,7 @@ export class ModelDeployment {
       identity: { dir, idTokenFile: this.#writeIdToken(), pin: formatCaPin(this.registry.trust) },
       nodes: [listed('app', LOOPBACK), { name: 'canary', ports }],
     };
-    const common = {
-      leaf: site,
-      agent: 'a1',
-      root: this.#parts.holder ?? this.root,
-      ops: { listen: await freeAddress() },
-    };
-    const config = { ...common, ...{ berlin, tokyo }[site] };
-    const handoverSocket = site === 'berlin' ? this.#handoverSocket : undefined;
-    await launch(this.#parts.home, this.#running, { name: site, app: 'leaf-agent', config, handoverSocket });
+    return { leaf: site, agent: 'a1', root: this.#parts.holder ?? this.root, ...{ berlin, tokyo }[site] };
   }
 
   async handOverAgent(): Promise<void> {

@@ -23,3 +23,15 @@ export async function findDatabaseLeftovers(nodes: Nodes, state: State): Promise
       .catch((error: unknown) => found.push(errorMessage(error)));
   return found;
 }
+
+/** Returns the created Unix accounts that have outlived their user, or that were closed although they are in use. */
+export function findUnixLeftovers({ machine }: Nodes, { unixAccounts }: State): readonly string[] {
+  const accounts = machine.listCreatedAccounts();
+  return [...unixAccounts].flatMap(([name, { fate }]) => {
+    const { isLocked, processes = [] } = accounts.find(({ login }) => login === name) ?? {};
+    const isAsExpected = isLocked === (fate === 'locked') && isLocked === (processes.length === 0);
+    const seen =
+      isLocked === undefined ? 'missing' : `${isLocked ? 'locked' : 'open'} with ${processes.length} processes`;
+    return fate === 'unknown' || isAsExpected ? [] : `the Unix account ${name} is ${seen}, and should be ${fate}`;
+  });
+}

@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process';
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
-import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { createServer as createHttpServer } from 'node:http';
 import type { IncomingMessage, Server as HttpServer } from 'node:http';
 import { createServer as createHttpsServer } from 'node:https';
@@ -16,8 +16,9 @@ import type { PostgresServer, SshdProcess } from '@xylem/testkit';
 import { createLoopbackCertificate } from '@xylem/pki';
 import { WebSocketServer } from 'ws';
 import type { WebSocket } from 'ws';
-import { ACCOUNTS, HOSTS, hostOf, serviceOf } from '../oracle/world.ts';
+import { HOSTS, hostOf, serviceOf } from '../oracle/world.ts';
 import type { Host, Service, Target } from '../oracle/world.ts';
+import { Machine } from './machine.ts';
 
 export const LOOPBACK = '127.0.0.1';
 export const WEB_ADDRESS = '127.0.9.5';
@@ -59,6 +60,7 @@ export class Nodes {
   readonly echoes = new Set<Socket>();
   readonly #closers: (() => void)[] = [];
   #postgres: PostgresServer | undefined;
+  #machine: Machine | undefined;
 
   private constructor(ports: Readonly<Record<Service, number>>) {
     this.#ports = ports;
@@ -93,6 +95,11 @@ export class Nodes {
     const name = isRespelled ? `${canonical.toUpperCase()}.` : canonical;
     const port = host === 'address' ? this.realPort(service) : this.nodePort(service);
     return { name, port, text: `${name}:${port}${service === 'udp' ? '/udp' : ''}` };
+  }
+
+  get machine(): Machine {
+    if (this.#machine === undefined) throw new Error('the nodes have not started');
+    return this.#machine;
   }
 
   get endlessFile(): string {
@@ -152,6 +159,7 @@ export class Nodes {
   async close(): Promise<void> {
     for (const close of this.#closers) close();
     for (const sshd of this.#sshds.values()) await sshd.dispose();
+    this.#machine?.close();
     await this.#postgres?.stop();
     rmSync(this.directory, { recursive: true, force: true });
   }
@@ -176,7 +184,7 @@ export class Nodes {
     await this.#listen(serveHttp(createHttpsServer(certificate), identify), 'api', LOOPBACK);
   }
 
-  /** Starts the SSH servers with their own /etc/passwd. Each account's shell only greets and echoes. */
+  /** Starts the SSH servers. Each existing account's shell only greets and echoes. */
   async #startSshds(): Promise<void> {
     const script = (name: string, body: string): string => {
       writeFileSync(join(this.directory, name), `#!/bin/sh\n${body}\n`, { mode: 0o755 });
@@ -186,19 +194,12 @@ export class Nodes {
     writeFileSync(this.endlessFile, '');
     truncateSync(this.endlessFile, ENDLESS_BYTES);
     const shell = script('shell', 'printf "hello %s;" "$USER"; exec cat');
-    const accounts = ACCOUNTS.map((name, index) => {
-      const [home, id] = [join(this.directory, name), name === 'root' ? 0 : 61_000 + index];
-      mkdirSync(home);
-      return `${name}:*:${id}:${id}::${home}:${shell}\n`;
-    });
-    const [separation = ''] = /^sshd:.*\n/m.exec(readFileSync('/etc/passwd', 'utf8')) ?? [];
-    writeFileSync(join(this.directory, 'passwd'), [...accounts, separation].join(''));
+    this.#machine = await Machine.start(this.directory, shell);
     const sshd = programPath('sshd', 'openssh-server');
-    const inside = script('inside', `mount --bind '${this.directory}/passwd' /etc/passwd && exec '${sshd}' "$@"`);
-    const program = script('sshd', `exec unshare --mount '${inside}' "$@"`);
+    const program = script('sshd', `exec ${this.#machine.wrapper.join(' ')} '${sshd}' "$@"`);
     // OpenSSH 9.8 and later would block the agent's address after a few refused logins.
     const hasPenalties = !spawnSync(sshd, ['-t', '-o', 'PerSourcePenalties=no']).stderr.includes('PerSourcePenalties');
-    const settings = ['LoginGraceTime 0', 'MaxStartups 100', 'PrintLastLog no', 'PrintMotd no'];
+    const settings = ['LoginGraceTime 0', 'MaxStartups 100', 'MaxAuthTries 20', 'PrintLastLog no', 'PrintMotd no'];
     for (const service of ['ssh', 'ssh2'] as const) {
       const listen = `ListenAddress ${WEB_ADDRESS}:${this.realPort(service)}`;
       const config = [listen, ...settings, ...(hasPenalties ? ['PerSourcePenalties no'] : [])];

@@ -1,12 +1,13 @@
 /** Runs `xylem` and OpenSSH as a user would, in a home directory of their own. */
-import { spawn } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
 import type { ChildProcessWithoutNullStreams } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import { childEnvironment, xylemCommand } from '@xylem/harness';
 import { guardChild } from '@xylem/testkit';
-import { Transcript } from './channel.ts';
+import { DEADLINE_MS, Transcript } from './channel.ts';
 import type { Conversation } from './channel.ts';
 
 /** A running program. Its transcript holds the standard output, and ends with the standard error. */
@@ -52,10 +53,11 @@ export class Programs {
   }
 
   /** Runs `xylem` to its end. Rejects if it fails. */
-  async run(...args: readonly string[]): Promise<void> {
-    const { transcript, exited } = this.start(this.xylem, args);
-    await transcript.find(/(?!)/);
-    if ((await exited) !== 0) throw new Error(`xylem ${args.join(' ')} ended with ${transcript.ending}`);
+  async run(...args: readonly string[]): Promise<{ readonly stdout: string; readonly stderr: string }> {
+    const options = { env: this.environment, timeout: DEADLINE_MS, maxBuffer: Infinity };
+    const running = promisify(execFile)(this.xylem, args, options);
+    running.child.stdin?.end();
+    return running;
   }
 
   async close(): Promise<void> {

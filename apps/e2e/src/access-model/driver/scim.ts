@@ -28,7 +28,7 @@ async function withToken({ registry, root }: ModelDeployment, act: (send: Send) 
 }
 
 async function findOrCreate(send: Send, endpoint: string, attribute: string, name: string): Promise<string> {
-  const filter = encodeURIComponent(`${attribute} eq "${name}"`);
+  const filter = encodeURIComponent(`${attribute} eq ${JSON.stringify(name)}`);
   const [found] = list.parse(await send('GET', `${endpoint}?filter=${filter}`)).Resources;
   return (found ?? resource.parse(await send('POST', endpoint, { [attribute]: name }))).id;
 }
@@ -41,6 +41,12 @@ export function setScimActive(
     const id = await findOrCreate(send, '/Users', 'userName', user);
     await send('PATCH', `/Users/${id}`, { Operations: [{ op: 'replace', value: { active: isActive } }] });
   });
+}
+
+export function deleteScimUser(deployment: ModelDeployment, { user }: Actions['scimDelete']): Promise<void> {
+  return withToken(deployment, async (send) =>
+    send('DELETE', `/Users/${await findOrCreate(send, '/Users', 'userName', user)}`),
+  );
 }
 
 export function setScimGroup(deployment: ModelDeployment, action: Actions['scimSetGroup']): Promise<void> {

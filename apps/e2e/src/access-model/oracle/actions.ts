@@ -1,11 +1,13 @@
 /** What each action changes. "Manage users" in docs/operate/users.md is the source for most of it. */
 import { when } from './effect.ts';
 import type { Effect, Effects } from './effect.ts';
+import { MACHINE_EFFECTS } from './machine.ts';
 import { REQUEST_EFFECTS } from './requests.ts';
+import { listGainers, restore, takeBackup } from './restore.ts';
 import { grantingRules, mayDial, mustPresentFactor } from './rules.ts';
 import { createState, findLoggedIn, holderOf, isLoginValid, userNameOf } from './state.ts';
 import type { State, User, Verdict } from './state.ts';
-import { WITHOUT_FACTOR, WITH_FACTOR } from './steps.ts';
+import { NAMING, WITHOUT_FACTOR, WITH_FACTOR } from './steps.ts';
 import type { Action, Actions, Expectation } from './steps.ts';
 
 const always = (): true => true;
@@ -81,21 +83,6 @@ function isAskedForFactor(state: State, user: User): boolean {
   return mustPresentFactor(state, user) || (user.kind === 'password' && user.hasFactor);
 }
 
-/** "Keep withdrawn access withdrawn" in docs/operate/backup-and-restore.md. */
-function restore(state: State, { noReplay }: Actions['restore']): void {
-  const { addedUsers = [], newPasswords = [], deactivated = [], lostGroups = [] } = state.backup ?? {};
-  for (const name of addedUsers) state.users.delete(name);
-  for (const login of state.logins.values()) if (noReplay && addedUsers.includes(login.user)) login.isOrphaned = true;
-  for (const user of state.users.values()) {
-    if (newPasswords.includes(user.name)) user.hasSecret = false;
-    if (deactivated.includes(user.name)) user.hasScimBlock = false;
-    if (lostGroups.includes(user.name) && user.signOn !== undefined) user.signOn.age = 'lapsed';
-    user.hasInvitation = false;
-    if (noReplay) user.epoch += 1;
-  }
-  state.backup = undefined;
-}
-
 const USER_EFFECTS = {
   addUser: {
     succeeds: (state, { user }) => when(!state.users.has(user)),
@@ -117,26 +104,32 @@ const USER_EFFECTS = {
       (user, state) => giveSecret(state, user),
     ),
   ),
-  replaceUser: onUser(
-    (user) => user.kind === 'password',
-    (user, _, action) => {
-      if ('groups' in action) user.groups = action.groups;
-      else user.logins = action.logins;
-    },
+  replaceUser: withdrawal(
+    onUser(
+      (user) => user.kind === 'password',
+      (user, _, action) => {
+        if ('groups' in action) user.groups = action.groups;
+        else user.logins = action.logins;
+      },
+    ),
   ),
-  setGroup: onUser(
-    (user, { group, isMember }) => user.groups.includes(group) !== isMember,
-    (user, _, { group, isMember }) => {
-      user.groups = isMember ? [...user.groups, group] : user.groups.filter((each) => each !== group);
-      user.hasScimBlock = false;
-    },
+  setGroup: withdrawal(
+    onUser(
+      (user, { group, isMember }) => user.groups.includes(group) !== isMember,
+      (user, _, { group, isMember }) => {
+        user.groups = isMember ? [...user.groups, group] : user.groups.filter((each) => each !== group);
+        user.hasScimBlock = false;
+      },
+    ),
   ),
-  setPassword: onUser(
-    (user) => user.kind === 'password' && !user.isDisabled,
-    (user, state) => {
-      revoke(user, state);
-      giveSecret(state, user);
-    },
+  setPassword: withdrawal(
+    onUser(
+      (user) => user.kind === 'password' && !user.isDisabled,
+      (user, state) => {
+        revoke(user, state);
+        giveSecret(state, user);
+      },
+    ),
   ),
   disableUser: withdrawal(
     onUser(
@@ -180,6 +173,7 @@ const USER_EFFECTS = {
     (user) => user.kind === 'service' && !user.hasSecret && !user.isDisabled,
     (user, state) => giveSecret(state, user),
   ),
+  rotateApiKey: onUser((user) => user.kind === 'service' && user.hasSecret && !user.isDisabled, nothing),
   removeApiKey: withdrawal(
     onUser(
       (user) => user.kind === 'service' && user.hasSecret,
@@ -209,32 +203,42 @@ const USER_EFFECTS = {
   ),
 } satisfies Partial<Effects>;
 
+function setActive(state: State, { user: name, isActive }: Actions['scimSetActive']): void {
+  state.provisioned.set(name, isActive);
+  const user = state.users.get(name);
+  if (user === undefined || user.kind === 'service') return;
+  if (isActive) return void (user.hasScimBlock && Object.assign(user, { isDisabled: false, hasScimBlock: false }));
+  if (user.hasScimBlock === true && user.sshKey === undefined) return;
+  cutOff(user, state);
+  if (user.signOn !== undefined) user.signOn.age = 'lapsed';
+  const hasScimBlock = !user.isDisabled && user.kind === 'sso';
+  Object.assign(user, { isDisabled: true, hasScimBlock, sshKey: undefined, hasInvitation: false });
+  state.backup?.deactivated.push(name);
+}
+
 /** "Remove access with SCIM" in docs/operate/single-sign-on.md. */
 const SCIM_EFFECTS = {
   scimSetActive: {
-    succeeds: (state, { user, isActive }) => when(!isActive || state.provisioned.get(user) === false),
-    apply(state, { user: name, isActive }) {
-      state.provisioned.set(name, isActive);
-      const user = state.users.get(name);
-      if (user === undefined || user.kind === 'service') return;
-      if (isActive) return void (user.hasScimBlock && Object.assign(user, { isDisabled: false, hasScimBlock: false }));
-      if (user.hasScimBlock === true && user.sshKey === undefined) return;
-      cutOff(user, state);
-      if (user.signOn !== undefined) user.signOn.age = 'lapsed';
-      const hasScimBlock = !user.isDisabled && user.kind === 'sso';
-      Object.assign(user, { isDisabled: true, hasScimBlock, sshKey: undefined, hasInvitation: false });
-      state.backup?.deactivated.push(name);
-    },
+    succeeds: (state, { user, isActive }) =>
+      when(isActive ? (state.provisioned.get(user) ?? true) !== true : state.provisioned.get(user) !== 'deleted'),
+    apply: setActive,
     afterBackup: ({ isActive }) => (isActive ? undefined : 'withdrawal'),
   },
+  scimDelete: withdrawal({
+    succeeds: (state, { user }) => when(state.provisioned.get(user) === true && state.users.has(user)),
+    apply(state, { user }) {
+      setActive(state, { user, isActive: false });
+      state.provisioned.set(user, 'deleted');
+    },
+  }),
   scimSetGroup: {
-    succeeds: always,
+    succeeds: (state, { user }) => when(state.provisioned.get(user) !== 'deleted'),
     apply(state, { user, group, isMember }) {
       state.provisioned.set(user, state.provisioned.get(user) ?? true);
       const signOn = state.users.get(user)?.signOn;
       if (isMember || signOn?.groups.includes(group) !== true || signOn.withdrawn?.includes(group)) return;
       signOn.withdrawn = [...(signOn.withdrawn ?? []), group];
-      state.backup?.lostGroups.push(user);
+      state.backup?.signedOn.push(user);
     },
     afterBackup: ({ isMember }) => (isMember ? undefined : 'withdrawal'),
   },
@@ -245,6 +249,7 @@ const LOGIN_EFFECTS = {
     succeeds(state, action) {
       const name = userNameOf(action.login);
       if (action.signOnGroups === undefined && !state.issued.secrets.has(name)) return undefined;
+      if (state.provisioned.get(name) === 'deleted' && !state.users.has(name)) return undefined;
       // A service account's login has a lifetime of its own.
       if (state.isBrief && state.users.get(name)?.kind === 'service') return undefined;
       return findAuthenticated(state, action) !== undefined;
@@ -254,6 +259,8 @@ const LOGIN_EFFECTS = {
       if (user === undefined) return;
       const isVerified = isAskedForFactor(state, user);
       user.hasFactor ||= isVerified;
+      if (action.signOnGroups !== undefined)
+        state.backup?.[state.users.has(user.name) ? 'signedOn' : 'addedUsers'].push(user.name);
       if (state.users.has(user.name)) state.users.set(user.name, user);
       else addUser(state, user);
       const age = state.isBrief ? 'brief' : 'current';
@@ -267,7 +274,12 @@ const LOGIN_EFFECTS = {
         usedFiles: [],
       });
     },
-    afterBackup: ({ login }, { addedUsers }) => (addedUsers.includes(userNameOf(login)) ? 'other' : undefined),
+    afterBackup(action, state) {
+      if (state.backup?.addedUsers.includes(userNameOf(action.login)) === true) return 'other';
+      // A restore spends the recovery codes with which the run answers, and cannot keep a new authenticator app.
+      const user = findAuthenticated(state, action);
+      return user !== undefined && isAskedForFactor(state, user) ? undefined : 'withdrawal';
+    },
   },
   logOut: withdrawal({
     succeeds: (state, { login }) => when(isLoginValid(state, login) === true),
@@ -280,7 +292,7 @@ const LOGIN_EFFECTS = {
       Object.assign(state.logins.get(login) ?? {}, { isVerified: true });
     },
   },
-  passwd: {
+  passwd: withdrawal({
     succeeds: (state, { login }) => when(findLoggedIn(state, login)?.kind === 'password'),
     apply(state, { login }) {
       const user = findLoggedIn(state, login);
@@ -288,13 +300,13 @@ const LOGIN_EFFECTS = {
       user.epoch += 1;
       giveSecret(state, user);
     },
-  },
+  }),
   publish: {
     succeeds(state, { login, place, target }) {
       if (state.published.has(place)) return undefined;
       const user = findLoggedIn(state, login);
       // The CLI of a distrusted login may not trust the registry, and then gets no answer.
-      if (state.logins.get(login)?.issuedIn === 'distrusted') return undefined;
+      if (['distrusted', 'retired'].includes(state.logins.get(login)?.issuedIn ?? '')) return undefined;
       if (user === undefined) return isLoginValid(state, login);
       if (user.signOn?.age === 'brief') return undefined;
       if (!grantingRules(state, user, target).some(({ publish }) => publish)) return false;
@@ -310,14 +322,22 @@ const LOGIN_EFFECTS = {
   }),
 } satisfies Partial<Effects>;
 
+function endRotation(state: State, oldRoot: 'retired' | 'distrusted'): void {
+  state.caPhase = 'steady';
+  for (const each of [...state.logins.values(), ...state.connections.values()]) {
+    if (each.issuedIn === 'signing') each.issuedIn = 'steady';
+    else if (each.issuedIn === 'steady' || each.issuedIn === 'trusted') each.issuedIn = oldRoot;
+  }
+}
+
 const DEPLOYMENT_EFFECTS = {
   reset: {
     succeeds: always,
     apply: (state) =>
       void Object.assign(state, createState(), { connections: state.connections, nextUserId: state.nextUserId }),
   },
-  setPolicy: { succeeds: always, apply: (state, { policy }) => void (state.policy = policy) },
-  expireRule: {
+  setPolicy: withdrawal({ succeeds: always, apply: (state, { policy }) => void (state.policy = policy) }),
+  expireRule: withdrawal({
     succeeds: ({ policy }, { rule }) =>
       when(policy.rules.some(({ name, until }) => name === rule && until === 'later')),
     apply(state, { rule: name }) {
@@ -326,17 +346,17 @@ const DEPLOYMENT_EFFECTS = {
       );
       state.policy = { ...state.policy, rules };
     },
-  },
-  label: {
-    succeeds({ labels, isTokyoRevoked }, { on, key, value }) {
-      if (on === 'tokyo' && isTokyoRevoked) return undefined;
+  }),
+  label: withdrawal({
+    succeeds({ labels, isTokyoRevoked, withdrawn }, { on, key, value }) {
+      if (on === 'tokyo' ? isTokyoRevoked : on !== 'berlin' && withdrawn.has(on)) return undefined;
       return when(labels[on][key] !== value);
     },
     apply({ labels }, { on, key, value }) {
       const others = Object.entries(labels[on]).filter(([each]) => each !== key);
       labels[on] = Object.fromEntries(value === undefined ? others : [...others, [key, value]]);
     },
-  },
+  }),
   renewTokyo: { succeeds: (state) => !state.isTokyoRevoked, apply: nothing },
   revokeTokyo: withdrawal({
     succeeds: (state) => when(!state.isTokyoRevoked),
@@ -356,13 +376,13 @@ const DEPLOYMENT_EFFECTS = {
     succeeds: ({ caPhase, isBrief }) => when(caPhase !== 'signing' && !isBrief),
     apply: (state) => void (state.caPhase = state.caPhase === 'steady' ? 'trusted' : 'signing'),
   },
+  retireCa: {
+    succeeds: ({ caPhase, isTokyoRevoked }) => when(caPhase === 'signing' && !isTokyoRevoked),
+    apply: (state) => endRotation(state, 'retired'),
+  },
   distrustCa: {
     succeeds: ({ caPhase }) => when(caPhase === 'signing'),
-    apply(state) {
-      state.caPhase = 'steady';
-      for (const each of [...state.logins.values(), ...state.connections.values()])
-        each.issuedIn = each.issuedIn === 'signing' ? 'steady' : 'distrusted';
-    },
+    apply: (state) => endRotation(state, 'distrusted'),
   },
   restartRegistry: {
     succeeds: always,
@@ -389,14 +409,7 @@ const DEPLOYMENT_EFFECTS = {
   },
   backUp: {
     succeeds: (state) => when(!state.wasBrief && state.caPhase === 'steady'),
-    apply: (state) =>
-      void (state.backup = {
-        addedUsers: [],
-        newPasswords: [],
-        deactivated: [],
-        lostGroups: [],
-        hasWithdrawals: false,
-      }),
+    apply: takeBackup,
   },
   restore: {
     succeeds: ({ backup }, { noReplay }) => when(backup !== undefined && !(noReplay && backup.hasWithdrawals)),
@@ -411,6 +424,7 @@ const EFFECTS: Effects = {
   ...SCIM_EFFECTS,
   ...LOGIN_EFFECTS,
   ...REQUEST_EFFECTS,
+  ...MACHINE_EFFECTS,
   ...DEPLOYMENT_EFFECTS,
   apply: {
     succeeds(state, { change }) {
@@ -428,19 +442,19 @@ const EFFECTS: Effects = {
 
 function succeeds<Kind extends keyof Actions>(state: State, action: Action<Kind>): Verdict {
   const effect = EFFECTS[action.do];
-  const fits =
-    state.backup === undefined || action.do === 'reset' || effect.afterBackup?.(action, state.backup) !== undefined;
+  const fits = state.backup === undefined || action.do === 'reset' || effect.afterBackup?.(action, state) !== undefined;
   return fits ? effect.succeeds(state, action) : undefined;
 }
 
 export function expectAction(state: State, action: Action): Expectation {
   const isAllowed = succeeds(state, action);
+  if (action.do === 'restore') return { isAllowed, detail: [NAMING, ...listGainers(state, action)].join(' ') };
   const user = action.do === 'logIn' ? findAuthenticated(state, action) : undefined;
   return { isAllowed, ...(user && { detail: isAskedForFactor(state, user) ? WITH_FACTOR : WITHOUT_FACTOR }) };
 }
 
 export function applyAction<Kind extends keyof Actions>(state: State, action: Action<Kind>): void {
   const [effect, { backup }] = [EFFECTS[action.do], state];
-  if (backup !== undefined && effect.afterBackup?.(action, backup) === 'withdrawal') backup.hasWithdrawals = true;
+  if (backup !== undefined && effect.afterBackup?.(action, state) === 'withdrawal') backup.hasWithdrawals = true;
   effect.apply(state, action);
 }

@@ -1,8 +1,28 @@
 /** What credentials may do apart from reaching nodes. */
-import { isAdministrator, mayAudit } from './rules.ts';
+import { expectAttempt } from './connections.ts';
+import { expectReport, formatSessions, listHostUsers } from './report.ts';
+import { entitlements, isAdministrator, isRestricted, labelsOf, mayAudit } from './rules.ts';
 import { all, findLoggedIn, isLoginValid } from './state.ts';
 import type { State, Verdict } from './state.ts';
-import type { Check, Checks } from './steps.ts';
+import type { Check, Checks, Expectation } from './steps.ts';
+import { TARGETS, isSsh, serviceOf } from './world.ts';
+import type { Target } from './world.ts';
+
+/** A certificate opens no server that a record rule covers, and nothing that `xylem ssh` would not open. */
+function judgeCertificate(state: State, { login, target, server, account }: Checks['certificate']): Verdict {
+  const user = findLoggedIn(state, login);
+  if (user === undefined) return state.logins.get(login)?.isOrphaned ? undefined : isLoginValid(state, login);
+  if (user.signOn?.age === 'brief' || state.withdrawn.size > 0) return undefined;
+  if (isRestricted(state, user, `web:${server}`, 'record')) return false;
+  const opens = (each: Target): Verdict =>
+    expectAttempt(state, { open: 'ssh', target: each, as: login, account }).isAllowed;
+  if (!entitlements(state, user, target).includes(account) || isRestricted(state, user, target, 'deny')) return false;
+  // The manual promises a certificate for the user's own key only where no other rule or port has a say.
+  const isPlain = state.policy.rules.every(({ effect, mfa }) => effect === 'allow' && mfa === undefined);
+  return (isPlain && serviceOf(target) === server && SSH_TARGETS.every((each) => opens(each) === true)) || undefined;
+}
+
+const SSH_TARGETS = TARGETS.filter((target) => isSsh(serviceOf(target)));
 
 const CHECKS: { readonly [Kind in keyof Checks]: (state: State, check: Checks[Kind]) => Verdict } = {
   administer(state, { login }) {
@@ -30,16 +50,31 @@ const CHECKS: { readonly [Kind in keyof Checks]: (state: State, check: Checks[Ki
     return all(isLoginValid(state, login), user && (user.id === owner || mayAudit(state, user)));
   },
   report: (state, { login }) => login === undefined || CHECKS.audit(state, { login }),
+  hostReport: (state, { by }) =>
+    (!state.withdrawn.has('web') && (by === 'name' || Object.keys(labelsOf(state, 'web')).length > 0)) || undefined,
+  sessions: ({ sessions }) => sessions.length > 0 || undefined,
+  certificate: judgeCertificate,
   lateRenewal: (_, { isRevoked }) => !isRevoked,
   lateReturn: (_, { decisions }) => decisions.at(-1) === 'approve' && !decisions.includes('remove'),
 };
 
-export function expectCheck<Kind extends keyof Checks>(state: State, check: Check<Kind>): Verdict {
+const DETAILS: { readonly [Kind in keyof Checks]?: (state: State) => string } = {
+  report: expectReport,
+  hostReport: (state) => listHostUsers(state).join(),
+  sessions: ({ sessions }) => formatSessions(sessions),
+};
+
+export function expectCheck(state: State, check: Check): Expectation {
+  const detail = DETAILS[check.check]?.(state);
+  return { isAllowed: judgeCheck(state, check), ...(detail !== undefined && { detail }) };
+}
+
+function judgeCheck<Kind extends keyof Checks>(state: State, check: Check<Kind>): Verdict {
   const isAtRootProxy = check.check === 'downloadLink' || check.check === 'recording';
   const login = 'login' in check ? state.logins.get(check.login ?? '') : undefined;
   if (isAtRootProxy && login?.isOrphaned) return undefined;
   // The CLI of a distrusted login may not trust the registry, and then gets no answer.
   const usesCertificate = check.check === 'administer' || check.check === 'audit' || check.check === 'report';
-  if (usesCertificate && login?.issuedIn === 'distrusted') return undefined;
+  if (usesCertificate && (login?.issuedIn === 'distrusted' || login?.issuedIn === 'retired')) return undefined;
   return CHECKS[check.check](state, check);
 }

@@ -1,4 +1,5 @@
 /** Which new connections are allowed, and what becomes of open ones. */
+import { noteSession } from './report.ts';
 import {
   admitsChannel,
   entitlements,
@@ -14,7 +15,7 @@ import {
   sessionRoleOf,
 } from './rules.ts';
 import type { Dial } from './rules.ts';
-import { all, findHolder, holderOf, isLoginValid, lacksActiveRoot, userNameOf } from './state.ts';
+import { all, findHolder, holderOf, isLoginValid, isOffered, lacksActiveRoot, userNameOf } from './state.ts';
 import type { Connection, State, User, Verdict } from './state.ts';
 import type { Action, Attempt, Expectation, Fate, RecordingKind } from './steps.ts';
 import {
@@ -43,6 +44,8 @@ function authenticate(state: State, { open: path, as = '', target }: Attempt): U
   switch (PATHS[path].by) {
     case 'login':
       if (state.logins.get(as)?.isOrphaned) return undefined;
+      // A retired root vouches for no certificate. The manual says nothing about access tokens.
+      if (state.logins.get(as)?.issuedIn === 'retired' && PATHS[path].isSealed) return false;
       return isLoginValid(state, as) && state.users.get(userNameOf(as));
     case 'ssh-key': {
       const user = state.users.get(as);
@@ -205,6 +208,7 @@ export function applyAttempt(state: State, attempt: Attempt): readonly string[] 
   const connection = describe(state, user, attempt);
   if (connection.channel === 'terminal' && expectRecording(state, user, attempt) === 'a plain recording')
     state.recorded.set(user.name, user.id);
+  noteSession(state, connection);
   if (attempt.open === 'files') state.logins.get(attempt.as ?? '')?.usedFiles.push(attempt.target);
   // A login has one file session on each node.
   const replaced = [...state.connections].flatMap(([name, { path, login, target }]) =>
@@ -235,7 +239,7 @@ function fateOfTransport(state: State, action: Action, name: string, connection:
   const { site } = HOSTS[hostOf(target)];
   if (action.do === 'reset' || (action.do === 'close' && action.connection === name)) return 'unknown';
   if (action.do === 'logIn' && [login, ...earlierLogins].includes(action.login)) return 'unknown';
-  if (state.logins.get(login ?? '')?.isOrphaned) return 'unknown';
+  if (state.logins.get(login ?? '')?.isOrphaned || connection.issuedIn === 'retired') return 'unknown';
   if (action.do === 'restartAgent' && site === 'berlin') return 'unknown';
   if (action.do === 'renewTokyo' && site === 'tokyo') return 'unknown';
   const isHandover = action.do === 'handOverAgent' && site === 'berlin';
@@ -258,7 +262,7 @@ function fateOfGrant(before: State, after: State, action: Action, connection: Co
   const { path, target, earlierLogins = [] } = connection;
   const user = findOwner(after, connection);
   if (connection.issuedIn === 'distrusted') return 'closed';
-  if (user === undefined || (HOSTS[hostOf(target)].site === 'tokyo' && after.isTokyoRevoked)) return 'closed';
+  if (user === undefined || !isOffered(after, target)) return 'closed';
   if (earlierLogins.some((login) => isLoginValid(after, login) !== true)) return 'unknown';
   if (isWebApp(path) && after.policy.apps === undefined) return 'unknown';
   const verdict = permits(after, user, connection, 'checked');

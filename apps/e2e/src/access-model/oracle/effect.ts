@@ -1,4 +1,4 @@
-import type { SinceBackup, State, Verdict } from './state.ts';
+import type { State, Verdict } from './state.ts';
 import type { Actions } from './steps.ts';
 
 /** The meaning of one kind of action. */
@@ -8,7 +8,7 @@ export interface Effect<Arguments> {
   /** Changes the state after the action has succeeded. */
   readonly apply: (state: State, action: Arguments) => void;
   /** Whether the action may come between a backup and its restore, which must not undo a `withdrawal`. */
-  readonly afterBackup?: (action: Arguments, since: SinceBackup) => 'withdrawal' | 'other' | undefined;
+  readonly afterBackup?: (action: Arguments, state: State) => 'withdrawal' | 'other' | undefined;
 }
 
 export type Effects = { readonly [Kind in keyof Actions]: Effect<Actions[Kind]> };

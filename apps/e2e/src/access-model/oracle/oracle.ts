@@ -5,21 +5,24 @@
 import { applyAction, expectAction } from './actions.ts';
 import { expectCheck } from './checks.ts';
 import { applyAttempt, expectAttempt, reviewConnections } from './connections.ts';
-import { expectReport } from './report.ts';
+import { reviewUnixAccounts } from './leftovers.ts';
 import type { State } from './state.ts';
 import type { Expectation, Fate, Step } from './steps.ts';
 
 export function expectStep(state: State, step: Step): Expectation {
   if ('do' in step) return expectAction(state, step);
   if ('open' in step) return expectAttempt(state, step);
-  return { isAllowed: expectCheck(state, step), ...(step.check === 'report' && { detail: expectReport(state) }) };
+  return expectCheck(state, step);
 }
 
 /** Changes the state as the step does, and returns the fates of the open connections that the step could affect. */
 export function applyStep(state: State, step: Step): ReadonlyMap<string, Fate> {
+  // A root proxy that is killed may lose its last events.
+  if ('check' in step ? step.check === 'sessions' : 'do' in step && step.do === 'restartProxy') state.sessions = [];
   if ('check' in step || expectStep(state, step).isAllowed !== true) return new Map();
   if ('open' in step) return new Map(applyAttempt(state, step).map((name) => [name, 'unknown']));
   const before = structuredClone(state);
   applyAction(state, step);
+  reviewUnixAccounts(state, step);
   return reviewConnections(before, state, step);
 }

@@ -1,8 +1,17 @@
-/** What the access report lists, according to docs/operate/access-review.md. It knows hosts only by their names. */
-import { entitlementsOfRule, grantingRules, isRestrictedByName, matchesByName, requestableRules } from './rules.ts';
-import type { Rule, State, User } from './state.ts';
-import { HOSTS, NODE_TARGETS, hostOf, isDatabase, serviceOf } from './world.ts';
-import type { Target } from './world.ts';
+/** What the access report and the audit log list, according to docs/operate/access-review.md. */
+import {
+  entitlementsOfRule,
+  grantingRules,
+  isRestrictedByName,
+  labelsOf,
+  matchesByName,
+  mayDial,
+  requestableRules,
+} from './rules.ts';
+import { isOffered } from './state.ts';
+import type { Connection, LabelledSession, Rule, State, User } from './state.ts';
+import { NODE_TARGETS, TARGETS, dialledFor, hostOf, isDatabase, serviceOf } from './world.ts';
+import type { Path, Target } from './world.ts';
 
 /** What one rule gives one user on one service. */
 export interface ReportedAccess {
@@ -14,6 +23,7 @@ export interface ReportedAccess {
   readonly entitlements: readonly string[];
   readonly isRecorded: boolean;
   readonly isSealed: boolean;
+  readonly needsFactor: boolean;
 }
 
 /** Leaves out a user whose sign-on may have lapsed, because the report counts the groups that a new one would give. */
@@ -21,15 +31,19 @@ export function comparedUsers({ users }: State): readonly User[] {
   return [...users.values()].filter(({ signOn }) => (signOn?.age ?? 'current') === 'current');
 }
 
-export function comparedTargets({ isTokyoRevoked }: State): readonly Target[] {
-  return NODE_TARGETS.filter((target) => !isTokyoRevoked || HOSTS[hostOf(target)].site !== 'tokyo');
+export function comparedTargets(state: State): readonly Target[] {
+  return NODE_TARGETS.filter((target) => isOffered(state, target));
 }
 
 /** Returns a text that is equal for equal access. */
 export function formatReport(entries: readonly ReportedAccess[]): string {
-  const lines = entries.map(({ user, target, kind, rule, entitlements, isRecorded, isSealed }) => {
+  const lines = entries.map(({ user, target, kind, rule, entitlements, isRecorded, isSealed, needsFactor }) => {
     // Only an agent learns that another port than 22 is an SSH server.
-    const conditions = [isRecorded && serviceOf(target) !== 'ssh2' && 'recorded', isSealed && 'sealed'];
+    const conditions = [
+      isRecorded && serviceOf(target) !== 'ssh2' && 'recorded',
+      isSealed && 'sealed',
+      needsFactor && 'mfa',
+    ];
     return [user, target, kind, rule, ...new Set(entitlements.toSorted()), ...conditions].filter(Boolean).join(' ');
   });
   return [...new Set(lines)].sort().join('; ');
@@ -40,6 +54,7 @@ function listAccess(state: State, user: User, target: Target): readonly Reported
   const describe = (rule: Rule, kind: string): ReportedAccess => ({
     ...{ user: user.name, target, kind, rule: rule.name },
     entitlements: [...entitlementsOfRule(rule, user, target), ...(rule.databases ?? [])],
+    needsFactor: rule.mfa !== undefined || grantingRules(state, user, target).some(({ mfa }) => mfa),
     isRecorded: isRestrictedByName(state, user, target, 'record'),
     isSealed:
       rule.kubernetesGroups !== undefined || isDatabase(target) || isRestrictedByName(state, user, target, 'seal'),
@@ -55,4 +70,29 @@ export function expectReport(state: State): string {
   return formatReport(
     comparedUsers(state).flatMap((user) => comparedTargets(state).flatMap((target) => listAccess(state, user, target))),
   );
+}
+
+/** Returns the users who can connect to `web` by its name or its address. A report of the host must have them all. */
+export function listHostUsers(state: State): readonly string[] {
+  const targets = TARGETS.filter((target) => hostOf(target) === 'web' || hostOf(target) === 'address');
+  const dial = { isSealed: true, isRecorded: true, factor: 'checked' } as const;
+  return [...state.users.values()]
+    .filter((user) => !user.isDisabled && targets.some((target) => mayDial(state, user, target, dial) === true))
+    .map(({ name }) => name);
+}
+
+/** These may use a connection that is open already. */
+const SHARING_PATHS: readonly Path[] = ['files', 'web-app', 'web-app-ingress', 'published-host', 'terminal-watch'];
+
+/** A session is found by each label of its host, by whichever name it was dialled. */
+export function noteSession(state: State, { path, holder, target, channel, earlierLogins }: Connection): void {
+  if (SHARING_PATHS.includes(path) || earlierLogins !== undefined) return;
+  const dialled = dialledFor(target, channel);
+  const host = hostOf(dialled) === 'address' && !state.withdrawn.has('web') ? 'web' : hostOf(dialled);
+  for (const label of Object.entries(labelsOf(state, host)))
+    state.sessions.push({ user: holder.user, target: dialled, label: label.join('=') });
+}
+
+export function formatSessions(sessions: readonly LabelledSession[]): string {
+  return sessions.map(({ user, target, label }) => `${user} ${target} ${label}`).join('; ');
 }

@@ -2,9 +2,9 @@
 import { when } from './effect.ts';
 import type { Effects } from './effect.ts';
 import { hasLabels, isRestricted, matchesByName, rulesOfApproval } from './rules.ts';
-import { findLoggedIn } from './state.ts';
+import { findLoggedIn, isOffered } from './state.ts';
 import type { AccessRequest, RequestScope, State, User, Verdict } from './state.ts';
-import { HOSTS, NODE_TARGETS, hostOf } from './world.ts';
+import { NODE_TARGETS, hostOf } from './world.ts';
 import type { Target } from './world.ts';
 
 /** Stays well below the registry's limit. */
@@ -22,9 +22,10 @@ function mayRequest(state: State, user: User, scope: RequestScope): Verdict {
   const rules = rulesOfApproval(state, user, scope);
   if (rules.length < (targets?.length ?? 1)) return false;
   const isReachable = (target: Target): boolean =>
-    !(HOSTS[hostOf(target)].site === 'tokyo' && state.isTokyoRevoked) && !isRestricted(state, user, target, 'deny');
+    isOffered(state, target) && !isRestricted(state, user, target, 'deny');
   if (targets !== undefined) return when(targets.every(isReachable));
   if (labels === undefined) return true;
+  if (state.withdrawn.size > 0) return undefined;
   if (!NODE_TARGETS.some((target) => hasLabels(state, hostOf(target), labels))) return false;
   return when(
     NODE_TARGETS.some((target) => isReachable(target) && rules.some((rule) => matchesByName(state, rule, target))),

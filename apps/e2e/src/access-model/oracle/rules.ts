@@ -1,5 +1,5 @@
 /** What a policy allows, according to docs/operate/policy.md and the pages that it links to. */
-import { all } from './state.ts';
+import { all, isOffered } from './state.ts';
 import type { Labels, RequestScope, Rule, State, User, Verdict } from './state.ts';
 import { HOSTS, hostOf, isDatabase, isSsh, serviceOf } from './world.ts';
 import type { Database, Host, Service, SshChannel, Target } from './world.ts';
@@ -50,9 +50,12 @@ function lists(entries: readonly string[], isName: (name: string) => boolean, se
   });
 }
 
+export function labelsOf(state: State, host: Host): Labels {
+  return { ...(host === 'web' || host === 'db' ? state.labels[host] : {}), ...state.labels[HOSTS[host].site] };
+}
+
 export function hasLabels(state: State, host: Host, wanted: Labels = {}): boolean {
-  const own = host === 'web' || host === 'db' ? state.labels[host] : {};
-  const labels: Labels = { ...own, ...state.labels[HOSTS[host].site] };
+  const labels = labelsOf(state, host);
   return Object.entries(wanted).every(([key, pattern]) => key in labels && matches(pattern, labels[key] ?? ''));
 }
 
@@ -99,7 +102,8 @@ function followsHost(state: State, rule: Rule, target: Target): boolean {
   if (rule.databaseRoles !== undefined) return false;
   if (host === 'web') return listsAddress(state, rule, service);
   if (host !== 'address') return false;
-  return listsNode(state, rule, 'web', service) || listsNode(state, rule, 'db', isSsh(service) ? 'other-ssh' : service);
+  const covers = (node: Host, port: Port): boolean => !state.withdrawn.has(node) && listsNode(state, rule, node, port);
+  return covers('web', service) || covers('db', isSsh(service) ? 'other-ssh' : service);
 }
 
 /** Returns the rules that the user may request. */
@@ -219,7 +223,7 @@ export function passesRestrictions(state: State, user: User, target: Target, dia
 }
 
 export function mayDial(state: State, user: User, target: Target, dial: Dial): Verdict {
-  if (HOSTS[hostOf(target)].site === 'tokyo' && state.isTokyoRevoked) return false;
+  if (!isOffered(state, target)) return false;
   if (user.signOn?.age === 'brief') return undefined;
   return all(grantingRules(state, user, target).length > 0, passesRestrictions(state, user, target, dial));
 }

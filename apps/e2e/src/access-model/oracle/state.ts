@@ -1,5 +1,6 @@
 /** Everything that the oracle knows about the deployment. It is plain data, and holds no time, port or secret. */
-import type { Account, Database, Host, Path, Place, Site, SshChannel, Target } from './world.ts';
+import { HOSTS, hostOf } from './world.ts';
+import type { Account, CREATED_ACCOUNT, Database, Host, Path, Place, Site, SshChannel, Target } from './world.ts';
 
 /** The oracle's answer. It is undefined where the manual promises neither, and such a case is not tried. */
 export type Verdict = boolean | undefined;
@@ -18,7 +19,7 @@ export interface Rule {
   readonly labels?: Labels;
   /** The labels of an approved request, which narrow its rule. A policy does not have this key. */
   readonly requested?: Labels;
-  readonly logins?: readonly (Account | '{user}')[];
+  readonly logins?: readonly (Account | typeof CREATED_ACCOUNT | '{user}')[];
   readonly kubernetesGroups?: readonly string[];
   readonly databaseRoles?: readonly string[];
   readonly databaseSessionRole?: string;
@@ -55,7 +56,7 @@ export type Age = 'current' | 'brief' | 'lapsed';
 
 export type CaPhase = 'steady' | 'trusted' | 'signing';
 /** The phase of the current rotation in which a credential was issued. Only in `signing` does the new root issue it. */
-export type Issued = CaPhase | 'distrusted';
+export type Issued = CaPhase | 'retired' | 'distrusted';
 
 export interface User {
   /** Distinguishes the users who have had the same name. */
@@ -144,13 +145,34 @@ export interface Connection {
   wasTemporary: boolean;
 }
 
+/** An account that the agent has created on `web`, and in which its user has left a process. */
+export interface UnixAccount {
+  readonly owner: string;
+  readonly ownerId: number;
+  /** `running` is an open account with its process, and `locked` one without any. */
+  fate: 'running' | 'locked' | 'unknown';
+  /** While the owner is disabled or removed: the ID of the first user who was added after that. */
+  leftBeforeId?: number;
+  /** Whether a restore has lost the owner. */
+  isLost: boolean;
+}
+
+/** A connection that the audit log must list under one label of its host. */
+export interface LabelledSession {
+  readonly user: string;
+  readonly target: Target;
+  readonly label: string;
+}
+
 export interface SinceBackup {
+  readonly saved: Pick<State, 'policy' | 'users' | 'labels'>;
   readonly addedUsers: string[];
   /** The users who have chosen a password. */
   readonly newPasswords: string[];
-  /** The users that SCIM has deactivated, and those from whom it has withdrawn a group. */
+  /** The users that SCIM has deactivated. */
   readonly deactivated: string[];
-  readonly lostGroups: string[];
+  /** The users whose groups from single sign-on have been replaced or withdrawn. */
+  readonly signedOn: string[];
   hasWithdrawals: boolean;
 }
 
@@ -163,12 +185,18 @@ export interface State {
   readonly published: Map<Place, Publication>;
   readonly connections: Map<string, Connection>;
   labels: Record<Labelled, Labels>;
+  /** The hosts that their agent does not offer now. */
+  readonly withdrawn: Set<Host>;
+  /** By login name. */
+  readonly unixAccounts: Map<string, UnixAccount>;
+  /** Since the last check of the audit log. */
+  sessions: LabelledSession[];
   /** For each user name, the ID of the last user of that name whose shell was recorded without encryption. */
   readonly recorded: Map<string, number>;
   /** The names for which a secret or an invitation was ever issued, so that there is one to present. */
   readonly issued: { readonly secrets: Set<string>; readonly invitations: Set<string> };
   /** Whether each person whom the identity provider has provisioned is active. */
-  readonly provisioned: Map<string, boolean>;
+  readonly provisioned: Map<string, boolean | 'deleted'>;
   isTokyoRevoked: boolean;
   caPhase: CaPhase;
   /** Whether the registry runs with the shortest `authority.userTtlMs` and `authority.absenceMs`. */
@@ -189,6 +217,9 @@ export function createState(): State {
     published: new Map(),
     connections: new Map(),
     labels: { berlin: {}, tokyo: { env: 'prod' }, web: {}, db: {} },
+    withdrawn: new Set(),
+    unixAccounts: new Map(),
+    sessions: [],
     recorded: new Map(),
     issued: { secrets: new Set(), invitations: new Set() },
     provisioned: new Map(),
@@ -207,6 +238,10 @@ export function findHolder(state: State, { user, userId, epoch }: Holder): User 
   return found?.id === userId && found.epoch === epoch && !found.isDisabled ? found : undefined;
 }
 
+export function isOffered({ withdrawn, isTokyoRevoked }: State, target: Target): boolean {
+  return !withdrawn.has(hostOf(target)) && !(isTokyoRevoked && HOSTS[hostOf(target)].site === 'tokyo');
+}
+
 export function holderOf({ name, id, epoch }: User): Holder {
   return { user: name, userId: id, epoch };
 }
@@ -216,7 +251,7 @@ export function isLoginValid(state: State, name: string): Verdict {
   if (login === undefined) return undefined;
   if (login.isLoggedOut || login.age === 'lapsed' || findHolder(state, login) === undefined) return false;
   if (login.issuedIn === 'distrusted') return false;
-  return login.age === 'brief' || lacksActiveRoot(state, login) ? undefined : true;
+  return login.age === 'brief' || login.issuedIn === 'retired' || lacksActiveRoot(state, login) ? undefined : true;
 }
 
 /** Whether a login predates the root that now signs. Its token still works, but its CLI trusts no root proxy. */

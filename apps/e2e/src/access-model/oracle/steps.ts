@@ -1,6 +1,6 @@
 /** The steps of a run. They are plain data, so that a failure can print them. */
 import type { Labelled, Policy, RequestScope, User, Verdict } from './state.ts';
-import type { Account, Database, Path, Place, SshChannel, Target } from './world.ts';
+import type { Account, Database, Path, Place, SshChannel, Target, WITHDRAWABLE } from './world.ts';
 
 interface OfUser {
   readonly user: string;
@@ -32,6 +32,12 @@ export interface Actions {
   expireRule: { readonly rule: string };
   /** Sets a label, or removes it if there is no value. */
   label: { readonly on: Labelled; readonly key: string; readonly value?: string };
+  /** Adds a node or the subnet to berlin's configuration, or removes it. */
+  offer: { readonly host: (typeof WITHDRAWABLE)[number]; readonly isOffered: boolean };
+  /** Logs in to an account on `web` that does not exist yet, and leaves a process there. */
+  createAccount: OfLogin & { readonly isOwn: boolean };
+  /** The owner of `web` deletes the accounts that were created. */
+  deleteAccounts: object;
   addUser: OfUser & { readonly groups: readonly string[]; readonly as?: Extract<User['kind'], 'service'> };
   invite: OfUser & { readonly groups: readonly string[] };
   acceptInvitation: OfUser;
@@ -48,9 +54,13 @@ export interface Actions {
   removeUser: OfUser;
   /** The identity provider deactivates or reactivates a person, who need not have signed on yet. */
   scimSetActive: OfUser & { readonly isActive: boolean };
+  /** The identity provider deletes a person whom it has provisioned. */
+  scimDelete: OfUser;
   /** The identity provider adds a member to a group, or removes one. */
   scimSetGroup: OfUser & { readonly group: string; readonly isMember: boolean };
   addApiKey: OfUser;
+  /** Replaces the API key, without a grace period. */
+  rotateApiKey: OfUser;
   removeApiKey: OfUser;
   /** Registers the user's SSH key, as the user if a login is given and otherwise as an administrator. */
   addSshKey: OfUser & Partial<OfLogin>;
@@ -78,6 +88,8 @@ export interface Actions {
   readmitTokyo: object;
   /** Takes step 1 or 2 of a CA rotation, and waits until the services have renewed. */
   rotateCa: object;
+  /** Takes step 3. */
+  retireCa: object;
   /** Declares the old root compromised, in place of step 3. */
   distrustCa: object;
   restartRegistry: { readonly isBrief: boolean };
@@ -88,8 +100,8 @@ export interface Actions {
   /** Waits until everything that the registry issued with brief lifetimes has expired. */
   lapse: object;
   backUp: object;
-  /** Restores the backup, and replays the audit log unless told not to. */
-  restore: { readonly noReplay?: true };
+  /** Restores the backup, and replays the audit log unless told not to. `withPolicy` passes the latest policy. */
+  restore: { readonly noReplay?: true; readonly withPolicy?: true };
   /** The client closes a connection. */
   close: { readonly connection: string };
 }
@@ -105,6 +117,12 @@ export interface Checks {
   recording: OfLogin & { readonly of: string };
   /** Reads the access report, without a login as the local administrator. */
   report: Partial<OfLogin>;
+  /** Reads who can reach `web` by any name, by asking the access report for the node or for its labels. */
+  hostReport: { readonly by: 'name' | 'labels' };
+  /** Searches the audit log by label for the sessions since the last such check. */
+  sessions: object;
+  /** Gets every certificate that Xylem issues for the target, and presents them straight to one of its SSH servers. */
+  certificate: OfLogin & { readonly target: Target; readonly server: 'ssh' | 'ssh2'; readonly account: Account };
   /** Renews the certificate of a spare agent days after it has expired, and after `authority.absenceMs` was raised. */
   lateRenewal: { readonly isRevoked: boolean };
   /** Lets a spare agent return after more than `authority.absenceMs`, and renews after the administrator's decisions. */
@@ -152,5 +170,6 @@ export type RecordingKind = 'no recording' | `${'a plain' | 'an encrypted'} reco
 /** What must have become of an open connection. If it is `unknown`, the run closes the connection. */
 export type Fate = 'open' | 'closed' | 'unknown';
 
+export const NAMING = 'naming';
 export const WITH_FACTOR = 'with a second factor';
 export const WITHOUT_FACTOR = 'without a second factor';

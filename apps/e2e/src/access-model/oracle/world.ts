@@ -19,6 +19,8 @@ export const HOSTS: Readonly<Record<Host, { readonly site: Site; readonly servic
 /** The Unix accounts that exist on `web`. */
 export const ACCOUNTS = ['root', 'deploy'] as const;
 export type Account = (typeof ACCOUNTS)[number];
+/** The agent creates this account, or the one with a user's own name, at the first login. */
+export const CREATED_ACCOUNT = 'app';
 
 export function hostOf(target: Target): Host {
   return target.slice(0, target.indexOf(':')) as Host;
@@ -49,10 +51,14 @@ export function databaseOf(attempt: { readonly database?: Database }): Database 
   return attempt.database ?? 'shop';
 }
 
-/** Every service of every host, except by address. */
-export const NODE_TARGETS: readonly Target[] = keysOf(HOSTS).flatMap((host) =>
-  host === 'address' ? [] : HOSTS[host].services.map((service): Target => `${host}:${service}`),
+/** Every service of every host. */
+export const TARGETS: readonly Target[] = keysOf(HOSTS).flatMap((host) =>
+  HOSTS[host].services.map((service): Target => `${host}:${service}`),
 );
+export const NODE_TARGETS: readonly Target[] = TARGETS.filter((target) => hostOf(target) !== 'address');
+
+/** What berlin's agent can stop offering. `address` stands for its subnet. */
+export const WITHDRAWABLE = ['web', 'db', 'address'] as const;
 
 export function otherSshPort(target: Target): Target {
   return target === 'web:ssh' ? 'web:ssh2' : 'web:ssh';

@@ -7,6 +7,7 @@ import { PATHS, PLACES, isDatabase, keysOf } from '../oracle/world.ts';
 import type { Path } from '../oracle/world.ts';
 import type { Sequence } from '../run.ts';
 import { DATABASE_OPENINGS, LONG_DATABASE_OPENINGS } from './database-openings.ts';
+import { LASTING_OPENINGS, LONG_LASTING_OPENINGS } from './lasting-openings.ts';
 import { ALICE, BOB, CI, CLUSTER, DEPLOY, EVERYTHING, PHONE, PUBLISHED, ROOT, SAM } from './phrases.ts';
 import { apply, echo, join, open, policy, publish, reattach, rule, shell, watch } from './phrases.ts';
 import { LONG_RECORDING_OPENINGS, RECORDING_OPENINGS } from './recording-openings.ts';
@@ -288,6 +289,7 @@ const IDENTITY_OPENINGS = {
     ...join(ALICE, 'dev'),
     ...join(BOB, 'dev'),
     ...join(CI, 'dev'),
+    { do: 'rotateApiKey', user: 'ci' },
     { do: 'invite', user: 'carol', groups: ['dev'] },
     publish(BOB),
     echo(BOB, 'echo'),
@@ -396,11 +398,15 @@ const SCIM_OPENINGS = {
     open('http-connect', SAM, 'db:echo'),
     echo(ALICE),
     { do: 'logIn', login: ALICE },
+    { do: 'scimDelete', user: 'sam' },
+    signOn('dev'),
+    setActive('sam', true),
+    signOn('dev'),
   ],
 } satisfies Record<string, readonly Step[]>;
 
-/** Opens connections under the old root and under the new one, and then distrusts the old root. */
-function distrustRoot(isTried: (attempt: Attempt) => boolean): readonly Step[] {
+/** Opens connections under the old root and under the new one, and then retires or distrusts the old root. */
+function endRotation(end: 'retireCa' | 'distrustCa', isTried: (attempt: Attempt) => boolean): readonly Step[] {
   return [
     policy([EVERYTHING, CLUSTER], { cutOpenConnections: false }),
     ...join(ALICE, 'dev'),
@@ -416,10 +422,9 @@ function distrustRoot(isTried: (attempt: Attempt) => boolean): readonly Step[] {
     ...everyPath(true, PHONE, '-new').filter(isTried),
     open('http-connect', PHONE, 'app:echo', { keep: 'tokyo-new' }),
     watch(BOB, 'terminal-new', 'watcher'),
-    { do: 'distrustCa' },
-    echo(ALICE),
+    { do: end },
+    ...(end === 'distrustCa' ? [echo(ALICE), { check: 'downloadLink', login: BOB } as const] : []),
     open('proxy-socks', BOB, 'web:echo'),
-    { check: 'downloadLink', login: BOB },
     shell('terminal', PHONE, 'root'),
     shell('gateway-key', 'alice', 'root'),
     PUBLISHED,
@@ -478,7 +483,7 @@ const WAITING_OPENINGS = {
     { do: 'logOut', login: ALICE },
   ],
   // Starting a process for each path would slow down the other deployment of the short run.
-  'distrusted-root': distrustRoot(({ open: path }) => !PATHS[path].isSlow),
+  'distrusted-root': endRotation('distrustCa', ({ open: path }) => !PATHS[path].isSlow),
 } satisfies Record<string, readonly Step[]>;
 
 function toSequences(openings: Readonly<Record<string, readonly Step[]>>): readonly Sequence[] {
@@ -488,13 +493,33 @@ function toSequences(openings: Readonly<Record<string, readonly Step[]>>): reado
 export const OPENINGS = {
   busy: toSequences({ ...PATH_OPENINGS, ...IDENTITY_OPENINGS, ...SCIM_OPENINGS }),
   /** The deployment that waits has time to spare, because the other one also follows the random sequence. */
-  waiting: toSequences({ ...RECORDING_OPENINGS, ...REQUEST_OPENINGS, ...DATABASE_OPENINGS, ...WAITING_OPENINGS }),
+  waiting: toSequences({
+    ...RECORDING_OPENINGS,
+    ...REQUEST_OPENINGS,
+    ...DATABASE_OPENINGS,
+    ...LASTING_OPENINGS,
+    ...WAITING_OPENINGS,
+  }),
   /** The short run leaves these out. */
   long: toSequences({
-    'distrusted-root-on-every-path': distrustRoot(() => true),
+    'distrusted-root-on-every-path': endRotation('distrustCa', () => true),
+    'retired-root': endRotation('retireCa', ({ open: path }) => !PATHS[path].isSlow),
     'spellings-on-every-path': respell(() => true),
     ...LONG_RECORDING_OPENINGS,
     ...LONG_REQUEST_OPENINGS,
     ...LONG_DATABASE_OPENINGS,
+    ...LONG_LASTING_OPENINGS,
+    'withdrawn-node-on-every-path': [
+      policy([EVERYTHING, CLUSTER], { cutOpenConnections: false }),
+      { do: 'label', on: 'berlin', key: 'env', value: 'test' },
+      ...join(ALICE, 'dev'),
+      { do: 'addSshKey', user: 'alice', login: ALICE },
+      ...PUBLISH_ALL,
+      ...everyPath(true),
+      open('standby', ALICE, 'web:echo', { keep: 'standby' }),
+      { check: 'sessions' },
+      { do: 'offer', host: 'web', isOffered: false },
+      ...everyPath(false),
+    ],
   }),
 } as const;

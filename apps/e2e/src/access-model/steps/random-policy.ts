@@ -1,12 +1,16 @@
 /** Random edits of a policy. They are small, so that most of what the policy allowed stays allowed. */
 import type { Policy, Rule } from '../oracle/state.ts';
-import { CHANNELS, DATABASE_ROLES, keysOf } from '../oracle/world.ts';
+import { CHANNELS, CREATED_ACCOUNT, DATABASE_ROLES, keysOf } from '../oracle/world.ts';
 import type { Random } from './random.ts';
 
 /** Two users with passwords, one with single sign-on, and a service account. */
 export const CAST = { passwords: ['alice', 'bob'], sso: 'sam', service: 'ci' } as const;
 export const NAMES = [...CAST.passwords, CAST.sso, CAST.service] as const;
-export const GROUPS = ['dev', 'ops'] as const;
+/** A directory's name for a group. A few of them exceed what fits into the text of an audit event. */
+const directoryGroup = (name: string): string => `CN=${name},OU=Groups,DC=corp,DC=example,DC=com`;
+export const GROUPS = ['dev', 'ops', 'readers,ops', directoryGroup('Büro "West"')] as const;
+/** No rule names these. */
+export const OTHER_GROUPS = ['Admins', 'All', 'Aachen', 'Accounting', 'Alumni'].map(directoryGroup);
 /** Sites have the label `env` and nodes the label `role`, because a node cannot override a key of its site. */
 export const LABELS = { env: ['prod', 'test'], role: ['front', 'back'] } as const;
 
@@ -36,7 +40,7 @@ function randomScope(random: Random, effect: Rule['effect']): Scope {
   const nodes = hasNodes ? random.some(lists.nodes, breadth) : undefined;
   const isForEveryone = random.chance(0.25) && nodes?.some((node) => node.startsWith('*')) !== true;
   const key = random.pick(keysOf(LABELS));
-  const labels = nodes !== undefined && random.chance(0.25) && { [key]: random.pick([...LABELS[key], '*']) };
+  const labels = nodes !== undefined && random.chance(0.35) && { [key]: random.pick([...LABELS[key], '*']) };
   return {
     subjects: isForEveryone ? ['everyone'] : random.some(SUBJECTS, 2 * breadth),
     ...(labels && { labels }),
@@ -49,7 +53,7 @@ function randomScope(random: Random, effect: Rule['effect']): Scope {
 }
 
 function randomLogins(random: Random): NonNullable<Rule['logins']> {
-  return random.some(['root', 'deploy', '{user}']);
+  return random.some(['root', 'deploy', CREATED_ACCOUNT, '{user}']);
 }
 
 function randomRule(random: Random, name: string): Rule {

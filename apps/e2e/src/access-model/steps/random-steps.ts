@@ -4,9 +4,9 @@ import { isLoginValid } from '../oracle/state.ts';
 import type { State } from '../oracle/state.ts';
 import { FILE_ACTIONS } from '../oracle/steps.ts';
 import type { Action, Actions, Attempt, Check, Checks, Step } from '../oracle/steps.ts';
-import { ACCOUNTS, DATABASES, PATHS, PLACES, isDatabase, keysOf } from '../oracle/world.ts';
+import { ACCOUNTS, DATABASES, PATHS, PLACES, WITHDRAWABLE, isDatabase, keysOf } from '../oracle/world.ts';
 import type { Sequence } from '../run.ts';
-import { CAST, GROUPS, LABELS, NAMES, editDatabaseRules, editPolicy } from './random-policy.ts';
+import { CAST, GROUPS, LABELS, NAMES, OTHER_GROUPS, editDatabaseRules, editPolicy } from './random-policy.ts';
 import { Random } from './random.ts';
 
 interface Source {
@@ -30,7 +30,9 @@ const FIRST_SLOW_STEP = 400;
 const none = (): object => ({});
 const ofUser = ({ random }: Source) => ({ user: random.pick(NAMES) });
 const ofLogin = ({ random }: Source) => ({ login: random.pick(LOGINS) });
-const withGroups = ({ random }: Source) => ({ user: random.pick(CAST.passwords), groups: random.some(GROUPS) });
+const someGroups = (random: Random) => [...(random.chance(0.4) ? OTHER_GROUPS : []), ...random.some(GROUPS)];
+const withGroups = ({ random }: Source) => ({ user: random.pick(CAST.passwords), groups: someGroups(random) });
+const isInactive = ({ provisioned }: State, user: string) => (provisioned.get(user) ?? true) !== true;
 const slow = (weight: number) => (source: Source) => (source.index < FIRST_SLOW_STEP ? 0 : weight);
 
 const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
@@ -50,6 +52,15 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
       const key = on === 'berlin' || on === 'tokyo' ? 'env' : 'role';
       return { on, key, ...(random.chance(0.7) && { value: random.pick(LABELS[key]) }) };
     },
+  ],
+  offer: [
+    ({ state }) => (state.withdrawn.size > 0 ? 30 : 2),
+    ({ random, state }) => ({ host: random.pick(WITHDRAWABLE), isOffered: state.withdrawn.size > 0 }),
+  ],
+  createAccount: [8, (source) => ({ ...ofLogin(source), isOwn: source.random.chance(0.4) })],
+  deleteAccounts: [
+    ({ state }) => ([...state.unixAccounts.values()].some(({ fate }) => fate === 'running') ? 0 : 5),
+    none,
   ],
   addUser: [
     20,
@@ -78,14 +89,16 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
   revokeUser: [1, ofUser],
   removeUser: [1, ofUser],
   scimSetActive: [
-    ({ state }) => (state.provisioned.get(CAST.sso) === false ? 15 : 1),
+    ({ state }) => (isInactive(state, CAST.sso) ? 15 : 1),
     (source) => {
-      const { user } = source.state.provisioned.get(CAST.sso) === false ? { user: CAST.sso } : ofUser(source);
-      return { user, isActive: source.state.provisioned.get(user) === false };
+      const { user } = isInactive(source.state, CAST.sso) ? { user: CAST.sso } : ofUser(source);
+      return { user, isActive: isInactive(source.state, user) };
     },
   ],
+  scimDelete: [1, ofUser],
   scimSetGroup: [2, ({ random }) => ({ user: CAST.sso, group: random.pick(GROUPS), isMember: random.chance(0.3) })],
   addApiKey: [20, () => ({ user: CAST.service })],
+  rotateApiKey: [1, () => ({ user: CAST.service })],
   removeApiKey: [0.7, () => ({ user: CAST.service })],
   addSshKey: [
     8,
@@ -99,7 +112,7 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
     ({ state }) => 3 + 6 * LOGINS.filter((login) => isLoginValid(state, login) !== true).length,
     ({ random, state }) => {
       const login = random.weighted(LOGINS, (each) => (isLoginValid(state, each) === true ? 1 : 10));
-      return { login, ...(login.startsWith(CAST.sso) && { signOnGroups: random.some(GROUPS) }) };
+      return { login, ...(login.startsWith(CAST.sso) && { signOnGroups: someGroups(random) }) };
     },
   ],
   logOut: [1.5, ofLogin],
@@ -150,7 +163,8 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
   revokeTokyo: [0.5, ({ random }) => ({ command: random.pick(['identities revoke', 'sites rm']) })],
   readmitTokyo: [6, none],
   rotateCa: [(source) => (source.state.caPhase === 'steady' ? slow(0.6)(source) : 10), none],
-  distrustCa: [({ state }) => (state.caPhase === 'signing' ? 15 : 0), none],
+  retireCa: [({ state }) => (state.caPhase === 'signing' ? 10 : 0), none],
+  distrustCa: [({ state }) => (state.caPhase === 'signing' ? 10 : 0), none],
   restartRegistry: [
     ({ state }) => (state.isBrief ? 15 : 1),
     ({ random, state, index }) => ({ isBrief: index >= FIRST_SLOW_STEP && !state.wasBrief && random.chance(0.3) }),
@@ -159,8 +173,8 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
   restartAgent: [0.3, none],
   handOverAgent: [0.5, none],
   lapse: [({ state }) => (state.isBrief ? 0 : 6), none],
-  backUp: [0.5, none],
-  restore: [2.5, ({ random }) => (random.chance(0.3) ? { noReplay: true } : {})],
+  backUp: [(source) => 0.5 + slow(2.5)(source), none],
+  restore: [10, ({ random }) => random.pick([{}, {}, { withPolicy: true }, { withPolicy: true }, { noReplay: true }])],
   close: [
     ({ state }) => (state.connections.size < MAX_CONNECTIONS ? 0 : 25),
     ({ random, state }) => ({ connection: random.pickName(state.connections.keys()) }),
@@ -175,6 +189,17 @@ const CHECKS: { readonly [Kind in keyof Checks]: Proposer<Checks[Kind]> } = {
   invitation: [1, ofUser],
   recording: [1, (source) => ({ ...ofLogin(source), of: source.random.pick(NAMES) })],
   report: [4, (source) => (source.random.chance(0.2) ? ofLogin(source) : {})],
+  hostReport: [2, ({ random }) => ({ by: random.pick(['name', 'labels']) })],
+  sessions: [0.5, none],
+  certificate: [
+    1.5,
+    (source) => ({
+      ...ofLogin(source),
+      target: source.random.pick(PATHS.ssh.targets),
+      server: source.random.pick(['ssh', 'ssh2']),
+      account: source.random.pick(ACCOUNTS),
+    }),
+  ],
   lateRenewal: [slow(0.005), ({ random }) => ({ isRevoked: random.chance(0.5) })],
   lateReturn: [
     slow(0.005),
@@ -256,7 +281,7 @@ const PRELUDE: readonly Step[] = [
           leaves: ['*'],
           nodes: ['*'],
           networks: ['subnet'],
-          logins: ['deploy', '{user}'],
+          logins: ['deploy', 'app', '{user}'],
           publish: true,
         },
         { name: 'rule-1', effect: 'allow', subjects: ['group:ops'], leaves: ['berlin'], kubernetesGroups: ['viewers'] },

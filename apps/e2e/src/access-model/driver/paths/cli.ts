@@ -1,14 +1,16 @@
 /** The paths that start at the CLI. Commands that listen on a local port keep running for their login. */
-import { readdirSync, rmSync } from 'node:fs';
+import { copyFileSync, mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
-import type { Attempt } from '../../oracle/steps.ts';
+import { requestSshCertificate } from '@xylem/api';
+import type { Attempt, Checks } from '../../oracle/steps.ts';
 import { channelOf, dialledFor, otherSshPort } from '../../oracle/world.ts';
-import { Transcript, awaitGreeting, greetOn, greetOverHttp, refused } from '../channel.ts';
+import { ALLOWED, Transcript, awaitGreeting, greetOn, greetOverHttp, refused } from '../channel.ts';
 import type { Observation } from '../channel.ts';
 import type { ModelDeployment } from '../deployment.ts';
-import { LOOPBACK } from '../nodes.ts';
+import { LOOPBACK, WEB_ADDRESS } from '../nodes.ts';
 import type { Session } from '../people.ts';
+import type { Programs } from '../programs.ts';
 import { SFTP, forwardedAddress, greetOnSshChannel } from './ssh-channels.ts';
 import { openFlow } from './udp.ts';
 
@@ -72,7 +74,7 @@ export function runConnect({ programs, people, nodes }: ModelDeployment, { as = 
 }
 
 /** Deletes the saved certificates, each of which may stay valid for five minutes after its account is withdrawn. */
-function forgetCertificates({ directory }: Session): void {
+export function forgetCertificates({ directory }: Session): void {
   rmSync(join(directory, 'ssh'), { recursive: true, force: true });
 }
 
@@ -105,14 +107,44 @@ export async function reuseCertificates(deployment: ModelDeployment, attempt: At
     people.session(attempt.as ?? ''),
     nodes.locate(attempt.target, attempt.isRespelled),
   ];
+  const route = ['-o', `ProxyCommand=${[programs.xylem, 'connect', text, ...flags].join(' ')}`];
+  return runPlainSsh(programs, directory, [...route, '-p', String(port), `${attempt.account}@${name}`]);
+}
+
+/** Collects what `xylem ssh` saves and what a registry issues on request, and runs plain ssh straight to the server. */
+export async function presentCertificates(
+  deployment: ModelDeployment,
+  check: Checks['certificate'],
+): Promise<Observation> {
+  const { programs, people, nodes } = deployment;
+  const { login, target, server, account } = check;
+  const { directory } = people.session(login);
+  const first = await runSsh(deployment, { open: 'ssh', as: login, target, account }, 0);
+  if (first.kind === 'allowed') first.channel?.close();
+  mkdirSync(join(directory, 'ssh'), { recursive: true });
+  const issued = await requestSshCertificate(directory, nodes.locate(target).text).catch(() => undefined);
+  for (const [index, certificate] of [issued?.certificate, issued?.portBound?.certificate].entries()) {
+    if (!certificate) continue;
+    copyFileSync(join(directory, 'key.pem'), join(directory, 'ssh', `issued-${index}`));
+    writeFileSync(join(directory, 'ssh', `issued-${index}-cert.pub`), `${certificate}\n`);
+  }
+  const seen = await runPlainSsh(programs, directory, [
+    '-p',
+    String(nodes.realPort(server)),
+    `${account}@${WEB_ADDRESS}`,
+  ]);
+  if (seen.kind === 'allowed') seen.channel?.close();
+  return seen.kind === 'allowed' ? ALLOWED : seen;
+}
+
+/** Runs ssh with every certificate in a login's directory. */
+function runPlainSsh(programs: Programs, directory: string, words: readonly string[]): Promise<Observation> {
   const certificates = readdirSync(join(directory, 'ssh')).filter((file) => file.endsWith('-cert.pub'));
   const options = [
-    `ProxyCommand=${[programs.xylem, 'connect', text, ...flags].join(' ')}`,
     `IdentityFile=${join(directory, 'key.pem')}`,
     ...certificates.map((file) => `IdentityFile=${join(directory, 'ssh', file.replace('-cert.pub', ''))}`),
     'StrictHostKeyChecking=no',
     'UserKnownHostsFile=/dev/null',
   ].flatMap((option) => ['-o', option]);
-  const args = ['-F', 'none', '-T', ...SSH_OPTIONS, ...options, '-p', String(port), `${attempt.account}@${name}`];
-  return awaitGreeting(programs.start('ssh', args));
+  return awaitGreeting(programs.start('ssh', ['-F', 'none', '-T', ...SSH_OPTIONS, ...options, ...words]));
 }

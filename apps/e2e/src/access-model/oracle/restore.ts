@@ -1,0 +1,89 @@
+/** "Keep withdrawn access withdrawn" in docs/operate/backup-and-restore.md. */
+import { entitlements, isAdministrator, mayAudit, mayDial, mustPresentFactor } from './rules.ts';
+import type { Labels, Policy, Rule, SinceBackup, State, User } from './state.ts';
+import type { Actions } from './steps.ts';
+import { DATABASES, TARGETS, keysOf } from './world.ts';
+
+export function takeBackup(state: State): void {
+  const { policy, users, labels } = state;
+  state.backup = {
+    saved: structuredClone({ policy, users, labels }),
+    ...{ addedUsers: [], newPasswords: [], deactivated: [], signedOn: [], hasWithdrawals: false },
+  };
+}
+
+/** Whether the rules restrict access and grant none. */
+function onlyRestrict(rules: readonly Rule[], alsoGrants = false, alsoRestricts = false): boolean {
+  return !alsoGrants && rules.every(({ effect }) => effect !== 'allow') && (alsoRestricts || rules.length > 0);
+}
+
+function isRestrictingGroup({ rules, admins = [], auditors = [], requireMfa = [] }: Policy, group: string): boolean {
+  const subject = `group:${group}`;
+  const named = rules.filter(({ subjects }) => subjects.includes(subject));
+  return onlyRestrict(named, [...admins, ...auditors].includes(subject), requireMfa.includes(subject));
+}
+
+/** Keeps a label that is unchanged or only restricts, and prefers the latest. */
+function restoreLabels({ rules }: Policy, saved: Labels, latest: Labels): Labels {
+  const kept = Object.entries(saved)
+    .concat(Object.entries(latest))
+    .filter(([key, value]) => {
+      const selecting = rules.filter(({ labels }) => labels?.[key] === value || labels?.[key] === '*');
+      return saved[key] === latest[key] || onlyRestrict(selecting);
+    });
+  return Object.fromEntries(kept);
+}
+
+function restoreUser({ policy }: State, since: SinceBackup, user: User): void {
+  const { groups, logins, signOn } = since.saved.users.get(user.name) ?? user;
+  user.groups = [...new Set([...groups, ...user.groups])].filter(
+    (group) => (groups.includes(group) && user.groups.includes(group)) || isRestrictingGroup(policy, group),
+  );
+  user.logins = logins.filter((login) => user.logins.includes(login));
+  if (since.newPasswords.includes(user.name)) user.hasSecret = false;
+  if (since.deactivated.includes(user.name)) user.hasScimBlock = false;
+  if (since.signedOn.includes(user.name) && user.signOn !== undefined)
+    user.signOn = { groups: [...(signOn?.groups ?? []), ...user.signOn.groups], age: 'lapsed' };
+  user.hasInvitation = false;
+}
+
+export function restore(state: State, { noReplay, withPolicy }: Actions['restore']): void {
+  const since = state.backup;
+  if (since === undefined) return;
+  if (!withPolicy) state.policy = since.saved.policy;
+  for (const on of keysOf(state.labels))
+    state.labels[on] = restoreLabels(state.policy, since.saved.labels[on], state.labels[on]);
+  for (const name of since.addedUsers) state.users.delete(name);
+  for (const login of state.logins.values())
+    if (noReplay && since.addedUsers.includes(login.user)) login.isOrphaned = true;
+  for (const user of state.users.values()) {
+    restoreUser(state, since, user);
+    if (noReplay) user.epoch += 1;
+  }
+  state.backup = undefined;
+}
+
+/** Lists everything that a user may do, also by doing without sealing, recording or a second factor. */
+function listPowers(state: State, user: User | undefined): readonly string[] {
+  if (user === undefined || user.isDisabled) return [];
+  const strictest = { isSealed: true, isRecorded: true, factor: 'verified' } as const;
+  const dials = [{}, { isSealed: false }, { isRecorded: false }, { factor: 'none' }] as const;
+  const dialled = TARGETS.flatMap((target) => {
+    const ways = dials.filter((dial) => mayDial(state, user, target, { ...strictest, ...dial }) === true);
+    const held = DATABASES.flatMap((each) => entitlements(state, user, target, each).map((name) => [each, name]));
+    return ways.length === 0 ? [] : [...ways, ...held].map((each) => JSON.stringify([target, each]));
+  });
+  const others = { administers: isAdministrator(state, user), audits: mayAudit(state, user) };
+  const all = { ...others, logsInWithoutFactor: !mustPresentFactor(state, user) };
+  return [...dialled, ...keysOf(all).filter((key) => all[key])];
+}
+
+/** Returns the users who may do something after a restore that they could not before. Its output must name them. */
+export function listGainers(before: State, action: Actions['restore']): readonly string[] {
+  const after = structuredClone(before);
+  restore(after, action);
+  return [...after.users.keys()].filter((name) => {
+    const earlier = listPowers(before, before.users.get(name));
+    return listPowers(after, after.users.get(name)).some((power) => !earlier.includes(power));
+  });
+}
