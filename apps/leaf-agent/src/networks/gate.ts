@@ -103,6 +103,11 @@ export class NetworkGate {
     timeoutMs: number,
   ): Promise<ResolvedHost | NodeDialFailure> {
     const { policy, request, isOpen = false } = query;
+    if (request.isListedNode === true && hasRecordRule(policy) && !this.#deps.nodes.book.isComplete) {
+      const refreshed = this.refreshAddresses(policy);
+      // Another node's failing name must not delay a dial that needs no DNS.
+      if (!this.#deps.nodes.book.index.isResolved(request.node)) await refreshed;
+    }
     const recorded = this.#listRecordedNames(query);
     const unchanged = { kind: 'resolved', address: host.address, aliases: recorded } as const;
     const needsAliases = this.#needsLookup(host, policy);

@@ -30,6 +30,15 @@ test('two nodes are one server only at the same address and port, also through D
   assert.deepEqual(listNodeAliases(nodes, 'web'), ['www:2222']);
 });
 
+test('a name without an address is tried again after seconds', async (t) => {
+  const nodes = new NodeList([node('web', '10.9.0.5:22'), node('www', 'www.corp.test:22')], '');
+  await nodes.refreshAddresses(() => Promise.reject(new Error('no answer')));
+  const later = performance.now() + 5_001;
+  t.mock.method(performance, 'now', () => later);
+  await nodes.refreshAddresses(async () => ['10.9.0.5']);
+  assert.deepEqual(listNodeAliases(nodes, 'web'), ['www:22']);
+});
+
 test('a report that would be too large leaves out whole nodes', () => {
   const many = Array.from({ length: 1_000 }, (_, index) => ({
     name: `node-${index}`,

@@ -7,7 +7,7 @@ const OS = `${readDistribution() ?? `${systemName()} ${release()}`} (${arch()})`
 
 /** Describes this machine for its page in the web UI. Addresses are read on each call, because they can change. */
 export function describeHost(): tunnel.HostInfo {
-  return { name: hostname(), os: OS, addresses: listAddresses() };
+  return { name: hostname(), os: OS, addresses: listMachineAddresses().slice(0, MAX_ADDRESSES) };
 }
 
 function readDistribution(): string | undefined {
@@ -18,13 +18,12 @@ function readDistribution(): string | undefined {
   }
 }
 
-function listAddresses(): string[] {
+export function listMachineAddresses(): string[] {
   try {
     return Object.values(networkInterfaces())
       .flatMap((addresses) => addresses ?? [])
       .filter(({ internal, address }) => !internal && !address.startsWith('fe80:'))
-      .map(({ address }) => address)
-      .slice(0, MAX_ADDRESSES);
+      .map(({ address }) => address);
   } catch {
     // A sandbox such as systemd's RestrictAddressFamilies can forbid listing the interfaces.
     return [];

@@ -52,7 +52,7 @@ function listEntries(
 export function findSiteFacts(mirror: Pick<StoreMirror, 'under'>, { leaf, node }: Host): SiteFacts {
   const entries = listEntries(mirror, leaf);
   const listing = entries.filter(({ nodes }) => nodes.some(({ name }) => name === node));
-  const serving = listing.length > 0 ? listing : entries;
+  const serving = listing.length > 0 ? listing : entries.filter(({ addresses }) => addresses?.offersNetworks !== false);
   const hosts = entries.flatMap(({ addresses }) => addresses?.hosts ?? []);
   return {
     hosts: new HostIndex(entries.flatMap(({ addresses }) => addresses ?? [])),

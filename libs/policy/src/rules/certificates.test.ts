@@ -45,6 +45,7 @@ test("a record rule for a node or its label covers the server's other nodes, and
   for (const selector of ['nodes: [web]', 'labels: { env: prod }'])
     assert.equal(listTickets(`record: [everyone], ${selector}`), `web www unreported ${HOSTS.join(' ')}`);
   assert.equal(listTickets('record: [everyone], nodes: [one]'), `one unreported ${HOSTS.join(' ')}`);
+  assert.equal(listTickets('record: [everyone], nodes: [unreported]'), [...NODES, ...HOSTS].join(' '));
 });
 
 test('a deny rule covers the names of its host, and those whose address is unknown', () => {

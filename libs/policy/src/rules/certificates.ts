@@ -62,7 +62,10 @@ function mayCoverServer(
   const isDnsName = isNetworkPattern(target.node) && !isSubnet && !target.node.includes('*');
   const coversSsh = includesPort(target, port) || includesPort(target, SSH_PORT);
   if (isListedNode === true) {
-    if (!isNetworkPattern(target.node)) return isRecord && nodes.length > 0 && !hosts.has(node);
+    const mayBeSame = (other: string): boolean =>
+      other !== node && !(hosts.isResolved(other) && hosts.isResolved(node));
+    if (!isNetworkPattern(target.node))
+      return isRecord && nodes.some((name) => matchesPattern(target.node, name) && mayBeSame(name));
     // The node's port may lead to any port of its host.
     return isRecord || !hosts.isResolved(node) || (isDnsName && coversSsh);
   }

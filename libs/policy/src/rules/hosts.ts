@@ -51,10 +51,6 @@ export class HostIndex {
     }
   }
 
-  has(node: string): boolean {
-    return this.#byNode.has(node);
-  }
-
   /** Whether the addresses of all of the node's ports are known. */
   isResolved(node: string): boolean {
     return this.#byNode.get(node)?.every(({ addresses, isLocal }) => addresses.length > 0 || isLocal) === true;

@@ -71,14 +71,14 @@ export interface RelayedConnection {
 const LINGER_MS = 5_000;
 const MAX_ACCOUNT_CHARACTERS = 256;
 const MAX_TRIALS = 1_024;
-/** How long the outcome of trying a certificate is reused. */
-const TRIAL_MS = 300_000;
+/** How long the outcome of trying a certificate is reused. A refusal ends when somebody installs the CA. */
+const TRIAL_MS = { accepted: 300_000, refused: 10_000 };
 
 export class RecordingSshServer {
   readonly recordings: AgentRecordings;
   readonly #deps: RecordingSshServerDeps;
   readonly #certificates: LoginCertificates;
-  readonly #trials = new BoundedMap<string, { readonly atMs: number; readonly isUseful: Promise<boolean> }>(MAX_TRIALS);
+  readonly #trials = new BoundedMap<string, { readonly untilMs: number; readonly isUseful: boolean }>(MAX_TRIALS);
   /** Each dial attests the key, so it need not outlive the process. */
   readonly #hostKey = generateKeyPairSync('ec', { namedCurve: 'P-256' });
 
@@ -141,16 +141,15 @@ export class RecordingSshServer {
     const { user, node, leaf, port } = issued.request;
     const key = `${login}@${node}:${port}`;
     const known = this.#trials.get(key);
-    if (known !== undefined && performance.now() - known.atMs < TRIAL_MS) return known.isUseful;
+    if (known !== undefined && performance.now() < known.untilMs) return known.isUseful;
     const wanted = { user, node: `${node}.${leaf}`, port, address: issued.host.address, login, certificate: own.line };
     // The relay tells the user what is wrong with the account.
     if ((await this.#deps.accounts.check(wanted)) !== undefined) return true;
-    const isUseful = connect().then(
-      async (result) =>
-        result.kind === 'failed' ||
-        !(await isCertificateRefused({ stream: result.socket.on('error', () => undefined), hostKey }, login, own)),
-    );
-    this.#trials.set(key, { atMs: performance.now(), isUseful });
+    const result = await connect();
+    if (result.kind === 'failed') return true;
+    const stream = result.socket.on('error', () => undefined);
+    const isUseful = !(await isCertificateRefused({ stream, hostKey }, login, own));
+    this.#trials.set(key, { untilMs: performance.now() + TRIAL_MS[isUseful ? 'accepted' : 'refused'], isUseful });
     return isUseful;
   }
 
