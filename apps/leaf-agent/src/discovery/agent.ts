@@ -154,7 +154,11 @@ export class DiscoveryAgent implements AgentHost {
   #describeOffer(): wire.Offer {
     const { nodes, networks } = this.#deps.dialDeps;
     const report = nodes.reportAddresses(MAX_NETWORK_LIST_BYTES);
-    return { nodes: nodes.offered, networks: networks.offered, addresses: { ...report, offersNetworks: networks.offered !== undefined } };
+    return {
+      nodes: nodes.offered,
+      networks: networks.offered,
+      addresses: { ...report, offersNetworks: networks.offered !== undefined },
+    };
   }
 
   #refreshAddresses(): void {
@@ -332,7 +336,7 @@ export class DiscoveryAgent implements AgentHost {
       tunnelId,
       replacesTunnelId: replaces ?? '',
       wantedProxy: target ?? '',
-      ...(isDeferred ? { nodes: [], networks: undefined, addresses: { hosts: [], machineAddresses: [] } } : offer),
+      ...(isDeferred ? { nodes: [], networks: undefined, isOfferDeferred: true } : offer),
       software: VERSION,
       host: describeHost(),
       upgrade: this.upgrades?.status ?? NOT_OPTED_IN,

@@ -13,7 +13,7 @@ export interface AgentInventoryDeps {
 }
 
 interface PendingReport {
-  readonly hello: Pick<AcceptedHello, 'leaf' | 'agent' | 'nodes' | 'addresses'>;
+  readonly hello: Pick<AcceptedHello, 'leaf' | 'agent' | 'nodes' | 'addresses' | 'isOfferDeferred'>;
   /** When and why the agent disconnected, or undefined if it connected. */
   readonly left: { readonly at: number; readonly why: string } | undefined;
 }
@@ -77,6 +77,8 @@ export class AgentInventory {
   }
 
   #add(due: PendingReport): void {
+    // An empty list would replace the known nodes, from which registries decide certificates and accounts.
+    if (due.hello.isOfferDeferred === true) return;
     const key = `${due.hello.leaf}/${due.hello.agent}`;
     if (this.#pending.size >= MAX_DUE && !this.#pending.has(key)) return;
     this.#pending.set(key, due);

@@ -232,7 +232,7 @@ export class Tunnel implements PingHost {
         if (typeof nodes === 'string') return this.#observer.rejected(this, nodes);
         const networks = parseOfferedNetworks(message.value.networks);
         if (typeof networks === 'string') return this.#observer.rejected(this, networks);
-        this.#hello = { ...this.#hello, nodes, networks, addresses: message.value.addresses };
+        this.#hello = { ...this.#hello, nodes, networks, addresses: message.value.addresses, isOfferDeferred: false };
         return this.#observer.offered(this);
       }
       case 'upgradeStatus':

@@ -194,7 +194,11 @@ export interface AgentHello {
     | boolean
     | undefined;
   /** Older agents omit it. */
-  addresses?: AddressReport | undefined;
+  addresses?:
+    | AddressReport
+    | undefined;
+  /** The nodes, networks and addresses follow in an Offer, because the link is slow. */
+  isOfferDeferred?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1771,6 +1775,7 @@ function createBaseAgentHello(): AgentHello {
     capabilities: undefined,
     metered: undefined,
     addresses: undefined,
+    isOfferDeferred: undefined,
     _unknownFields: {},
   };
 }
@@ -1833,6 +1838,9 @@ export const AgentHello: MessageFns<AgentHello> = {
     }
     if (message.addresses !== undefined) {
       AddressReport.encode(message.addresses, writer.uint32(330).fork()).join();
+    }
+    if (message.isOfferDeferred !== undefined) {
+      writer.uint32(336).bool(message.isOfferDeferred);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2002,6 +2010,14 @@ export const AgentHello: MessageFns<AgentHello> = {
             message.addresses = AddressReport.decode(reader, reader.uint32());
             continue;
           }
+          case 42: {
+            if (tag !== 336) {
+              break;
+            }
+
+            message.isOfferDeferred = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2053,6 +2069,7 @@ export const AgentHello: MessageFns<AgentHello> = {
     message.addresses = (object.addresses !== undefined && object.addresses !== null)
       ? AddressReport.fromPartial(object.addresses)
       : undefined;
+    message.isOfferDeferred = object.isOfferDeferred ?? undefined;
     return message;
   },
 };
