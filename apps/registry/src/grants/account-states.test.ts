@@ -94,7 +94,7 @@ test('an account is shared through a rule, or with a user who was there before i
   - { name: elsewhere, allow: [everyone], sites: [paris], nodes: [web], logins: [cw] }
   - { name: other-labels, allow: [dave], labels: { env: prod }, logins: [cw] }
   - { name: other-node, allow: [dave], sites: [berlin], nodes: [db], logins: [cw] }
-  - { name: other-subnet, allow: [dave], sites: [berlin], networks: [10.8.0.0/24], logins: [cw] }
+  - { name: unknown-address, allow: [dave], sites: [berlin], networks: [10.8.0.0/24], logins: [lan] }
   - { name: nobody, allow: [former, barred], sites: [berlin], nodes: [web], logins: [cw] }
   - { name: barred, deny: [barred], sites: [berlin], nodes: [web] }
   - { name: port, allow: [dave], sites: [berlin], nodes: ['web:2222'], logins: [ported] }
@@ -109,7 +109,7 @@ test('an account is shared through a rule, or with a user who was there before i
   await putUser('barred');
   await call(AdminService.removeUser, { name: 'carol' });
   await putUser('successor', { password: 'correct horse', logins: { names: ['app'] } });
-  for (const login of ['oncall', 'ported', 'deploy', 'dave']) await expectState({ isShared: true }, login);
+  for (const login of ['oncall', 'ported', 'lan', 'deploy', 'dave']) await expectState({ isShared: true }, login);
   for (const login of ['cw', 'app', 'carol']) await expectState({ isShared: false }, login);
   await putUser('dave', { disabled: true });
   await expectState({ isShared: false }, 'deploy');

@@ -1,5 +1,6 @@
 /** Tells a machine what has become of the users for whom it created Unix accounts. It reads only lasting state. */
 import type { SshAccountsRequest } from '@xylem/api';
+import { parseAddressLabel } from '@xylem/base';
 import { signAccountStates, SshNodeAuthority, TRUST_KEY, userKey } from '@xylem/pki';
 import type { AccountState, SignedAccountStates } from '@xylem/pki';
 import { listAccountHolders } from '@xylem/policy';
@@ -34,8 +35,9 @@ export async function describeAccounts(
   const doubt = findDoubt(services);
   if (doubt !== undefined) throw new StoreDownError(doubt);
   const { policy, groups } = access.activePolicy.rules;
-  const machine = { leaf, node, isListedNode: access.activePolicy.isNode({ leaf, node }), nowMs: Date.now() };
-  const site = findSiteFacts(store.mirror, machine);
+  const site = findSiteFacts(store.mirror, { leaf, node });
+  const isListedNode = parseAddressLabel(node) === undefined || site.nodes.includes(node);
+  const machine = { leaf, node, isListedNode, nowMs: Date.now() };
   const listHolders = (login: string): readonly Subject[] => listAccountHolders(policy, groups, machine, site, login);
   const states = {
     node: `${node}.${leaf}`,

@@ -1,16 +1,18 @@
 /** Finds those to whom the policy gives one Unix account of a machine, who would lose it if it were locked. */
+import { isNetworkPattern } from '@xylem/base';
 import type { SiteFacts } from './certificates.ts';
 import { evaluateGrant } from './grant.ts';
+import { matchesRuleLabels } from './label-rules.ts';
 import { toRanges } from './network-access.ts';
 import { matchesPattern } from './pattern.ts';
 import { SSH_PORT } from './ports.ts';
-import type { Policy, PolicyQuery, Subject } from './types.ts';
+import type { Policy, PolicyQuery, Subject, TargetPattern } from './types.ts';
 
 type Machine = Pick<PolicyQuery, 'leaf' | 'node' | 'isListedNode' | 'nowMs'>;
 
 /**
  * Returns the subjects of the rules that list the account, if a grant on the machine would include it, at once or after a
- * request. Every name of the machine counts.
+ * request. Every name of the machine counts, and so does a network that may contain it, because a lock ends processes.
  *
  * @param groups Group memberships by user name.
  */
@@ -41,7 +43,12 @@ export function listAccountHolders(
       return evaluateGrant(policy, request, machine.nowMs).kind === 'grant';
     });
   };
-  return listing.flatMap(({ subjects, targets }) => {
+  const hasAddresses = machine.isListedNode !== true || hosts.isResolved(machine.node);
+  const mayContainMachine = ({ node }: TargetPattern): boolean =>
+    isNetworkPattern(node) && !(hasAddresses && node.includes('/'));
+  return listing.flatMap((rule) => {
+    const { subjects, targets } = rule;
+    if (targets.some(mayContainMachine) && matchesRuleLabels(policy, rule, machine)) return subjects;
     const listed = targets.flatMap(({ ports = [] }) => toRanges(ports).map(({ from }) => from));
     return subjects.filter((subject) => [...new Set([SSH_PORT, ...listed])].some((port) => isGranted(subject, port)));
   });
