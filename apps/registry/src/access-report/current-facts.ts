@@ -1,6 +1,9 @@
+import { isDeepStrictEqual } from 'node:util';
+import { INVENTORY_PREFIX } from '@xylem/pki';
+import type { Rule } from '@xylem/policy';
 import { APPLY_PROGRESS_KEY } from '../resources/resource-records.ts';
 import type { StoreMirror } from '../store/mirror.ts';
-import { readFacts } from './facts.ts';
+import { listNetworkRules, readFacts } from './facts.ts';
 import type { Fact } from './facts.ts';
 
 /** What a replica saw at one store revision. */
@@ -20,6 +23,7 @@ export class CurrentFacts {
   /** The store keys whose facts have not been read yet, or undefined for all. */
   #changed: Set<string> | undefined;
   #revision = 0n;
+  #networks: readonly Rule[] = [];
   readonly close: () => void;
 
   constructor(mirror: StoreMirror, onObservation: (observation: Observation) => void) {
@@ -46,6 +50,10 @@ export class CurrentFacts {
     this.#changed = new Set();
     this.#revision = this.#mirror.revision;
     if (changed === undefined) this.#values.clear();
+    const networks = listNetworkRules(this.#mirror);
+    if (!isDeepStrictEqual(networks, this.#networks))
+      for (const key of this.#mirror.keys()) if (key.startsWith(INVENTORY_PREFIX)) changed?.add(key);
+    this.#networks = networks;
     const facts = [...(changed ?? this.#mirror.keys())]
       .flatMap((key) => readFacts(this.#mirror, key))
       .filter(([key, value]) => this.#values.get(key) !== value);

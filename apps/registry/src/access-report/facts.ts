@@ -23,7 +23,7 @@ import type { UserRecord } from '../users/user-record.ts';
 import { USER_STATES_PREFIX, decodeUserState } from '../users/user-state-record.ts';
 import { getServiceAccountId } from '../workloads/workload-records.ts';
 
-type Mirror = Pick<StoreMirror, 'get' | 'under' | 'keys'>;
+type Mirror = Pick<StoreMirror, 'get' | 'under'>;
 /** An undefined value means that the fact does not exist. */
 export type Fact = readonly [key: string, value: string | undefined];
 
@@ -58,10 +58,7 @@ export function readFacts(mirror: Mirror, key: string): readonly Fact[] {
     return prefix === undefined ? undefined : key.slice(prefix.length);
   };
   const text = mirror.get(key);
-  if (key === POLICY_KEY) {
-    const agents = [...mirror.keys()].filter((each) => each.startsWith(INVENTORY_PREFIX));
-    return [['policy text', text && encodePolicyFact(text)], ...agents.flatMap((each) => readFacts(mirror, each))];
-  }
+  if (key === POLICY_KEY) return [['policy text', text && encodePolicyFact(text)]];
   const agent = after(`${IDENTITIES_PREFIX}leaf/`, `${INVENTORY_PREFIX}leaf/`);
   if (agent !== undefined) return [[`site/${agent.replace('/', ' ')}`, readAgentFact(mirror, `leaf/${agent}`)]];
   const user = after(USERS_PREFIX, USER_STATES_PREFIX);
@@ -101,7 +98,8 @@ function readAgentFact(mirror: Mirror, identity: string): string | undefined {
   // Databases are also among the nodes, which is all that an older registry reads.
   const databases = (reported ?? []).flatMap((node) => (node.databaseProtocol === undefined ? [] : node.name)).sort();
   // The addresses of mobile devices change often, and would use up the history.
-  const isAllowed = (address: string): boolean =>
+  const matters = (address: string): boolean =>
+    addresses?.hosts.some((host) => host.addresses.includes(address)) === true ||
     listNetworkRules(mirror).some(
       ({ leaves, targets }) =>
         leaves.some((each) => matchesPattern(each, leaf)) &&
@@ -112,12 +110,12 @@ function readAgentFact(mirror: Mirror, identity: string): string | undefined {
     clusters: list(true),
     hasAllNodes,
     ...(databases.length > 0 && { databases }),
-    addresses: addresses && { ...addresses, machineAddresses: addresses.machineAddresses.filter(isAllowed) },
+    addresses: addresses && { ...addresses, machineAddresses: addresses.machineAddresses.filter(matters) },
   });
 }
 
-/** Returns the allow rules that list networks. */
-function listNetworkRules(mirror: Mirror): readonly Rule[] {
+/** Returns the allow rules that list networks. The facts of agents depend on them. */
+export function listNetworkRules(mirror: Mirror): readonly Rule[] {
   const text = mirror.get(POLICY_KEY) ?? '';
   const known = networkRules.get(mirror);
   if (known?.text === text) return known.rules;

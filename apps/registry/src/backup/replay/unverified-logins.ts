@@ -7,7 +7,7 @@ import { keepPublications, viewUser } from '../../users/user-transaction.ts';
 import type { RestoredStore } from './restored-store.ts';
 
 /**
- * It is for logs that may lack events. A credential names its user but not the user's ID, so one that was issued to a
+ * Ends all logins, for logs that may lack events. A credential names its user but not the user's ID, so one that was issued to a
  * later holder of a name would otherwise stand for the restored user. Revocations cover everything before a time, so the
  * logins from before the backup end too.
  */
@@ -20,7 +20,7 @@ export function endAllLogins(store: RestoredStore): void {
     );
 }
 
-/** It is for an event that the replay cannot act on. Does nothing unless its subject is a user. */
+/** Ends the logins of the subject of an event that the replay cannot act on, if it is a user. */
 export function endLoginsOfSubject(store: RestoredStore, subject: string): void {
   const user = subject.startsWith('user/') ? store.get(userKey(subject.slice('user/'.length)), decodeUser) : undefined;
   if (user === undefined) return;
