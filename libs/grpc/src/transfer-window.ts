@@ -1,5 +1,5 @@
-/** The maximum is HTTP/2's default flow control window. */
-const WINDOW_BYTES = { min: 2_048, initial: 4_096, max: 65_536 } as const;
+/** The maximum drains in about 30 s if the link slows down to 64 kbit/s. */
+const WINDOW_BYTES = { min: 2_048, initial: 4_096, max: 262_144 } as const;
 const QUEUE_DELAY_MS = 250;
 
 /** How much bulk data may be in transit at once, so that other messages wait for about `QUEUE_DELAY_MS` behind it. */
@@ -9,7 +9,8 @@ export class TransferWindow {
 
   /** @param roundTripMs How long a full window took to be acknowledged. */
   adapt(roundTripMs: number): void {
-    this.#shortestMs = Math.min(this.#shortestMs, roundTripMs);
+    // A delay that remains at the smallest window is caused by other traffic, which must not starve this transfer.
+    this.#shortestMs = this.bytes === WINDOW_BYTES.min ? roundTripMs : Math.min(this.#shortestMs, roundTripMs);
     const factor = Math.min(2, (this.#shortestMs + QUEUE_DELAY_MS) / roundTripMs);
     this.bytes = Math.max(WINDOW_BYTES.min, Math.min(WINDOW_BYTES.max, Math.round(this.bytes * factor)));
   }

@@ -106,6 +106,10 @@ test('a window holds less than a second of a slow link, and opens fully on a fas
   };
   assert.ok(settle(new TransferWindow(), 8, 300) < 8_000);
   const window = new TransferWindow();
-  assert.equal(settle(window, 10_000, 700), 65_536);
+  assert.equal(settle(window, 10_000, 700), 262_144);
   assert.ok(settle(window, 8, 700) < 8_000);
+  const beside = new TransferWindow();
+  settle(beside, 1_000, 20);
+  for (let times = 0; times < 3; times += 1) settle(beside, 1_000, 520);
+  assert.ok(beside.bytes > 100_000, 'a queue that other traffic fills');
 });

@@ -269,7 +269,7 @@ export class Recorder implements SessionRecording {
       try {
         return await this.#deps.store(batch);
       } catch (error) {
-        // The time in which a slow store made progress does not count.
+        // The first attempt may have made slow progress for a long time, which does not count.
         failedAt ??= performance.now();
         const waitedMs = performance.now() - failedAt;
         if (error instanceof SegmentsRefusedError || waitedMs > closeMs) this.#close(error);
