@@ -310,6 +310,10 @@ export class RelayedChannel {
 
   #peerClosed(from: End, to: End): void {
     from.isCloseReceived = true;
+    if (from === this.#opener && !to.isCloseSent && this.#held.bytes > 0)
+      this.#deps.opener.report(
+        `the client closed a channel before ${this.#held.bytes} bytes of its requests reached the node`,
+      );
     this.#sendClose(to);
     // Wait for the other peer to close too, so that its remaining data and exit status are relayed first.
     if (!to.isCloseReceived) return;

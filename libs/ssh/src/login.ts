@@ -42,11 +42,11 @@ const ALGORITHM_MISMATCHES = [
 ] as const;
 
 /** ssh2 counts only the answers to its keepalives, which may wait behind minutes of output on a slow link. */
-function closeWhenSilent(stream: Duplex): void {
+function closeWhenSilent(stream: Duplex, transport: SshTransport): void {
   let silent = 0;
   const timer = setInterval(() => {
     silent = stream.isPaused() ? 0 : silent + 1;
-    if (silent >= MAX_SILENT_KEEPALIVES) stream.destroy();
+    if (silent >= MAX_SILENT_KEEPALIVES) transport.abort('the node did not answer its keepalives');
   }, KEEPALIVE_MS).unref();
   stream.on('data', () => (silent = 0)).once('close', () => clearInterval(timer));
 }
@@ -93,7 +93,7 @@ export async function logInToNode(
   authenticator.attach(client, transport, certificate, () => ready.reject(new Error(refusal)));
   try {
     await ready.promise;
-    closeWhenSilent(stream);
+    closeWhenSilent(stream, transport);
     return { client, transport };
   } catch (error) {
     stream.destroy();
