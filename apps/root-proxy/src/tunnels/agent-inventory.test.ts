@@ -34,6 +34,22 @@ test('does not count the connected time of an agent as absence after its root pr
   }
 });
 
+test('reports no node list that the agent has yet to send', async (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const reported: string[] = [];
+  const link = {
+    unary: async (_method: unknown, { agents }) => void reported.push(...agents.map(({ agent }) => agent)),
+  };
+  const inventory = new AgentInventory({ link, isAttached: () => false });
+  const hello = { leaf: 'berlin', agent: 'slow', nodes: [], isOfferDeferred: true };
+  inventory.agentConnected(hello);
+  inventory.agentDisconnected(hello, { cause: 'lost', detail: '' });
+  inventory.agentConnected({ leaf: 'berlin', agent: 'empty', nodes: [] });
+  t.mock.timers.tick(5_000);
+  assert.deepEqual(reported, ['empty']);
+  inventory.close();
+});
+
 test('divides the report of agents with long node lists, so that a registry accepts each part', async (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const nodes = Array.from({ length: 2_000 }, (_, i) => tunnel.Node.fromPartial({ name: `node-${i}`.padEnd(40, 'x') }));
