@@ -5,13 +5,18 @@ const QUEUE_DELAY_MS = 250;
 /** How much bulk data may be in transit at once, so that other messages wait for about `QUEUE_DELAY_MS` behind it. */
 export class TransferWindow {
   bytes: number = WINDOW_BYTES.initial;
+  readonly #maxBytes: number;
   #shortestMs = Infinity;
+
+  constructor(maxBytes: number = WINDOW_BYTES.max) {
+    this.#maxBytes = maxBytes;
+  }
 
   /** @param roundTripMs How long a full window took to be acknowledged. */
   adapt(roundTripMs: number): void {
     // A delay that remains at the smallest window is caused by other traffic, which must not starve this transfer.
     this.#shortestMs = this.bytes === WINDOW_BYTES.min ? roundTripMs : Math.min(this.#shortestMs, roundTripMs);
     const factor = Math.min(2, (this.#shortestMs + QUEUE_DELAY_MS) / roundTripMs);
-    this.bytes = Math.max(WINDOW_BYTES.min, Math.min(WINDOW_BYTES.max, Math.round(this.bytes * factor)));
+    this.bytes = Math.max(WINDOW_BYTES.min, Math.min(this.#maxBytes, Math.round(this.bytes * factor)));
   }
 }

@@ -18,6 +18,9 @@ import { now } from '../clock.ts';
 import type { PeerPool } from '../peers/peers.ts';
 import type { Tunnel } from '../tunnels/tunnel.ts';
 
+/** A chunk is one message, which agents of every release must accept. */
+const MAX_CHUNK_BYTES = 65_536;
+
 const PEER_MS = 2_000;
 const MAX_ORDER_CHARACTERS = 4_096;
 
@@ -60,7 +63,7 @@ export function publicUpgradeServices(deps: AgentUpgradeDeps): readonly MethodBi
     handleUnary(ReleaseFileService.read, async (request, { peer }) => {
       authorise('/xylem.upgrade.v1.ReleaseFileService/Read', peer, guard);
       // An agent asks for the next chunk when it has the last, which measures its link.
-      const download = downloads.get(peer) ?? { window: new TransferWindow() };
+      const download = downloads.get(peer) ?? { window: new TransferWindow(MAX_CHUNK_BYTES) };
       downloads.set(peer, download);
       if (download.answeredAt !== undefined) download.window.adapt(now() - download.answeredAt);
       const chunk = await readReleaseFile(deps, request, download.window.bytes);
