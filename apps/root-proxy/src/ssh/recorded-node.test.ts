@@ -140,7 +140,7 @@ test('a certificate opens no server that a rule restricts by its address or anot
     [{ ...record, networks: [`127.0.0.0/24:${site.realPort}`] }, WEB],
     [{ ...record, nodes: ['web'] }, address],
     [{ ...record, nodes: ['web'] }, www],
-    [{ ...deny, networks: ['127.0.0.1'] }, WEB],
+    [{ ...deny, networks: [`127.0.0.1:${site.realPort}`] }, WEB],
     [{ ...deny, nodes: ['web'] }, address],
   ]) {
     await site.setRules(t, rule);

@@ -72,6 +72,7 @@ export class RecordedSite {
       networks: [{ subnets: ['127.0.0.1/32'], dnsSuffixes: [], ports: [{ from: site.realPort, to: site.realPort }] }],
     };
     await world.agent('berlin', 'a1');
+    await world.join('berlin', 'a1');
     await eventually('the root proxy is claimed', () => claimedBy(site.proxy, 'a1'), DEADLINE_MS);
     await site.addLogin('alice');
     await site.trust('web');
