@@ -219,7 +219,7 @@ export class ModelDeployment {
         address: `${host}:${nodes.realPort(service)}`,
       })),
     });
-    const ports = CANARY_PORTS.map((port) => ({ port, address: `${LOOPBACK}:${nodes.realPort('echo')}` }));
+    const ports = CANARY_PORTS.map((port) => ({ port, address: `${LOOPBACK}:${nodes.canaryPort}` }));
     const dir = join(this.directory, site);
     const berlin = {
       identity: { dir },

@@ -59,6 +59,8 @@ export class Nodes {
   /** The open connections of the echo servers. */
   readonly echoes = new Set<Socket>();
   readonly #closers: (() => void)[] = [];
+  /** The canary has a server of its own, or it would share the record rules of other nodes. */
+  canaryPort = 0;
   #postgres: PostgresServer | undefined;
   #machine: Machine | undefined;
 
@@ -112,6 +114,12 @@ export class Nodes {
   }
 
   async start(): Promise<void> {
+    this.canaryPort = await freePort();
+    await this.#listen(
+      createServer((socket) => this.#serveEcho(socket)),
+      this.canaryPort,
+      LOOPBACK,
+    );
     for (const address of [LOOPBACK, WEB_ADDRESS, DB_ADDRESS])
       await this.#listen(
         createServer((socket) => this.#serveEcho(socket)),
@@ -164,10 +172,10 @@ export class Nodes {
     rmSync(this.directory, { recursive: true, force: true });
   }
 
-  async #listen(server: Server, service: Service, address: string): Promise<void> {
+  async #listen(server: Server, at: Service | number, address: string): Promise<void> {
     const sockets = new Set<Socket>();
     server.on('connection', (socket) => sockets.add(socket.once('close', () => sockets.delete(socket))));
-    await once(server.listen(this.realPort(service), address), 'listening');
+    await once(server.listen(typeof at === 'number' ? at : this.realPort(at), address), 'listening');
     this.#closers.push(() => {
       server.close();
       for (const socket of sockets) socket.destroy();
