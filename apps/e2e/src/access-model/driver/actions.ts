@@ -111,7 +111,9 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
   },
   label: setLabel,
   offer: (deployment, { host, isOffered }) => deployment.offer(host, isOffered),
-  createAccount({ programs, people, nodes }, action) {
+  async createAccount({ programs, people, nodes }, action) {
+    // The web UI's first request for files logs in to the user's default account, which may have created it.
+    await nodes.machine.deleteCreatedAccounts(createdLoginOf(action));
     const session = people.session(action.login);
     forgetCertificates(session);
     const destination = `${createdLoginOf(action)}@${nodes.locate('web:ssh').name}`;

@@ -78,8 +78,9 @@ export class Machine {
     });
   }
 
-  async deleteCreatedAccounts(): Promise<void> {
+  async deleteCreatedAccounts(only?: string): Promise<void> {
     for (const { login, processes } of this.listCreatedAccounts()) {
+      if (login !== (only ?? login)) continue;
       const [program = '', ...args] = this.wrapper;
       const script = `kill -KILL ${processes.join(' ')}; userdel --force --remove ${login}`;
       await promisify(execFile)(program, [...args, 'sh', '-c', script]);
