@@ -118,6 +118,7 @@ function createGateways(
       leaf,
       metered,
       grants,
+      book: nodes.book,
       ask,
       resolve,
       onDatabaseProblem,

@@ -59,6 +59,7 @@ function openSweeper(t: TestContext, enabledAfterMs = -10_000, metered = false) 
   );
   const sweeper = new AccountSweeper({
     target: { leaf: 'berlin', node: 'orders', port: 5432 },
+    listAliases: () => [{ node: '10-9-0-7', port: 5432, isListedNode: false }],
     engine: () => Promise.resolve(engine),
     policy: bench.policy,
     users: { fetch },
@@ -169,6 +170,15 @@ test('an account is disabled when one of its roles is withdrawn or expires, with
   assert.equal(await sweep(), '');
   bench.clock.elapsedMs = 60_000;
   assert.equal(await sweep(), 'ended access-expired');
+});
+
+test("an account is disabled when a rule denies its server's subnet", async (t) => {
+  const { bench, sweep } = openSweeper(t);
+  const deny = (subnet: string) => ({ name: 'lan', deny: ['alice'], networks: [subnet] });
+  await bench.sign({ rules: [READER, deny('10.8.0.0/24')] });
+  assert.equal(await sweep(), '');
+  await bench.sign({ rules: [READER, deny('10.9.0.0/24')] });
+  assert.equal(await sweep(), 'ended access-withdrawn');
 });
 
 test('a disabled account loses its roles when its access ends, unless a session may stay open', async (t) => {

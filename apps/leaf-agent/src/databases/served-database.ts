@@ -7,6 +7,7 @@ import { listNodeRoles } from '@xylem/policy';
 import type { IssuedGrant } from '../grants/issuer.ts';
 import { InterruptibleEndpoint } from '../nodes/endpoints.ts';
 import type { DatabaseEntry } from '../nodes/list.ts';
+import type { AddressBook } from '../nodes/address-book.ts';
 import type { Resolver } from '../nodes/resolve.ts';
 import { createStreamPair } from '../nodes/stream-pair.ts';
 import { AgentRecordings } from '../recording/recordings.ts';
@@ -31,6 +32,7 @@ export interface ServedDatabaseDeps extends AgentRecordingsDeps, Pick<ClientSess
   readonly identityDirectory: string;
   readonly metered: boolean;
   readonly policy: LeafPolicyCache;
+  readonly book: Pick<AddressBook, 'index'>;
   readonly ask: AskRegistry;
   readonly resolve: Resolver | undefined;
   readonly onDatabaseProblem: (node: string, detail: string) => void;
@@ -64,6 +66,7 @@ export class ServedDatabase {
     if (entry.fixedAccount) return;
     this.sweeper = new AccountSweeper({
       target: { leaf: deps.leaf, node: entry.name, port: entry.port },
+      listAliases: () => deps.book.index.listNodeAliases(entry.name, entry.port),
       engine: () => this.#openEngine(),
       policy: deps.policy,
       users: this.#users,

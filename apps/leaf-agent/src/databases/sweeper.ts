@@ -3,7 +3,7 @@ import { errorMessage, isUserName } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import type { DatabaseEngine, PersonalAccount, ProvisionedAccount } from '@xylem/database';
 import { evaluateGrant } from '@xylem/policy';
-import type { Policy } from '@xylem/policy';
+import type { Policy, TargetAlias } from '@xylem/policy';
 import { METERED_CHECK_INTERVAL_MS } from '../nodes/accounts/watcher.ts';
 import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
 import { findAccountExpiry } from './account-expiry.ts';
@@ -12,6 +12,8 @@ import type { UserState, UserStates } from './user-states.ts';
 
 export interface AccountSweeperDeps {
   readonly target: Target;
+  /** Returns the server's addresses and other names, whose deny rules apply too. */
+  readonly listAliases: () => readonly TargetAlias[];
   readonly engine: () => Promise<Pick<DatabaseEngine, 'listAccounts' | 'disableAccount'>>;
   readonly policy: Pick<LeafPolicyCache, 'current' | 'latest' | 'signedAtMs' | 'currentTimeMs' | 'requestUpdate'>;
   readonly users: Pick<UserStates, 'fetch'>;
@@ -294,7 +296,8 @@ export class AccountSweeper {
   }
 
   #isGranted(policy: Policy, { user, roles }: ProvisionedAccount, atMs: number): boolean {
-    const route = { aliases: [], isListedNode: true, isDatabase: true, isRecorded: true, isSealed: true };
+    const aliases = this.#deps.listAliases();
+    const route = { aliases, isListedNode: true, isDatabase: true, isRecorded: true, isSealed: true };
     const grant = evaluateGrant(policy, { ...this.#deps.target, ...route, isCluster: false, user }, atMs);
     return grant.kind === 'grant' && findAccountExpiry(grant, roles) > 0;
   }
