@@ -18,11 +18,12 @@ function readDistribution(): string | undefined {
   }
 }
 
+/** Includes the other addresses of the loopback interface, which may be routed to this machine. */
 export function listMachineAddresses(): string[] {
   try {
     return Object.values(networkInterfaces())
       .flatMap((addresses) => addresses ?? [])
-      .filter(({ internal, address }) => !internal && !address.startsWith('fe80:'))
+      .filter(({ address }) => !/^(?:fe80:|127\.|::1$)/.test(address))
       .map(({ address }) => address);
   } catch {
     // A sandbox such as systemd's RestrictAddressFamilies can forbid listing the interfaces.

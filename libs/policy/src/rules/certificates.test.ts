@@ -38,7 +38,8 @@ test('under a record rule for a subnet, no reported address earns a node a certi
   const rule = 'record: [everyone], networks: [10.9.0.0/24], channels: [command]';
   assert.equal(listTickets(rule), `${NODES.join(' ')} 10-9-0-5 web.corp`);
   assert.equal(listTickets('record: [bob], networks: [10.9.0.0/24]'), '');
-  assert.equal(listTickets(rule, true), '10-9-0-5');
+  assert.equal(listTickets(rule, true), `${NODES.join(' ')} 10-9-0-5`);
+  assert.equal(listTickets('record: [everyone], nodes: [web]', true), 'web');
 });
 
 test("a record rule for a node or its label covers the server's other nodes, and may cover any host", () => {

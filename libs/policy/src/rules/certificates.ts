@@ -37,9 +37,15 @@ export function needsTicket(
   const request = { ...query, aliases, isSsh: true, isRecorded: false, isSealed: true };
   if (evaluateGrant(policy, request, query.nowMs).kind === 'denied' || coversNodeWithRecording(policy, query))
     return true;
-  // An older agent would keep users from logging in to an unrestricted server with their own keys, or at all.
-  if (site.hasOnlyOlderAgents) return false;
-  return listUserRules(policy, query).some(
+  const rules = listUserRules(policy, query);
+  // With a ticket, an older agent keeps users from logging in with their own keys, or at all. That is accepted only for
+  // the nodes that a recorded network may contain.
+  if (site.hasOnlyOlderAgents)
+    return (
+      query.isListedNode === true &&
+      rules.some(({ effect, targets }) => effect === 'record' && targets.some(({ node }) => isNetworkPattern(node)))
+    );
+  return rules.some(
     (rule) =>
       (rule.effect === 'record' || rule.effect === 'deny') &&
       rule.targets.some((target) => mayCoverServer(rule, target, query, site)),
