@@ -77,9 +77,14 @@ export class GroupReplay {
       );
     }
     const open = [...new Set([...this.#unproven, ...omitted])].filter((group) => !groups.includes(group));
+    const restricting = open.filter((group) => getGroupEffect(this.#policy, group) !== 'grants');
+    const warning =
+      restricting.length === 0
+        ? ''
+        : `. Until you add them, a new login escapes the restrictions of: ${formatGroupList(restricting)}`;
     if (open.length > 0) {
       this.#store.undecided.push({
-        text: `user/${name} must log in again, and is restored without these groups, for which the log of an earlier release does not show whether they are a member: ${formatGroupList(open)}`,
+        text: `user/${name} must log in again, and is restored without these groups, for which the log of an earlier release does not show whether they are a member: ${formatGroupList(open)}${warning}`,
         command: xylem('users', 'set', name, '--add-group', 'GROUP'),
       });
     }
