@@ -17,12 +17,14 @@ async function runScenarios(t: TestContext, ...args: readonly string[]) {
   return results;
 }
 
-describe('a slow link', { concurrency: true, timeout: 1_200_000 }, () => {
+const LIMIT = { timeout: 1_200_000 };
+
+describe('a slow link', { concurrency: true, ...LIMIT }, () => {
   for (const [recordings, flags, bytesByScenario] of [
     ['recordings', [], { seq: 1_008_895, random: 1_012_634, 'seq-128': 688_895 }],
     ['encrypted recordings', ['--encrypt'], { random: 1_012_634 }],
   ] as const)
-    test(`carries ${recordings} of much output, and typing in another session`, async (t) => {
+    test(`carries ${recordings} of much output, and typing in another session`, LIMIT, async (t) => {
       const names = Object.keys(bytesByScenario).flatMap((name) => [name, `plain-${name}`]);
       const results = await runScenarios(t, ...flags, ...names);
       for (const [name, expected] of Object.entries(bytesByScenario)) {
@@ -32,7 +34,7 @@ describe('a slow link', { concurrency: true, timeout: 1_200_000 }, () => {
       }
     });
 
-  test('carries the largest policy and node list, audit events, a journal and a release file', async (t) => {
+  test('carries the largest policy and node list, audit events, a journal and a release file', LIMIT, async (t) => {
     assert.deepEqual(await runScenarios(t, 'policy', 'nodes', 'audit', 'journal', 'upgrade'), {
       policy: { lostTunnels: 0 },
       nodes: { lostTunnels: 0 },
