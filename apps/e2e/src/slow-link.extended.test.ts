@@ -11,9 +11,10 @@ await installDebianPackages('nftables', 'iproute2', 'perl');
 
 async function runScenarios(t: TestContext, ...args: readonly string[]) {
   const program = join(import.meta.dirname, 'processes', 'slow-sites.ts');
-  const { stdout } = await promisify(execFile)('unshare', ['--net', process.execPath, program, ...args], t);
+  const { stdout, stderr } = await promisify(execFile)('unshare', ['--net', process.execPath, program, ...args], t);
   const results = JSON.parse(stdout);
   for (const [name, result] of Object.entries(results)) t.diagnostic(`${name}: ${JSON.stringify(result)}`);
+  if (Object.values(results).some(({ error }) => error !== undefined)) t.diagnostic(stderr);
   return results;
 }
 
