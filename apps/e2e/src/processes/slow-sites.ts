@@ -93,7 +93,11 @@ async function print(name: string, command: string, kilobitsPerSecond?: number):
     await site.startAgent({ root, config: { nodes: [{ name: 'web', ports: [{ port: 22, address: sshd.address }] }] } });
     writeFileSync(join(sshd.directory, 'authorities'), await run(xylem('ssh-authority', `web.${name}`)));
   }
-  const { output, ...times } = await typeWhilePrinting(ssh, command).finally(() => sshd.dispose());
+  const { output, ...times } = await typeWhilePrinting(ssh, command).catch(async (error: unknown) => {
+    await sshd.dispose();
+    throw error;
+  });
+  await sshd.dispose();
   if (isPlain) return { bytes: output.length, ...times };
   const isExact = (recorded: string): boolean => output !== '' && recorded.includes(output);
   return { bytes: output.length, ...times, problems: await verifyRecording(name, isExact) };
