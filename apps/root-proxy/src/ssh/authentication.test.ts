@@ -6,7 +6,7 @@ import { execFileSync } from 'node:child_process';
 import { createHash, generateKeyPairSync, sign } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:net';
+import { connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import { after, before, beforeEach, test } from 'node:test';
 import { status as Status } from '@grpc/grpc-js';
@@ -170,6 +170,13 @@ test('the gateway asks for the host key that the agent pinned, when the node gai
 test('ssh-keyscan, which waits for the server to speak first, gets the host key', async () => {
   const { out, err } = await runScript(`ssh-keyscan -T 20 -t ecdsa -p ${deployment.port} 127.0.0.1`);
   assert.match(out, /^\[127\.0\.0\.1\]:\d+ ecdsa-sha2-nistp256 AAAA\S+\n$/m, err);
+});
+
+test('a silent client is greeted with a 408 first, after which a browser retries on a new connection', async (t) => {
+  const socket = connect(deployment.port, '127.0.0.1').setEncoding('latin1');
+  t.after(() => socket.destroy());
+  const [greeting] = await once(socket, 'data');
+  assert.match(String(greeting), /^HTTP\/1\.1 408 .*\r\n(.+\r\n)+\r\nSSH-2\.0-.+\r\n$/);
 });
 
 test('a node without a supported key exchange or cipher is reported with the remedy', async (t) => {

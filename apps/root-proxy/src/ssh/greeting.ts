@@ -8,6 +8,11 @@ import { SSH_SOFTWARE_VERSION } from '@xylem/ssh';
 /** The gateway's identification string (RFC 4253, 4.2). */
 export const SSH_IDENTIFICATION = `SSH-2.0-${SSH_SOFTWARE_VERSION}\r\n`;
 /**
+ * Precedes the greeting, because the silent client may be a browser that connected ahead of a request. A browser
+ * retries on a new connection after a 408, and SSH clients skip lines before the identification (RFC 4253, 4.2).
+ */
+const HTTP_TIMEOUT = 'HTTP/1.1 408 Request Timeout\r\nConnection: close\r\nContent-Length: 0\r\n\r\n';
+/**
  * How long to wait for the client's first bytes. This allows several ClientHello retransmissions, and is below the
  * default 5 s timeout of ssh-keyscan.
  */
@@ -17,7 +22,7 @@ const SILENCE_MS = 3_000;
 export function greetSilentClient(socket: Socket): () => void {
   let isCancelled = false;
   const greet = (): void => {
-    if (!isCancelled && socket.writable) socket.write(SSH_IDENTIFICATION);
+    if (!isCancelled && socket.writable) socket.write(HTTP_TIMEOUT + SSH_IDENTIFICATION);
   };
   // After a stall of the event loop, timers fire before the bytes that arrived meanwhile are read.
   const timer = setTimeout(() => setImmediate(greet), SILENCE_MS);
