@@ -9,7 +9,7 @@ ARG ETCD_IMAGE=gcr.io/etcd-development/etcd:v3.6.5
 FROM ${NODE_IMAGE} AS manifests
 WORKDIR /src
 COPY . .
-RUN mkdir /manifests && cp --parents package-lock.json .npmrc package.json */package.json */*/package.json /manifests
+RUN mkdir /manifests && cp --parents package-lock.json .npmrc package.json */package.json */*/package.json libs/*/*/package.json /manifests
 
 # Any Node version works here. The build downloads the pinned one, verifies its hash and embeds it in the executable.
 FROM ${NODE_IMAGE} AS build

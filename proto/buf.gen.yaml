@@ -2,7 +2,7 @@ version: v2
 clean: true
 plugins:
   - local: ../node_modules/.bin/protoc-gen-ts_proto
-    out: ../libs/wire/src/gen
+    out: ../libs/core/wire/src/gen
     opt:
       - outputServices=grpc-js
       - env=node
@@ -17,6 +17,6 @@ plugins:
       - useDate=false
       - outputJsonMethods=false
   # All descriptors as one TypeScript module, for server reflection.
-  - local: ['node', '../libs/wire/protoc-gen-descriptors.ts']
-    out: ../libs/wire/src/gen
+  - local: ['node', '../libs/core/wire/protoc-gen-descriptors.ts']
+    out: ../libs/core/wire/src/gen
     strategy: all

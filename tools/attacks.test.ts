@@ -67,10 +67,10 @@ test('only mentions an attack', () => void 'A6: not a name');
 test('the command runs exactly the tests that are found, including subtests', (t) => {
   const root = mkdtempSync(join(tmpdir(), 'xylem-attacks-'));
   t.after(() => rmSync(root, { recursive: true }));
-  mkdirSync(join(root, 'libs/sample/src'), { recursive: true });
+  mkdirSync(join(root, 'libs/core/sample/src'), { recursive: true });
   writeFileSync(join(root, 'package.json'), '{ "type": "module" }');
-  writeFileSync(join(root, 'libs/sample/src/shapes.test.ts'), SHAPES);
-  writeFileSync(join(root, 'libs/sample/src/slow.extended.test.ts'), SHAPES.replace('A1', 'A7'));
+  writeFileSync(join(root, 'libs/core/sample/src/shapes.test.ts'), SHAPES);
+  writeFileSync(join(root, 'libs/core/sample/src/slow.extended.test.ts'), SHAPES.replace('A1', 'A7'));
   const found = [...indexAttackTests(root).values()].flat().map(({ id }) => id);
   assert.deepEqual(found, ['A1', 'A2', 'A3']);
 

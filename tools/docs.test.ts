@@ -55,7 +55,7 @@ test('an old release is named by its version, not by its store format', () => {
 });
 
 test('the audit event reference lists exactly the event kinds that exist', () => {
-  const kinds = read('libs/audit/src/types.ts').matchAll(/^ {2}\| '([a-z.-]+)'/gm);
+  const kinds = read('libs/core/audit/src/types.ts').matchAll(/^ {2}\| '([a-z.-]+)'/gm);
   const page = read('docs/reference/audit-events.md');
   const table = /\n## Events\n(.*?)\n## /s.exec(page)?.[1] ?? '';
   const explained = [...table.matchAll(/^\| (`[^|]*`) \|/gm)].flatMap(([, cell = '']) =>

@@ -21,7 +21,7 @@ const root = dirname(import.meta.dirname);
 const CHANGELOG = join(root, 'CHANGELOG.md');
 /** Git pathspecs of the files other than package.json that contain the version. */
 const VERSIONED_FILES = [
-  'libs/service/src/version.ts',
+  'libs/core/service/src/version.ts',
   'docs/operate/install.md',
   'docs/getting-started.md',
   'docs/operate/administration.md',

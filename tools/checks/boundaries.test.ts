@@ -14,28 +14,29 @@ interface ViolationCase {
 const VIOLATIONS: readonly ViolationCase[] = [
   {
     what: 'a library that depends on a later one',
-    changes: { 'libs/pool/package.json': manifest('pool', ['@fixture/link']) },
-    reported: /^libs\/pool\/package\.json: @fixture\/link comes later in docs\/internals\/architecture\.md$/m,
+    changes: { 'libs/core/pool/package.json': manifest('pool', ['@fixture/link']) },
+    reported: /^libs\/core\/pool\/package\.json: @fixture\/link comes later in docs\/internals\/architecture\.md$/m,
   },
   {
     what: 'an import of a library that is not declared',
-    changes: { 'libs/other/src/index.ts': "export { size } from '@fixture/pool';\n" },
-    reported: /^libs\/other\/src\/index\.ts:1: @fixture\/pool is not declared in libs\/other\/package\.json$/m,
+    changes: { 'libs/core/other/src/index.ts': "export { size } from '@fixture/pool';\n" },
+    reported:
+      /^libs\/core\/other\/src\/index\.ts:1: @fixture\/pool is not declared in libs\/core\/other\/package\.json$/m,
   },
   {
     what: 'an import of an npm package that only tests may use',
-    changes: { 'libs/other/src/index.ts': "import fc from 'fast-check';\nexport const other = fc;\n" },
-    reported: /^libs\/other\/src\/index\.ts:1: fast-check is not declared in libs\/other\/package\.json$/m,
+    changes: { 'libs/core/other/src/index.ts': "import fc from 'fast-check';\nexport const other = fc;\n" },
+    reported: /^libs\/core\/other\/src\/index\.ts:1: fast-check is not declared in libs\/core\/other\/package\.json$/m,
   },
   {
     what: 'a relative import that leaves its package',
-    changes: { 'libs/link/src/index.ts': "export { size } from '../../pool/src/size.ts';\n" },
-    reported: /^libs\/link\/src\/index\.ts:1: \.\.\/\.\.\/pool\/src\/size\.ts leaves the package/m,
+    changes: { 'libs/core/link/src/index.ts': "export { size } from '../../pool/src/size.ts';\n" },
+    reported: /^libs\/core\/link\/src\/index\.ts:1: \.\.\/\.\.\/pool\/src\/size\.ts leaves the package/m,
   },
   {
     what: 'an import from inside another package',
-    changes: { 'libs/link/src/index.ts': "export { size } from '@fixture/pool/src/size.ts';\n" },
-    reported: /^libs\/link\/src\/index\.ts:1: @fixture\/pool\/src\/size\.ts reaches inside @fixture\/pool/m,
+    changes: { 'libs/core/link/src/index.ts': "export { size } from '@fixture/pool/src/size.ts';\n" },
+    reported: /^libs\/core\/link\/src\/index\.ts:1: @fixture\/pool\/src\/size\.ts reaches inside @fixture\/pool/m,
   },
   {
     what: 'a library that the docs do not list',

@@ -35,14 +35,14 @@ const FORBIDDEN: readonly (readonly [rule: string, content: string])[] = [
 
 for (const [rule, content] of FORBIDDEN) {
   test(`lint reports ${rule}`, async (t) => {
-    const output = await reportOn(t, 'lint', 'libs/link/src/dial.ts', content);
-    assert.match(output, new RegExp(`^libs/link/src/dial\\.ts:\\d+:\\d+: .*${rule}`, 'm'));
+    const output = await reportOn(t, 'lint', 'libs/core/link/src/dial.ts', content);
+    assert.match(output, new RegExp(`^libs/core/link/src/dial\\.ts:\\d+:\\d+: .*${rule}`, 'm'));
   });
 }
 
 test('format reports a file that oxfmt would change', async (t) => {
-  const output = await reportOn(t, 'format', 'libs/link/src/dial.ts', 'export const dial = "double";\n');
-  assert.match(output, /^libs\/link\/src\/dial\.ts$/m);
+  const output = await reportOn(t, 'format', 'libs/core/link/src/dial.ts', 'export const dial = "double";\n');
+  assert.match(output, /^libs\/core\/link\/src\/dial\.ts$/m);
 });
 
 test('every check has a unique name', () => {

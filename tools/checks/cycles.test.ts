@@ -5,10 +5,10 @@ import { makeFixture } from '../testing/fixture.ts';
 import { boundaries } from './boundaries.ts';
 
 const DIAMOND = {
-  'libs/link/src/a.ts': "import './b.ts';\nimport './c.ts';\n",
-  'libs/link/src/b.ts': "export const load = () => import('./d.ts');\n",
-  'libs/link/src/c.ts': "import './d.ts';\n",
-  'libs/link/src/d.ts': 'export {};\n',
+  'libs/core/link/src/a.ts': "import './b.ts';\nimport './c.ts';\n",
+  'libs/core/link/src/b.ts': "export const load = () => import('./d.ts');\n",
+  'libs/core/link/src/c.ts': "import './d.ts';\n",
+  'libs/core/link/src/d.ts': 'export {};\n',
 };
 
 test('accepts a file that is reached in two ways', async (t) => {
@@ -16,9 +16,10 @@ test('accepts a file that is reached in two ways', async (t) => {
 });
 
 test('reports a cycle that passes through a dynamic import', async (t) => {
-  const root = makeFixture(t, { ...DIAMOND, 'libs/link/src/d.ts': "import type { B } from './b.ts';\n" });
+  const root = makeFixture(t, { ...DIAMOND, 'libs/core/link/src/d.ts': "import type { B } from './b.ts';\n" });
   assert.deepEqual(await boundaries.run(root), {
     kind: 'failed',
-    output: 'libs/link/src/d.ts:1: import cycle: libs/link/src/b.ts -> libs/link/src/d.ts -> libs/link/src/b.ts',
+    output:
+      'libs/core/link/src/d.ts:1: import cycle: libs/core/link/src/b.ts -> libs/core/link/src/d.ts -> libs/core/link/src/b.ts',
   });
 });

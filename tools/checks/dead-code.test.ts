@@ -15,19 +15,19 @@ async function reportOn(t: TestContext, changes: Readonly<Record<string, string>
 
 test('reports an unused file, export and dependency', async (t) => {
   const output = await reportOn(t, {
-    'libs/pool/src/forgotten.ts': 'export const forgotten = 1;\n',
-    'libs/pool/src/size.ts': 'export const size = 1;\nexport const weight = 2;\n',
-    'libs/other/package.json': manifest('other', ['ws']),
+    'libs/core/pool/src/forgotten.ts': 'export const forgotten = 1;\n',
+    'libs/core/pool/src/size.ts': 'export const size = 1;\nexport const weight = 2;\n',
+    'libs/core/other/package.json': manifest('other', ['ws']),
   });
-  assert.match(output, /Unused files \(1\)\s+libs\/pool\/src\/forgotten\.ts/);
-  assert.match(output, /Unused exports \(1\)\s+weight\s+libs\/pool\/src\/size\.ts/);
-  assert.match(output, /Unused dependencies \(\d\)[^]*ws\s+libs\/other\/package\.json/);
+  assert.match(output, /Unused files \(1\)\s+libs\/core\/pool\/src\/forgotten\.ts/);
+  assert.match(output, /Unused exports \(1\)\s+weight\s+libs\/core\/pool\/src\/size\.ts/);
+  assert.match(output, /Unused dependencies \(\d\)[^]*ws\s+libs\/core\/other\/package\.json/);
 });
 
 test('treats an export that only tests import as used', async (t) => {
   const output = await reportOn(t, {
-    'libs/pool/src/size.ts': 'export const size = 1;\nexport const weight = 2;\n',
-    'libs/pool/src/size.test.ts': "import { weight } from './size.ts';\nweight.toFixed();\n",
+    'libs/core/pool/src/size.ts': 'export const size = 1;\nexport const weight = 2;\n',
+    'libs/core/pool/src/size.test.ts': "import { weight } from './size.ts';\nweight.toFixed();\n",
   });
   assert.doesNotMatch(output, /weight/);
 });

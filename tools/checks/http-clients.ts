@@ -6,22 +6,22 @@ import { isProductCode } from './workspace.ts';
 
 /** The files and directories that may use another client, and why. */
 const CLIENT_EXCEPTIONS: Readonly<Record<string, string>> = {
-  'libs/net/src/proxied-fetch.ts': 'is the client',
-  'libs/net/src/http-proxy.ts': 'sends CONNECT for the client',
-  'libs/net/src/websocket/upgrade.ts': 'upgrades an open connection',
-  'libs/http-proxy/src/upstream/': "forwards users' requests through a tunnel",
-  'libs/connection/src/http-pool.ts': 'pools connections within the deployment',
-  'libs/api/src/joining/enrolment-exchange.ts': 'uses an open connection within the deployment',
+  'libs/core/net/src/proxied-fetch.ts': 'is the client',
+  'libs/core/net/src/http-proxy.ts': 'sends CONNECT for the client',
+  'libs/core/net/src/websocket/upgrade.ts': 'upgrades an open connection',
+  'libs/core/http-proxy/src/upstream/': "forwards users' requests through a tunnel",
+  'libs/core/connection/src/http-pool.ts': 'pools connections within the deployment',
+  'libs/core/api/src/joining/enrolment-exchange.ts': 'uses an open connection within the deployment',
   'apps/cli/src/client/json-api.ts': 'uses an open connection within the deployment',
   'apps/root-proxy/src/http/ui/peer-forwarder.ts': 'uses an open connection within the deployment',
   'apps/leaf-agent/src/kubernetes/api-client.ts':
     "trusts only the cluster's CA, and keeps undici out of an agent's memory",
   'apps/leaf-agent/src/service-discovery/docker-containers.ts': 'uses a local socket',
-  'libs/service/src/telemetry/otlp-tracing.ts':
+  'libs/core/service/src/telemetry/otlp-tracing.ts':
     "leaves the transport's OTEL_* variables to the SDK, with the shared CAs",
   'apps/web/': 'runs in a browser',
 };
-const TRUST_LIST = 'libs/net/src/trusted-cas.ts';
+const TRUST_LIST = 'libs/core/net/src/trusted-cas.ts';
 
 const CLIENT_PACKAGE =
   /^(?:undici|axios|got|ky|node-fetch|superagent|gaxios)(?:\/|$)|^@(?:aws-sdk\/|smithy\/|opentelemetry\/exporter-)/;

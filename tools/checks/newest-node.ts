@@ -9,7 +9,7 @@ import { runCheckCommand } from './command.ts';
 /** Tests for areas that Node.js updates have broken: TLS peer certificates, half-close and tunnelled connections. */
 const VERSION_SENSITIVE_TESTS = [
   '--test-name-pattern=certificate|half-close',
-  'libs/grpc/src/server.test.ts',
+  'libs/core/grpc/src/server.test.ts',
   'apps/root-proxy/src/http/server.test.ts',
   'apps/leaf-agent/src/dial.test.ts',
 ];

@@ -4,7 +4,11 @@ import ts from 'typescript';
 import type { Problem } from './check.ts';
 import { isProductCode } from './workspace.ts';
 
-const PLACES = ['libs/net/src/node-internals/', 'libs/ssh/src/ssh2-internals/', 'libs/grpc/src/grpc-internals.ts'];
+const PLACES = [
+  'libs/core/net/src/node-internals/',
+  'libs/features/ssh/src/ssh2-internals/',
+  'libs/core/grpc/src/grpc-internals.ts',
+];
 /** `_unknownFields` is a documented field of the generated protobuf messages. */
 const PRIVATE_NAME = /^_(?!unknownFields$)[a-z][A-Za-z]*$/;
 const PRIVATE_MODULE = /^(?:ssh2\/lib\/|@grpc\/grpc-js\/build\/|(?:node:)?_(?:http|stream|tls)_)/;

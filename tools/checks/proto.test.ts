@@ -16,7 +16,7 @@ const FILE = 'proto/xylem/carry/v1/carry.proto';
 function makeContracts(t: TestContext): string {
   const root = mkdtempSync(join(tmpdir(), 'xylem-proto-'));
   t.after(() => rmSync(root, { recursive: true, force: true }));
-  for (const directory of ['proto', 'libs/wire'])
+  for (const directory of ['proto', 'libs/core/wire'])
     cpSync(join(REPOSITORY, directory), join(root, directory), { recursive: true });
   mkdirSync(dirname(join(root, RELEASES_FILE)), { recursive: true });
   writeFileSync(join(root, RELEASES_FILE), JSON.stringify([{ name: '1.0.0', ref: 'v1.0.0', format: 2 }]));
@@ -54,10 +54,10 @@ test('reports a message name that violates the buf lint rules', async (t) => {
 
 test('reports generated code that was edited', async (t) => {
   const root = makeContracts(t);
-  edit(root, 'libs/wire/src/gen/xylem/carry/v1/carry.ts', (text) => `${text}// edited\n`);
+  edit(root, 'libs/core/wire/src/gen/xylem/carry/v1/carry.ts', (text) => `${text}// edited\n`);
   assert.deepEqual(await generated.run(root), {
     kind: 'failed',
-    output: 'libs/wire/src/gen/xylem/carry/v1/carry.ts: does not match proto/; run `npm run generate`',
+    output: 'libs/core/wire/src/gen/xylem/carry/v1/carry.ts: does not match proto/; run `npm run generate`',
   });
 });
 

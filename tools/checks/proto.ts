@@ -10,7 +10,7 @@ import { commandOutcome, runCheckCommand } from './command.ts';
 
 const PROTO_DIRECTORY = 'proto';
 /** The output directory that proto/buf.gen.yaml specifies. */
-const GENERATED = 'libs/wire/src/gen';
+const GENERATED = 'libs/core/wire/src/gen';
 
 export const protoLint: Check = {
   name: 'proto-lint',

@@ -27,14 +27,14 @@ test('the workflows run every tier', async (t) => {
 
 test('reports a test that the runner does not find, by its place or its name', async (t) => {
   const files = [
-    'libs/pool/src/fixtures/a.test.ts',
-    'libs/pool/src/b.spec.ts',
-    'libs/pool/src/c.test.tsx',
-    'libs/pool/test/d.test.ts',
+    'libs/core/pool/src/fixtures/a.test.ts',
+    'libs/core/pool/src/b.spec.ts',
+    'libs/core/pool/src/c.test.tsx',
+    'libs/core/pool/test/d.test.ts',
   ];
   const changes = {
     ...Object.fromEntries(files.map((file) => [file, ''])),
-    'libs/pool/src/e-test.ts': "test('e', () => {});",
+    'libs/core/pool/src/e-test.ts': "test('e', () => {});",
   };
   assert.deepEqual(await findOrphans(t, changes), Object.keys(changes).sort());
 });

@@ -14,7 +14,7 @@ interface ViolationCase {
 const VIOLATIONS: readonly ViolationCase[] = [
   {
     what: 'a vague file name',
-    file: 'libs/link/src/dial-utils.ts',
+    file: 'libs/core/link/src/dial-utils.ts',
     content: 'export {};\n',
     reported: /"utils" is too vague/,
   },
@@ -32,7 +32,7 @@ const VIOLATIONS: readonly ViolationCase[] = [
   },
   {
     what: 'a cast through unknown',
-    file: 'libs/link/src/dial.ts',
+    file: 'libs/core/link/src/dial.ts',
     content: 'export const dial = (1 as unknown as string);\n',
     reported: /:1: a cast through unknown/,
   },
@@ -46,7 +46,7 @@ const VIOLATIONS: readonly ViolationCase[] = [
     "an import of a dependency's own modules": "import('ssh2/lib/utils.js')",
   }).map(([what, code]) => ({
     what,
-    file: 'libs/link/src/dial.ts',
+    file: 'libs/core/link/src/dial.ts',
     content: `export const used = ${code};\n`,
     reported: /:1: uses a private interface/,
   })),
@@ -59,7 +59,7 @@ const VIOLATIONS: readonly ViolationCase[] = [
     'a comparison of a message with an imported constant': 'revoked?.reason !== REMOVAL_REASON',
   }).map(([what, condition]) => ({
     what,
-    file: 'libs/link/src/dial.ts',
+    file: 'libs/core/link/src/dial.ts',
     content: `export const matches = ${condition};\n`,
     reported: /:1: branches on message text/,
   })),
@@ -74,7 +74,7 @@ const VIOLATIONS: readonly ViolationCase[] = [
     'a second trust list': "import { rootCertificates } from 'node:tls'",
   }).map(([what, code]) => ({
     what,
-    file: 'libs/link/src/dial.ts',
+    file: 'libs/core/link/src/dial.ts',
     content: `${code};\n`,
     reported: /:1: (uses a second HTTP client|builds a second trust list)/,
   })),
@@ -103,8 +103,8 @@ for (const { what, file, content, reported } of VIOLATIONS) {
 test('accepts reason codes, and matching of message text in tests and listed files', async (t) => {
   const matching = "export const matches = detail.endsWith('was revoked');\n";
   const root = makeFixture(t, {
-    'libs/link/src/dial.ts': "export const matches = error.reason === 'server-closed' && error.detail !== '';\n",
-    'libs/link/src/dial.test.ts': matching,
+    'libs/core/link/src/dial.ts': "export const matches = error.reason === 'server-closed' && error.detail !== '';\n",
+    'libs/core/link/src/dial.test.ts': matching,
     'apps/cli/src/client/legacy-reasons.ts': matching,
   });
   assert.deepEqual(await tidy.run(root), { kind: 'passed' });
@@ -113,9 +113,10 @@ test('accepts reason codes, and matching of message text in tests and listed fil
 test("accepts private interfaces in their directories and in tests, and a stream's own methods", async (t) => {
   const use = 'export const handle = socket._handle;\n';
   const root = makeFixture(t, {
-    'libs/net/src/node-internals/handles.ts': use,
-    'libs/link/src/dial.test.ts': use,
-    'libs/link/src/dial.ts': "class A extends Duplex { _read() { super._read(); this._write(a['_claim_names']); } }\n",
+    'libs/core/net/src/node-internals/handles.ts': use,
+    'libs/core/link/src/dial.test.ts': use,
+    'libs/core/link/src/dial.ts':
+      "class A extends Duplex { _read() { super._read(); this._write(a['_claim_names']); } }\n",
   });
   assert.deepEqual(await tidy.run(root), { kind: 'passed' });
 });

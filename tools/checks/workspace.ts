@@ -32,8 +32,8 @@ interface PackageJson {
 }
 
 const IGNORED_PATHS = ['**/node_modules/**', '.git/**', '.nx/**', '.xylem/**', '**/dist/**', 'coverage/**'];
-const GENERATED = 'libs/wire/src/gen/';
-const PRODUCT = /^(?:apps|libs)\/(?!(?:bench|demo|e2e|harness|sim|simulator|testkit|wire)\/)/;
+const GENERATED = 'libs/core/wire/src/gen/';
+const PRODUCT = /^(?:apps|libs)\/(?!(?:bench|demo|e2e|sim|testing|core\/wire)\/)/;
 const TEST_DIRECTORY = /\/(?:src\/(?:[\w-]+\/)*testing|e2e|bench)\//;
 
 export function readWorkspace(root: string): Workspace {

@@ -14,11 +14,10 @@ import { REGISTRY_CONFIG } from '@xylem/registry/config';
 import { PROXY_CONFIG } from '@xylem/root-proxy/config';
 import { EVENT, listConfigKeys, METRIC, SPAN } from '@xylem/service';
 
-import { isCode, isTestCode, listFiles } from '../checks/workspace.ts';
+import { isProductCode, listFiles } from '../checks/workspace.ts';
 
 type Command = ReturnType<typeof createProgram>;
 
-const PRODUCT = /^(libs\/(?!testkit|harness|simulator|wire)|apps\/(cli|registry|root-proxy|leaf-agent)\/)/;
 const VARIABLE = /['"`](XYLEM_[A-Z_]+)['"`]/g;
 /** A route of the JSON API, with its verb. */
 const JSON_ROUTE = /route: '([A-Z]+ \/v1\/[^']+)'/g;
@@ -27,7 +26,7 @@ const ROUTE = /['"`](\/(?:v1|api|rpc|\.well-known)\/[\w./-]+|\/(?:metrics|health
 export function currentSurface(root: string): readonly string[] {
   const silent = { out: () => undefined, note: () => undefined, color: false, rows: undefined };
   const sources = listFiles(root)
-    .filter((file) => PRODUCT.test(file) && isCode(file) && !isTestCode(file))
+    .filter((file) => isProductCode(file) && !file.startsWith('apps/web/'))
     .map((file) => readFileSync(join(root, file), 'utf8'));
   const entries = [
     ...commandEntries(createProgram(silent), 'xylem'),

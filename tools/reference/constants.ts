@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import ts from 'typescript';
 
-import { isTestCode, listFiles } from '../checks/workspace.ts';
+import { isProductCode, listFiles } from '../checks/workspace.ts';
 
 export interface NumericConstant {
   readonly file: string;
@@ -12,8 +12,6 @@ export interface NumericConstant {
   readonly value: number;
 }
 
-const PRODUCT =
-  /^(?:apps\/(?:cli|leaf-agent|registry|root-proxy|web)|libs\/(?!harness|simulator|testkit)[^/]+)\/src\/.*\.tsx?$/;
 const OPERATORS = new Map<ts.SyntaxKind, (a: number, b: number) => number>([
   [ts.SyntaxKind.PlusToken, (a, b) => a + b],
   [ts.SyntaxKind.MinusToken, (a, b) => a - b],
@@ -25,7 +23,7 @@ const OPERATORS = new Map<ts.SyntaxKind, (a: number, b: number) => number>([
 
 /** Returns the product's source files by their names without directory and extension. */
 export function listProductFiles(root: string): ReadonlyMap<string, readonly string[]> {
-  const files = listFiles(root).filter((file) => PRODUCT.test(file) && !isTestCode(file));
+  const files = listFiles(root).filter((file) => isProductCode(file) && file.includes('/src/'));
   return Map.groupBy(files, (file) => basename(file).replace(/\.tsx?$/, ''));
 }
 

@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 
 /** The libraries of the data path are left whole, because calls between chunks go through getters. */
-const INDEXES = /^@xylem\/(?:api|audit|control|pki|platform|policy|service|net\/s3)$/;
+const INDEXES = /^@xylem\/(?:api|audit|discovery|pki|platform|policy|service|net\/s3)$/;
 const RE_EXPORT = /^export \{([^}]*)\} from '\.[^']*';$/gm;
 
 export const narrowIndexes: Plugin = {
@@ -20,7 +20,7 @@ export const narrowIndexes: Plugin = {
       const names = lists.flatMap(([, list = '']) => listNames(list));
       return { path: createRequire(importer).resolve(path), suffix: `?${names.join()}` };
     });
-    bundle.onLoad({ filter: /\/libs\/\w+\/src\/\w+\.ts$/ }, ({ path, suffix }) => {
+    bundle.onLoad({ filter: /\/libs\/core\/\w+\/src\/\w+\.ts$/ }, ({ path, suffix }) => {
       if (suffix === '') return undefined;
       const [source, wanted] = [readFileSync(path, 'utf8'), new Set(listNames(suffix))];
       if (/^(?:import '|(?:export )?(?:const|let|class|function|async) )/m.test(source))

@@ -7,7 +7,7 @@ import type { ResolveFnOutput } from 'node:module';
 
 const REPOSITORY = new URL('../../', import.meta.url).href;
 /** Matches the directory of a project's sources. All files in it resolve a package name in the same way. */
-const PROJECT_SOURCES = /^(?:apps|libs)\/[^/]+\/src\//;
+const PROJECT_SOURCES = /^(?:apps|libs\/[^/]+)\/[^/]+\/src\//;
 
 const resolved = new Map<string, ResolveFnOutput>();
 

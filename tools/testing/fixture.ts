@@ -9,20 +9,21 @@ export const REPOSITORY = dirname(dirname(import.meta.dirname));
 const VALID_WORKSPACE: Readonly<Record<string, string>> = {
   'package.json': JSON.stringify({
     name: 'fixture',
-    workspaces: ['libs/*', 'apps/*'],
+    workspaces: ['libs/*/*', 'apps/*'],
     devDependencies: { 'fast-check': '*' },
   }),
   '.gitignore': 'node_modules\n',
-  'docs/internals/architecture.md': '| `libs/pool` |\n| `libs/link` |\n| `libs/other` |\n| `apps/agent` |\n',
-  'libs/pool/package.json': manifest('pool'),
-  'libs/pool/src/index.ts': "export { size } from './size.ts';\n",
-  'libs/pool/src/size.ts': 'export const size = 1;\n',
-  'libs/pool/src/size.test.ts': "import fc from 'fast-check';\nimport 'node:test';\nfc.assert;\n",
-  'libs/link/package.json': manifest('link', ['@fixture/pool', 'ws']),
-  'libs/link/src/index.ts':
+  'docs/internals/architecture.md':
+    '| `libs/core/pool` |\n| `libs/core/link` |\n| `libs/core/other` |\n| `apps/agent` |\n',
+  'libs/core/pool/package.json': manifest('pool'),
+  'libs/core/pool/src/index.ts': "export { size } from './size.ts';\n",
+  'libs/core/pool/src/size.ts': 'export const size = 1;\n',
+  'libs/core/pool/src/size.test.ts': "import fc from 'fast-check';\nimport 'node:test';\nfc.assert;\n",
+  'libs/core/link/package.json': manifest('link', ['@fixture/pool', 'ws']),
+  'libs/core/link/src/index.ts':
     "import 'node:net';\nimport 'ws';\nexport { size as linkSize } from '@fixture/pool';\nexport const link = 1;\n",
-  'libs/other/package.json': manifest('other'),
-  'libs/other/src/index.ts': 'export const other = 1;\n',
+  'libs/core/other/package.json': manifest('other'),
+  'libs/core/other/src/index.ts': 'export const other = 1;\n',
   'apps/agent/package.json': manifest('agent', ['@fixture/link']),
   'apps/agent/src/main.ts': "import { link } from '@fixture/link';\nlink.toFixed();\n",
 };

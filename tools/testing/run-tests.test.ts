@@ -30,7 +30,7 @@ function runIn(root: string, patterns: readonly string[] = []) {
 }
 
 function makeTests(t: TestContext, files: Readonly<Record<string, string>>): string {
-  const root = makeFixture(t, { 'libs/pool/src/size.test.ts': '' });
+  const root = makeFixture(t, { 'libs/core/pool/src/size.test.ts': '' });
   for (const [file, body] of Object.entries(files)) {
     mkdirSync(dirname(join(root, file)), { recursive: true });
     writeFileSync(
@@ -44,15 +44,15 @@ function makeTests(t: TestContext, files: Readonly<Record<string, string>>): str
 test('runs end-to-end tests after unit tests and prints one summary for both', (t) => {
   const root = makeTests(t, {
     'apps/e2e/src/whole.test.ts': "test('goes end to end', () => {});",
-    'libs/pool/src/size.test.ts': "test('has a size', () => {});\ntest('has no size', () => {});",
-    'libs/link/src/link.test.ts': "test('links', (t) => t.skip('no cable'));",
-    'libs/link/src/slow.extended.test.ts': "test('runs only in the extended suite', () => assert.fail());",
+    'libs/core/pool/src/size.test.ts': "test('has a size', () => {});\ntest('has no size', () => {});",
+    'libs/core/link/src/link.test.ts': "test('links', (t) => t.skip('no cable'));",
+    'libs/core/link/src/slow.extended.test.ts': "test('runs only in the extended suite', () => assert.fail());",
   });
   const { status, lines, output } = runIn(root);
   assert.equal(status, 0, output);
   assert.deepEqual(lines.slice(-3), [
     'Skipped tests:',
-    '  libs/link/src/link.test.ts: links: no cable',
+    '  libs/core/link/src/link.test.ts: links: no cable',
     'PASSED: 3 passed, 0 failed, 1 skipped',
   ]);
   assert.deepEqual(
@@ -64,30 +64,30 @@ test('runs end-to-end tests after unit tests and prints one summary for both', (
 
 test('counts failures, lists them at the end and exits with status 1', (t) => {
   const root = makeTests(t, {
-    'libs/pool/src/size.test.ts':
+    'libs/core/pool/src/size.test.ts':
       "describe('a pool', () => test('has a size', () => assert.equal(1, 2, 'too small')));",
-    'libs/link/src/crash.test.ts': 'process.exit(3);',
+    'libs/core/link/src/crash.test.ts': 'process.exit(3);',
   });
   const { status, lines, output } = runIn(root);
   assert.equal(status, 1);
   assert.match(output, /failing tests:[^]*has a size/);
   assert.deepEqual(lines.slice(lines.indexOf('Failed tests, shown in full above:')), [
     'Failed tests, shown in full above:',
-    '  libs/link/src/crash.test.ts: test failed',
-    '  libs/pool/src/size.test.ts: has a size: too small 1 !== 2',
+    '  libs/core/link/src/crash.test.ts: test failed',
+    '  libs/core/pool/src/size.test.ts: has a size: too small 1 !== 2',
     'FAILED: 0 passed, 2 failed, 0 skipped',
   ]);
 });
 
 test('aborts a file that leaks a handle and continues with the others', (t) => {
   const root = makeTests(t, {
-    'libs/pool/src/size.test.ts': "test('has a size', () => {});\nsetInterval(() => {}, 1_000);",
-    'libs/link/src/link.test.ts': "test('links', () => {});",
+    'libs/core/pool/src/size.test.ts': "test('has a size', () => {});\nsetInterval(() => {}, 1_000);",
+    'libs/core/link/src/link.test.ts': "test('links', () => {});",
   });
   const { lines } = runProgram(
     root,
     `import { runPhases } from ${JSON.stringify(join(import.meta.dirname, 'run-files.ts'))};
-    const files = ['libs/pool/src/size.test.ts', 'libs/link/src/link.test.ts'];
+    const files = ['libs/core/pool/src/size.test.ts', 'libs/core/link/src/link.test.ts'];
     const options = { root: ${JSON.stringify(root)}, testTimeoutMs: 10_000, signal: new AbortController().signal };
     options.onFile = ({ file, failures }) => console.log(file + ' failed ' + failures.length);
     for await (const event of runPhases([{ name: 'unit', files, concurrency: 1, fileDeadlineMs: 5_000 }], options)) {
@@ -96,10 +96,10 @@ test('aborts a file that leaks a handle and continues with the others', (t) => {
     }`,
   );
   assert.deepEqual(lines, [
-    'libs/pool/src/size.test.ts failed 1',
+    'libs/core/pool/src/size.test.ts failed 1',
     'pass has a size',
     'fail All tests finished, but the process did not exit; a handle was left open.',
-    'libs/link/src/link.test.ts failed 0',
+    'libs/core/link/src/link.test.ts failed 0',
     'pass links',
   ]);
 });
@@ -111,11 +111,14 @@ test('reports that no file matches', (t) => {
 });
 
 test('accepts any part of a path as a pattern', (t) => {
-  const root = makeTests(t, { 'apps/e2e/src/whole.test.ts': '', 'libs/link/src/link.test.ts': '' });
+  const root = makeTests(t, { 'apps/e2e/src/whole.test.ts': '', 'libs/core/link/src/link.test.ts': '' });
   const filesFor = (...patterns: readonly string[]) =>
     planTests(root, patterns, 2, 'standard').map((phase) => phase.files);
-  assert.deepEqual(filesFor('libs/link', 'whole'), [['libs/link/src/link.test.ts'], ['apps/e2e/src/whole.test.ts']]);
-  assert.deepEqual(filesFor('libs/'), [['libs/link/src/link.test.ts', 'libs/pool/src/size.test.ts'], []]);
+  assert.deepEqual(filesFor('libs/core/link', 'whole'), [
+    ['libs/core/link/src/link.test.ts'],
+    ['apps/e2e/src/whole.test.ts'],
+  ]);
+  assert.deepEqual(filesFor('libs/'), [['libs/core/link/src/link.test.ts', 'libs/core/pool/src/size.test.ts'], []]);
 });
 
 test('long tests run in CI, and otherwise only if a pattern names them', (t) => {
@@ -128,7 +131,7 @@ test('long tests run in CI, and otherwise only if a pattern names them', (t) => 
 });
 
 test('the shards of a suite divide its files between them', (t) => {
-  const [a, b, c] = ['apps/e2e/a', 'libs/link/src/b', 'tools/c'].map((name) => `${name}.extended.test.ts`);
+  const [a, b, c] = ['apps/e2e/a', 'libs/core/link/src/b', 'tools/c'].map((name) => `${name}.extended.test.ts`);
   const root = makeTests(t, { [a]: '', [b]: '', [c]: '' });
   const filesOf = (shard: string) => planTests(root, [], 2, 'extended', parseShard(shard))[0]?.files;
   assert.deepEqual([filesOf('1/2'), filesOf('2/2')], [[a, c], [b]]);

@@ -5,7 +5,7 @@ import { NO_TESTS, type FileReport } from './run-files.ts';
 import { failOnUnlistedSkips, isSuccess, summaryLines } from './summary.ts';
 
 const PASSED: FileReport = {
-  file: 'libs/pool/src/size.test.ts',
+  file: 'libs/core/pool/src/size.test.ts',
   durationMs: 1_240,
   counts: { ...NO_TESTS, tests: 2, passed: 2 },
   failures: [],

@@ -20,7 +20,7 @@ export interface Shard {
 
 export const WHOLE_SUITE: Shard = { index: 1, count: 1 };
 
-const UNIT = ['libs/*/src/**/*.test.ts', 'apps/!(e2e)/src/**/*.test.ts', 'tools/**/*.test.ts'];
+const UNIT = ['libs/*/*/src/**/*.test.ts', 'apps/!(e2e)/src/**/*.test.ts', 'tools/**/*.test.ts'];
 /** End-to-end tests start whole systems. */
 const END_TO_END = ['apps/e2e/**/*.test.ts'];
 
@@ -38,7 +38,7 @@ export function parseShard(text: string): Shard | undefined {
 
 /**
  * Selects the test files whose path contains one of `patterns`, or the whole suite if there are none. Patterns are
- * plain substrings, so both `store` and `libs/store` work, and they also select long tests.
+ * plain substrings, so both `store` and `libs/core/store` work, and they also select long tests.
  */
 export function planTests(
   root: string,

@@ -8,7 +8,7 @@ import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { assembleRecording } from '@xylem/recording';
+import { assembleRecording } from '@xylem/recordings';
 import { EVENT } from '@xylem/service';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';

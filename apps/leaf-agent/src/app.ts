@@ -9,7 +9,7 @@ import { errorMessage } from '@xylem/base';
 import { openAudit } from '@xylem/audit';
 import type { AuditLog } from '@xylem/audit';
 import type { EnrolmentAddress } from '@xylem/pki';
-import type { LeafStatus } from '@xylem/control';
+import type { LeafStatus } from '@xylem/discovery';
 import { waitForSocketDelivery } from '@xylem/connection';
 import { parseHostPort, TransportSelector } from '@xylem/net';
 import { OperatingError, auditHooks, createLog, EVENT, serveOps, startTelemetry } from '@xylem/service';

@@ -8,7 +8,7 @@
 import { openAudit } from '@xylem/audit';
 import type { AuditLog, AuditSettings } from '@xylem/audit';
 import { errorMessage } from '@xylem/base';
-import type { RegistryStatus } from '@xylem/control';
+import type { RegistryStatus } from '@xylem/discovery';
 import { withDeadline } from '@xylem/net';
 import { EVENT, OperatingError, auditHooks, openBucketStorage, serveOps, startTelemetry } from '@xylem/service';
 import type { RunningService, Telemetry } from '@xylem/service';

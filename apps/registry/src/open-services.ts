@@ -2,8 +2,8 @@
 import { createHash } from 'node:crypto';
 import { formatCaPin } from '@xylem/api';
 import { parsePort } from '@xylem/base';
-import { DEFAULT_REGISTRY_CONFIG } from '@xylem/control';
-import type { RegistryConfig } from '@xylem/control';
+import { DEFAULT_REGISTRY_CONFIG } from '@xylem/discovery';
+import type { RegistryConfig } from '@xylem/discovery';
 import type { TlsSource } from '@xylem/pki';
 import { StatementSigner, StatementVerifier } from '@xylem/pki/statements';
 import { EVENT } from '@xylem/service';

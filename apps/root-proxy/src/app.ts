@@ -11,8 +11,8 @@ import type { AuditLog } from '@xylem/audit';
 import { openCredentials, openFileCredentials } from '@xylem/api';
 import { parseIdentity } from '@xylem/pki';
 import type { ServiceCredentials } from '@xylem/api';
-import { defaultRootConfig, ProxyRunner, RegistryLink, RootDiscovery } from '@xylem/control';
-import type { ProxyRegistrationInfo, RegistryLinkStatus, RootStatus, LivenessConfig } from '@xylem/control';
+import { defaultRootConfig, ProxyRunner, RegistryLink, RootDiscovery } from '@xylem/discovery';
+import type { ProxyRegistrationInfo, RegistryLinkStatus, RootStatus, LivenessConfig } from '@xylem/discovery';
 import { formatHostPort, parseHostPort, withDeadline } from '@xylem/net';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/platform';
 import {

@@ -1,4 +1,4 @@
-import type { RootTunnelStatus } from '@xylem/control';
+import type { RootTunnelStatus } from '@xylem/discovery';
 import { METRIC } from '@xylem/service';
 import type { Metrics } from '@xylem/service';
 import type { DialRouter } from './routing/router.ts';

@@ -1,6 +1,6 @@
 import type { Incarnation } from '@xylem/base';
-import { isClaimResponse } from '@xylem/control';
-import type { RegistryHello, ProxyRunner, ProxySession, SessionHost, ViewDelta } from '@xylem/control';
+import { isClaimResponse } from '@xylem/discovery';
+import type { RegistryHello, ProxyRunner, ProxySession, SessionHost, ViewDelta } from '@xylem/discovery';
 import type { AuditLog } from '@xylem/audit';
 import type { ServiceCredentials } from '@xylem/api';
 import type { StreamPeer } from '@xylem/connection';

@@ -16,7 +16,7 @@ import {
   ResumeScheduler,
 } from '@xylem/connection';
 import type { DialOutcome, EarlyDataSource, ResumeResult, Endpoint } from '@xylem/connection';
-import type { DatabaseProtocol } from '@xylem/database';
+import type { DatabaseProtocol } from '@xylem/databases';
 import { checkDescriptorReserve, clientTransport } from '@xylem/net';
 import { parseIdentity, readUriSansFromPem, verifyHostKey } from '@xylem/pki';
 import type { FileTlsSource } from '@xylem/pki';

@@ -2,10 +2,10 @@
 import { readFileSync } from 'node:fs';
 import { errorMessage } from '@xylem/base';
 import type { GrpcChannel } from '@xylem/grpc';
-import { openRecording, readWholeFile } from '@xylem/recording';
-import type { DeploymentTrust, OpenedRecording } from '@xylem/recording';
-import { groupRecordingFiles } from '@xylem/recording/view';
-import type { ListedRecording } from '@xylem/recording/view';
+import { openRecording, readWholeFile } from '@xylem/recordings';
+import type { DeploymentTrust, OpenedRecording } from '@xylem/recordings';
+import { groupRecordingFiles } from '@xylem/recordings/view';
+import type { ListedRecording } from '@xylem/recordings/view';
 import { UserService } from '@xylem/wire/admin';
 import { RecordingService } from '@xylem/wire/recording';
 import type { recording as wire } from '@xylem/wire/recording';

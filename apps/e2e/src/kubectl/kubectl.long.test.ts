@@ -11,7 +11,7 @@ import { after, before, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
 import { KubernetesServer, REPOSITORY, childEnvironment, openConnect, xylemCommand } from '@xylem/harness';
-import { assembleRecording } from '@xylem/recording';
+import { assembleRecording } from '@xylem/recordings';
 import { EVENT } from '@xylem/service';
 import { findRelease, releaseCommand } from '@xylem/testkit';
 import { parse, stringify } from 'yaml';

@@ -49,7 +49,7 @@ describeNames(
       name: 'a server does not advertise the address of the link',
       script: `unshare --net sh -ec '
         ip link add xylem0 type bridge; ip address add 169.254.88.1 dev xylem0; ip link set xylem0 up
-        test-node -p "require(process.argv[1]).reachableHost(process.argv[2])" /opt/xylem/libs/service/src/addresses.ts 0.0.0.0:1'`,
+        test-node -p "require(process.argv[1]).reachableHost(process.argv[2])" /opt/xylem/libs/core/service/src/addresses.ts 0.0.0.0:1'`,
       expected: '127.0.0.1',
     },
     UNINSTALL,

@@ -22,7 +22,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { gzipSync } from 'node:zlib';
 import { DOMAIN, ECHO_PORT, EchoConnection, NatSite, Rig, USER, xylemCommand } from '@xylem/harness';
-import { assembleRecording, createRecordingId, Journal } from '@xylem/recording';
+import { assembleRecording, createRecordingId, Journal } from '@xylem/recordings';
 import { EVENT } from '@xylem/service';
 import { ownExecutablePlatform } from '@xylem/service/executables';
 import { startSshd } from '@xylem/testkit';

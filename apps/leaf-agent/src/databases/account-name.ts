@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto';
-import type { DatabaseProtocol } from '@xylem/database';
+import type { DatabaseProtocol } from '@xylem/databases';
 
 export interface AccountHolder {
   /** `node.site`. Two nodes may stand for one server. */

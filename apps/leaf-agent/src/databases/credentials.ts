@@ -4,7 +4,7 @@ import type { ExecFileException } from 'node:child_process';
 import { createHmac, scrypt } from 'node:crypto';
 import { promisify } from 'node:util';
 import { assert, errorMessage } from '@xylem/base';
-import { DatabaseError } from '@xylem/database';
+import { DatabaseError } from '@xylem/databases';
 import { readSecret } from '@xylem/pki';
 import type { DatabaseEntry } from '../nodes/list.ts';
 

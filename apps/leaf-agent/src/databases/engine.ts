@@ -1,8 +1,8 @@
 /** Turns an entry of `databases` into an engine. Only the engine of the entry's protocol is loaded. */
 import { readFile } from 'node:fs/promises';
 import { assert, errorMessage } from '@xylem/base';
-import { DatabaseError, WAKE_TIMEOUT_MS } from '@xylem/database';
-import type { DatabaseEngine, DatabaseServer } from '@xylem/database';
+import { DatabaseError, WAKE_TIMEOUT_MS } from '@xylem/databases';
+import type { DatabaseEngine, DatabaseServer } from '@xylem/databases';
 import { trustedCas } from '@xylem/net';
 import { parseServiceAddress } from '@xylem/service';
 import { connectNode } from '../nodes/connect.ts';
@@ -52,8 +52,8 @@ export async function openDatabaseEngine(
     derivePassword: (account) => credentials.derivePassword(account),
     onAccountChange: options.onAccountChange ?? (() => undefined),
   };
-  if (entry.protocol === 'mysql') return new (await import('@xylem/database/mysql')).MysqlEngine(server);
-  return new (await import('@xylem/database/postgres')).PostgresEngine(server);
+  if (entry.protocol === 'mysql') return new (await import('@xylem/databases/mysql')).MysqlEngine(server);
+  return new (await import('@xylem/databases/postgres')).PostgresEngine(server);
 }
 
 async function readAuthorities({ tls, caFile }: DatabaseEntry): Promise<readonly string[]> {

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { errorMessage } from '@xylem/base';
-import { Journal, recoverRecording } from '@xylem/recording';
+import { Journal, recoverRecording } from '@xylem/recordings';
 import type { AgentRecordingsDeps } from '../recording/recordings.ts';
 import { RecordingUplink } from '../recording/uplink.ts';
 

@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { PersonalAccount, ProvisionedAccount } from '@xylem/database';
+import type { PersonalAccount, ProvisionedAccount } from '@xylem/databases';
 import { isDatabaseRule } from '@xylem/policy';
 import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
 

@@ -4,7 +4,7 @@ import { registerHooks } from 'node:module';
 import { join } from 'node:path';
 import { test } from 'node:test';
 
-const DATABASE_CODE = /\/libs\/database\/|\/node_modules\/(?:pg|mysql2)\b|\/databases\/(?!gateway\.ts)/;
+const DATABASE_CODE = /\/libs\/features\/databases\/|\/node_modules\/(?:pg|mysql2)\b|\/databases\/(?!gateway\.ts)/;
 const OTHER_FEATURES =
   /\/node_modules\/(?:ssh2|@opentelemetry\/sdk|age-encryption)|leaf-agent\/src\/(?:upgrade|recording|kubectl|service-discovery)\/(?!(?:gateway|schema|node)\.ts)/;
 

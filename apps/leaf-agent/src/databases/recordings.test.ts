@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { createStatementLog } from '@xylem/database/statements';
-import { listStatements } from '@xylem/recording/view';
+import { createStatementLog } from '@xylem/databases/statements';
+import { listStatements } from '@xylem/recordings/view';
 import { DatabaseRecordings } from './recordings.ts';
 
 function start() {

@@ -3,9 +3,9 @@
  * query of an application without a pool. Connections therefore share one once their user has opened many.
  */
 import { BoundedMap } from '@xylem/base';
-import type { StatementDestination } from '@xylem/database/statements';
-import { createRecordingId, StatementWriter } from '@xylem/recording';
-import type { Recorder, RecordingHeader } from '@xylem/recording';
+import type { StatementDestination } from '@xylem/databases/statements';
+import { createRecordingId, StatementWriter } from '@xylem/recordings';
+import type { Recorder, RecordingHeader } from '@xylem/recordings';
 import type { AgentRecordings } from '../recording/recordings.ts';
 import type { JournalRecovery } from './journal-recovery.ts';
 

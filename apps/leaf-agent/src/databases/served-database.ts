@@ -1,8 +1,8 @@
 import type { Duplex } from 'node:stream';
 import { isDeepStrictEqual } from 'node:util';
 import { errorMessage } from '@xylem/base';
-import { DatabaseError } from '@xylem/database';
-import type { DatabaseEngine, PersonalAccount } from '@xylem/database';
+import { DatabaseError } from '@xylem/databases';
+import type { DatabaseEngine, PersonalAccount } from '@xylem/databases';
 import { listNodeRoles } from '@xylem/policy';
 import type { IssuedGrant } from '../grants/issuer.ts';
 import { InterruptibleEndpoint } from '../nodes/endpoints.ts';

@@ -1,9 +1,9 @@
 /** Decides, records and audits one client's login to a database. */
 import type { AuditLog } from '@xylem/audit';
 import { errorMessage, escapeUnprintable, formatTarget, normalizeUserName } from '@xylem/base';
-import { DatabaseError } from '@xylem/database';
-import type { AdmittedLogin, DatabaseProtocol, DatabaseSession, PersonalAccount, StatementLog } from '@xylem/database';
-import { createStatementLog } from '@xylem/database/statements';
+import { DatabaseError } from '@xylem/databases';
+import type { AdmittedLogin, DatabaseProtocol, DatabaseSession, PersonalAccount, StatementLog } from '@xylem/databases';
+import { createStatementLog } from '@xylem/databases/statements';
 import { evaluateGrant, findDatabaseAccess, findPrivilegeExpiry, recordsParameters } from '@xylem/policy';
 import type { Grant } from '@xylem/policy';
 import type { IssuedGrant } from '../grants/issuer.ts';

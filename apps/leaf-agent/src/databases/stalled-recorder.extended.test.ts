@@ -5,7 +5,7 @@ import { createServer } from 'node:net';
 import { test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import { Journal, Recorder } from '@xylem/recording';
+import { Journal, Recorder } from '@xylem/recordings';
 import { startPostgresServer } from '@xylem/testkit';
 import { databaseSchema, toDatabaseNode } from '../nodes/database-schema.ts';
 import { createAuthority, GrantBench } from '../testing/grants.ts';

@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { errorMessage, isUserName } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import type { DatabaseEngine, PersonalAccount, ProvisionedAccount } from '@xylem/database';
+import type { DatabaseEngine, PersonalAccount, ProvisionedAccount } from '@xylem/databases';
 import { evaluateGrant } from '@xylem/policy';
 import type { Policy, TargetAlias } from '@xylem/policy';
 import { METERED_CHECK_INTERVAL_MS } from '../nodes/accounts/watcher.ts';

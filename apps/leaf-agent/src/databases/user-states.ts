@@ -2,7 +2,7 @@
 import { MAX_ACCOUNTS_PER_REQUEST } from '@xylem/api';
 import type { SshAccountsRequest } from '@xylem/api';
 import { BoundedMap, errorMessage } from '@xylem/base';
-import { DatabaseError } from '@xylem/database';
+import { DatabaseError } from '@xylem/databases';
 import { withDeadline } from '@xylem/net';
 import { readAccountStates } from '@xylem/pki';
 import type { AccountState, SignedAccountStates } from '@xylem/pki';

@@ -1,7 +1,7 @@
 import { withDeadline } from '@xylem/net';
 import type { HttpProxy, TransportSelector } from '@xylem/net';
-import { AgentRunner, DialFence, LeafDiscovery } from '@xylem/control';
-import type { AgentHost, LeafConfig, LeafEffect, LeafEvent, LeafStatus } from '@xylem/control';
+import { AgentRunner, DialFence, LeafDiscovery } from '@xylem/discovery';
+import type { AgentHost, LeafConfig, LeafEffect, LeafEvent, LeafStatus } from '@xylem/discovery';
 import { isAgentId, isFencingToken, isIncarnation, isTunnelId } from '@xylem/base';
 import type { DialId, ProxyId, TunnelId } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';

@@ -1,4 +1,4 @@
-import type { LeafStatus } from '@xylem/control';
+import type { LeafStatus } from '@xylem/discovery';
 import type { tunnel } from '@xylem/wire';
 
 /** Builds the report of the agent's root proxy pool that the status matrix displays. */

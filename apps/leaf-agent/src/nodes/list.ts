@@ -1,5 +1,5 @@
 import { isUdp, formatPort } from '@xylem/base';
-import type { DatabaseProtocol } from '@xylem/database';
+import type { DatabaseProtocol } from '@xylem/databases';
 import type { ProxyProtocolVersion } from '@xylem/net';
 import { parseServiceAddress } from '@xylem/service';
 import type { ServiceAddress } from '@xylem/service';

@@ -1,6 +1,6 @@
 import type { TlsMaterial } from '@xylem/pki';
-import { Recorder } from '@xylem/recording';
-import type { Journal, RecordingHeader } from '@xylem/recording';
+import { Recorder } from '@xylem/recordings';
+import type { Journal, RecordingHeader } from '@xylem/recordings';
 import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
 import { RecordingUplink } from './uplink.ts';
 import type { RecordingTunnel } from './uplink.ts';

@@ -2,8 +2,8 @@
 import { BoundedMap, errorMessage } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import type { GrpcChannel } from '@xylem/grpc';
-import { MAX_BATCH_BYTES, SegmentsRefusedError } from '@xylem/recording';
-import type { SegmentBatch } from '@xylem/recording';
+import { MAX_BATCH_BYTES, SegmentsRefusedError } from '@xylem/recordings';
+import type { SegmentBatch } from '@xylem/recordings';
 import { TunnelService } from '@xylem/wire';
 
 export interface RecordingTunnel {

@@ -1,4 +1,4 @@
-import type { DialFailure, LeafStatus } from '@xylem/control';
+import type { DialFailure, LeafStatus } from '@xylem/discovery';
 import { METRIC } from '@xylem/service';
 import type { Counter, CounterBy, Histogram, LabelledCounter, Metrics } from '@xylem/service';
 

@@ -27,7 +27,7 @@
  *   peer.silent                    warn   tunnel, proxy, silentMs
  */
 import type { ConnectError } from '@xylem/net';
-import type { LeafEffect, LeafEvent, LeafStatus, PoolEntryStatus, DialFailure } from '@xylem/control';
+import type { LeafEffect, LeafEvent, LeafStatus, PoolEntryStatus, DialFailure } from '@xylem/discovery';
 import type { ProxyId, TunnelId } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import { DISTRUSTED_CODE } from '@xylem/pki';

@@ -1,6 +1,6 @@
 import { generateKeyPairSync } from 'node:crypto';
-import { serializeProxyRecords, normaliseProxyRecords } from '@xylem/control';
-import type { ProxyRecord } from '@xylem/control';
+import { serializeProxyRecords, normaliseProxyRecords } from '@xylem/discovery';
+import type { ProxyRecord } from '@xylem/discovery';
 import { membershipDigest, signDial, StatementSigner, unsignedDial } from '@xylem/pki/statements';
 import type { LeafPolicy, SessionStatement, SignedDialFields } from '@xylem/pki/statements';
 import type { CertificateIssuer } from '@xylem/pki';

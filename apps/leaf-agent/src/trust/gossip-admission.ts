@@ -1,5 +1,5 @@
-import { serializeProxyRecords, normaliseProxyRecords } from '@xylem/control';
-import type { ProxyRecord, MembershipSnapshot } from '@xylem/control';
+import { serializeProxyRecords, normaliseProxyRecords } from '@xylem/discovery';
+import type { ProxyRecord, MembershipSnapshot } from '@xylem/discovery';
 import { membershipDigest } from '@xylem/pki/statements';
 import type { StatementVerifier } from '@xylem/pki/statements';
 import { tunnel } from '@xylem/wire';

@@ -4,7 +4,7 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { backoffMs } from '@xylem/base';
-import { IdleTimeoutSearch } from '@xylem/control';
+import { IdleTimeoutSearch } from '@xylem/discovery';
 import { StatusError } from '@xylem/grpc';
 import type { GrpcChannel } from '@xylem/grpc';
 import { TunnelService } from '@xylem/wire';

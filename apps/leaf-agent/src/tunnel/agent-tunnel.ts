@@ -1,5 +1,5 @@
-import { Liveness, PingRunner } from '@xylem/control';
-import type { AgentRunner, FenceMark, LeafCloseReason, PingHost, RootCloseReason } from '@xylem/control';
+import { Liveness, PingRunner } from '@xylem/discovery';
+import type { AgentRunner, FenceMark, LeafCloseReason, PingHost, RootCloseReason } from '@xylem/discovery';
 import type { Instant, TunnelId } from '@xylem/base';
 import type { ArrivalWatch } from '@xylem/grpc';
 import { carry } from '@xylem/wire';

@@ -1,6 +1,6 @@
 import { ConnectError } from '@xylem/net';
 import type { HttpProxy, TransportSelector } from '@xylem/net';
-import type { DialFailure } from '@xylem/control';
+import type { DialFailure } from '@xylem/discovery';
 import { isIncarnation, isProxyId } from '@xylem/base';
 import type { Incarnation, ProxyId } from '@xylem/base';
 import { GrpcChannel } from '@xylem/grpc';

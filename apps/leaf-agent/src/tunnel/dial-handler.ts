@@ -8,7 +8,7 @@ import {
   outcomeToWire,
 } from '@xylem/connection';
 import type { DialOutcome, Lane, ResumableConnections, Endpoint } from '@xylem/connection';
-import type { FenceMark, PingRunner } from '@xylem/control';
+import type { FenceMark, PingRunner } from '@xylem/discovery';
 import { isRecordingTicket, signHostKey } from '@xylem/pki';
 import type { TlsMaterial } from '@xylem/pki';
 import type { DenialReason } from '@xylem/policy';

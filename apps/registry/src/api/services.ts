@@ -1,5 +1,5 @@
 import type { AuditLog } from '@xylem/audit';
-import type { RegistryRunner } from '@xylem/control';
+import type { RegistryRunner } from '@xylem/discovery';
 import type { StatementSigner, StatementVerifier } from '@xylem/pki/statements';
 import type { Telemetry } from '@xylem/service';
 import type { access } from '@xylem/wire/access';

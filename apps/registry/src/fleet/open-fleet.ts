@@ -1,5 +1,5 @@
 import { errorMessage } from '@xylem/base';
-import type { RegistryRunner } from '@xylem/control';
+import type { RegistryRunner } from '@xylem/discovery';
 import { EVENT } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import type { AuditLog } from '@xylem/audit';

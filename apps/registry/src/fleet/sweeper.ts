@@ -1,5 +1,5 @@
 /** Removes ephemeral devices that are offline, expired fleet tokens, and device records that are no longer needed. */
-import type { RegistryRunner } from '@xylem/control';
+import type { RegistryRunner } from '@xylem/discovery';
 import type { AuditLog } from '@xylem/audit';
 import { IDENTITIES_PREFIX, compareUnchanged, decodeIdentity, identityKey, planRevocation } from '@xylem/pki';
 import type { IdentityRecord } from '@xylem/pki';

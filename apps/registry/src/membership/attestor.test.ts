@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { before, describe, it } from 'node:test';
 import type { Incarnation, InstanceNonce, ProxyId } from '@xylem/base';
-import type { Member } from '@xylem/control';
+import type { Member } from '@xylem/discovery';
 import { CertificateIssuer, createRootCa } from '@xylem/pki';
 import { StatementSigner, StatementVerifier } from '@xylem/pki/statements';
 import { MembershipSigner } from './attestor.ts';

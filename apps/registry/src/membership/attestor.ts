@@ -1,6 +1,6 @@
 import { errorMessage } from '@xylem/base';
-import { derivePlacement, joinStatement, serializeProxyRecords, normaliseProxyRecords } from '@xylem/control';
-import type { Member, RegistryRunner } from '@xylem/control';
+import { derivePlacement, joinStatement, serializeProxyRecords, normaliseProxyRecords } from '@xylem/discovery';
+import type { Member, RegistryRunner } from '@xylem/discovery';
 import { membershipDigest } from '@xylem/pki/statements';
 import type { StatementSigner } from '@xylem/pki/statements';
 import type { TlsSource } from '@xylem/pki';

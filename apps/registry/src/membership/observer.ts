@@ -1,4 +1,4 @@
-import type { RegistryReport, RegistryRunner } from '@xylem/control';
+import type { RegistryReport, RegistryRunner } from '@xylem/discovery';
 import { EVENT, METRIC } from '@xylem/service';
 import type { Metrics, Telemetry } from '@xylem/service';
 import { storeRemedy } from '../store/store-remedy.ts';

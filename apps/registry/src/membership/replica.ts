@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
-import { MEMBERSHIP_PREFIX, MEMBERSHIP_PREFIX_END, RegistryCore, RegistryRunner } from '@xylem/control';
-import type { RegistryConfig } from '@xylem/control';
+import { MEMBERSHIP_PREFIX, MEMBERSHIP_PREFIX_END, RegistryCore, RegistryRunner } from '@xylem/discovery';
+import type { RegistryConfig } from '@xylem/discovery';
 import { SYSTEM_CLOCK } from '@xylem/platform';
 import type { RecordStore } from '@xylem/store';
 import type { MembershipSigner } from './attestor.ts';

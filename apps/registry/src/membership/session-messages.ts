@@ -1,4 +1,4 @@
-import { splitStatement } from '@xylem/control';
+import { splitStatement } from '@xylem/discovery';
 import type {
   RecordedClaim,
   Member,
@@ -7,7 +7,7 @@ import type {
   ViewDelta,
   SessionReply,
   SessionRequest,
-} from '@xylem/control';
+} from '@xylem/discovery';
 import { tunnel } from '@xylem/wire';
 import { registry } from '@xylem/wire/registry';
 

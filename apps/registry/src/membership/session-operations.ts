@@ -1,7 +1,7 @@
 import { status as Status } from '@grpc/grpc-js';
 import { upgradeRequiredMessage } from '@xylem/base';
 import type { MessageStream } from '@xylem/grpc';
-import type { CloseReason, SessionIdentity, SessionReply, SessionTransport } from '@xylem/control';
+import type { CloseReason, SessionIdentity, SessionReply, SessionTransport } from '@xylem/discovery';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
 import { ATTRIBUTE, SPAN } from '@xylem/service';

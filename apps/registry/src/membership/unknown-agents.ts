@@ -2,7 +2,7 @@
  * Lists the agents that joined after the restored backup was taken. Their certificates are valid, so root proxies serve
  * them, and an administrator must be able to see and revoke them.
  */
-import { MEMBERSHIP_PREFIX, decodeClaim, parseKey } from '@xylem/control';
+import { MEMBERSHIP_PREFIX, decodeClaim, parseKey } from '@xylem/discovery';
 import {
   AUTHORITY_PREFIX,
   IDENTITIES_PREFIX,

@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import { FairScheduler, START_BUDGET, LANE_PROTOCOL, findTicket } from '@xylem/connection';
-import { routeByServerName } from '@xylem/control';
+import { routeByServerName } from '@xylem/discovery';
 import { MAX_CLIENT_HELLO_BYTES, peekClientHello, peek, startsLikeProxyHeader, WebSocketStream } from '@xylem/net';
 import type { ClientHello, PeekResult, PeekStep } from '@xylem/net';
 import { errorMessage } from '@xylem/base';

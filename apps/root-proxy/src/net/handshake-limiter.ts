@@ -1,5 +1,5 @@
 import type { Duplex } from 'node:stream';
-import { HandshakeRateLimiter } from '@xylem/control';
+import { HandshakeRateLimiter } from '@xylem/discovery';
 import { now } from '../clock.ts';
 import { clientNetworkKey } from './listen.ts';
 

@@ -2,7 +2,7 @@ import { promisify } from 'node:util';
 import { gunzip } from 'node:zlib';
 import { BucketError, coveringSegments, mapConcurrently } from '@xylem/net/s3';
 import type { Bucket, BucketObject } from '@xylem/net/s3';
-import { RECORDING_ID } from '@xylem/recording';
+import { RECORDING_ID } from '@xylem/recordings';
 import {
   CATALOG_PREFIX,
   dataKey,
@@ -19,8 +19,8 @@ import {
 import type { RecordingManifest } from './bucket-layout.ts';
 import { BLOCK_BYTES, decompressBlock } from './search-index.ts';
 import type { SearchableRecordings } from './search.ts';
-import type { TextQuery } from '@xylem/recording';
-import { extractVisibleText, NO_PARTIAL_LINE } from '@xylem/recording';
+import type { TextQuery } from '@xylem/recordings';
+import { extractVisibleText, NO_PARTIAL_LINE } from '@xylem/recordings';
 
 /** The newest recordings in the bucket. */
 export interface ArchiveCatalog {

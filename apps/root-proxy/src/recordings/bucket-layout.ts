@@ -9,7 +9,7 @@
  *     recordings/index/<id>/filters-<n>           the filters of FILTERS_PER_OBJECT blocks, each after its length
  */
 import type { ByteRange } from '@xylem/net/s3';
-import { RECORDING_ID } from '@xylem/recording';
+import { RECORDING_ID } from '@xylem/recordings';
 import * as z from 'zod';
 
 export const CATALOG_PREFIX = 'recordings/catalog/';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { createRecordingId } from '@xylem/recording';
+import { createRecordingId } from '@xylem/recordings';
 import { mergePages, NO_FILTER, selectFiles } from './filter.ts';
 
 test('pages of several root proxies list each recording once, with all of its parts', () => {

@@ -1,6 +1,6 @@
-import { recordingIdOf } from '@xylem/recording/view';
-import type { RecordingFile } from '@xylem/recording/view';
-import { timeOfId } from '@xylem/recording';
+import { recordingIdOf } from '@xylem/recordings/view';
+import type { RecordingFile } from '@xylem/recordings/view';
+import { timeOfId } from '@xylem/recordings';
 import type { recording as wire } from '@xylem/wire/recording';
 
 /** The number of recordings in one response. */

@@ -1,7 +1,7 @@
 import { errorMessage, parseTarget } from '@xylem/base';
 import type { TlsMaterial } from '@xylem/pki';
-import { createRecordingId, isEncryptedSegment, Recorder, SegmentsRefusedError } from '@xylem/recording';
-import type { SegmentBatch, SessionRecording, TerminalSize } from '@xylem/recording';
+import { createRecordingId, isEncryptedSegment, Recorder, SegmentsRefusedError } from '@xylem/recordings';
+import type { SegmentBatch, SessionRecording, TerminalSize } from '@xylem/recordings';
 import type { PartFile } from './part-file.ts';
 import type { OwnedShell, RecordingStore } from './recordings.ts';
 

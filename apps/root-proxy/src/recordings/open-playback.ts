@@ -1,7 +1,7 @@
 import { status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
 import type { Bucket } from '@xylem/net/s3';
-import type { DeploymentTrust } from '@xylem/recording';
+import type { DeploymentTrust } from '@xylem/recordings';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
 import type { RegistryChannel } from '../registry/link.ts';

@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { formatEvent } from '@xylem/recording';
+import { formatEvent } from '@xylem/recordings';
 import { GrpcChannel } from '@xylem/grpc';
 import { Bucket } from '@xylem/net/s3';
 import { S3Mock } from '@xylem/testkit';

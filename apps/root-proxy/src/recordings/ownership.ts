@@ -1,4 +1,4 @@
-import { timeOfId } from '@xylem/recording';
+import { timeOfId } from '@xylem/recordings';
 
 /** A user who asks for their own recordings. The fields are those of `AuthenticatedUser`. */
 export interface RecordingOwner {

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { formatEvent } from '@xylem/recording';
+import { formatEvent } from '@xylem/recordings';
 import { PartFile } from './part-file.ts';
 import { RecordingStore } from './recordings.ts';
 import { searchText } from './search.ts';

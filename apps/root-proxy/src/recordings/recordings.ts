@@ -3,8 +3,8 @@ import { mkdir, open, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path';
 import { errorMessage } from '@xylem/base';
 import { withDeadline } from '@xylem/net';
-import { createRecordingId, RECORDING_ID } from '@xylem/recording';
-import type { TerminalSize } from '@xylem/recording';
+import { createRecordingId, RECORDING_ID } from '@xylem/recordings';
+import type { TerminalSize } from '@xylem/recordings';
 import type { RecordingMetadata } from '@xylem/web';
 import * as z from 'zod';
 import { onDisk, probeDisk } from './disk.ts';
@@ -16,7 +16,7 @@ import type { Excess, RetainedRecording } from './retention.ts';
 import { SearchIndex } from './search-index.ts';
 import type { RecordingExtent } from './search-index.ts';
 import type { SearchableRecordings } from './search.ts';
-import type { TextQuery } from '@xylem/recording';
+import type { TextQuery } from '@xylem/recordings';
 import type { RecordedShell } from '../telemetry/events.ts';
 
 export interface RecordingStoreOptions {

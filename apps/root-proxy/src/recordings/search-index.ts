@@ -6,10 +6,10 @@ import { promisify } from 'node:util';
 import { constants as zlibConstants, crc32, zstdCompress, zstdDecompress } from 'node:zlib';
 import { mapConcurrently } from '@xylem/net/s3';
 import * as z from 'zod';
-import { buildGramFilter } from '@xylem/recording';
-import type { TextQuery } from '@xylem/recording';
-import { extractVisibleText, NO_PARTIAL_LINE } from '@xylem/recording';
-import type { PartialLine } from '@xylem/recording';
+import { buildGramFilter } from '@xylem/recordings';
+import type { TextQuery } from '@xylem/recordings';
+import { extractVisibleText, NO_PARTIAL_LINE } from '@xylem/recordings';
+import type { PartialLine } from '@xylem/recordings';
 
 /** The length of a recording's file up to its last complete event, and whether the file can still grow. */
 export interface RecordingExtent {

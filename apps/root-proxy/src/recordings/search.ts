@@ -1,9 +1,9 @@
 import { status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
 import { mapConcurrently } from '@xylem/net/s3';
-import type { MatchingLine } from '@xylem/recording/view';
+import type { MatchingLine } from '@xylem/recordings/view';
 import type { RecordingSearchResult } from '@xylem/web';
-import { TextQuery } from '@xylem/recording';
+import { TextQuery } from '@xylem/recordings';
 
 /** A place that holds recordings: the local disk or the bucket. */
 export interface SearchableRecordings {

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
-import { Recorder } from '@xylem/recording';
+import { Recorder } from '@xylem/recordings';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
 import { WebSocket } from 'ws';

@@ -13,7 +13,7 @@ import { RecordingStore } from './recordings.ts';
 import { BLOCK_BYTES } from './search-index.ts';
 import { searchText } from './search.ts';
 import type { SearchableRecordings } from './search.ts';
-import { buildGramFilter, formatEvent } from '@xylem/recording';
+import { buildGramFilter, formatEvent } from '@xylem/recordings';
 import { RecordingUploader } from './uploader.ts';
 
 const SHELL = { user: 'alice', login: 'root', address: 'web.berlin:22' };

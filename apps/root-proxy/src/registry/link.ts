@@ -1,6 +1,6 @@
 import { status as Status } from '@grpc/grpc-js';
 import type { MethodDefinition } from '@grpc/grpc-js';
-import type { ProxyRunner, RegistryLinkStatus, RegistryRefusal, RegistryView } from '@xylem/control';
+import type { ProxyRunner, RegistryLinkStatus, RegistryRefusal, RegistryView } from '@xylem/discovery';
 import { StatusError } from '@xylem/grpc';
 import { withDeadline } from '@xylem/net';
 import { now } from '../clock.ts';

@@ -1,6 +1,6 @@
 import { isName, isProxyId } from '@xylem/base';
 import type { AgentId, FencingToken, Incarnation, InstanceNonce, LeafId, ProxyId } from '@xylem/base';
-import { joinStatement } from '@xylem/control';
+import { joinStatement } from '@xylem/discovery';
 import type {
   ClaimResponse,
   ClaimKey,
@@ -11,7 +11,7 @@ import type {
   RegistryRefusal,
   MembershipAndClaims,
   ViewDelta,
-} from '@xylem/control';
+} from '@xylem/discovery';
 import { tunnel } from '@xylem/wire';
 import { registry as wire } from '@xylem/wire/registry';
 

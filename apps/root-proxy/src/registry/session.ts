@@ -1,6 +1,6 @@
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import type { MethodDefinition } from '@grpc/grpc-js';
-import type { RegistryHello, ProxySession, SessionRequest } from '@xylem/control';
+import type { RegistryHello, ProxySession, SessionRequest } from '@xylem/discovery';
 import { errorMessage } from '@xylem/base';
 import type { StreamPeer } from '@xylem/connection';
 import { GrpcChannel } from '@xylem/grpc';

@@ -1,4 +1,4 @@
-import type { ProxyRunner } from '@xylem/control';
+import type { ProxyRunner } from '@xylem/discovery';
 import type { PeerPool } from '../peers/peers.ts';
 import type { DialAuthorizer } from '../auth/authorizer.ts';
 import type { TokenSessions } from '../auth/token-sessions.ts';

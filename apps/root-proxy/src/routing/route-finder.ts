@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { ClaimingProxy } from '@xylem/control';
+import type { ClaimingProxy } from '@xylem/discovery';
 import type { peer } from '@xylem/wire/peer';
 import { now } from '../clock.ts';
 import { selectRoute, noRoute } from './select-route.ts';

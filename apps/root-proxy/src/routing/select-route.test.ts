@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { ClaimingProxy } from '@xylem/control';
+import type { ClaimingProxy } from '@xylem/discovery';
 import type { Tunnel } from '../tunnels/tunnel.ts';
 import { selectRoute } from './select-route.ts';
 import type { RouteCandidates, RouteAttempts } from './select-route.ts';

@@ -1,7 +1,7 @@
 import type { DialOutcome } from '@xylem/connection';
 import { isUdp, formatPort, formatPortRange, isNetworkHost, matchesNetworkPattern } from '@xylem/base';
 import type { PortRange, Target } from '@xylem/base';
-import type { ClaimingProxy } from '@xylem/control';
+import type { ClaimingProxy } from '@xylem/discovery';
 import type { RouteSummary } from '../telemetry/events.ts';
 import type { Tunnel } from '../tunnels/tunnel.ts';
 import type { RouterDialRequest } from './types.ts';

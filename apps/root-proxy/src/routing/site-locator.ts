@@ -2,7 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { status } from '@grpc/grpc-js';
 import { BoundedMap, formatTarget } from '@xylem/base';
-import type { ClaimingProxy, RegistryView } from '@xylem/control';
+import type { ClaimingProxy, RegistryView } from '@xylem/discovery';
 import { StatusError } from '@xylem/grpc';
 import { PeerService } from '@xylem/wire/peer';
 import type { peer as wire } from '@xylem/wire/peer';

@@ -1,7 +1,7 @@
 import { status as Status } from '@grpc/grpc-js';
 import { errorMessage, isName } from '@xylem/base';
 import { FairScheduler, START_BUDGET } from '@xylem/connection';
-import type { RegistryView, RootTunnelStatus } from '@xylem/control';
+import type { RegistryView, RootTunnelStatus } from '@xylem/discovery';
 import { StatusError } from '@xylem/grpc';
 import { descriptorProblems } from '@xylem/service';
 import type { BucketStorage } from '@xylem/service';

@@ -2,7 +2,7 @@ import { status } from '@grpc/grpc-js';
 import { errorMessage, isUserName, parseTarget } from '@xylem/base';
 import { handleUnary, StatusError } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
-import { isWellFormedSegment, RECORDING_ID, signerOfId, timeOfId } from '@xylem/recording';
+import { isWellFormedSegment, RECORDING_ID, signerOfId, timeOfId } from '@xylem/recordings';
 import { TunnelService } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
 import { authorise } from '../auth/roles.ts';

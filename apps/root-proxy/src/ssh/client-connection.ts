@@ -6,7 +6,7 @@ import { RegistryService } from '@xylem/wire/registry';
 import type { AuthContext, Connection as SshConnection, KeyboardAuthContext, PublicKeyAuthContext } from 'ssh2';
 import type { AuditLog } from '@xylem/audit';
 import { MFA_REMEDY } from '@xylem/policy';
-import { RECORDING_NOTICE } from '@xylem/recording';
+import { RECORDING_NOTICE } from '@xylem/recordings';
 import {
   answerForSsh2,
   AUTH_METHODS,

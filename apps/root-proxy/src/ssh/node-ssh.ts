@@ -6,7 +6,7 @@ import { errorMessage, formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { sshKeyLine } from '@xylem/pki';
 import type { AccessPath } from '@xylem/policy';
-import type { SessionRecording, TerminalSize } from '@xylem/recording';
+import type { SessionRecording, TerminalSize } from '@xylem/recordings';
 import { ForwardAuthorizer, logInToNode, logOut, NODE_CLOSED, NodeAuthenticator } from '@xylem/ssh';
 import type { ForwardAuthorizerDeps, LoginDialogue, NodeConnection, RelayedLogin } from '@xylem/ssh';
 import type { carry } from '@xylem/wire';

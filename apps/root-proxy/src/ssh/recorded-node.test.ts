@@ -14,7 +14,7 @@ import type { Target } from '@xylem/base';
 import { PreambleEndpoint, ResumableEndpoint } from '@xylem/connection';
 import { isRecordingTicket } from '@xylem/pki';
 import type { Identity } from '@xylem/pki';
-import { SegmentsRefusedError } from '@xylem/recording';
+import { SegmentsRefusedError } from '@xylem/recordings';
 import type { Client, ClientChannel } from 'ssh2';
 import { RecordingIntake } from '../recordings/intake.ts';
 import { DOMAIN } from '../testing/credentials.ts';

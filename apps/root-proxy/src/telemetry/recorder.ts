@@ -1,5 +1,5 @@
 import { errorMessage, formatTarget, formatPort } from '@xylem/base';
-import type { ClaimResponse, RecordRequest, ReleaseRequest } from '@xylem/control';
+import type { ClaimResponse, RecordRequest, ReleaseRequest } from '@xylem/discovery';
 import type { AuditLog } from '@xylem/audit';
 import type { ServerFault } from '@xylem/grpc';
 import { ATTRIBUTE, EVENT, SPAN } from '@xylem/service';

@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
-import { splitStatement } from '@xylem/control';
-import type { MembershipSnapshot } from '@xylem/control';
+import { splitStatement } from '@xylem/discovery';
+import type { MembershipSnapshot } from '@xylem/discovery';
 import { createStatementPatch } from '@xylem/pki/statements';
 import { STATEMENT_UPDATES } from '@xylem/policy';
 import type { tunnel as wire } from '@xylem/wire';

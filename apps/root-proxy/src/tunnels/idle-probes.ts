@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import { status } from '@grpc/grpc-js';
-import { MAX_IDLE_MS } from '@xylem/control';
+import { MAX_IDLE_MS } from '@xylem/discovery';
 import { StatusError } from '@xylem/grpc';
 import { stopKeepalives } from '@xylem/net';
 

@@ -7,8 +7,8 @@ import type {
   RootStatus,
   TunnelEffect,
   TunnelHost,
-} from '@xylem/control';
-import { MAX_IDLE_MS } from '@xylem/control';
+} from '@xylem/discovery';
+import { MAX_IDLE_MS } from '@xylem/discovery';
 import { unreachable } from '@xylem/base';
 import type { ProxyId } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';

@@ -1,5 +1,5 @@
 import { useMemo } from 'preact/hooks';
-import { formatPlaybackTime, listActivities } from '@xylem/recording/view';
+import { formatPlaybackTime, listActivities } from '@xylem/recordings/view';
 import { formatSize } from '@xylem/status';
 import { Table } from '../ui/table.tsx';
 import type { Cast } from './playback.ts';

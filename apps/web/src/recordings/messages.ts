@@ -1,5 +1,5 @@
 /** JSON messages of the session recording API. */
-import type { MatchingLine, RecordingFile } from '@xylem/recording/view';
+import type { MatchingLine, RecordingFile } from '@xylem/recordings/view';
 
 /** A file on the disk of the root proxy that answers. */
 export type RecordingMetadata = Omit<RecordingFile, 'proxy' | 'isArchived'>;

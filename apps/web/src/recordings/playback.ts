@@ -1,7 +1,7 @@
 import { signal } from '@preact/signals';
 import { escapeUnprintable } from '@xylem/base';
-import { UNSIGNED_VERDICT } from '@xylem/recording/view';
-import type { RecordingVerdict } from '@xylem/recording/view';
+import { UNSIGNED_VERDICT } from '@xylem/recordings/view';
+import type { RecordingVerdict } from '@xylem/recordings/view';
 import { FixedScreen } from '../terminals/fixed-screen.ts';
 
 /** An asciicast event: output (o), resize (r) or marker (m). */

@@ -1,8 +1,8 @@
 import { useSignal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import { errorMessage } from '@xylem/base';
-import { formatPlaybackTime, isDatabaseSession } from '@xylem/recording/view';
-import type { ListedRecording } from '@xylem/recording/view';
+import { formatPlaybackTime, isDatabaseSession } from '@xylem/recordings/view';
+import type { ListedRecording } from '@xylem/recordings/view';
 import { linkToAudit, linkToUser } from '../route.ts';
 import { apiRequest, mayAudit, sessionUrl } from '../session.ts';
 import { Icon } from '../ui/icon.tsx';

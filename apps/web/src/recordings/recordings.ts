@@ -1,7 +1,7 @@
 import { computed, effect, signal } from '@preact/signals';
 import { escapeUnprintable } from '@xylem/base';
-import { groupRecordingFiles } from '@xylem/recording/view';
-import type { ListedRecording, MatchingLine, RecordingFile } from '@xylem/recording/view';
+import { groupRecordingFiles } from '@xylem/recordings/view';
+import type { ListedRecording, MatchingLine, RecordingFile } from '@xylem/recordings/view';
 import { requestFromAllProxies } from '../all-proxies.ts';
 import { proxyNames } from '../live.ts';
 import { apiRequest } from '../session.ts';

@@ -1,7 +1,7 @@
 import { useSignalEffect } from '@preact/signals';
 import { escapeUnprintable } from '@xylem/base';
-import { formatPlaybackTime, mergeMatchingLines, RECORDING_ID } from '@xylem/recording/view';
-import type { ListedRecording, MatchingLine } from '@xylem/recording/view';
+import { formatPlaybackTime, mergeMatchingLines, RECORDING_ID } from '@xylem/recordings/view';
+import type { ListedRecording, MatchingLine } from '@xylem/recordings/view';
 import { formatApproximateDuration, formatSize } from '@xylem/status';
 import { formatCommand } from '../commands/shell.ts';
 import { unresponsiveProxies } from '../live.ts';

@@ -7,8 +7,8 @@ import {
   formatStatementDuration,
   formatStatementText,
   listStatements,
-} from '@xylem/recording/view';
-import type { StatementRow } from '@xylem/recording/view';
+} from '@xylem/recordings/view';
+import type { StatementRow } from '@xylem/recordings/view';
 import { Search } from '../ui/search.tsx';
 import { Table } from '../ui/table.tsx';
 import type { Cast } from './playback.ts';

@@ -1,5 +1,5 @@
 import { escapeUnprintable } from '@xylem/base';
-import type { RecordingStatus } from '@xylem/recording/view';
+import type { RecordingStatus } from '@xylem/recordings/view';
 import { Copyable } from '../ui/copy.tsx';
 import { State } from '../ui/state.tsx';
 import type { Severity } from '../ui/state.tsx';

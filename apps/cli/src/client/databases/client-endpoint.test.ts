@@ -8,8 +8,8 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { connect as connectTls } from 'node:tls';
 import { Connection, SocketEndpoint } from '@xylem/connection';
-import type { DatabaseProtocol } from '@xylem/database';
-import { encodeRefusal } from '@xylem/database/refusals';
+import type { DatabaseProtocol } from '@xylem/databases';
+import { encodeRefusal } from '@xylem/databases/refusals';
 import { DatabaseClientEndpoint } from './client-endpoint.ts';
 import { readBytes } from './negotiation.ts';
 

@@ -4,8 +4,8 @@ import type { Duplex } from 'node:stream';
 import { errorMessage, escapeUnprintable } from '@xylem/base';
 import { SocketEndpoint } from '@xylem/connection';
 import type { Endpoint, EndpointListener, ResetReason } from '@xylem/connection';
-import type { DatabaseProtocol } from '@xylem/database';
-import { ReplyBoundaries } from '@xylem/database/reply-boundaries';
+import type { DatabaseProtocol } from '@xylem/databases';
+import { ReplyBoundaries } from '@xylem/databases/reply-boundaries';
 import { NEGOTIATION_TIMEOUT_MS, negotiateMysql, negotiatePostgres } from './negotiation.ts';
 
 /** Before the client's login, an agent sends only a greeting or an error. */

@@ -6,7 +6,7 @@ import { readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { isName } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import type { DatabaseProtocol } from '@xylem/database';
+import type { DatabaseProtocol } from '@xylem/databases';
 import { writeKeyFile } from '@xylem/pki';
 import type { access } from '@xylem/wire/access';
 

@@ -1,7 +1,7 @@
 import type { Duplex } from 'node:stream';
 import { errorMessage } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import { encodeRefusal } from '@xylem/database/refusals';
+import { encodeRefusal } from '@xylem/databases/refusals';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
 import { nameProfileInRemedies } from '../profiles.ts';
 import { findDatabaseProtocol } from './known-databases.ts';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { RECORDING_NOTICE } from '@xylem/recording';
+import { RECORDING_NOTICE } from '@xylem/recordings';
 import { ExecReport } from './exec-report.ts';
 
 /** Reports nodes that each wrote `stderr` and exited with `status`. */

@@ -1,5 +1,5 @@
 /** Shows the output, progress and results of `xylem exec`. */
-import { RECORDING_NOTICE } from '@xylem/recording/view';
+import { RECORDING_NOTICE } from '@xylem/recordings/view';
 import type { ExecOutcome, OutputStream } from '../../local/parallel-exec.ts';
 import { formatJsonOutput } from '../../terminal/json.ts';
 import type { Terminal } from '../../terminal/terminal.ts';

@@ -1,6 +1,6 @@
 /** `xylem db accounts`, which runs on an agent's machine and changes nothing. */
 import { errorMessage, escapeUnprintable, foldCase } from '@xylem/base';
-import type { AccountInventory } from '@xylem/database';
+import type { AccountInventory } from '@xylem/databases';
 import type { AgentConfig } from '@xylem/leaf-agent/config';
 import type { DatabaseEntry } from '@xylem/leaf-agent/databases';
 import { formatColumns } from '@xylem/status';

@@ -1,7 +1,7 @@
 /** Builds the command line of a database's own client. */
 import { statSync } from 'node:fs';
 import { delimiter, dirname, isAbsolute, join } from 'node:path';
-import type { DatabaseProtocol } from '@xylem/database';
+import type { DatabaseProtocol } from '@xylem/databases';
 import { LOOPBACK } from '../../local/local-port.ts';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
 

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { errorMessage, escapeUnprintable, foldCase } from '@xylem/base';
-import type { DatabaseCheck } from '@xylem/database';
+import type { DatabaseCheck } from '@xylem/databases';
 import type { AgentConfig } from '@xylem/leaf-agent/config';
 import type { DatabaseEntry } from '@xylem/leaf-agent/databases';
 import { formatColumns } from '@xylem/status';

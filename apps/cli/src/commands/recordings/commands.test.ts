@@ -5,7 +5,7 @@ import { after, before, describe, test } from 'node:test';
 import { GrpcChannel } from '@xylem/grpc';
 import { fileTlsSource } from '@xylem/pki';
 import type { FileTlsSource } from '@xylem/pki';
-import { createRecordingId, Recorder, StatementWriter } from '@xylem/recording';
+import { createRecordingId, Recorder, StatementWriter } from '@xylem/recordings';
 import { TunnelService } from '@xylem/wire';
 import { generateIdentity, identityToRecipient } from 'age-encryption';
 import { identityFiles } from '../../client/root-proxy-client.ts';

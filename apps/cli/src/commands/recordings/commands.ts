@@ -1,5 +1,5 @@
-import type { OpenedRecording } from '@xylem/recording';
-import { formatPlaybackTime, isDatabaseSession, listActivities } from '@xylem/recording/view';
+import type { OpenedRecording } from '@xylem/recordings';
+import { formatPlaybackTime, isDatabaseSession, listActivities } from '@xylem/recordings/view';
 import { formatColumns, formatSize } from '@xylem/status';
 import type { Command } from 'commander';
 import { formatJsonOutput, JSON_OPTION } from '../../terminal/json.ts';

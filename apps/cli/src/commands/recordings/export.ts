@@ -1,8 +1,8 @@
 import { writeFile } from 'node:fs/promises';
 import { errorMessage } from '@xylem/base';
-import { formatAsciicast, listRawBytes } from '@xylem/recording';
-import type { OpenedRecording } from '@xylem/recording';
-import { isDatabaseSession } from '@xylem/recording/view';
+import { formatAsciicast, listRawBytes } from '@xylem/recordings';
+import type { OpenedRecording } from '@xylem/recordings';
+import { isDatabaseSession } from '@xylem/recordings/view';
 import { Option } from 'commander';
 import type { Command } from 'commander';
 import { CommandError, STATUS } from '../../terminal/exit.ts';

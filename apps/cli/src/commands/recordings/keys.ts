@@ -1,6 +1,6 @@
 /** The options that name the keys with which recordings are decrypted and verified. */
 import { pemToDer } from '@xylem/pki';
-import { isAgeIdentity } from '@xylem/recording';
+import { isAgeIdentity } from '@xylem/recordings';
 import type { Command } from 'commander';
 import type { RecordingKeys } from '../../client/recordings.ts';
 import { CommandError, STATUS } from '../../terminal/exit.ts';

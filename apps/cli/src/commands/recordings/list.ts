@@ -8,10 +8,10 @@ import {
   USER_NAME_RULE,
   foldHostName,
 } from '@xylem/base';
-import { extractVisibleText, formatEvent, NO_PARTIAL_LINE, TextQuery } from '@xylem/recording';
-import type { OpenedRecording } from '@xylem/recording';
-import { formatPlaybackTime, mergeMatchingLines } from '@xylem/recording/view';
-import type { ListedRecording, MatchingLine } from '@xylem/recording/view';
+import { extractVisibleText, formatEvent, NO_PARTIAL_LINE, TextQuery } from '@xylem/recordings';
+import type { OpenedRecording } from '@xylem/recordings';
+import { formatPlaybackTime, mergeMatchingLines } from '@xylem/recordings/view';
+import type { ListedRecording, MatchingLine } from '@xylem/recordings/view';
 import { formatColumns, formatSize } from '@xylem/status';
 import type { recording as wire } from '@xylem/wire/recording';
 import { Option } from 'commander';

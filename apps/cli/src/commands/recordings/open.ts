@@ -1,9 +1,9 @@
 /** What the commands that read one recording share: fetching it, and reporting its verdict. */
 import { escapeUnprintable } from '@xylem/base';
-import { RECORDING_ID } from '@xylem/recording';
-import type { OpenedRecording } from '@xylem/recording';
-import { isDatabaseSession, listActivities, listStatements } from '@xylem/recording/view';
-import type { RecordingStatus } from '@xylem/recording/view';
+import { RECORDING_ID } from '@xylem/recordings';
+import type { OpenedRecording } from '@xylem/recordings';
+import { isDatabaseSession, listActivities, listStatements } from '@xylem/recordings/view';
+import type { RecordingStatus } from '@xylem/recordings/view';
 import type { Command } from 'commander';
 import { RecordingsClient } from '../../client/recordings.ts';
 import { CommandError, STATUS } from '../../terminal/exit.ts';

@@ -1,13 +1,13 @@
 /** The table of a database session. */
 import { formatCsvCells } from '@xylem/audit/view';
 import { escapeUnprintable } from '@xylem/base';
-import type { OpenedRecording } from '@xylem/recording';
+import type { OpenedRecording } from '@xylem/recordings';
 import {
   formatPlaybackTime,
   formatStatementDuration,
   formatStatementText,
   listStatements,
-} from '@xylem/recording/view';
+} from '@xylem/recordings/view';
 import { formatColumns } from '@xylem/status';
 
 const HEADINGS = ['#', 'TIME', 'OUTCOME', 'ROWS', 'DURATION'];

@@ -1,6 +1,6 @@
 /** Logs in to a server as the agent would. This is the only place where the CLI loads a driver. */
 import { existsSync, statSync } from 'node:fs';
-import type { AccountInventory, DatabaseCheck, DatabaseEngine, DatabaseProblem } from '@xylem/database';
+import type { AccountInventory, DatabaseCheck, DatabaseEngine, DatabaseProblem } from '@xylem/databases';
 import type { AgentConfig } from '@xylem/leaf-agent/config';
 import type { DatabaseEntry, DatabaseStatus } from '@xylem/leaf-agent/databases';
 import { readAgentFile } from './stored-files.ts';

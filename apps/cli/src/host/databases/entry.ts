@@ -1,6 +1,6 @@
 /** Turns the command line of `xylem db add` into an entry of the agent's `databases`. */
 import { foldCase, isName } from '@xylem/base';
-import type { DatabaseProtocol } from '@xylem/database';
+import type { DatabaseProtocol } from '@xylem/databases';
 import { parseLabels } from '@xylem/policy/labels';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
 import { readLabelInput } from '../../terminal/label-input.ts';

@@ -17,7 +17,7 @@ import { StatusError } from '@xylem/grpc';
 import { encodeWebSocketFrame } from '@xylem/net';
 import { createLoopbackCertificate } from '@xylem/pki';
 import { KUBERNETES_NODE } from '@xylem/policy';
-import { assembleRecording } from '@xylem/recording';
+import { assembleRecording } from '@xylem/recordings';
 import { createAuthority, GrantBench } from '../../testing/grants.ts';
 import { KubectlGateway } from '../gateway.ts';
 import { SPDY_DICTIONARY } from './spdy-dictionary.ts';

@@ -5,7 +5,7 @@ import { errorMessage, formatTarget } from '@xylem/base';
 import type { HttpExchange, UpstreamRoute } from '@xylem/http-proxy';
 import { findChannelDenial } from '@xylem/policy';
 import type { RecordedChannel } from '@xylem/policy';
-import { createRecordingId } from '@xylem/recording';
+import { createRecordingId } from '@xylem/recordings';
 import type { IssuedGrant } from '../../grants/issuer.ts';
 import { describeSession } from '../../grants/session.ts';
 import { AgentRecordings } from '../../recording/recordings.ts';

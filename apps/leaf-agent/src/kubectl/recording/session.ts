@@ -1,7 +1,7 @@
 import type { Duplex } from 'node:stream';
 import { errorMessage } from '@xylem/base';
 import { writeChunk } from '@xylem/http-proxy';
-import type { SessionRecording } from '@xylem/recording';
+import type { SessionRecording } from '@xylem/recordings';
 import { createStreamPair } from '../../nodes/stream-pair.ts';
 import { FrameInput, InputEndedError } from './frames.ts';
 import type { Frame, Framing } from './frames.ts';

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { decodeLosslessUtf8, parseJson } from '@xylem/base';
-import type { SessionRecording } from '@xylem/recording';
+import type { SessionRecording } from '@xylem/recordings';
 import * as z from 'zod';
 import type { StreamName } from './frames.ts';
 import type { SessionRequest } from './request.ts';

@@ -9,7 +9,7 @@ import { BoundedMap, errorMessage, escapeUnprintable, formatTarget } from '@xyle
 import { SocketEndpoint } from '@xylem/connection';
 import type { Endpoint } from '@xylem/connection';
 import { isCertificateForKey, sshPublicKey } from '@xylem/pki';
-import { createRecordingId, RECORDING_NOTICE } from '@xylem/recording';
+import { createRecordingId, RECORDING_NOTICE } from '@xylem/recordings';
 import {
   explainOversizedPackets,
   ForwardAuthorizer,

@@ -6,7 +6,7 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { formatEvent } from '@xylem/recording';
+import { formatEvent } from '@xylem/recordings';
 import { Bucket } from '@xylem/net/s3';
 import { S3Mock } from '@xylem/testkit';
 import type { ArchiveListing, RecordingSearchResult } from '@xylem/web';

@@ -4,7 +4,7 @@ import { RECHECK_MS } from '@xylem/ssh';
 import type { ShellSummary, HopLatency } from '@xylem/web';
 import type { ClientChannel, Client } from 'ssh2';
 import { now } from '../../../clock.ts';
-import type { SessionRecording, TerminalSize } from '@xylem/recording';
+import type { SessionRecording, TerminalSize } from '@xylem/recordings';
 import type { NodeLogin } from '../../../ssh/node-ssh.ts';
 import type { Viewer } from './viewer.ts';
 import { Watchers } from './watchers.ts';

@@ -7,7 +7,7 @@ import type { HeldGrant } from '../../../routing/grants.ts';
 import { needsSecondFactor, NotConnectedError } from '../../../routing/in-process.ts';
 import { LoginNameRequiredError } from '../../../ssh/node-ssh.ts';
 import type { NodeSshClient } from '../../../ssh/node-ssh.ts';
-import type { TerminalSize } from '@xylem/recording';
+import type { TerminalSize } from '@xylem/recordings';
 import type { DialAuthorizer } from '../../../auth/authorizer.ts';
 import { scheduleLoginExpiry } from '../../../auth/cookies.ts';
 import { BrowserLoginDialogue } from './login.ts';

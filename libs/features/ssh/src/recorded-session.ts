@@ -1,0 +1,145 @@
+import { createHash } from 'node:crypto';
+import { errorMessage } from '@xylem/base';
+import type { RecordedChannel } from '@xylem/policy';
+import type { TerminalSize } from '@xylem/recordings';
+import type { RequestVerdict } from './channel.ts';
+import { DEFAULT_SIZE } from './connection-recordings.ts';
+import type { ConnectionRecordings, RecordingUse } from './connection-recordings.ts';
+import type { ForwardAuthorizer } from './forwarding.ts';
+import type { SshMessageReader } from './messages.ts';
+import { SftpObserver } from './sftp-observer.ts';
+
+export interface RecordedSessionDeps {
+  readonly recordings: ConnectionRecordings;
+  readonly rules: Pick<ForwardAuthorizer, 'channelDenial' | 'openChannelDenial'>;
+  /** Ends the session with a message for the user. */
+  readonly fail: (detail: string) => void;
+  /** Logs why a request was refused. */
+  readonly report: (detail: string) => void;
+}
+
+export const START_REQUESTS: ReadonlySet<string> = new Set(['shell', 'exec', 'subsystem']);
+/** Requests that can neither start a program nor bypass session recording. */
+const HARMLESS_REQUESTS: ReadonlySet<string> = new Set(['env', 'signal', 'break', 'eow@openssh.com']);
+
+/**
+ * Admits a session channel if the record rules allow its kind, and stores its start before the node sees the request.
+ * It records a terminal's output, a command with the size of its streams, or the file operations of SFTP.
+ */
+export class RecordedSession {
+  readonly #deps: RecordedSessionDeps;
+  /** Undefined until the client has requested a terminal. */
+  #size: TerminalSize | undefined;
+  /** Set by the request that starts the program. */
+  #kind: RecordedChannel | undefined;
+  #use: RecordingUse | undefined;
+  #sftp: SftpObserver | undefined;
+  readonly #input = createHash('sha256');
+  #inputBytes = 0;
+  #outputBytes = 0;
+  #status: number | string | undefined;
+  #isEnded = false;
+
+  constructor(deps: RecordedSessionDeps) {
+    this.#deps = deps;
+  }
+
+  /** The reason to close the session, if the policy no longer admits it. */
+  get denial(): string | undefined {
+    return this.#kind && this.#deps.rules.openChannelDenial(this.#kind);
+  }
+
+  get isInputBlocked(): boolean {
+    return this.#sftp?.isFull === true;
+  }
+
+  filter(name: string, fields: SshMessageReader): RequestVerdict | Promise<RequestVerdict> {
+    if (name === 'pty-req' && this.#kind === undefined) {
+      // Skip the terminal type.
+      fields.bytes();
+      this.#size = readSize(fields);
+      return 'relay';
+    }
+    if (name === 'window-change' && this.#size !== undefined) {
+      this.#size = readSize(fields);
+      if (this.#kind === 'terminal') this.#use?.recording.resize(this.#size.columns, this.#size.rows);
+      return 'relay';
+    }
+    if (!START_REQUESTS.has(name)) return HARMLESS_REQUESTS.has(name) ? 'relay' : 'refuse';
+    // A second request could run another kind of program than the one that was admitted, if the node refused the first.
+    if (this.#kind !== undefined) return 'refuse';
+    return this.#start(name, name === 'shell' ? '' : fields.name());
+  }
+
+  /** Returns a promise if the client must wait for the storage. Throws if the data cannot be recorded. */
+  input(data: Buffer, isStderr: boolean): Promise<unknown> | undefined {
+    if (this.#isEnded) return undefined;
+    // sshd buffers early data for the program, and passes on extended data in some cases.
+    if (this.#kind === undefined || isStderr)
+      throw new Error('a recorded session cannot take input before its program has started, or on an extended stream');
+    this.#sftp?.fromClient(data);
+    if (this.#kind === 'command') this.#input.update(data);
+    this.#inputBytes += data.length;
+    return this.#backlog();
+  }
+
+  /** Like `input`, for the node's data. */
+  output(data: Buffer, isStderr: boolean): Promise<unknown> | undefined {
+    if (this.#kind === 'terminal') this.#use?.recording.output(data);
+    else if (!isStderr) this.#sftp?.fromServer(data);
+    this.#outputBytes += data.length;
+    return this.#backlog();
+  }
+
+  observeNode(name: string, fields: SshMessageReader): void {
+    if (name === 'exit-status') this.#status = fields.uint32();
+    else if (name === 'exit-signal') this.#status = fields.name();
+  }
+
+  end(): void {
+    this.#isEnded = true;
+    if (this.#use === undefined) return;
+    const { recording, channel, release } = this.#use;
+    this.#use = undefined;
+    this.#sftp?.end();
+    const streams = {
+      inputBytes: this.#inputBytes,
+      inputSha256: this.#input.digest('hex'),
+      outputBytes: this.#outputBytes,
+    };
+    recording.note({ kind: 'exit', channel, status: this.#status, ...(this.#kind === 'command' && { streams }) });
+    release();
+  }
+
+  #backlog(): Promise<unknown> | undefined {
+    return this.#use?.recording.needsDrain === true ? this.#use.recording.drained() : undefined;
+  }
+
+  async #start(name: string, text: string): Promise<RequestVerdict> {
+    const { recordings, rules, fail, report } = this.#deps;
+    const isSubsystem = name === 'subsystem';
+    const hasTerminal = this.#size !== undefined && !isSubsystem;
+    this.#kind = hasTerminal ? 'terminal' : isSubsystem && text === 'sftp' ? 'files' : 'command';
+    try {
+      const denial = rules.channelDenial(this.#kind);
+      if (denial !== undefined) throw new Error(denial);
+      this.#use = await recordings.use(hasTerminal ? this.#size : undefined, fail);
+    } catch (error) {
+      fail(errorMessage(error));
+      return 'refuse';
+    }
+    const { recording, channel } = this.#use;
+    if (this.#kind === 'files') this.#sftp = new SftpObserver((operation) => recording.note(operation), report);
+    recording.note({ kind: 'command', channel, command: isSubsystem ? `(subsystem ${text})` : text, hasTerminal });
+    // The channel may have closed while the recording was being started.
+    if (this.#isEnded) this.end();
+    if ((await recording.drained()) === undefined) return 'relay';
+    fail(await recording.failed);
+    return 'refuse';
+  }
+}
+
+/** A client whose own input is not a terminal sends zeros, as with `ssh -tt` in a script. */
+function readSize(fields: SshMessageReader): TerminalSize {
+  return { columns: fields.uint32() || DEFAULT_SIZE.columns, rows: fields.uint32() || DEFAULT_SIZE.rows };
+}
