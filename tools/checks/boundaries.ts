@@ -69,7 +69,7 @@ function findViolation(workspace: Workspace, project: Project, file: string, ent
   if (isBuiltin(specifier)) return undefined;
   const name = packageName(specifier);
   const own = workspace.projects.find((candidate) => candidate.name === name);
-  if (own !== undefined && specifier !== name && !own.entries.has(specifier))
+  if (own !== undefined && specifier !== name && !own.entries.has(specifier) && !own.entries.has(`${name}/*`))
     return `${specifier} reaches inside ${name}; import what its index.ts exports`;
   return isDeclared(workspace, project, name, file)
     ? undefined

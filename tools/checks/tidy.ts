@@ -34,8 +34,10 @@ function tidyProblems(root: string): readonly Problem[] {
   const files = listFiles(root);
   const indexes = readWorkspace(root)
     .projects.filter(
-      ({ directory, entries }) =>
-        directory.startsWith('libs/') && entries.size < 2 && !files.includes(`${directory}/src/index.ts`),
+      ({ directory, name, entries }) =>
+        directory.startsWith('libs/') &&
+        ![...entries].some((entry) => entry !== name) &&
+        !files.includes(`${directory}/src/index.ts`),
     )
     .map(({ directory }) => ({
       file: `${directory}/src/index.ts`,

@@ -22,7 +22,7 @@ export const WHOLE_SUITE: Shard = { index: 1, count: 1 };
 
 const UNIT = ['libs/*/*/src/**/*.test.ts', 'apps/!(e2e)/src/**/*.test.ts', 'tools/**/*.test.ts'];
 /** End-to-end tests start whole systems. */
-const END_TO_END = ['apps/e2e/**/*.test.ts'];
+const END_TO_END = ['apps/e2e/**/*.test.ts', 'libs/features/*/e2e/**/*.test.ts'];
 
 /** A file's name alone selects its tier: `x.test.ts`, `x.long.test.ts` or `x.extended.test.ts`. */
 function tierOf(file: string): 'standard' | 'long' | 'extended' {
