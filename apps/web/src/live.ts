@@ -1,6 +1,7 @@
 import { computed, effect, signal } from '@preact/signals';
 import type { Signal } from '@preact/signals';
 import { AccessService } from '@xylem/wire/access';
+import { nextBackoffMs } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 import { summarizeMachines } from '@xylem/status';
 import { call, decode } from './calls.ts';
@@ -9,8 +10,7 @@ import { RequestFailedError, sessionUrl, loadSession, session } from './session.
 import { buildSites } from './sites/sites.ts';
 import { TypingPause } from './typing-pause.ts';
 
-const FIRST_RETRY_MS = 500;
-const LONGEST_RETRY_MS = 15_000;
+const RETRY = { minMs: 500, maxMs: 15_000 };
 const NOT_IMPLEMENTED = 501;
 /** Decoding and sorting an update of this size takes long enough to delay a keystroke noticeably. */
 const LARGE_UPDATE_BYTES = 100_000;
@@ -25,7 +25,7 @@ export function subscribeToMethod<Response>(
 ): () => void {
   let socket: WebSocket | undefined;
   let timer = 0;
-  let retryMs = FIRST_RETRY_MS;
+  let retryMs = RETRY.minMs;
   const typing = new TypingPause();
   const onKeyDown = (): void => typing.noteKeystroke();
   const open = (): void => {
@@ -35,7 +35,7 @@ export function subscribeToMethod<Response>(
     socket = opened;
     opened.binaryType = 'arraybuffer';
     opened.onmessage = ({ data }: MessageEvent<ArrayBuffer>) => {
-      retryMs = FIRST_RETRY_MS;
+      retryMs = RETRY.minMs;
       isLive.value = true;
       const apply = (): void => void (into.value = decode(method, data));
       if (data.byteLength > LARGE_UPDATE_BYTES) return typing.run(apply);
@@ -48,7 +48,7 @@ export function subscribeToMethod<Response>(
       if (document.hidden) return;
       isLive.value = false;
       timer = window.setTimeout(() => void openAgain(), retryMs);
-      retryMs = Math.min(2 * retryMs, LONGEST_RETRY_MS);
+      retryMs = nextBackoffMs(retryMs, RETRY);
     };
   };
   /** Reconnects after checking the session, which may have expired or been lost when its root proxy stopped. */

@@ -1,4 +1,5 @@
 import { signal } from '@preact/signals';
+import { nextBackoffMs } from '@xylem/base';
 import { askForSecondFactor, needsSecondFactor, sessionUrl } from '../session.ts';
 import type { TerminalClientMessage, TerminalServerMessage, NodeChallenge } from './messages.ts';
 import type { TerminalView } from './terminal-view.ts';
@@ -27,8 +28,7 @@ export interface SessionLocation {
   readonly logins?: readonly string[];
 }
 
-const FIRST_RETRY_MS = 300;
-const MAX_RETRY_MS = 10_000;
+const RETRY = { minMs: 300, maxMs: 10_000 };
 /** Output is acknowledged in batches of this size, to limit the number of messages. */
 const DRAWN_STEP_BYTES = 65_536;
 /** Long pastes are sent in chunks, at the rate that the node accepts them. */
@@ -68,7 +68,7 @@ export class Tab {
   #socket: WebSocket | undefined;
   #view: TerminalView | undefined;
   #drawn = createOutputAcknowledger((drawn) => this.#send(drawn));
-  #retryMs = FIRST_RETRY_MS;
+  #retryMs = RETRY.minMs;
   #sendQueue = Promise.resolve();
 
   /** @param place The existing session to attach to. Undefined starts a new one. */
@@ -172,7 +172,7 @@ export class Tab {
         return;
       case 'open':
         this.#credentials = undefined;
-        this.#retryMs = FIRST_RETRY_MS;
+        this.#retryMs = RETRY.minMs;
         this.#drawn = createOutputAcknowledger((drawn) => this.#send(drawn));
         this.#view?.clear();
         this.expiring.value = undefined;
@@ -228,7 +228,7 @@ export class Tab {
     }
     this.phase.value = { kind: 'lost' };
     setTimeout(() => void this.resume(), this.#retryMs);
-    this.#retryMs = Math.min(2 * this.#retryMs, MAX_RETRY_MS);
+    this.#retryMs = nextBackoffMs(this.#retryMs, RETRY);
   }
 
   #send(message: TerminalClientMessage): void {

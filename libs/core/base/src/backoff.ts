@@ -13,6 +13,16 @@ export function backoffMs(attempts: number, { minMs, maxMs, growth = 2 }: Backof
   return Math.min(maxMs, minMs * growth ** Math.min(attempts, 30));
 }
 
+/** Returns the delay that follows `previousMs`, for a caller that keeps no count. It is `minMs` after 0. */
+export function nextBackoffMs(previousMs: number, { minMs, maxMs, growth = 2 }: BackoffLimits): number {
+  return Math.min(maxMs, Math.max(minMs, growth * previousMs));
+}
+
+/** Returns between half and all of `delayMs`, so that failures cannot cause a busy loop. `draw` is random in [0, 1). */
+export function equalJitterMs(delayMs: number, draw: number): number {
+  return delayMs * (0.5 + draw / 2);
+}
+
 /**
  * Returns a random delay in [0, `backoffMs`]. Full jitter spreads simultaneous retries most evenly
  * (AWS Architecture Blog, "Exponential Backoff And Jitter").

@@ -6,7 +6,7 @@
 
 export { formatAccessChange, formatAccessDiffLimits, formatAffectedUsers } from './access-change.ts';
 export { assert, unreachable } from './assert.ts';
-export { backoffMs, earliest, fullJitterMs, randomDelayMs } from './backoff.ts';
+export { backoffMs, earliest, equalJitterMs, fullJitterMs, nextBackoffMs, randomDelayMs } from './backoff.ts';
 export { BoundedMap } from './bounded-map.ts';
 export { CloserStack } from './closer-stack.ts';
 export { Deadlines } from './deadlines.ts';

@@ -3,7 +3,7 @@ import { createHash, randomBytes } from 'node:crypto';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { backoffMs } from '@xylem/base';
+import { backoffMs, equalJitterMs } from '@xylem/base';
 import { readHardwareIds } from '@xylem/platform';
 import type { HardwareIds } from '@xylem/platform';
 import * as z from 'zod';
@@ -113,7 +113,7 @@ export async function joinFleet(options: FleetJoinOptions): Promise<StoredIdenti
       return stored;
     }
     onRetry(outcome);
-    await sleep(backoffMs(failures, RETRY) * (0.5 + 0.5 * Math.random()));
+    await sleep(equalJitterMs(backoffMs(failures, RETRY), Math.random()));
   }
 }
 

@@ -1,4 +1,4 @@
-import { backoffMs, errorMessage } from '@xylem/base';
+import { backoffMs, equalJitterMs, errorMessage } from '@xylem/base';
 import { explainDescriptorError } from '@xylem/net';
 import { assertSameIdentity } from '../joining/enrolment.ts';
 import type { RenewalTransport } from '../joining/enrolment.ts';
@@ -277,8 +277,7 @@ export class AutoRenewingIdentity implements TlsSource {
       const isPending = error instanceof EnrolmentError && error.code === 'approval-pending';
       if (!isPending || !isRepeated) onEvent({ kind: isPending ? 'approval-pending' : 'renewal-failed', detail });
       const ceilingMs = backoffMs(this.#failures, { ...RETRY, maxMs: this.#capDelay(RETRY.maxMs) });
-      // Wait at least half the ceiling, so that immediate failures cannot cause a busy loop.
-      const pauseMs = ceilingMs * (0.5 + 0.5 * Math.random());
+      const pauseMs = equalJitterMs(ceilingMs, Math.random());
       const requestedMs =
         error instanceof EnrolmentError ? this.#capDelay(Math.min(error.retryAfterMs, RETRY.maxMs)) : 0;
       this.#renewAt = performance.now() + Math.max(pauseMs, requestedMs);

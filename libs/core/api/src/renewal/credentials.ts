@@ -1,4 +1,4 @@
-import { backoffMs } from '@xylem/base';
+import { backoffMs, equalJitterMs } from '@xylem/base';
 import { joinByToken } from '../joining/enrolment.ts';
 import type { JoinIdentity } from '../joining/enrolment.ts';
 import { EnrolmentError } from '../joining/enrolment-error.ts';
@@ -238,6 +238,6 @@ function tokenCommand(identity: Identity): string {
 }
 
 function backOff(failures: number): Promise<void> {
-  const ms = backoffMs(failures, RETRY);
-  return new Promise((resolve) => setTimeout(resolve, ms * (0.5 + 0.5 * Math.random())));
+  const ms = equalJitterMs(backoffMs(failures, RETRY), Math.random());
+  return new Promise((resolve) => setTimeout(resolve, ms));
 }

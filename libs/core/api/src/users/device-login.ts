@@ -4,6 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as z from 'zod';
+import { nextBackoffMs } from '@xylem/base';
 import { EnrolmentError } from '../joining/enrolment-error.ts';
 import { ENROLMENT_RESPONSE_SCHEMAS } from '../joining/enrolment-exchange.ts';
 import type { LoginResponseBody } from '../joining/enrolment-exchange.ts';
@@ -82,7 +83,7 @@ async function pollUntilApproved(
       if (!(error instanceof EnrolmentError) || isLast || (error.final && error.code !== 'unknown')) throw error;
       if (error.code === 'too-many') waitMs += SLOW_DOWN_MS;
       // RFC 8628, section 3.5, requires a client to poll less often after a connection failure.
-      else backoffMs = Math.min(2 * Math.max(waitMs, backoffMs), MAX_BACKOFF_MS);
+      else backoffMs = nextBackoffMs(backoffMs, { minMs: 2 * waitMs, maxMs: MAX_BACKOFF_MS });
     }
     if (isLast) {
       const options = { stage: 'answer', code: 'code-expired', remedy: 'run xylem login again', final: true } as const;

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { backoffMs } from '@xylem/base';
+import { backoffMs, equalJitterMs } from '@xylem/base';
 import { AutoRenewingIdentity } from '../renewal/auto-renewing-identity.ts';
 import { CredentialError } from '../renewal/credentials.ts';
 import type { CredentialEvent } from '../renewal/credentials.ts';
@@ -60,6 +60,6 @@ async function joinWithRetries({ agent, directory, addresses, onEvent }: Workloa
       if (!mayRetry) throw new CredentialError(`cannot join with an ID token: ${detail}`, { cause: error });
       onEvent({ kind: 'join-failed', detail });
     }
-    await sleep(backoffMs(failures, RETRY) * (0.5 + 0.5 * Math.random()));
+    await sleep(equalJitterMs(backoffMs(failures, RETRY), Math.random()));
   }
 }

@@ -1,3 +1,4 @@
+import { equalJitterMs, nextBackoffMs } from '@xylem/base';
 import type { Instant, Random } from '@xylem/base';
 
 const INITIAL_WINDOW = 4;
@@ -57,7 +58,7 @@ export class ResumePacer {
     this.#window = 1;
     if (this.#backoffMs === 0) this.#downSince = now;
     const maxMs = now - this.#downSince < SHORT_OUTAGE_MS ? SHORT_OUTAGE_BACKOFF_MS : MAX_BACKOFF_MS;
-    this.#backoffMs = Math.min(maxMs, Math.max(INITIAL_BACKOFF_MS, 2 * this.#backoffMs));
-    this.notBefore = now + this.#backoffMs * (0.5 + this.#random.next('resume-backoff') / 2);
+    this.#backoffMs = nextBackoffMs(this.#backoffMs, { minMs: INITIAL_BACKOFF_MS, maxMs });
+    this.notBefore = now + equalJitterMs(this.#backoffMs, this.#random.next('resume-backoff'));
   }
 }

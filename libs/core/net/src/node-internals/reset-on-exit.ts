@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
+import { nextBackoffMs } from '@xylem/base';
 import type { TcpHandle } from './handles.ts';
 import { setZeroLinger } from './zero-linger.ts';
 
@@ -8,7 +9,7 @@ import { setZeroLinger } from './zero-linger.ts';
 const CLOSE_TIMEOUT_MS = 300_000;
 /** Maximum number of closing sockets, each of which holds a descriptor. Beyond this, the oldest is reset. */
 const MAX_CLOSING = 4_096;
-const MAX_POLL_MS = 250;
+const POLL = { minMs: 1, maxMs: 250 };
 /** Longest time for which the first bytes wait for SO_LINGER. */
 const MAX_HOLD_MS = 1_000;
 
@@ -72,7 +73,7 @@ export async function waitForSocketDelivery(timeoutMs: number): Promise<void> {
   const deadline = performance.now() + timeoutMs;
   // A connection reports its end just before its socket is closed.
   await delay(0);
-  while (closing.size > 0 && performance.now() < deadline) await delay(MAX_POLL_MS / 10);
+  while (closing.size > 0 && performance.now() < deadline) await delay(POLL.maxMs / 10);
 }
 
 /**
@@ -93,10 +94,10 @@ function closeWhenDelivered(handle: TcpHandle, close: () => void): void {
   };
   const poll = (waitedMs: number): void => {
     if (isDelivered(handle) || performance.now() > deadline) return finish();
-    const nextMs = Math.min(2 * waitedMs, MAX_POLL_MS);
+    const nextMs = nextBackoffMs(waitedMs, POLL);
     timer = setTimeout(poll, nextMs, nextMs);
   };
-  let timer = setTimeout(poll, 1, 1);
+  let timer = setTimeout(poll, POLL.minMs, POLL.minMs);
   closing.set(handle, finish);
   if (closing.size > MAX_CLOSING) closing.values().next().value?.();
 }
