@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
-import { openBrowser } from './screens/browser.ts';
-import { assertAccessible, openPage } from './support/browser.ts';
-import { signInAsAuditor, startReviewedDeployment } from './support/reviewed-deployment.ts';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
+import { signInAsAuditor, startReviewedDeployment } from '@xylem/e2e-kit/reviewed-deployment';
 
 test('an auditor finds out in the web UI who can reach production', { timeout: 480_000 }, async (t) => {
   const { deployment, origin, request } = await startReviewedDeployment();

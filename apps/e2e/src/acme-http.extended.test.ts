@@ -10,8 +10,8 @@ import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { EVENT } from '@xylem/service';
 import { freeAddress, startPebble } from '@xylem/testkit';
-import { CertificateForger } from './support/certificate-forger.ts';
-import { JoinedDeployment } from './support/joined-deployment.ts';
+import { CertificateForger } from '@xylem/e2e-kit/certificate-forger';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 
 const POLICY = `apps: { wiki.test: 'echo.berlin:7' }
 rules: [{ name: all, allow: [everyone], leaves: ['*'], nodes: ['*'] }]

@@ -10,8 +10,8 @@ import { EVENT } from '@xylem/service';
 import { freeAddress, startHaproxy, startPebble } from '@xylem/testkit';
 import type { HaproxyProcess, Pebble } from '@xylem/testkit';
 import { DOMAIN } from '@xylem/harness';
-import { CertificateForger } from './support/certificate-forger.ts';
-import { JoinedDeployment } from './support/joined-deployment.ts';
+import { CertificateForger } from '@xylem/e2e-kit/certificate-forger';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 
 const HOUR_MS = 3_600_000;
 const DEADLINE_MS = 30_000;

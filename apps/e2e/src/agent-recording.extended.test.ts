@@ -13,9 +13,9 @@ import { EVENT } from '@xylem/service';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
 import { generateIdentity, identityToRecipient } from 'age-encryption';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import type { JoinedProxy } from './support/joined-deployment.ts';
-import { runToCompletion } from './support/running-demo.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import type { JoinedProxy } from '@xylem/e2e-kit/joined-deployment';
+import { runToCompletion } from '@xylem/e2e-kit/running-demo';
 
 const ME = userInfo().username;
 const policy = (record: string, more = '') => `rules:

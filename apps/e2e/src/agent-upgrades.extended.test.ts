@@ -11,11 +11,11 @@ import { ownExecutablePlatform } from '@xylem/service/executables';
 import { VERSION } from '@xylem/service/version';
 import { fileTlsSource } from '@xylem/pki';
 import { UpgradeSigningService } from '@xylem/wire/upgrade';
-import { openBrowser } from './screens/browser.ts';
-import { assertAccessible, openPage } from './support/browser.ts';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import { STAND_IN_VERSIONS, writeStandInReleases } from './support/stand-in-releases.ts';
-import { installSystemd257, runUnderSystemd } from './support/systemd.ts';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import { STAND_IN_VERSIONS, writeStandInReleases } from '@xylem/e2e-kit/stand-in-releases';
+import { installSystemd257, runUnderSystemd } from '@xylem/e2e-kit/systemd';
 
 const { good, crashing, hanging, unstable } = STAND_IN_VERSIONS;
 const POLICY = "admins: [tester]\nrules: [{ name: all, allow: [tester], leaves: ['*'], nodes: ['*'] }]";

@@ -12,7 +12,7 @@ import type { EtcdProcess } from '@xylem/testkit';
 import { z } from 'zod';
 import { EchoConnection, openConnect, ECHO_PORT, REPOSITORY, Rig } from '@xylem/harness';
 import type { ProxyInstance, Service } from '@xylem/harness';
-import { Prometheus } from './support/prometheus.ts';
+import { Prometheus } from '@xylem/e2e-kit/prometheus';
 
 const DEADLINE_MS = 20_000;
 const OBSERVABILITY = join(REPOSITORY, 'deploy', 'observability');

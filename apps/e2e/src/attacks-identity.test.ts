@@ -19,11 +19,11 @@ import { parse } from 'yaml';
 import * as z from 'zod';
 import { EchoConnection, DOMAIN, ECHO_PORT } from '@xylem/harness';
 import type { Service } from '@xylem/harness';
-import { CertificateForger } from './support/certificate-forger.ts';
-import type { ForgedCertificateOptions, CertificateAndKey } from './support/certificate-forger.ts';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import type { JoinedProxy } from './support/joined-deployment.ts';
-import { assertOthersServed } from './support/probe.ts';
+import { CertificateForger } from '@xylem/e2e-kit/certificate-forger';
+import type { ForgedCertificateOptions, CertificateAndKey } from '@xylem/e2e-kit/certificate-forger';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import type { JoinedProxy } from '@xylem/e2e-kit/joined-deployment';
+import { assertOthersServed } from '@xylem/e2e-kit/probe';
 
 const DEADLINE_MS = 10_000;
 const HOUR_MS = 3_600_000;

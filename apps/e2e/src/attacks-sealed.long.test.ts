@@ -22,9 +22,9 @@ import { memoryTlsSource, readIdentityDirectory } from '@xylem/pki';
 import type { TlsSource } from '@xylem/pki';
 import { VerifiedCertificateCache, createSignedDialRequest } from '@xylem/pki/statements';
 import { carry } from '@xylem/wire';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import type { JoinedProxy, XylemResult } from './support/joined-deployment.ts';
-import { childMemoryContains } from './support/process-memory.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import type { JoinedProxy, XylemResult } from '@xylem/e2e-kit/joined-deployment';
+import { childMemoryContains } from '@xylem/e2e-kit/process-memory';
 
 const DEADLINE_MS = 30_000;
 const VAULT = { leaf: 'berlin', node: 'vault', port: ECHO_PORT };

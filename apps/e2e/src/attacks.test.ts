@@ -26,7 +26,7 @@ import {
   Rig,
 } from '@xylem/harness';
 import type { ProxyInstance, Service } from '@xylem/harness';
-import { assertOthersServed } from './support/probe.ts';
+import { assertOthersServed } from '@xylem/e2e-kit/probe';
 
 const DEADLINE_MS = 20_000;
 /** Attackers use a source address that differs from that of legitimate users. */

@@ -13,10 +13,10 @@ import { childEnvironment, openConnect } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
-import { openBrowser } from './screens/browser.ts';
-import { assertAccessible, openPage } from './support/browser.ts';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import type { JoinedProxy } from './support/joined-deployment.ts';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import type { JoinedProxy } from '@xylem/e2e-kit/joined-deployment';
 
 const ME = userInfo().username;
 const PASSWORD = 'a long password';

@@ -22,9 +22,9 @@ import {
   startSshd,
 } from '@xylem/testkit';
 import { Psql } from './databases/access-site.ts';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import { pollUntilMatch } from './support/machine.ts';
-import { computeTotp } from './support/totp.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import { pollUntilMatch } from '@xylem/e2e-kit/machine';
+import { computeTotp } from '@xylem/e2e-kit/totp';
 
 const LIMIT = { timeout: 120_000 };
 const ME = userInfo().username;

@@ -13,11 +13,11 @@ import { answerMfaChallenge, startMfaChallenge } from '@xylem/api';
 import { Balancer, childEnvironment } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { fakeClockEnvironment, installDebianPackages } from '@xylem/testkit';
-import { openBrowser } from './screens/browser.ts';
-import { assertAccessible, openPage } from './support/browser.ts';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import { pollUntilMatch } from './support/machine.ts';
-import { computeTotp } from './support/totp.ts';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import { pollUntilMatch } from '@xylem/e2e-kit/machine';
+import { computeTotp } from '@xylem/e2e-kit/totp';
 
 const PASSWORD = 'a long enough password';
 const POLICY = `rules:

@@ -17,7 +17,7 @@ import { startEtcd } from '@xylem/testkit';
 import { memoryTlsSource, readIdentityMetadata, readIdentityDirectory } from '@xylem/pki';
 import { admin, AdminService } from '@xylem/wire/admin';
 import { parseDocument } from 'yaml';
-import { etcdStoreConfig, pollUntilMatch, Machine, setConfigKeys } from './support/machine.ts';
+import { etcdStoreConfig, pollUntilMatch, Machine, setConfigKeys } from '@xylem/e2e-kit/machine';
 
 const LIMIT = { timeout: 280_000 };
 const SHORT_CERTIFICATES = { authority: { certificateTtlMs: 30_000 } };

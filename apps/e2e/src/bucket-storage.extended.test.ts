@@ -11,10 +11,10 @@ import { EVENT } from '@xylem/service';
 import { startSeaweedFs, startSshd } from '@xylem/testkit';
 import type { SeaweedFs, SshdProcess } from '@xylem/testkit';
 import type { Browser, Page } from 'playwright-core';
-import { openBrowser } from './screens/browser.ts';
-import { assertAccessible, openPage } from './support/browser.ts';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import type { JoinedProxy } from './support/joined-deployment.ts';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import type { JoinedProxy } from '@xylem/e2e-kit/joined-deployment';
 
 const DEADLINE_MS = 90_000;
 /** An sshd that does not run as root accepts only its own user. */

@@ -16,9 +16,9 @@ import {
   countRenewals,
   renewUnderLoad,
   assertNoDisruption,
-} from './support/berlin-cluster.ts';
-import { EchoLoad } from './support/load.ts';
-import type { JoinedDeployment, JoinedProxy } from './support/joined-deployment.ts';
+} from '@xylem/e2e-kit/berlin-cluster';
+import { EchoLoad } from '@xylem/e2e-kit/load';
+import type { JoinedDeployment, JoinedProxy } from '@xylem/e2e-kit/joined-deployment';
 
 const STOP_DEADLINE_MS = 4_000;
 /** Pause between two runs of a command, so that polling does not occupy a core. */

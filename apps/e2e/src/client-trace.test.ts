@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { SPAN } from '@xylem/service';
-import { TraceCollector } from './support/collector.ts';
-import { TracedServer } from './support/traced-server.ts';
+import { TraceCollector } from '@xylem/e2e-kit/collector';
+import { TracedServer } from '@xylem/e2e-kit/traced-server';
 
 const DEADLINE_MS = 30_000;
 const collector = new TraceCollector();

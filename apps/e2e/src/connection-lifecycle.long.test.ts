@@ -14,7 +14,7 @@ import { ACCESS_TOKEN_FILE } from '@xylem/api';
 import { EVENT } from '@xylem/service';
 import { openConnect, childEnvironment, CLOSED_PORT, ECHO_PORT, INITIAL_PROXIES, HTTP_PORT } from '@xylem/harness';
 import type { Service } from '@xylem/harness';
-import { RunningDemo, programOutput, runToCompletion } from './support/running-demo.ts';
+import { RunningDemo, programOutput, runToCompletion } from '@xylem/e2e-kit/running-demo';
 
 const DEADLINE_MS = 20_000;
 /** A root proxy drops an unresponsive agent after 10 s, or later if the root proxy itself was stalled. */

@@ -10,7 +10,7 @@ import type { Readable } from 'node:stream';
 import { after, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { programOutput } from './support/running-demo.ts';
+import { programOutput } from '@xylem/e2e-kit/running-demo';
 
 const MAIN = fileURLToPath(new URL('../../demo/src/main.ts', import.meta.url));
 const LIMIT = { timeout: 120_000 };

@@ -11,10 +11,10 @@ import { Balancer, childEnvironment } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { LocalOidcProvider } from '@xylem/testkit';
 import type { Browser, Page } from 'playwright-core';
-import { openBrowser } from './screens/browser.ts';
-import { assertAccessible, openPage } from './support/browser.ts';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import { computeTotp } from './support/totp.ts';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import { computeTotp } from '@xylem/e2e-kit/totp';
 
 const PASSWORD = 'a long password';
 const POLICY = `requireMfa: [carol]

@@ -3,8 +3,14 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { EchoConnection } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
-import { DEADLINE_MS, ECHO, assertNoDisruption, countRenewals, startBerlinCluster } from './support/berlin-cluster.ts';
-import { EchoLoad } from './support/load.ts';
+import {
+  DEADLINE_MS,
+  ECHO,
+  assertNoDisruption,
+  countRenewals,
+  startBerlinCluster,
+} from '@xylem/e2e-kit/berlin-cluster';
+import { EchoLoad } from '@xylem/e2e-kit/load';
 
 const HOUR_MS = 3_600_000;
 const SERVICES = ['p1', 'p2', 'berlin/a1'];

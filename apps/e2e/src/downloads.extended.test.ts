@@ -10,9 +10,9 @@ import { gzipSync } from 'node:zlib';
 import { VERSION } from '@xylem/service/version';
 import { fakeExecutable, installCondaPackage } from '@xylem/testkit';
 import type { Browser, Page } from 'playwright-core';
-import { openBrowser } from './screens/browser.ts';
-import { assertAccessible } from './support/browser.ts';
-import { JoinedDeployment } from './support/joined-deployment.ts';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { assertAccessible } from '@xylem/e2e-kit/pages';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 
 const run = promisify(execFile);
 const PASSWORD = 'correct horse battery staple';

@@ -11,7 +11,7 @@ import { ECHO_PORT, Rig, xylemCommand } from '@xylem/harness';
 import type { Service } from '@xylem/harness';
 import { bindWithoutAccepting } from '@xylem/net/node-internals';
 import { EVENT } from '@xylem/service';
-import { LossyRelay } from './support/lossy-relay.ts';
+import { LossyRelay } from '@xylem/e2e-kit/lossy-relay';
 
 const LIMIT = { timeout: 60_000 };
 const TARGET = `echo.berlin:${ECHO_PORT}`;

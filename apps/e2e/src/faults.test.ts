@@ -13,7 +13,7 @@ import { startEtcd, startHaproxy } from '@xylem/testkit';
 import type { EtcdProcess, HaproxyProcess, HaproxyServer } from '@xylem/testkit';
 import { openConnect, EchoConnection, DOMAIN, ECHO_PORT, StatusPoller, Rig } from '@xylem/harness';
 import type { ProxyInstance, Service, RecordedLine, RigOptions } from '@xylem/harness';
-import { startCountingRelay } from './support/counting-relay.ts';
+import { startCountingRelay } from '@xylem/e2e-kit/counting-relay';
 
 const LEASE = { leaseTtlMs: 4_000, heartbeatIntervalMs: 1_000 } as const;
 const DEADLINE_MS = 20_000;

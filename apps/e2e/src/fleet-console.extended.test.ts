@@ -5,8 +5,8 @@ import { after, before, describe, test } from 'node:test';
 import { addSampleServers } from '@xylem/harness';
 import { LocalOidcProvider } from '@xylem/testkit';
 import type { Browser, Page } from 'playwright-core';
-import { openBrowser } from './screens/browser.ts';
-import { assertAccessible, openPage } from './support/browser.ts';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
 import {
   PASSWORD,
   populateSmallFleet,
@@ -14,8 +14,8 @@ import {
   requireFreshSignIn,
   signInAs,
   startSmallFleet,
-} from './support/small-fleet.ts';
-import type { SmallFleet } from './support/small-fleet.ts';
+} from '@xylem/e2e-kit/small-fleet';
+import type { SmallFleet } from '@xylem/e2e-kit/small-fleet';
 
 describe('the console of a fleet', { timeout: 480_000 }, () => {
   let fleet: SmallFleet;

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { REPOSITORY } from '@xylem/harness';
-import { runUnderSystemd, systemdSkipReason } from './support/systemd.ts';
+import { runUnderSystemd, systemdSkipReason } from '@xylem/e2e-kit/systemd';
 
 const [, UNIT] = /```ini\n([^`]+)```/.exec(readFileSync(join(REPOSITORY, 'docs/operate/fleet-tokens.md'), 'utf8'));
 const SCRIPT = `

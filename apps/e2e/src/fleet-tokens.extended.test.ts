@@ -10,9 +10,9 @@ import type { RunningAgent } from '@xylem/leaf-agent';
 import { loadAgentConfig } from '@xylem/leaf-agent/config';
 import { readIdentityMetadata } from '@xylem/pki';
 import { stringify } from 'yaml';
-import { openBrowser } from './screens/browser.ts';
-import { assertAccessible, openPage } from './support/browser.ts';
-import { JoinedDeployment } from './support/joined-deployment.ts';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 
 const POLICY = `admins: [tester]
 rules:

@@ -10,8 +10,8 @@ import type { TestContext } from 'node:test';
 import { promisify } from 'node:util';
 import { etcdctl, raiseNoSpaceAlarm, startEtcd, startSshd } from '@xylem/testkit';
 import { parse } from 'yaml';
-import { etcdStoreConfig, pollUntilMatch, Machine, fetchOpsEndpoint } from './support/machine.ts';
-import type { XylemProcess } from './support/machine.ts';
+import { etcdStoreConfig, pollUntilMatch, Machine, fetchOpsEndpoint } from '@xylem/e2e-kit/machine';
+import type { XylemProcess } from '@xylem/e2e-kit/machine';
 
 const LIMIT = { timeout: 180_000 };
 

@@ -7,8 +7,8 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { findRelease, releaseCommand } from '@xylem/testkit/releases';
-import { STAND_IN_VERSIONS, writeStandInReleases } from './support/stand-in-releases.ts';
-import { installSystemd257, runUnderSystemd } from './support/systemd.ts';
+import { STAND_IN_VERSIONS, writeStandInReleases } from '@xylem/e2e-kit/stand-in-releases';
+import { installSystemd257, runUnderSystemd } from '@xylem/e2e-kit/systemd';
 
 const { good, crashing } = STAND_IN_VERSIONS;
 const LONG = { timeout: 900_000 };

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { xylemCommand } from '@xylem/harness';
 import { readIdentityMetadata } from '@xylem/pki';
 import { findRelease, releaseCommand } from '@xylem/testkit';
-import { JoinedDeployment } from './support/joined-deployment.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 
 const SET_HOST_NAME = 'printf %s "$0" > /proc/sys/kernel/hostname && exec "$@"';
 

@@ -12,10 +12,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { childEnvironment, xylemCommand } from '@xylem/harness';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
-import { openBrowser } from './screens/browser.ts';
-import { assertAccessible, openPage } from './support/browser.ts';
-import { startLabelledSites } from './support/labelled-sites.ts';
-import type { LabelledSites } from './support/labelled-sites.ts';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
+import { startLabelledSites } from '@xylem/e2e-kit/labelled-sites';
+import type { LabelledSites } from '@xylem/e2e-kit/labelled-sites';
 
 const DEADLINE_MS = 120_000;
 const ME = userInfo().username;

@@ -8,10 +8,10 @@ import { after, before, describe, test } from 'node:test';
 import { EVENT } from '@xylem/service';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import type { XylemResult } from './support/joined-deployment.ts';
-import { programOutput } from './support/running-demo.ts';
-import { makeSecurityKey, startSecurityKeyAgent } from './support/security-key.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import type { XylemResult } from '@xylem/e2e-kit/joined-deployment';
+import { programOutput } from '@xylem/e2e-kit/running-demo';
+import { makeSecurityKey, startSecurityKeyAgent } from '@xylem/e2e-kit/security-key';
 
 const DEADLINE_MS = 60_000;
 const ME = userInfo().username;

@@ -8,12 +8,12 @@ import type { TestContext } from 'node:test';
 import { Balancer, ECHO_PORT } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import type { Browser, Page } from 'playwright-core';
-import { openBrowser } from './screens/browser.ts';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import { startKeycloak } from './support/keycloak.ts';
-import type { Keycloak } from './support/keycloak.ts';
-import { startCliLogin } from './support/single-sign-on.ts';
-import type { PendingCliLogin } from './support/single-sign-on.ts';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import { startKeycloak } from '@xylem/e2e-kit/keycloak';
+import type { Keycloak } from '@xylem/e2e-kit/keycloak';
+import { startCliLogin } from '@xylem/e2e-kit/single-sign-on';
+import type { PendingCliLogin } from '@xylem/e2e-kit/single-sign-on';
 
 const DEADLINE_MS = 90_000;
 const SECRET = 'a+secret:with/odd%characters';

@@ -10,8 +10,8 @@ import { KubernetesServer, Service, childEnvironment, serviceCommand } from '@xy
 import { EVENT } from '@xylem/service';
 import { freeAddress } from '@xylem/testkit';
 import { parse, stringify } from 'yaml';
-import { startDocumentedWorkloads } from './support/documented-workloads.ts';
-import type { DocumentedWorkloads } from './support/documented-workloads.ts';
+import { startDocumentedWorkloads } from './identity/documented-workloads.ts';
+import type { DocumentedWorkloads } from './identity/documented-workloads.ts';
 
 const REPOSITORY = join(import.meta.dirname, '../../..');
 const DEADLINE_MS = 90_000;

@@ -10,7 +10,7 @@ import { freeAddress, guardChild, startEtcd } from '@xylem/testkit';
 import type { EtcdProcess } from '@xylem/testkit';
 import { stringify } from 'yaml';
 import { childEnvironment, xylemCommand, REPOSITORY } from '@xylem/harness';
-import { JoinedDeployment } from './support/joined-deployment.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 
 const PROGRAMS = ['kubernetes-server=1.34.3', 'kubernetes-client=1.34.3', 'kubernetes-helm=4.2.0'];
 const CHARTS = join(REPOSITORY, 'deploy', 'charts');

@@ -5,8 +5,8 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { openConnect } from '@xylem/harness';
-import { startLabelledSites } from './support/labelled-sites.ts';
-import type { LabelledSites } from './support/labelled-sites.ts';
+import { startLabelledSites } from '@xylem/e2e-kit/labelled-sites';
+import type { LabelledSites } from '@xylem/e2e-kit/labelled-sites';
 
 describe('labels', { timeout: 300_000 }, () => {
   let sites: LabelledSites;

@@ -8,7 +8,7 @@ import { connect, createServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { Machine, pollUntilMatch } from './support/machine.ts';
+import { Machine, pollUntilMatch } from '@xylem/e2e-kit/machine';
 
 test('a server and an agent are inspected and changed from their own machine', { timeout: 300_000 }, async (t) => {
   const machine = new Machine(t);

@@ -10,8 +10,8 @@ import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { z } from 'zod';
 import { CLOSED_PORT, startPostgres } from '@xylem/harness';
-import { RunningDemo, programOutput, runToCompletion } from './support/running-demo.ts';
-import { serveSite, writeSite } from './support/static-site.ts';
+import { RunningDemo, programOutput, runToCompletion } from '@xylem/e2e-kit/running-demo';
+import { serveSite, writeSite } from '@xylem/e2e-kit/static-site';
 
 const NOBODY = 65_534;
 /** The agents offer port 81 of `web`, but nothing listens on it until a test does. */

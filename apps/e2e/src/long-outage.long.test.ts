@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { EVENT } from '@xylem/service';
 import { EchoConnection } from '@xylem/harness';
-import { DEADLINE_MS, ECHO, startBerlinCluster } from './support/berlin-cluster.ts';
+import { DEADLINE_MS, ECHO, startBerlinCluster } from '@xylem/e2e-kit/berlin-cluster';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;

@@ -15,8 +15,8 @@ import { connect as connectTls } from 'node:tls';
 import { EVENT } from '@xylem/service';
 import { openConnect, childEnvironment, xylemCommand, DOMAIN } from '@xylem/harness';
 import type { Service } from '@xylem/harness';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import type { JoinedAgentOptions, JoinedProxy } from './support/joined-deployment.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import type { JoinedAgentOptions, JoinedProxy } from '@xylem/e2e-kit/joined-deployment';
 
 const DEADLINE_MS = 60_000;
 const LIMIT = { timeout: 170_000 };

@@ -11,12 +11,12 @@ import { Balancer, childEnvironment } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { LocalOidcProvider, freeAddress, simulateBrowserLogin } from '@xylem/testkit';
 import type { Browser, Page } from 'playwright-core';
-import { openBrowser } from './screens/browser.ts';
-import { assertAccessible, openPage } from './support/browser.ts';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import type { JoinedProxy } from './support/joined-deployment.ts';
-import { startCliLogin } from './support/single-sign-on.ts';
-import { computeTotp } from './support/totp.ts';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import type { JoinedProxy } from '@xylem/e2e-kit/joined-deployment';
+import { startCliLogin } from '@xylem/e2e-kit/single-sign-on';
+import { computeTotp } from '@xylem/e2e-kit/totp';
 
 const HOUR_SECONDS = 3_600;
 

@@ -12,12 +12,12 @@ import { EVENT } from '@xylem/service';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
 import type { Browser, Page } from 'playwright-core';
-import { openBrowser } from './screens/browser.ts';
-import { assertAccessible, openPage } from './support/browser.ts';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import { computeTotp } from './support/totp.ts';
-import { onTerminal } from './support/pseudo-terminal.ts';
-import type { Step } from './support/pseudo-terminal.ts';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import { computeTotp } from '@xylem/e2e-kit/totp';
+import { onTerminal } from '@xylem/e2e-kit/pseudo-terminal';
+import type { Step } from '@xylem/e2e-kit/pseudo-terminal';
 
 const ME = userInfo().username;
 const PASSWORD = 'a long password';

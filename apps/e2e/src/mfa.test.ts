@@ -7,8 +7,8 @@ import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { childEnvironment } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import { computeTotp } from './support/totp.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import { computeTotp } from '@xylem/e2e-kit/totp';
 
 const POLICY = 'rules: [{ name: sensitive, allow: [everyone], leaves: [berlin], nodes: [echo], mfa: 10m }]\n';
 const RECOVERY_CODE = /\b(?:[a-z2-7]{4}-){3}[a-z2-7]{4}\b/g;

@@ -7,8 +7,8 @@ import { EVENT } from '@xylem/service';
 import { startEtcd } from '@xylem/testkit';
 import { stringify } from 'yaml';
 import { childEnvironment, serviceCommand, DOMAIN, REPOSITORY, Service } from '@xylem/harness';
-import { RunningDemo, runToCompletion } from './support/running-demo.ts';
-import type { ProgramResult } from './support/running-demo.ts';
+import { RunningDemo, runToCompletion } from '@xylem/e2e-kit/running-demo';
+import type { ProgramResult } from '@xylem/e2e-kit/running-demo';
 
 const DEADLINE_MS = 20_000;
 const BUF = join(REPOSITORY, 'node_modules', '.bin', 'buf');

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { installDebianPackages } from '@xylem/testkit';
-import { Machine, pollUntilMatch } from './support/machine.ts';
+import { Machine, pollUntilMatch } from '@xylem/e2e-kit/machine';
 
 const SETTINGS = { timeout: 280_000 };
 

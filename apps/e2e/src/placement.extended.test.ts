@@ -8,7 +8,7 @@ import { after, before, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { DOMAIN, ECHO_PORT, EchoConnection, Rig, StatusPoller, xylemCommand } from '@xylem/harness';
 import type { ProxyInstance, Service } from '@xylem/harness';
-import { LossyRelay } from './support/lossy-relay.ts';
+import { LossyRelay } from '@xylem/e2e-kit/lossy-relay';
 
 const LIMIT = { timeout: 180_000 };
 const DEADLINE_MS = 90_000;

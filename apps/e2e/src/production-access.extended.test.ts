@@ -13,11 +13,11 @@ import { Balancer, childEnvironment } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { installCondaPackage, startSshd } from '@xylem/testkit';
 import { generateIdentity, identityToRecipient } from 'age-encryption';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import type { JoinedProxy } from './support/joined-deployment.ts';
-import { childMemoryContains } from './support/process-memory.ts';
-import { onTerminal } from './support/pseudo-terminal.ts';
-import { computeTotp } from './support/totp.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import type { JoinedProxy } from '@xylem/e2e-kit/joined-deployment';
+import { childMemoryContains } from '@xylem/e2e-kit/process-memory';
+import { onTerminal } from '@xylem/e2e-kit/pseudo-terminal';
+import { computeTotp } from '@xylem/e2e-kit/totp';
 
 const LIMIT = { timeout: 600_000 };
 const ME = userInfo().username;

@@ -14,11 +14,11 @@ import { KubernetesServer, REPOSITORY, childEnvironment, xylemCommand } from '@x
 import { EVENT } from '@xylem/service';
 import { fakeClockWrapper, findRelease, releaseCommand } from '@xylem/testkit';
 import { stringify } from 'yaml';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import type { XylemResult } from './support/joined-deployment.ts';
-import { startStandInNameHelper } from './support/stand-in-names.ts';
-import { onTerminal } from './support/pseudo-terminal.ts';
-import type { Step } from './support/pseudo-terminal.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import type { XylemResult } from '@xylem/e2e-kit/joined-deployment';
+import { startStandInNameHelper } from '@xylem/e2e-kit/stand-in-names';
+import { onTerminal } from '@xylem/e2e-kit/pseudo-terminal';
+import type { Step } from '@xylem/e2e-kit/pseudo-terminal';
 
 const LONG = { timeout: 600_000 };
 const PASSWORD = 'a long password';

@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { childEnvironment, findHostTools, xylemCommand, REPOSITORY } from '@xylem/harness';
-import { runUnderSystemd, systemdSkipReason } from './support/systemd.ts';
+import { runUnderSystemd, systemdSkipReason } from '@xylem/e2e-kit/systemd';
 
 const LIMIT_MS = 120_000;
 const UNSHARE = ['--net', '--mount', '--pid', '--fork', '--kill-child'];

@@ -12,12 +12,12 @@ import { S3Mock, startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
 import { generateIdentity, identityToRecipient } from 'age-encryption';
 import type { Browser, Page } from 'playwright-core';
-import { openBrowser } from './screens/browser.ts';
-import { countRenewals } from './support/berlin-cluster.ts';
-import { assertAccessible, openPage } from './support/browser.ts';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import type { JoinedProxy } from './support/joined-deployment.ts';
-import { runToCompletion } from './support/running-demo.ts';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { countRenewals } from '@xylem/e2e-kit/berlin-cluster';
+import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import type { JoinedProxy } from '@xylem/e2e-kit/joined-deployment';
+import { runToCompletion } from '@xylem/e2e-kit/running-demo';
 
 const ME = userInfo().username;
 const POLICY = `admins: [tester]

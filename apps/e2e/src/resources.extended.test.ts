@@ -6,10 +6,10 @@ import { after, before, describe, test } from 'node:test';
 import type { TestContext } from 'node:test';
 import type { Page } from 'playwright-core';
 import { openConnect } from '@xylem/harness';
-import { openBrowser } from './screens/browser.ts';
-import { assertAccessible, openPage } from './support/browser.ts';
-import { startLabelledSites } from './support/labelled-sites.ts';
-import type { LabelledSites } from './support/labelled-sites.ts';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
+import { startLabelledSites } from '@xylem/e2e-kit/labelled-sites';
+import type { LabelledSites } from '@xylem/e2e-kit/labelled-sites';
 
 const POLICY = `admins: [tester]
 rules:

@@ -7,9 +7,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { joinByToken, renewIdentity } from '@xylem/api';
 import { DOMAIN } from '@xylem/harness';
 import { parseJoinToken } from '@xylem/pki';
-import { openBrowser } from './screens/browser.ts';
-import { assertAccessible, openPage } from './support/browser.ts';
-import { JoinedDeployment } from './support/joined-deployment.ts';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 
 const TTL_MS = 30_000;
 const POLICY = "admins: [tester]\nrules: [{ name: all, allow: [everyone], leaves: ['*'], nodes: ['*'] }]\n";

@@ -5,8 +5,8 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { EchoConnection, xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { findRelease, releaseCommand } from '@xylem/testkit';
-import { startBerlinCluster } from './support/berlin-cluster.ts';
-import { JoinedDeployment } from './support/joined-deployment.ts';
+import { startBerlinCluster } from '@xylem/e2e-kit/berlin-cluster';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 
 const HOUR_MS = 3_600_000;
 const DEADLINE_MS = 90_000;

@@ -4,7 +4,7 @@ import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
-import { JoinedDeployment } from './support/joined-deployment.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 
 const run = promisify(execFile);
 const PACKAGES = ['scim2-tester==0.5.2', 'scim2-client[httpx2]==0.14.1', 'scim2-models==0.12.4'];

@@ -15,9 +15,9 @@ import { ECHO_PORT, childEnvironment, xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { readReleases, releaseCommand, startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import type { XylemResult } from './support/joined-deployment.ts';
-import { computeTotp } from './support/totp.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import type { XylemResult } from '@xylem/e2e-kit/joined-deployment';
+import { computeTotp } from '@xylem/e2e-kit/totp';
 
 const DEADLINE_MS = 30_000;
 const RATE = { dialsPerSecond: 4, dialBurst: 8 };

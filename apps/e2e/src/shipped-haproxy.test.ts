@@ -12,7 +12,7 @@ import type { ProxyInstance } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { programPath } from '@xylem/testkit';
 import { parse } from 'yaml';
-import { pollUntilMatch } from './support/machine.ts';
+import { pollUntilMatch } from '@xylem/e2e-kit/machine';
 
 const read = (path: string): string => readFileSync(join(REPOSITORY, path), 'utf8');
 const SHIPPED = {

@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import { Balancer } from '@xylem/harness';
 import { LocalOidcProvider, simulateBrowserLogin } from '@xylem/testkit';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import { startCliLogin, startWebLogin } from './support/single-sign-on.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import { startCliLogin, startWebLogin } from '@xylem/e2e-kit/single-sign-on';
 
 const SECRET = 'known-only-to-the-registry';
 

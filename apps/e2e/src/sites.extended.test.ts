@@ -5,9 +5,9 @@ import { after, before, describe, test } from 'node:test';
 import { addSampleSites } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import type { Browser, Page } from 'playwright-core';
-import { openBrowser } from './screens/browser.ts';
-import { assertAccessible, openPage } from './support/browser.ts';
-import { JoinedDeployment } from './support/joined-deployment.ts';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 
 const POLICY = `admins: [tester]
 rules: [{ name: all, allow: [everyone], leaves: ['*'], nodes: ['*'] }]

@@ -13,7 +13,7 @@ import { after, before, describe, test } from 'node:test';
 import { childEnvironment, xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { startSshd } from '@xylem/testkit';
-import { JoinedDeployment } from './support/joined-deployment.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 
 const LIMIT = { timeout: 300_000 };
 const POLICY = `admins: [alice]

@@ -9,8 +9,8 @@ import { after, before, describe, test } from 'node:test';
 import { EVENT } from '@xylem/service';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import { runToCompletion } from './support/running-demo.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import { runToCompletion } from '@xylem/e2e-kit/running-demo';
 
 /** An sshd that does not run as root accepts only its own user, so that is the account which must stay on one port. */
 const ME = userInfo().username;

@@ -15,9 +15,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { EVENT } from '@xylem/service';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import type { XylemResult } from './support/joined-deployment.ts';
-import { programOutput, runToCompletion } from './support/running-demo.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import type { XylemResult } from '@xylem/e2e-kit/joined-deployment';
+import { programOutput, runToCompletion } from '@xylem/e2e-kit/running-demo';
 
 const DEADLINE_MS = 60_000;
 const HOUR_MS = 3_600_000;

@@ -4,7 +4,7 @@ import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { installOpenSsh10, startSshd } from '@xylem/testkit';
-import { pollUntilMatch, Machine } from './support/machine.ts';
+import { pollUntilMatch, Machine } from '@xylem/e2e-kit/machine';
 
 test('xylem ssh explains a penalty for failed logins, and names the remedy', { timeout: 900_000 }, async (t) => {
   const { sshd: program } = await installOpenSsh10();

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { fakeClockWrapper } from '@xylem/testkit';
-import { Machine, fetchOpsEndpoint, pollUntilMatch } from './support/machine.ts';
+import { Machine, fetchOpsEndpoint, pollUntilMatch } from '@xylem/e2e-kit/machine';
 
 const LIMIT = { timeout: 280_000 };
 

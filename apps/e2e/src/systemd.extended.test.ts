@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { runUnderSystemd } from './support/systemd.ts';
+import { runUnderSystemd } from '@xylem/e2e-kit/systemd';
 
 const TIMEOUT_MS = 420_000;
 

@@ -9,10 +9,10 @@ import { EVENT } from '@xylem/service';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
 import type { Browser, Page } from 'playwright-core';
-import { openBrowser } from './screens/browser.ts';
-import { openPage } from './support/browser.ts';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import { computeTotp } from './support/totp.ts';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { openPage } from '@xylem/e2e-kit/pages';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import { computeTotp } from '@xylem/e2e-kit/totp';
 
 const DEADLINE_MS = 60_000;
 const PASSWORD = 'a long password';

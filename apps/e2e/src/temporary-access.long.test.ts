@@ -14,9 +14,9 @@ import type { Service } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { freeAddress } from '@xylem/testkit';
 import type { Browser, Page } from 'playwright-core';
-import { openBrowser } from './screens/browser.ts';
-import { assertAccessible, openPage } from './support/browser.ts';
-import { JoinedDeployment } from './support/joined-deployment.ts';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 
 const DEADLINE_MS = 60_000;
 const REASON = '<b>restore</b> <!channel>';

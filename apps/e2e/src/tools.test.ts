@@ -13,7 +13,7 @@ import { fileURLToPath } from 'node:url';
 import { EVENT } from '@xylem/service';
 import { z } from 'zod';
 import { formatConnectRequest, openConnect, CLOSED_PORT, DOMAIN, LEAVES } from '@xylem/harness';
-import { RunningDemo, programOutput, runToCompletion } from './support/running-demo.ts';
+import { RunningDemo, programOutput, runToCompletion } from '@xylem/e2e-kit/running-demo';
 
 const DEADLINE_MS = 20_000;
 const FILE_BYTES = 100_000_000;

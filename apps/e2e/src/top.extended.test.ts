@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { test } from 'node:test';
 import { childEnvironment } from '@xylem/harness';
-import { RunningDemo, programOutput } from './support/running-demo.ts';
+import { RunningDemo, programOutput } from '@xylem/e2e-kit/running-demo';
 
 test('xylem top shows xylem ssh as encrypted end to end after it has resumed', { timeout: 240_000 }, async (t) => {
   const demo = await RunningDemo.start();

@@ -4,8 +4,8 @@ import { after, before, test } from 'node:test';
 import { EVENT, SPAN } from '@xylem/service';
 import { EchoConnection, DOMAIN, ECHO_PORT, StatusPoller, Rig } from '@xylem/harness';
 import type { ProxyInstance } from '@xylem/harness';
-import { TraceCollector } from './support/collector.ts';
-import type { CollectedSpan } from './support/collector.ts';
+import { TraceCollector } from '@xylem/e2e-kit/collector';
+import type { CollectedSpan } from '@xylem/e2e-kit/collector';
 
 const DEADLINE_MS = 20_000;
 /** An address with no listener. */

@@ -14,10 +14,10 @@ import { EVENT } from '@xylem/service';
 import { freeAddress } from '@xylem/testkit';
 import { childEnvironment, xylemCommand, startPostgres } from '@xylem/harness';
 import type { Postgres } from '@xylem/harness';
-import { DEADLINE_MS } from './support/berlin-cluster.ts';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import type { JoinedProxy } from './support/joined-deployment.ts';
-import { programOutput, runToCompletion } from './support/running-demo.ts';
+import { DEADLINE_MS } from '@xylem/e2e-kit/berlin-cluster';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import type { JoinedProxy } from '@xylem/e2e-kit/joined-deployment';
+import { programOutput, runToCompletion } from '@xylem/e2e-kit/running-demo';
 
 const HOUR_MS = 3_600_000;
 const LIMIT = { timeout: 170_000 };

@@ -7,7 +7,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { runUnderSystemd, systemdSkipReason } from './support/systemd.ts';
+import { runUnderSystemd, systemdSkipReason } from '@xylem/e2e-kit/systemd';
 
 const SCRIPT = `
 ssh-keygen -A

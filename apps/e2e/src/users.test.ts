@@ -11,8 +11,8 @@ import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { EVENT } from '@xylem/service';
 import { ECHO_PORT } from '@xylem/harness';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import type { XylemResult, JoinedProxy } from './support/joined-deployment.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import type { XylemResult, JoinedProxy } from '@xylem/e2e-kit/joined-deployment';
 
 const DEADLINE_MS = 20_000;
 const HOUR_MS = 3_600_000;

@@ -19,11 +19,11 @@ import { UserService, WorkloadService } from '@xylem/wire/admin';
 import { UpgradeService } from '@xylem/wire/upgrade';
 import type { Browser, Page } from 'playwright-core';
 import { xylemCommand, SSH_PORT, Balancer } from '@xylem/harness';
-import { openBrowser } from './screens/browser.ts';
-import { assertAccessible, openPage } from './support/browser.ts';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import type { JoinedProxy } from './support/joined-deployment.ts';
-import { PASSWORD, signInAs } from './support/small-fleet.ts';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import type { JoinedProxy } from '@xylem/e2e-kit/joined-deployment';
+import { PASSWORD, signInAs } from '@xylem/e2e-kit/small-fleet';
 
 const HOUR_MS = 3_600_000;
 const DEADLINE_MS = 20_000;

@@ -15,10 +15,10 @@ import type { TestContext } from 'node:test';
 import { testBytes } from '@xylem/harness';
 import { readHostPort } from '@xylem/net';
 import { freeAddress, guardChild, installDebianPackages, programPath, startSshd } from '@xylem/testkit';
-import { openBrowser } from './screens/browser.ts';
-import { writeLoopbackCertificate } from './support/https-balancer.ts';
-import { JoinedDeployment } from './support/joined-deployment.ts';
-import { Machine, pollUntilMatch } from './support/machine.ts';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { writeLoopbackCertificate } from '@xylem/e2e-kit/https-balancer';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import { Machine, pollUntilMatch } from '@xylem/e2e-kit/machine';
 
 const GIB = 2 ** 30;
 const LIMIT = { timeout: 1_200_000 };

@@ -9,8 +9,8 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { readHostPort } from '@xylem/net';
 import { freeAddress } from '@xylem/testkit';
-import { FaultyHttpsBalancer } from './support/https-balancer.ts';
-import { Machine } from './support/machine.ts';
+import { FaultyHttpsBalancer } from '@xylem/e2e-kit/https-balancer';
+import { Machine } from '@xylem/e2e-kit/machine';
 
 test('xylem server behind an HTTPS load balancer', { timeout: 400_000 }, async (t) => {
   const machine = new Machine(t);

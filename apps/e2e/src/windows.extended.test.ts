@@ -19,7 +19,7 @@ import { REPOSITORY } from '@xylem/harness';
 import { WinePrefix, startSshd } from '@xylem/testkit';
 import type { SshdProcess, WineProcess } from '@xylem/testkit';
 import { readIdentityMetadata } from '@xylem/pki';
-import { Machine, pollUntilMatch } from './support/machine.ts';
+import { Machine, pollUntilMatch } from '@xylem/e2e-kit/machine';
 
 const XYLEM = 'C:\\Program Files\\Xylem\\xylem.exe';
 const STAND_INS = 'C:\\stand-ins';

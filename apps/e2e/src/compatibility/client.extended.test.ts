@@ -7,9 +7,9 @@ import { text } from 'node:stream/consumers';
 import { after, before, beforeEach, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { freeAddress } from '@xylem/testkit';
-import { startTwoDeployments } from '../support/laptop.ts';
-import type { Laptop, NamedDeployment, TwoDeployments } from '../support/laptop.ts';
-import { startStandInNameHelper } from '../support/stand-in-names.ts';
+import { startTwoDeployments } from '@xylem/e2e-kit/laptop';
+import type { Laptop, NamedDeployment, TwoDeployments } from '@xylem/e2e-kit/laptop';
+import { startStandInNameHelper } from '@xylem/e2e-kit/stand-in-names';
 import { readRollbackSteps } from './client-rollback.ts';
 
 const LONG = { timeout: 600_000 };

@@ -1,8 +1,8 @@
 /** A client of 0.3 is upgraded, logs in to a second deployment, and is rolled back. */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import { startTwoDeployments } from '../support/laptop.ts';
-import type { Laptop, TwoDeployments } from '../support/laptop.ts';
+import { startTwoDeployments } from '@xylem/e2e-kit/laptop';
+import type { Laptop, TwoDeployments } from '@xylem/e2e-kit/laptop';
 import { readRollbackSteps } from './client-rollback.ts';
 
 const LONG = { timeout: 600_000 };

@@ -11,8 +11,8 @@ import { EVENT } from '@xylem/service';
 import { findRelease, releaseCommand } from '@xylem/testkit';
 import { parse } from 'yaml';
 import { eventually, ORDERS, PostgresSite } from '../databases/access-site.ts';
-import { JoinedDeployment } from '../support/joined-deployment.ts';
-import type { XylemResult } from '../support/joined-deployment.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import type { XylemResult } from '@xylem/e2e-kit/joined-deployment';
 
 const POLICY = `rules:
   - { name: echo, allow: [tester], leaves: ['*'], nodes: [echo] }

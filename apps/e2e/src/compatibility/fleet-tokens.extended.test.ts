@@ -6,7 +6,7 @@ import { DOMAIN, xylemCommand } from '@xylem/harness';
 import { findRelease, releaseCommand } from '@xylem/testkit';
 import { hasIdentity, parseJoinToken } from '@xylem/pki';
 import { joinFleet } from '@xylem/api';
-import { JoinedDeployment } from '../support/joined-deployment.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 
 const release = findRelease('0.2');
 

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { ConnectionCrowd, childEnvironment, xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { readReleases, releaseCommand, startHaproxy } from '@xylem/testkit';
-import { JoinedDeployment } from '../support/joined-deployment.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 
 const CONNECTIONS = 40;
 const DEADLINE_MS = 60_000;

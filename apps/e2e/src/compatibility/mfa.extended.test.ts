@@ -9,7 +9,7 @@ import { test } from 'node:test';
 import { xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { findRelease, releaseCommand } from '@xylem/testkit';
-import { JoinedDeployment } from '../support/joined-deployment.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 
 const POLICY = `rules:
   - { name: all, allow: [everyone], leaves: ['*'], nodes: ['*'] }

@@ -5,7 +5,7 @@ import { EVENT } from '@xylem/service';
 import { readReleases, shippedReleaseCommand } from '@xylem/testkit';
 import { xylemCommand, ECHO_PORT } from '@xylem/harness';
 import type { Command } from '@xylem/harness';
-import { JoinedDeployment } from '../support/joined-deployment.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 
 const HOUR_MS = 3_600_000;
 const DEADLINE_MS = 60_000;

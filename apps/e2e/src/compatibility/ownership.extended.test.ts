@@ -13,8 +13,8 @@ import { xylemCommand } from '@xylem/harness';
 import { findRelease, freeAddress, releaseCommand, startEtcd, startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
 import { parseDocument } from 'yaml';
-import { pollUntilMatch } from '../support/machine.ts';
-import { computeTotp } from '../support/totp.ts';
+import { pollUntilMatch } from '@xylem/e2e-kit/machine';
+import { computeTotp } from '@xylem/e2e-kit/totp';
 import { CompatibilityDeployment } from './site.ts';
 
 const ACCOUNT = userInfo().username;

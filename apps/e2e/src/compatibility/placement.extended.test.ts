@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { EchoConnection, xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { findRelease, releaseCommand } from '@xylem/testkit';
-import { JoinedDeployment } from '../support/joined-deployment.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 
 const DEADLINE_MS = 90_000;
 

@@ -8,8 +8,8 @@ import { xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { findRelease, releaseCommand, startSshd } from '@xylem/testkit';
 import { generateHybridIdentity, identityToRecipient } from 'age-encryption';
-import { JoinedDeployment } from '../support/joined-deployment.ts';
-import { pollUntilMatch } from '../support/machine.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import { pollUntilMatch } from '@xylem/e2e-kit/machine';
 
 const identity = await generateHybridIdentity();
 const POLICY = `admins: [bob]

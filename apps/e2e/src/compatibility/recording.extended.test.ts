@@ -8,9 +8,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { findRelease, releaseCommand, startSshd } from '@xylem/testkit';
-import { JoinedDeployment } from '../support/joined-deployment.ts';
-import { pollUntilMatch } from '../support/machine.ts';
-import { runToCompletion } from '../support/running-demo.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import { pollUntilMatch } from '@xylem/e2e-kit/machine';
+import { runToCompletion } from '@xylem/e2e-kit/running-demo';
 
 const ME = userInfo().username;
 const ALLOWED = `rules:

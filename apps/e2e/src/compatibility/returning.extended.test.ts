@@ -4,8 +4,8 @@ import { test } from 'node:test';
 import { xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { findRelease, releaseCommand } from '@xylem/testkit';
-import { JoinedDeployment } from '../support/joined-deployment.ts';
-import { pollUntilMatch } from '../support/machine.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import { pollUntilMatch } from '@xylem/e2e-kit/machine';
 
 const DEADLINE_MS = 90_000;
 const AGENTS = { a2: '0.2', a3: '0.3' } as const;

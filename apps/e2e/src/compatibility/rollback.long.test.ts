@@ -6,7 +6,7 @@ import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { xylemCommand } from '@xylem/harness';
 import { findRelease, freeAddress, shippedReleaseCommand, startEtcd } from '@xylem/testkit';
-import { Machine, pollUntilMatch } from '../support/machine.ts';
+import { Machine, pollUntilMatch } from '@xylem/e2e-kit/machine';
 import { CompatibilityDeployment } from './site.ts';
 
 const LIMIT = { timeout: 600_000 };

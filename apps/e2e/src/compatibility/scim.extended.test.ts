@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { xylemCommand } from '@xylem/harness';
 import { findRelease, releaseCommand, startEtcd } from '@xylem/testkit';
-import { pollUntilMatch } from '../support/machine.ts';
+import { pollUntilMatch } from '@xylem/e2e-kit/machine';
 import { CompatibilityDeployment } from './site.ts';
 
 test('a 0.3 registry keeps a SCIM block, and makes the provider retry', { timeout: 900_000 }, async (t) => {

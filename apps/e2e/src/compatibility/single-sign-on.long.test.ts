@@ -4,9 +4,9 @@ import { randomUUID } from 'node:crypto';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { LocalOidcProvider, findRelease, shippedReleaseCommand, simulateBrowserLogin } from '@xylem/testkit';
-import { JoinedDeployment } from '../support/joined-deployment.ts';
-import { startCliLogin, startWebLogin } from '../support/single-sign-on.ts';
-import type { PendingCliLogin } from '../support/single-sign-on.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import { startCliLogin, startWebLogin } from '@xylem/e2e-kit/single-sign-on';
+import type { PendingCliLogin } from '@xylem/e2e-kit/single-sign-on';
 
 const POLL_MS = 200;
 

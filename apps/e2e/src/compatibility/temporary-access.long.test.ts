@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { openConnect, xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { findRelease, shippedReleaseCommand } from '@xylem/testkit';
-import { JoinedDeployment } from '../support/joined-deployment.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 
 const SCOPE = "allow: [tester], leaves: ['*']";
 const REQUESTABLE = 'requestable: { approvers: [bob], maxDuration: 1h }';

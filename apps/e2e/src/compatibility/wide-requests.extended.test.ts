@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { xylemCommand } from '@xylem/harness';
 import type { Command } from '@xylem/harness';
 import { findRelease, releaseCommand, startEtcd } from '@xylem/testkit';
-import { pollUntilMatch } from '../support/machine.ts';
+import { pollUntilMatch } from '@xylem/e2e-kit/machine';
 import { CompatibilityDeployment } from './site.ts';
 
 const POLICY = `admins: [bob]

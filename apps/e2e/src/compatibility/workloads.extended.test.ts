@@ -7,7 +7,7 @@ import { LocalWorkloadIssuer, findRelease, releaseCommand } from '@xylem/testkit
 import { Secret } from '@xylem/pki';
 import { renewIdentity } from '@xylem/api';
 import { joinByIdToken } from '@xylem/api/workloads';
-import { JoinedDeployment } from '../support/joined-deployment.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 
 const release = findRelease('0.2');
 

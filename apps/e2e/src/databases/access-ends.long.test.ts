@@ -9,7 +9,7 @@ import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
 import ssh2 from 'ssh2';
 import { parse, stringify } from 'yaml';
-import { computeTotp } from '../support/totp.ts';
+import { computeTotp } from '@xylem/e2e-kit/totp';
 import { eventually, ORDERS, PostgresSite } from './access-site.ts';
 
 const LONG = { timeout: 240_000 };

@@ -12,7 +12,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { childEnvironment } from '@xylem/harness';
 import { freeAddress, startMysql, startPostgresServer } from '@xylem/testkit';
 import type { PostgresServer } from '@xylem/testkit';
-import { startStandInNameHelper } from '../support/stand-in-names.ts';
+import { startStandInNameHelper } from '@xylem/e2e-kit/stand-in-names';
 import { DatabaseDeployment } from './deployment.ts';
 
 const READER = { name: 'reader', allow: ['alice'], sites: ['berlin'], nodes: ['*'], databaseRoles: ['reader'] };

@@ -6,8 +6,8 @@ import { join } from 'node:path';
 import { Balancer, childEnvironment } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { stringify } from 'yaml';
-import { JoinedDeployment } from '../support/joined-deployment.ts';
-import type { JoinedProxy, XylemResult } from '../support/joined-deployment.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import type { JoinedProxy, XylemResult } from '@xylem/e2e-kit/joined-deployment';
 
 export interface DatabaseDeploymentOptions {
   readonly rules: readonly object[];

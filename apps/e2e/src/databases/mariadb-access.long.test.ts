@@ -7,7 +7,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { startMysql } from '@xylem/testkit';
 import type { MysqlServer } from '@xylem/testkit';
-import { computeTotp } from '../support/totp.ts';
+import { computeTotp } from '@xylem/e2e-kit/totp';
 import { eventually, ORDERS } from './access-site.ts';
 import { DatabaseDeployment } from './deployment.ts';
 

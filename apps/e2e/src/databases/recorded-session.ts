@@ -4,8 +4,8 @@ import { promisify } from 'node:util';
 import { childEnvironment } from '@xylem/harness';
 import { startPostgresServer } from '@xylem/testkit';
 import type { Page } from 'playwright-core';
-import { openBrowser } from '../screens/browser.ts';
-import { signInAsAuditor } from '../support/reviewed-deployment.ts';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { signInAsAuditor } from '@xylem/e2e-kit/reviewed-deployment';
 import { DatabaseDeployment } from './deployment.ts';
 
 const NODE = { sites: ['berlin'], nodes: ['orders'] };

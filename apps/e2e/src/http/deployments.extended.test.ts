@@ -17,8 +17,8 @@ import { xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { installCondaPackage, findRelease, releaseCommand } from '@xylem/testkit';
 import { parseDocument } from 'yaml';
-import { JoinedDeployment } from '../support/joined-deployment.ts';
-import { pollUntilMatch, Machine } from '../support/machine.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import { pollUntilMatch, Machine } from '@xylem/e2e-kit/machine';
 
 const LIMIT = { timeout: 900_000 };
 const RULES = "rules:\n  - { name: all, allow: [everyone], leaves: ['*'], nodes: ['*'] }\n";

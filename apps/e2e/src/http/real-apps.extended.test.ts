@@ -12,8 +12,8 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Browser, Page } from 'playwright-core';
 import { CLOSED_PORT, POLICY } from '@xylem/harness';
 import { guardChild, installCondaPackage, installDebianPackages, programPath } from '@xylem/testkit';
-import { openBrowser } from '../screens/browser.ts';
-import { programOutput, RunningDemo } from '../support/running-demo.ts';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { programOutput, RunningDemo } from '@xylem/e2e-kit/running-demo';
 
 const DEADLINE_MS = 90_000;
 const FILE_NAME = 'Grüße 日本語.txt';

@@ -13,8 +13,8 @@ import { promisify } from 'node:util';
 import { readHostPort } from '@xylem/net';
 import { freeAddress, guardChild, installCondaPackage, startSshd } from '@xylem/testkit';
 import { parseDocument } from 'yaml';
-import { writeLoopbackCertificate } from '../support/https-balancer.ts';
-import { Machine, pollUntilMatch } from '../support/machine.ts';
+import { writeLoopbackCertificate } from '@xylem/e2e-kit/https-balancer';
+import { Machine, pollUntilMatch } from '@xylem/e2e-kit/machine';
 
 const MANUAL = join(import.meta.dirname, '../../../../docs/operate/connectivity.md');
 const APP = 'wiki.apps.example';

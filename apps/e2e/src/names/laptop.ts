@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
 import { installDebian13Tree } from '@xylem/testkit';
-import { runUnderSystemd } from '../support/systemd.ts';
+import { runUnderSystemd } from '@xylem/e2e-kit/systemd';
 import { FILES, FUNCTIONS, SET_UP } from './scripts.ts';
 
 const PACKAGES = `systemd systemd-resolved dbus curl procps iproute2 nftables dnsmasq-base sudo openssh-server

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
-import { systemdSkipReason } from '../support/systemd.ts';
+import { systemdSkipReason } from '@xylem/e2e-kit/systemd';
 import { startLaptop } from './laptop.ts';
 import type { Laptop } from './laptop.ts';
 import type { Scenario } from './scenarios.ts';

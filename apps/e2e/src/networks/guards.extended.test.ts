@@ -12,8 +12,8 @@ import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { readHostPort, WEBSOCKET_TRANSPORT_PATH } from '@xylem/net';
 import { freeAddress } from '@xylem/testkit';
-import { JoinedDeployment } from '../support/joined-deployment.ts';
-import { Machine, pollUntilMatch } from '../support/machine.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import { Machine, pollUntilMatch } from '@xylem/e2e-kit/machine';
 
 const RULES = [
   { name: 'nodes', allow: ['everyone'], leaves: ['berlin'], nodes: ['*'] },

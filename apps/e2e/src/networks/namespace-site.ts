@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { Service, childEnvironment, serviceCommand, xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { parse, stringify } from 'yaml';
-import type { JoinedDeployment } from '../support/joined-deployment.ts';
+import type { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 
 export interface NamespaceSiteOptions {
   readonly name: string;

@@ -18,7 +18,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { childEnvironment, openConnect } from '@xylem/harness';
 import { findRelease, releaseCommand, startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
-import { JoinedDeployment } from '../support/joined-deployment.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { NamespaceSite } from './namespace-site.ts';
 
 const LONG = { timeout: 240_000 };

@@ -14,7 +14,7 @@ import { KubernetesServer, REPOSITORY, Service, childEnvironment, openConnect, s
 import { EVENT } from '@xylem/service';
 import { freeAddress, guardChild, installDebianPackages } from '@xylem/testkit';
 import { parse, stringify } from 'yaml';
-import { JoinedDeployment } from '../support/joined-deployment.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { NamespaceSite } from './namespace-site.ts';
 
 const LONG = { timeout: 600_000 };

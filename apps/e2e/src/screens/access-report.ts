@@ -1,5 +1,5 @@
-import { signInAsAuditor, startReviewedDeployment } from '../support/reviewed-deployment.ts';
-import { openBrowser } from './browser.ts';
+import { signInAsAuditor, startReviewedDeployment } from '@xylem/e2e-kit/reviewed-deployment';
+import { openBrowser } from '@xylem/e2e-kit/browser';
 import { Pictures } from './pictures.ts';
 
 const PATHS = {

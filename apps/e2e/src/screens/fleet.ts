@@ -9,8 +9,8 @@ import {
   signInAs,
   startSmallFleet,
   PASSWORD,
-} from '../support/small-fleet.ts';
-import { openBrowser } from './browser.ts';
+} from '@xylem/e2e-kit/small-fleet';
+import { openBrowser } from '@xylem/e2e-kit/browser';
 import { Pictures } from './pictures.ts';
 
 const GENERATED_MACHINES = 197;

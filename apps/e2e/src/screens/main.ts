@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { addSampleSites, findHostTools, Deployment, LEAVES, REPOSITORY } from '@xylem/harness';
 import { captureAccessReport } from './access-report.ts';
-import { openBrowser } from './browser.ts';
+import { openBrowser } from '@xylem/e2e-kit/browser';
 import { captureDatabase } from './database.ts';
 import { captureFleet } from './fleet.ts';
 import { Pictures } from './pictures.ts';

@@ -1,7 +1,7 @@
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import type { Page } from 'playwright-core';
-import { assertAccessible } from '../support/browser.ts';
+import { assertAccessible } from '@xylem/e2e-kit/pages';
 import { captureAccess } from './access.ts';
 import { captureSites } from './sites.ts';
 

@@ -19,7 +19,7 @@ import {
 import type { LoginProof, MfaPrompt } from '@xylem/api';
 import { apiKeyLoginProof } from '@xylem/api/workloads';
 import ssh2 from 'ssh2';
-import { computeTotp } from '../../support/totp.ts';
+import { computeTotp } from '@xylem/e2e-kit/totp';
 import type { Program } from './programs.ts';
 import { toEnrolmentAddresses } from './registry.ts';
 

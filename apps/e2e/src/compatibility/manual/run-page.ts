@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { installCondaPackage, installDebianPackages } from '@xylem/testkit';
-import { runUnderSystemd, systemdSkipReason } from '../../support/systemd.ts';
+import { runUnderSystemd, systemdSkipReason } from '@xylem/e2e-kit/systemd';
 import { adapt, findMissingCounterpart, type Example } from './adaptations.ts';
 import { setUpScript } from './machine.ts';
 import type { ManualPage } from './pages.ts';

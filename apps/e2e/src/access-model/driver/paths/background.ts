@@ -2,8 +2,8 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
-import { startStandInNameHelper } from '../../../support/stand-in-names.ts';
-import type { StandInNameHelper } from '../../../support/stand-in-names.ts';
+import { startStandInNameHelper } from '@xylem/e2e-kit/stand-in-names';
+import type { StandInNameHelper } from '@xylem/e2e-kit/stand-in-names';
 import type { Attempt } from '../../oracle/steps.ts';
 import { PATHS } from '../../oracle/world.ts';
 import { awaitGreeting, greetOn } from '../channel.ts';

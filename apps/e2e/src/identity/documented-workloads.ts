@@ -7,8 +7,8 @@ import { text } from 'node:stream/consumers';
 import { DOMAIN, childEnvironment } from '@xylem/harness';
 import { freeAddress } from '@xylem/testkit';
 import { fetchUnverifiedRoot, formatCaPin } from '@xylem/api';
-import { JoinedDeployment } from './joined-deployment.ts';
-import type { XylemResult } from './joined-deployment.ts';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import type { XylemResult } from '@xylem/e2e-kit/joined-deployment';
 
 const PAGE = readFileSync(join(import.meta.dirname, '../../../../docs/operate/workloads.md'), 'utf8');
 
