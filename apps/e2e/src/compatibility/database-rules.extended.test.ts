@@ -10,7 +10,7 @@ import { xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { findRelease, releaseCommand } from '@xylem/testkit';
 import { parse } from 'yaml';
-import { eventually, ORDERS, PostgresSite } from '../databases/access-site.ts';
+import { eventually, ORDERS, PostgresSite } from '@xylem/databases/e2e/access-site';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import type { XylemResult } from '@xylem/e2e-kit/joined-deployment';
 

@@ -1,4 +1,4 @@
-import { withRecordedSession } from '../databases/recorded-session.ts';
+import { withRecordedSession } from '@xylem/databases/e2e/recorded-session';
 import { Pictures } from './pictures.ts';
 
 export function captureDatabase(directory: string): Promise<void> {

@@ -221,7 +221,7 @@ test('mitmproxy inspects all TLS, and neither its log nor its captured frames ho
   const [home, captures, log] = ['mitmproxy', 'captures', 'mitmproxy.log'].map((name) => join(machine.home, name));
   assert.ok(home !== undefined && captures !== undefined && log !== undefined);
   mkdirSync(captures);
-  const addon = join(import.meta.dirname, 'support', 'inspect-frames.py');
+  const addon = join(import.meta.dirname, 'inspect-frames.py');
   const variables = ['env', `CAPTURE_DIRECTORY=${captures}`, 'PYTHONUNBUFFERED=1', 'PYTHONDONTWRITEBYTECODE=1'];
   const listener = ['--listen-host', '127.0.0.1', '--listen-port', String(readHostPort(proxy).port)];
   // The server has no publicly trusted certificate, so mitmproxy must not verify it.

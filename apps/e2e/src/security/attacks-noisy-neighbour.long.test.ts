@@ -6,9 +6,9 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { EVENT } from '@xylem/service';
-import { NOISE_KINDS } from './processes/noise-kinds.ts';
-import { NoisyNeighbourRig } from './security/noisy-neighbour.ts';
-import type { ProbeLatency } from './security/noisy-neighbour.ts';
+import { NOISE_KINDS } from '../processes/noise-kinds.ts';
+import { NoisyNeighbourRig } from './noisy-neighbour.ts';
+import type { ProbeLatency } from './noisy-neighbour.ts';
 
 const QUIET_MS = 1_000;
 const NOISY_MS = 6_000;

@@ -12,7 +12,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { programOutput } from '@xylem/e2e-kit/running-demo';
 
-const MAIN = fileURLToPath(new URL('../../demo/src/main.ts', import.meta.url));
+const MAIN = fileURLToPath(new URL('../../../demo/src/main.ts', import.meta.url));
 const LIMIT = { timeout: 120_000 };
 const DEADLINE_MS = 40_000;
 const directory = mkdtempSync(join(tmpdir(), 'xylem-demo-e2e-'));

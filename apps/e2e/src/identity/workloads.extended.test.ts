@@ -6,8 +6,8 @@ import { after, before, describe, test } from 'node:test';
 import { EVENT } from '@xylem/service';
 import { LocalWorkloadIssuer } from '@xylem/testkit';
 import { parse } from 'yaml';
-import { startDocumentedWorkloads } from './identity/documented-workloads.ts';
-import type { DocumentedWorkloads } from './identity/documented-workloads.ts';
+import { startDocumentedWorkloads } from './documented-workloads.ts';
+import type { DocumentedWorkloads } from './documented-workloads.ts';
 
 const GITHUB = 'https://token.actions.githubusercontent.com';
 const GITLAB = 'https://gitlab.com';

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { xylemCommand } from '@xylem/harness';
 import type { Command } from '@xylem/harness';
 import { findRelease, releaseCommand } from '@xylem/testkit';
-import { CompatibilityDeployment } from './compatibility/site.ts';
+import { CompatibilityDeployment } from './site.ts';
 
 const POLICY = `rules: [{ name: all, allow: [everyone], leaves: ['*'], nodes: ['*'], publish: [20000-20099] }]\n`;
 

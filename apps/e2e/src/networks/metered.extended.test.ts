@@ -8,7 +8,7 @@ test(
   'metered agents stay reachable behind a NAT that forgets idle flows after 2 minutes',
   { timeout: 720_000 },
   async ({ signal }) => {
-    const program = join(import.meta.dirname, 'processes', 'metered-sites.ts');
+    const program = join(import.meta.dirname, '..', 'processes', 'metered-sites.ts');
     const user = process.getuid?.() === 0 ? [] : ['--map-root-user'];
     const { stdout } = await promisify(execFile)('unshare', [...user, '--net', process.execPath, program], { signal });
     // The failed probe shows that the NAT does forget, and that no lower layer sends keepalives of its own.

@@ -21,7 +21,7 @@ import {
   startPostgresServer,
   startSshd,
 } from '@xylem/testkit';
-import { Psql } from './databases/access-site.ts';
+import { Psql } from '@xylem/databases/e2e/access-site';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { pollUntilMatch } from '@xylem/e2e-kit/machine';
 import { computeTotp } from '@xylem/e2e-kit/totp';

@@ -85,12 +85,12 @@ describe('curl', () => {
 describe('buf curl', () => {
   /** Returns the commands from docs/use/proxy.md, adapted to this deployment. */
   const documented = (): string => {
-    const text = readFileSync(new URL('../../../docs/use/proxy.md', import.meta.url), 'utf8');
+    const text = readFileSync(new URL('../../../../docs/use/proxy.md', import.meta.url), 'utf8');
     const [, lines = ''] = /^## Use the gRPC API$.*?^```sh\n(.*?)^```/ms.exec(text) ?? [];
     return lines
       .replace('~/.config/xylem', join(demo.directory, 'you'))
       .replace('root.example:7200', demo.proxy('p1').addresses.public)
-      .replaceAll('buf curl', `${fileURLToPath(new URL('../../../node_modules/.bin/buf', import.meta.url))} curl`);
+      .replaceAll('buf curl', `${fileURLToPath(new URL('../../../../node_modules/.bin/buf', import.meta.url))} curl`);
   };
 
   test('lists and dials nodes with the documented commands, and the call ends after the response', async () => {

@@ -10,10 +10,10 @@ import { KubernetesServer, Service, childEnvironment, serviceCommand } from '@xy
 import { EVENT } from '@xylem/service';
 import { freeAddress } from '@xylem/testkit';
 import { parse, stringify } from 'yaml';
-import { startDocumentedWorkloads } from './identity/documented-workloads.ts';
-import type { DocumentedWorkloads } from './identity/documented-workloads.ts';
+import { startDocumentedWorkloads } from './documented-workloads.ts';
+import type { DocumentedWorkloads } from './documented-workloads.ts';
 
-const REPOSITORY = join(import.meta.dirname, '../../..');
+const REPOSITORY = join(import.meta.dirname, '../../../..');
 const DEADLINE_MS = 90_000;
 
 /** A hook does not inherit the timeout of its suite, and this one builds or downloads programs. */

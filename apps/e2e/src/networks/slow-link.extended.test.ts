@@ -10,7 +10,7 @@ import { installDebianPackages } from '@xylem/testkit';
 await installDebianPackages('nftables', 'iproute2', 'perl');
 
 async function runScenarios(t: TestContext, ...args: readonly string[]) {
-  const program = join(import.meta.dirname, 'processes', 'slow-sites.ts');
+  const program = join(import.meta.dirname, '..', 'processes', 'slow-sites.ts');
   const { stdout, stderr } = await promisify(execFile)('unshare', ['--net', process.execPath, program, ...args], t);
   const results = JSON.parse(stdout);
   for (const [name, result] of Object.entries(results)) t.diagnostic(`${name}: ${JSON.stringify(result)}`);
