@@ -52,7 +52,7 @@ export function indexAttackTests(root: string): ReadonlyMap<string, readonly Att
 
 /** Shortens a path to its project and file name, such as `root-proxy/fuzz`. */
 function shortName(file: string): string {
-  return `${file.split('/')[1] ?? ''}/${basename(file).split('.')[0] ?? ''}`;
+  return `${file.split('/')[file.startsWith('libs/') ? 2 : 1] ?? ''}/${basename(file).split('.')[0] ?? ''}`;
 }
 
 /** Runs the tests of these attacks, and returns the result of each. */
