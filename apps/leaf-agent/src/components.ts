@@ -15,7 +15,7 @@ import { EVENT } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import type { AgentConfig } from './config.ts';
 import { DatabaseGateway } from './databases/gateway.ts';
-import type { AskRegistry } from './databases/user-states.ts';
+import type { AskRegistry } from './trust/account-states.ts';
 import { DiscoveryAgent } from './discovery/agent.ts';
 import { GrantIssuer } from './grants/issuer.ts';
 import { OpenGrants } from './grants/open-grants.ts';

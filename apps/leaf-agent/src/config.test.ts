@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { configProblems } from './testing/agent.ts';
+import { configProblems } from './testing/config.ts';
 
 const GOOD = `
 leaf: berlin

@@ -23,7 +23,7 @@ import { MAX_NETWORK_LIST_BYTES, networksSchema } from './networks/schema.ts';
 import { databaseSchema, toDatabaseNode } from './nodes/database-schema.ts';
 import { reportedLabelsSchema, withAgentLabels } from './nodes/reported-labels.ts';
 import { checkListLimits, dnsLabelSchema, nodesSchema } from './nodes/schema.ts';
-import { sshAccountsSchema } from './nodes/ssh-accounts.ts';
+import { sshAccountsSchema } from './nodes/ssh-accounts-schema.ts';
 import { serviceDiscoverySchema } from './service-discovery/schema.ts';
 
 const schema = z.strictObject({

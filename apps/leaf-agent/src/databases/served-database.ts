@@ -12,6 +12,7 @@ import type { Resolver } from '../nodes/resolve.ts';
 import { createStreamPair } from '../nodes/stream-pair.ts';
 import { AgentRecordings } from '../recording/recordings.ts';
 import type { AgentRecordingsDeps } from '../recording/recordings.ts';
+import type { AskRegistry } from '../trust/account-states.ts';
 import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
 import { nameAccount } from './account-name.ts';
 import { DatabaseCredentials } from './credentials.ts';
@@ -25,7 +26,6 @@ import type { DatabaseStatus } from './status-file.ts';
 import { AccountSweeper } from './sweeper.ts';
 import type { DisablingReason } from './sweeper.ts';
 import { UserStates } from './user-states.ts';
-import type { AskRegistry } from './user-states.ts';
 
 export interface ServedDatabaseDeps extends AgentRecordingsDeps, Pick<ClientSessionDeps, 'grants' | 'audit'> {
   readonly leaf: string;

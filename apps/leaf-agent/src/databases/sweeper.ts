@@ -4,7 +4,7 @@ import type { Target } from '@xylem/base';
 import type { DatabaseEngine, PersonalAccount, ProvisionedAccount } from '@xylem/databases';
 import { evaluateGrant } from '@xylem/policy';
 import type { Policy, TargetAlias } from '@xylem/policy';
-import { METERED_CHECK_INTERVAL_MS } from '../nodes/accounts/watcher.ts';
+import { METERED_CHECK_INTERVAL_MS } from '../trust/account-states.ts';
 import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
 import { findAccountExpiry } from './account-expiry.ts';
 import { KnownAccounts } from './known-accounts.ts';

@@ -1,19 +1,16 @@
 /** What the registry says about users. The signed policy has no user IDs, and its revocations expire. */
 import { MAX_ACCOUNTS_PER_REQUEST } from '@xylem/api';
-import type { SshAccountsRequest } from '@xylem/api';
 import { BoundedMap, errorMessage } from '@xylem/base';
 import { DatabaseError } from '@xylem/databases';
 import { withDeadline } from '@xylem/net';
 import { readAccountStates } from '@xylem/pki';
-import type { AccountState, SignedAccountStates } from '@xylem/pki';
+import type { AccountState } from '@xylem/pki';
+import type { AskRegistry } from '../trust/account-states.ts';
 
 export interface UserState extends Pick<AccountState, 'status' | 'userId' | 'revokedBeforeMs'> {
   /** When the registry answered, by its own clock. */
   readonly atMs: number;
 }
-
-/** Asks a registry over a connection that authenticates it. */
-export type AskRegistry = (request: SshAccountsRequest) => Promise<SignedAccountStates>;
 
 const MAX_USERS = 4_096;
 const ANSWER_TIMEOUT_MS = 10_000;

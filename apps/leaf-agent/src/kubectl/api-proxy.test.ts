@@ -12,7 +12,7 @@ import { Connection, SocketEndpoint } from '@xylem/connection';
 import type { AuditEntry } from '@xylem/audit';
 import { createLoopbackCertificate } from '@xylem/pki';
 import { KUBERNETES_NODE } from '@xylem/policy';
-import { configProblems } from '../testing/agent.ts';
+import { configProblems } from '../testing/config.ts';
 import { GrantBench } from '../testing/grants.ts';
 import { KubectlGateway } from './gateway.ts';
 

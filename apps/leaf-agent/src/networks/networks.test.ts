@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { STANDBY_CONNECTION } from '@xylem/connection';
 import type { Resolver } from '../nodes/resolve.ts';
-import { configProblems } from '../testing/agent.ts';
+import { configProblems } from '../testing/config.ts';
 import { GrantBench } from '../testing/grants.ts';
 import { networksSchema } from './schema.ts';
 

@@ -1,5 +1,4 @@
 import { isUdp, formatPort } from '@xylem/base';
-import type { DatabaseProtocol } from '@xylem/databases';
 import type { ProxyProtocolVersion } from '@xylem/net';
 import { parseServiceAddress } from '@xylem/service';
 import type { ServiceAddress } from '@xylem/service';
@@ -10,12 +9,12 @@ import { tunnel } from '@xylem/wire';
 import { AddressBook } from './address-book.ts';
 import type { Resolver } from './resolve.ts';
 
-export const DATABASE_PORTS: Readonly<Record<DatabaseProtocol, number>> = { postgres: 5432, mysql: 3306 };
+export const DATABASE_PORTS = { postgres: 5432, mysql: 3306 } as const;
 
 /** An entry of `databases`, with its defaults applied. `databaseSchema` describes the keys. */
 export interface DatabaseEntry {
   readonly name: string;
-  readonly protocol: DatabaseProtocol;
+  readonly protocol: keyof typeof DATABASE_PORTS;
   readonly address: string;
   readonly port: number;
   readonly user: string;

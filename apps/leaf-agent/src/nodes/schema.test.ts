@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { udpPort } from '@xylem/base';
 import { loadAgentConfig } from '../config.ts';
-import { configProblems } from '../testing/agent.ts';
+import { configProblems } from '../testing/config.ts';
 import type { ListedNode } from './list.ts';
 
 const HEAD = 'leaf: berlin\nagent: a1\nroot: 127.0.0.1:7200\nidentity: { dir: a1 }\nnodes:\n';

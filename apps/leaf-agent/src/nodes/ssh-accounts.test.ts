@@ -8,7 +8,8 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { after, test } from 'node:test';
 import { SshNodeAuthority } from '@xylem/pki';
-import { SshAccountGuard, sshAccountsSchema } from './ssh-accounts.ts';
+import { sshAccountsSchema } from './ssh-accounts-schema.ts';
+import { SshAccountGuard } from './ssh-accounts.ts';
 import type { AnnouncedSshLogin } from './ssh-accounts.ts';
 import { readHelperMessage, serveAccountRequest } from './unix-accounts.ts';
 

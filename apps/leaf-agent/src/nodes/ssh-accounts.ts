@@ -4,42 +4,15 @@ import { errorMessage } from '@xylem/base';
 import type { ServiceAddress } from '@xylem/service';
 import type { AuditLog } from '@xylem/audit';
 import { abbreviateUserId, verifySshCertificate } from '@xylem/pki';
-import * as z from 'zod';
 import { HELPER_TIMEOUT_MS, requestAccountCreation } from './accounts/account-requests.ts';
 import { isLocked } from './accounts/marker.ts';
 import type { CreatedAccount } from './accounts/marker.ts';
 import type { AccountWatcher } from './accounts/watcher.ts';
 import { nodeDialFailure } from './connect.ts';
 import type { NodeDialFailure } from './connect.ts';
+import type { SshAccountSettings } from './ssh-accounts-schema.ts';
 import { createUnixAccount, hasUnixEntry } from './unix-accounts.ts';
 import type { AccountCreationRequest } from './unix-accounts.ts';
-
-export const sshAccountsSchema = z
-  .strictObject({
-    onMissing: z
-      .enum(['report', 'create', 'ignore'])
-      .default('report')
-      .describe("what to do when an SSH login names an account that the agent's own machine lacks"),
-    onUserRemoved: z
-      .enum(['lock', 'keep'])
-      .default('lock')
-      .describe('what to do with an account that Xylem created when its user is removed or disabled'),
-    authoritiesFile: z
-      .string()
-      .min(1)
-      .default('/etc/ssh/xylem_authority')
-      .describe(
-        "TrustedUserCAKeys file of this machine's SSH server; accounts are checked only for the nodes whose CA keys are in this file",
-      ),
-    helperSocket: z
-      .string()
-      .min(1)
-      .optional()
-      .describe(
-        'socket of the privileged helper that creates and locks accounts; without it, the agent must run as root',
-      ),
-  })
-  .prefault({});
 
 /** An authorized dial whose client has announced the SSH login that it will attempt. */
 export interface AnnouncedSshLogin extends AccountCreationRequest {
@@ -63,7 +36,7 @@ const LOOPBACK = /^(?:127(?:\.\d+){3}|localhost|::1)$/;
  * is the agent's own machine if its address is on loopback and the local SSH server trusts its CA.
  */
 export class SshAccountGuard {
-  readonly #settings: z.output<typeof sshAccountsSchema>;
+  readonly #settings: SshAccountSettings;
   readonly #audit: Pick<AuditLog, 'record'>;
   readonly #watcher: Pick<AccountWatcher, 'check' | 'find'> | undefined;
   /** Account lookups in progress, keyed by login name. Concurrent dials share a lookup. */
@@ -71,7 +44,7 @@ export class SshAccountGuard {
 
   /** @param watcher Undefined if accounts are not locked. */
   constructor(
-    settings: z.output<typeof sshAccountsSchema>,
+    settings: SshAccountSettings,
     audit: Pick<AuditLog, 'record'>,
     watcher?: Pick<AccountWatcher, 'check' | 'find'>,
   ) {

@@ -3,7 +3,7 @@ import { createSocket } from 'node:dgram';
 import { Socket, createServer } from 'node:net';
 import type { Server, TcpNetConnectOpts } from 'node:net';
 import { after, before, beforeEach, describe, test } from 'node:test';
-import { configProblems } from '../testing/agent.ts';
+import { configProblems } from '../testing/config.ts';
 import { connectNode, resolveChecked } from './connect.ts';
 import type { NodeConnectResult } from './connect.ts';
 import { createResolver } from './resolve.ts';

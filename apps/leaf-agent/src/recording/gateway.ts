@@ -3,9 +3,6 @@ import { nodeDialFailure } from '../nodes/connect.ts';
 import type { NodeDialFailure } from '../nodes/connect.ts';
 import type { RecordingSshServer, RecordingSshServerDeps, RelayedConnection, RelayedDial } from './ssh/server.ts';
 
-/** How long an agent that is stopping keeps its tunnels for the ends of its recordings. */
-export const LAST_SEGMENTS_MS = 1_000;
-
 /** Serves the SSH dials that terminate in the agent. The server and ssh2 are loaded by the first of them. */
 export class RecordingGateway {
   readonly #deps: RecordingSshServerDeps;

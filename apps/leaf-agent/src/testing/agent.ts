@@ -2,7 +2,6 @@ import { createServer } from 'node:net';
 import type { Server, Socket } from 'node:net';
 import { start } from '../app.ts';
 import type { AgentOverrides, RunningAgent } from '../app.ts';
-import { loadAgentConfig } from '../config.ts';
 import type { AgentConfig } from '../config.ts';
 import { serviceDiscoverySchema } from '../service-discovery/schema.ts';
 import { DOMAIN, Mailbox } from './root.ts';
@@ -106,13 +105,4 @@ export async function startTestNode(): Promise<TestNode> {
       return new Promise((resolve) => server.close(() => resolve()));
     },
   };
-}
-
-/** Returns the configuration errors that these flags cause. */
-export function configProblems(
-  argv: readonly string[],
-  yaml: string,
-): readonly { readonly key: string; readonly detail: string }[] {
-  const outcome = loadAgentConfig({ argv: [...argv, '--config', 'agent.yaml'], env: {}, readFile: () => yaml });
-  return outcome.kind === 'invalid' ? outcome.problems : [];
 }

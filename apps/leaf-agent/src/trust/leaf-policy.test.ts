@@ -3,8 +3,9 @@ import { before, describe, it } from 'node:test';
 import { BACKDATE_MS, CertificateIssuer, createRootCa } from '@xylem/pki';
 import { StatementVerifier } from '@xylem/pki/statements';
 import { SigningRegistry } from '../testing/registry.ts';
-import { DOMAIN } from '../testing/root.ts';
 import { LeafPolicyCache } from './leaf-policy.ts';
+
+const DOMAIN = 'xylem.internal';
 
 const AT_MS = 1_000_000;
 const MINUTE_MS = 60_000;

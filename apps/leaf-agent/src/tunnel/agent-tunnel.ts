@@ -8,7 +8,6 @@ import { randomBytes } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { withDeadline } from '@xylem/net';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/platform';
-import { LAST_SEGMENTS_MS } from '../recording/gateway.ts';
 import { VerificationBackoff } from '../trust/gossip-admission.ts';
 import { GossipRepeater } from '../trust/gossip-repeater.ts';
 import type { PolicyMessage } from '../trust/policy-receiver.ts';
@@ -53,6 +52,8 @@ const { Reason } = carry;
 const LAST_DIALS_MS = 500;
 /** Time allowed for GOODBYE and resets to be flushed before the connection is closed. */
 const GOODBYE_GRACE_MS = 1_000;
+/** How long an agent that is stopping keeps its tunnels for the ends of its recordings. */
+export const LAST_SEGMENTS_MS = 1_000;
 
 const GOODBYE_REASON: Readonly<Record<LeafCloseReason, carry.Reason>> = {
   duplicate: Reason.REASON_REPLACED,

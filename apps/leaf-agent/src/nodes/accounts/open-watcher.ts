@@ -1,5 +1,4 @@
-import type * as z from 'zod';
-import type { sshAccountsSchema } from '../ssh-accounts.ts';
+import type { SshAccountSettings } from '../ssh-accounts-schema.ts';
 import { requestAccountUpdate } from './account-requests.ts';
 import { updateUnixAccount } from './lock.ts';
 import { readCreatedAccounts } from './marker.ts';
@@ -8,7 +7,7 @@ import type { AccountWatcherDeps } from './watcher.ts';
 
 /** Returns the watcher of this machine's accounts, or undefined if they are not to be locked. */
 export function openAccountWatcher(
-  { onUserRemoved, authoritiesFile, helperSocket }: z.output<typeof sshAccountsSchema>,
+  { onUserRemoved, authoritiesFile, helperSocket }: SshAccountSettings,
   deps: Omit<AccountWatcherDeps, 'authoritiesFile' | 'readAccounts' | 'update'>,
 ): AccountWatcher | undefined {
   if (onUserRemoved === 'keep' || process.platform !== 'linux') return undefined;

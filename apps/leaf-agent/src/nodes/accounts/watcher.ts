@@ -1,10 +1,11 @@
 import { readFile } from 'node:fs/promises';
 import { MAX_ACCOUNTS_PER_REQUEST } from '@xylem/api';
-import type { SshAccountsRequest } from '@xylem/api';
 import type { AuditLog } from '@xylem/audit';
 import { errorMessage } from '@xylem/base';
 import { listSshAuthorities, verifyAccountStates } from '@xylem/pki';
 import type { SignedAccountStates } from '@xylem/pki';
+import { METERED_CHECK_INTERVAL_MS } from '../../trust/account-states.ts';
+import type { AskRegistry } from '../../trust/account-states.ts';
 import type { AccountChange, AccountUpdate } from './lock.ts';
 import type { CreatedAccount } from './marker.ts';
 import { planAccountChange, UNTRUSTED_STATES } from './plan.ts';
@@ -14,8 +15,7 @@ export interface AccountWatcherDeps {
   readonly authoritiesFile: string;
   readonly metered: boolean;
   readonly readAccounts: () => Promise<readonly CreatedAccount[]>;
-  /** Asks a registry itself. */
-  readonly ask: (request: SshAccountsRequest) => Promise<SignedAccountStates>;
+  readonly ask: AskRegistry;
   readonly update: (request: AccountUpdate) => Promise<AccountChange | undefined>;
   /** The signed policy, whose revocations only tell when to ask. */
   readonly policy: {
@@ -28,8 +28,6 @@ export interface AccountWatcherDeps {
 
 /** The interval between checks when no revocation prompts one. */
 const CHECK_INTERVAL_MS = 900_000;
-/** The same for a metered agent, because each check costs a full TLS handshake. */
-export const METERED_CHECK_INTERVAL_MS = 6 * 3_600_000;
 /** The wait after a failure. It doubles up to CHECK_INTERVAL_MS. */
 const FIRST_RETRY_MS = 1_000;
 const AUDIT_KINDS = { lock: 'account.locked', unlock: 'account.unlocked', keep: 'account.kept' } as const;

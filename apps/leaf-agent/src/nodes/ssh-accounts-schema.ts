@@ -1,0 +1,31 @@
+import * as z from 'zod';
+
+/** The agent's `sshAccounts` section. */
+export const sshAccountsSchema = z
+  .strictObject({
+    onMissing: z
+      .enum(['report', 'create', 'ignore'])
+      .default('report')
+      .describe("what to do when an SSH login names an account that the agent's own machine lacks"),
+    onUserRemoved: z
+      .enum(['lock', 'keep'])
+      .default('lock')
+      .describe('what to do with an account that Xylem created when its user is removed or disabled'),
+    authoritiesFile: z
+      .string()
+      .min(1)
+      .default('/etc/ssh/xylem_authority')
+      .describe(
+        "TrustedUserCAKeys file of this machine's SSH server; accounts are checked only for the nodes whose CA keys are in this file",
+      ),
+    helperSocket: z
+      .string()
+      .min(1)
+      .optional()
+      .describe(
+        'socket of the privileged helper that creates and locks accounts; without it, the agent must run as root',
+      ),
+  })
+  .prefault({});
+
+export type SshAccountSettings = z.output<typeof sshAccountsSchema>;
