@@ -14,7 +14,7 @@ const CLIENT_EXCEPTIONS: Readonly<Record<string, string>> = {
   'libs/core/api/src/joining/enrolment-exchange.ts': 'uses an open connection within the deployment',
   'apps/cli/src/client/json-api.ts': 'uses an open connection within the deployment',
   'apps/root-proxy/src/http/ui/peer-forwarder.ts': 'uses an open connection within the deployment',
-  'apps/leaf-agent/src/kubernetes/api-client.ts':
+  'libs/core/agent/src/kubernetes/api-client.ts':
     "trusts only the cluster's CA, and keeps undici out of an agent's memory",
   'apps/leaf-agent/src/service-discovery/docker-containers.ts': 'uses a local socket',
   'libs/core/service/src/telemetry/otlp-tracing.ts':

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { CLIENT_CONFIG } from '@xylem/cli/config';
 import { STATUS } from '@xylem/cli/exit';
 import { createProgram } from '@xylem/cli/program';
-import { AGENT_CONFIG } from '@xylem/leaf-agent/config';
+import { AGENT_CONFIG } from '@xylem/agent/config';
 import { REGISTRY_CONFIG } from '@xylem/registry/config';
 import { PROXY_CONFIG } from '@xylem/root-proxy/config';
 import { EVENT, listConfigKeys, METRIC, SPAN } from '@xylem/service';

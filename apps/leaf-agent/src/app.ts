@@ -18,7 +18,7 @@ import { VERSION } from '@xylem/service/version';
 import { AuditReporter } from './audit/reporter.ts';
 import { createAgent } from './components.ts';
 import type { ComponentOverrides } from './components.ts';
-import type { AgentConfig } from './config.ts';
+import type { AgentConfig } from '@xylem/agent/config';
 import { openAgentCredentials } from './credentials.ts';
 import type { DiscoveryAgent } from './discovery/agent.ts';
 import { resolveFleetIdentity } from './fleet-identity.ts';

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import type { AgentConfig } from './config.ts';
+import type { AgentConfig } from '@xylem/agent/config';
 import { resolveFleetIdentity } from './fleet-identity.ts';
 
 test('tells an unreadable token file from a missing one, and from one without a fleet token', async (t) => {

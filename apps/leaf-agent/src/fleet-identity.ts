@@ -24,7 +24,7 @@ import {
   readSecret,
 } from '@xylem/pki';
 import type { EnrolmentAddress, JoinToken } from '@xylem/pki';
-import type { AgentConfig } from './config.ts';
+import type { AgentConfig } from '@xylem/agent/config';
 
 export interface FleetIdentityDeps {
   /** Returns the enrolment addresses. It is called only if the agent has to contact a registry. */

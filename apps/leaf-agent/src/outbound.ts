@@ -7,7 +7,7 @@ import type { EnrolmentAddress } from '@xylem/pki';
 import { HttpProxy, parseHostPort, TransportSelector } from '@xylem/net';
 import { httpProxyFor, EVENT, METRIC } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
-import type { AgentConfig } from './config.ts';
+import type { AgentConfig } from '@xylem/agent/config';
 
 export type OutboundRoute = Pick<EnrolmentAddress, 'via' | 'transport'>;
 

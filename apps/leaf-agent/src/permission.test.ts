@@ -12,7 +12,7 @@ import { carry } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
 import { startTestAgent, startTestNode } from './testing/agent.ts';
 import type { TestAgent, TestNode } from './testing/agent.ts';
-import { buildSessionProof, SigningRegistry } from './testing/registry.ts';
+import { buildSessionProof, SigningRegistry } from '@xylem/agent/testing/registry';
 import { makeIdentity, onlyProxy, proxyInfo, withinTestTimeout, startScriptedRoot } from './testing/root.ts';
 import type { Answer, PendingDial, ScriptedRoot, ScriptedTunnel, TestIdentity } from './testing/root.ts';
 

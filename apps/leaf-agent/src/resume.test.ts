@@ -18,7 +18,7 @@ import type { SignedDialFields } from '@xylem/pki/statements';
 import { carry } from '@xylem/wire';
 import { startTestAgent, startTestNode } from './testing/agent.ts';
 import type { TestAgent, TestNode } from './testing/agent.ts';
-import { buildSessionProof } from './testing/registry.ts';
+import { buildSessionProof } from '@xylem/agent/testing/registry';
 import { makeIdentity, withinTestTimeout, startScriptedRoot } from './testing/root.ts';
 import type { ScriptedRoot, ScriptedTunnel, TestIdentity } from './testing/root.ts';
 

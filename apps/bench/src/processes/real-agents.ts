@@ -12,7 +12,7 @@ import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
 import { createAgent } from '@xylem/leaf-agent/components';
-import { loadAgentConfig } from '@xylem/leaf-agent/config';
+import { loadAgentConfig } from '@xylem/agent/config';
 import { TransportSelector } from '@xylem/net';
 import { memoryTlsSource } from '@xylem/pki';
 import type { TlsMaterial } from '@xylem/pki';

@@ -1,5 +1,5 @@
 /** Reads the state of an agent on this machine from its files and its `ops.listen` endpoints. */
-import type { AgentConfig } from '@xylem/leaf-agent/config';
+import type { AgentConfig } from '@xylem/agent/config';
 import { TransportSelector } from '@xylem/net';
 import type { TransportChoice } from '@xylem/net';
 import { readServiceFiles, readServiceProcess } from './service-status.ts';

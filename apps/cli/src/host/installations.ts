@@ -1,7 +1,7 @@
 /** Finds the services that `xylem join` and `xylem server` have set up on this machine. */
 import { existsSync, readdirSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import type { AgentConfig } from '@xylem/leaf-agent/config';
+import type { AgentConfig } from '@xylem/agent/config';
 import { SYSTEM_STATE, stateDirectory } from '../client/config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 
@@ -53,7 +53,7 @@ export function missingAgentError(given: string | undefined): CommandError {
 
 /** Loads an agent's configuration as the agent would. Rejects with a CommandError that lists every problem. */
 export async function readAgentConfig(directory: string): Promise<AgentConfig> {
-  const { loadAgentConfig } = await import('@xylem/leaf-agent/config');
+  const { loadAgentConfig } = await import('@xylem/agent/config');
   const outcome = loadAgentConfig({ argv: ['--config', join(directory, AGENT_CONFIG_FILE)], env: {} });
   if (outcome.kind === 'loaded') return outcome.config;
   throw new CommandError(STATUS.usage, outcome.text.trimEnd());

@@ -43,7 +43,7 @@ export async function readNetworkFlags(flags: NetworkFlags, earlier: NetworkSett
     throw new CommandError(STATUS.usage, '--network-ports requires --subnet or --dns-suffix');
   const entry = { ...(subnets && { subnets }), ...(dnsSuffixes && { dnsSuffixes }), ...(ports && { ports }) };
   const networks = isGiven ? [entry] : earlier?.networks;
-  const { checkNetworks, isInKubernetesPod } = await import('@xylem/leaf-agent/config');
+  const { checkNetworks, isInKubernetesPod } = await import('@xylem/agent/config');
   const problems = isGiven ? checkNetworks(networks) : [];
   if (problems.length > 0) throw new CommandError(STATUS.usage, problems.join('\n'));
   let discover = earlier?.discover;

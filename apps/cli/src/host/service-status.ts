@@ -3,7 +3,7 @@ import { X509Certificate } from 'node:crypto';
 import { readFileSync, statfsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { errorMessage } from '@xylem/base';
-import type { AgentConfig } from '@xylem/leaf-agent/config';
+import type { AgentConfig } from '@xylem/agent/config';
 import { directFetch, formatHostPort, localHostFor, readHostPort } from '@xylem/net';
 import { awaitReady } from './readiness.ts';
 

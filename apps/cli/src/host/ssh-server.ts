@@ -86,7 +86,7 @@ async function stopAccountCreation(
 ): Promise<SshAccountSettings> {
   const settings = { onMissing: 'report', authoritiesFile } as const;
   if (!hasAccountHelper(directory)) return settings;
-  const { readCreatedAccounts } = await import('@xylem/leaf-agent/unix-accounts');
+  const { readCreatedAccounts } = await import('@xylem/ssh/agent/accounts/unix-accounts');
   if ((await readCreatedAccounts()).length === 0) {
     await removeAccountHelper(directory);
     return settings;

@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { ECHO_PORT, openConnect } from '@xylem/harness';
 import { start } from '@xylem/leaf-agent';
 import type { RunningAgent } from '@xylem/leaf-agent';
-import { loadAgentConfig } from '@xylem/leaf-agent/config';
+import { loadAgentConfig } from '@xylem/agent/config';
 import { readIdentityMetadata } from '@xylem/pki';
 import { stringify } from 'yaml';
 import { openBrowser } from '@xylem/e2e-kit/browser';

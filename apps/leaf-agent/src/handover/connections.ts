@@ -3,7 +3,7 @@ import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { AgentStandbyChannel, SocketEndpoint } from '@xylem/connection';
 import type { Endpoint, ResumableSnapshot } from '@xylem/connection';
 import type { ParkedSocket, SocketParker } from '@xylem/net/node-internals';
-import { GrantOnlyEndpoint, NodeEndpoint } from '../nodes/endpoints.ts';
+import { GrantOnlyEndpoint, NodeEndpoint } from '@xylem/agent/nodes/endpoints';
 import type { DialHandlerDeps } from '../tunnel/dial-handler.ts';
 import type { OpenConnection } from '../tunnel/open-connections.ts';
 import type { HandoverState, ParkedConnection } from './state.ts';

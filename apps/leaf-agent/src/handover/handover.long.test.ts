@@ -16,7 +16,7 @@ import type { LeafPolicy } from '@xylem/pki/statements';
 import { carry } from '@xylem/wire';
 import { startTestNode } from '../testing/agent.ts';
 import type { TestNode } from '../testing/agent.ts';
-import { buildSessionProof } from '../testing/registry.ts';
+import { buildSessionProof } from '@xylem/agent/testing/registry';
 import { DOMAIN, attachTestUser, makeIdentity, startScriptedRoot } from '../testing/root.ts';
 import type { Answer, ScriptedRoot, ScriptedTunnel, TestIdentity } from '../testing/root.ts';
 import { HANDOVER_VARIABLE } from './socket.ts';

@@ -13,8 +13,8 @@ import { ResumableConnections, SocketEndpoint } from '@xylem/connection';
 import { bindWithoutAccepting } from '@xylem/net/node-internals';
 import { startTelemetry } from '@xylem/service';
 import { DialTelemetry } from '../telemetry/dial-telemetry.ts';
-import { GrantBench } from '../testing/grants.ts';
-import { DialReplayCache } from '../trust/dial-admission.ts';
+import { GrantBench } from '@xylem/agent/testing/grants';
+import { DialReplayCache } from '@xylem/agent/trust/dial-admission';
 import { OpenConnections } from '../tunnel/open-connections.ts';
 import { AgentHandover } from './handover.ts';
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { GrantBench } from '../testing/grants.ts';
+import { GrantBench } from '@xylem/agent/testing/grants';
 import { decodeState, encodeState } from './state.ts';
 import type { HandoverState, ParkedConnection } from './state.ts';
 

@@ -12,9 +12,9 @@
 import { RESET_REASONS } from '@xylem/connection';
 import type { ResumableSnapshot } from '@xylem/connection';
 import * as z from 'zod';
-import type { GrantSnapshot } from '../grants/open-grants.ts';
+import type { GrantSnapshot } from '@xylem/agent/grants/open-grants';
 import type { ConnectionIdentity } from '../telemetry/dial-telemetry.ts';
-import type { ReplayCacheSnapshot } from '../trust/dial-admission.ts';
+import type { ReplayCacheSnapshot } from '@xylem/agent/trust/dial-admission';
 import type { EarlyDataSnapshot } from '../tunnel/early-data.ts';
 
 export const STATE_VERSION = 1;

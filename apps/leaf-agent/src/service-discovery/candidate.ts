@@ -12,7 +12,7 @@ import {
 import type { PortRange } from '@xylem/base';
 import { formatHostPort } from '@xylem/net';
 import { KUBERNETES_NODE } from '@xylem/policy';
-import type { ListedNode } from '../nodes/list.ts';
+import type { ListedNode } from '@xylem/agent/nodes/list';
 
 /** A service that has opted in: its node, or the reason why it cannot be offered. */
 export type ServiceCandidate = {

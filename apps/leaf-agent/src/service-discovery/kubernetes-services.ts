@@ -2,9 +2,9 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { formatPort, udpPort } from '@xylem/base';
 import * as z from 'zod';
-import { KubernetesApiError } from '../kubernetes/api-client.ts';
-import type { KubernetesApiClient } from '../kubernetes/api-client.ts';
-import type { ListedNode } from '../nodes/list.ts';
+import { KubernetesApiError } from '@xylem/agent/kubernetes/api-client';
+import type { KubernetesApiClient } from '@xylem/agent/kubernetes/api-client';
+import type { ListedNode } from '@xylem/agent/nodes/list';
 import { buildDiscoveredNode, readOptIn, readPortList } from './candidate.ts';
 import type { CandidateListener, ServiceCandidate } from './candidate.ts';
 

@@ -5,8 +5,8 @@ import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { GrantBench } from '../testing/grants.ts';
-import { serviceDiscoverySchema } from './schema.ts';
+import { GrantBench } from '@xylem/agent/testing/grants';
+import { serviceDiscoverySchema } from '@xylem/agent/config-keys/discover';
 import { ServiceDiscovery } from './service-discovery.ts';
 
 const WIKI = {

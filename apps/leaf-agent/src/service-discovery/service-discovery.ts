@@ -3,15 +3,15 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { errorMessage } from '@xylem/base';
 import { EVENT } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
-import { KubernetesApiClient } from '../kubernetes/api-client.ts';
-import { MAX_NETWORK_LIST_BYTES } from '../networks/schema.ts';
-import type { ListedNode } from '../nodes/list.ts';
-import { checkListLimits } from '../nodes/schema.ts';
+import { KubernetesApiClient } from '@xylem/agent/kubernetes/api-client';
+import { MAX_NETWORK_LIST_BYTES } from '@xylem/agent/networks/schema';
+import type { ListedNode } from '@xylem/agent/nodes/list';
+import { checkListLimits } from '@xylem/agent/config-keys/nodes';
 import { excludeOpsPort } from './candidate.ts';
 import type { CandidateListener, ServiceCandidate } from './candidate.ts';
 import { followDockerContainers } from './docker-containers.ts';
 import { followKubernetesServices } from './kubernetes-services.ts';
-import type { ServiceDiscoverySettings } from './schema.ts';
+import type { ServiceDiscoverySettings } from '@xylem/agent/config-keys/discover';
 
 export interface ServiceDiscoveryOptions {
   readonly settings: ServiceDiscoverySettings;

@@ -2,8 +2,8 @@ import { createServer } from 'node:net';
 import type { Server, Socket } from 'node:net';
 import { start } from '../app.ts';
 import type { AgentOverrides, RunningAgent } from '../app.ts';
-import type { AgentConfig } from '../config.ts';
-import { serviceDiscoverySchema } from '../service-discovery/schema.ts';
+import type { AgentConfig } from '@xylem/agent/config';
+import { serviceDiscoverySchema } from '@xylem/agent/config-keys/discover';
 import { DOMAIN, Mailbox } from './root.ts';
 import type { TestIdentity } from './root.ts';
 

@@ -11,7 +11,7 @@ import type { MessageStream } from '@xylem/grpc';
 import { CertificateIssuer, createRootCa, installIssuedCertificate, memoryTlsSource } from '@xylem/pki';
 import { TunnelService, carry } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
-import { buildSessionProof, SigningRegistry } from './registry.ts';
+import { buildSessionProof, SigningRegistry } from '@xylem/agent/testing/registry';
 
 /** A scriptable fake root proxy that implements only the tunnel protocol. */
 export interface ScriptedRoot {

@@ -1,7 +1,7 @@
 import { applyStatementPatch } from '@xylem/pki/statements';
 import type { tunnel } from '@xylem/wire';
 import { VerificationBackoff } from './gossip-admission.ts';
-import type { LeafPolicyCache } from './leaf-policy.ts';
+import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
 
 export type PolicyMessage = Extract<tunnel.AttachResponse['kind'], { $case: 'leafPolicy' | 'revocations' }>;
 type Kind = PolicyMessage['$case'];

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { StatementSigner, createStatementPatch } from '@xylem/pki/statements';
-import { GrantBench, createAuthority } from '../testing/grants.ts';
-import { SigningRegistry } from '../testing/registry.ts';
+import { GrantBench, createAuthority } from '@xylem/agent/testing/grants';
+import { SigningRegistry } from '@xylem/agent/testing/registry';
 import { PolicyReceiver } from './policy-receiver.ts';
 
 const DIAL = { node: 'web', port: 80 };

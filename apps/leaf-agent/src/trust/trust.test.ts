@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { DialReplayCache } from './dial-admission.ts';
+import { DialReplayCache } from '@xylem/agent/trust/dial-admission';
 import { VerificationBackoff } from './gossip-admission.ts';
 
 const MINUTE_MS = 60_000;

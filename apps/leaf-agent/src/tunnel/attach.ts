@@ -10,7 +10,7 @@ import { parseIdentity } from '@xylem/pki';
 import type { TlsSource } from '@xylem/pki';
 import { carry, TunnelService } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
-import { systemResolver } from '../nodes/resolve.ts';
+import { systemResolver } from '@xylem/agent/dns/resolve';
 import { PROTOCOL_VERSIONS } from '../version.ts';
 
 export type AgentControlStream = MessageStream<tunnel.AttachRequest, tunnel.AttachResponse>;

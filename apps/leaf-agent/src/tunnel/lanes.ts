@@ -7,7 +7,7 @@ import { Preconnector, checkDescriptorReserve } from '@xylem/net';
 import { parseIdentity } from '@xylem/pki';
 import type { TlsSource } from '@xylem/pki';
 import type { carry } from '@xylem/wire';
-import { systemResolver } from '../nodes/resolve.ts';
+import { systemResolver } from '@xylem/agent/dns/resolve';
 
 /** Serves the dials of one tunnel. */
 interface Dials {

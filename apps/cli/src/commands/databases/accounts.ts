@@ -1,8 +1,8 @@
 /** `xylem db accounts`, which runs on an agent's machine and changes nothing. */
 import { errorMessage, escapeUnprintable, foldCase } from '@xylem/base';
 import type { AccountInventory } from '@xylem/databases';
-import type { AgentConfig } from '@xylem/leaf-agent/config';
-import type { DatabaseEntry } from '@xylem/leaf-agent/databases';
+import type { AgentConfig } from '@xylem/agent/config';
+import type { DatabaseEntry } from '@xylem/databases/agent/engine';
 import { formatColumns } from '@xylem/status';
 import { findCredential, readDatabaseStatus, withEngine } from '../../host/databases/check.ts';
 import { findAgentDirectory, readAgentConfig } from '../../host/installations.ts';

@@ -31,7 +31,7 @@ export function readCaFile(file: string | undefined, { tls, address }: DatabaseS
 
 /** Returns the text of `--secret-file`. The check's login does not use it, so it would fail only at a user's login. */
 export async function readSecretFile(file: string): Promise<string> {
-  const { MIN_SECRET_CHARACTERS } = await import('@xylem/leaf-agent/databases');
+  const { MIN_SECRET_CHARACTERS } = await import('@xylem/databases/agent/engine');
   const secret = (await readSecretInput(file, 'secret')).reveal();
   if (secret.length >= MIN_SECRET_CHARACTERS) return secret;
   return refuse(`--secret-file has fewer than ${MIN_SECRET_CHARACTERS} characters; fill it with: openssl rand -hex 32`);

@@ -2,7 +2,7 @@
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { escapeUnprintable, formatPort, isUdp } from '@xylem/base';
-import type { AgentConfig } from '@xylem/leaf-agent/config';
+import type { AgentConfig } from '@xylem/agent/config';
 import { parseServiceAddress } from '@xylem/service';
 import { formatApproximateDuration } from '@xylem/status';
 import type { LocalAgentStatus } from '../../host/agent-status.ts';

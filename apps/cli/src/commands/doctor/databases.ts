@@ -1,7 +1,7 @@
 /** The checks of `xylem doctor` for the databases of an agent on this machine. */
 import { errorMessage, escapeUnprintable } from '@xylem/base';
-import type { AgentConfig } from '@xylem/leaf-agent/config';
-import type { DatabaseEntry } from '@xylem/leaf-agent/databases';
+import type { AgentConfig } from '@xylem/agent/config';
+import type { DatabaseEntry } from '@xylem/databases/agent/engine';
 import { checkDatabase, findCredential, readDatabaseStatus } from '../../host/databases/check.ts';
 import type { Finding } from './finding.ts';
 

@@ -11,7 +11,7 @@ export function addCreateAccountCommand(program: Command, terminal: Terminal): v
     .requiredOption('--authorities <file>', "TrustedUserCAKeys file of this machine's SSH server")
     .option('--lock-only', 'lock and unlock accounts, but create none')
     .action(async ({ authorities, lockOnly }: { readonly authorities: string; readonly lockOnly?: boolean }) => {
-      const { serveAccountRequest } = await import('@xylem/leaf-agent/unix-accounts');
+      const { serveAccountRequest } = await import('@xylem/ssh/agent/accounts/unix-accounts');
       terminal.out(await serveAccountRequest(process.stdin, authorities, { lockOnly: lockOnly === true }));
     });
 }

@@ -285,7 +285,7 @@ async function chooseNodes(
 
 /** Validates the nodes as the agent would, before the single-use token is spent. */
 async function checkedNodes(nodes: readonly NodeEntry[]): Promise<readonly NodeEntry[]> {
-  const { checkNodes } = await import('@xylem/leaf-agent/config');
+  const { checkNodes } = await import('@xylem/agent/config');
   const problems = checkNodes(nodes);
   if (problems.length === 0) return nodes;
   throw new CommandError(STATUS.usage, `invalid nodes: ${problems.join('\n')}`);
@@ -314,7 +314,7 @@ interface EarlierConfig extends NetworkSettings {
 /** Rejects if the configuration from an earlier join is now invalid, because the agent would not start with it. */
 async function assertExistingConfigValid(file: string): Promise<void> {
   if (!existsSync(file)) return;
-  const { loadAgentConfig } = await import('@xylem/leaf-agent/config');
+  const { loadAgentConfig } = await import('@xylem/agent/config');
   const earlier = loadAgentConfig({ argv: ['--config', file], env: {} });
   if (earlier.kind !== 'invalid') return;
   throw new CommandError(

@@ -1,6 +1,6 @@
 import { join } from 'node:path';
 import { escapeUnprintable, foldCase, formatPort } from '@xylem/base';
-import type { AgentConfig } from '@xylem/leaf-agent/config';
+import type { AgentConfig } from '@xylem/agent/config';
 import { formatColumns } from '@xylem/status';
 import type { Command } from 'commander';
 import { AGENT_CONFIG_FILE, findAgentDirectory, readAgentConfig } from '../../host/installations.ts';
@@ -65,7 +65,7 @@ async function changeNodes({ added, apply }: NodeEdit, { dir, json }: NodesFlags
   const config = await readAgentConfig(directory);
   const before = readNodeList(file);
   const after = apply(before);
-  const { checkNodes } = await import('@xylem/leaf-agent/config');
+  const { checkNodes } = await import('@xylem/agent/config');
   const problems = checkNodes(after.nodes, config.ops.listen);
   if (problems.length > 0) throw new CommandError(STATUS.usage, `invalid nodes: ${problems.join('\n')}`);
   const databases = readDatabaseNodes(file);

@@ -1,8 +1,8 @@
 /** Logs in to a server as the agent would. This is the only place where the CLI loads a driver. */
 import { existsSync, statSync } from 'node:fs';
 import type { AccountInventory, DatabaseCheck, DatabaseEngine, DatabaseProblem } from '@xylem/databases';
-import type { AgentConfig } from '@xylem/leaf-agent/config';
-import type { DatabaseEntry, DatabaseStatus } from '@xylem/leaf-agent/databases';
+import type { AgentConfig } from '@xylem/agent/config';
+import type { DatabaseEntry, DatabaseStatus } from '@xylem/databases/agent/engine';
 import { readAgentFile } from './stored-files.ts';
 
 export interface AgentDatabase {
@@ -30,7 +30,7 @@ export function findCredential(
 
 /** Returns what the agent last found, if it has served the database. */
 export async function readDatabaseStatus({ identity }: AgentConfig, name: string): Promise<DatabaseStatus | undefined> {
-  const { findStatusFile, parseStatus } = await import('@xylem/leaf-agent/databases');
+  const { findStatusFile, parseStatus } = await import('@xylem/databases/agent/engine');
   const file = findStatusFile(identity.dir, name);
   return existsSync(file) ? parseStatus(readAgentFile(identity.dir, file) ?? '') : undefined;
 }
@@ -39,7 +39,7 @@ export async function withEngine<Result>(
   { entry, leaf, password }: AgentDatabase,
   task: (engine: DatabaseEngine) => Promise<Result>,
 ): Promise<Result> {
-  const { openDatabaseEngine } = await import('@xylem/leaf-agent/databases');
+  const { openDatabaseEngine } = await import('@xylem/databases/agent/engine');
   const engine = await openDatabaseEngine(entry, {
     leaf,
     ...(password !== undefined && { password: () => Promise.resolve(password) }),

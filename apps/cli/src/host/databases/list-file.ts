@@ -2,7 +2,7 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { errorMessage, foldCase } from '@xylem/base';
-import type { AgentConfig } from '@xylem/leaf-agent/config';
+import type { AgentConfig } from '@xylem/agent/config';
 import { formatSuggestion } from '../../client/name-cache.ts';
 import { YamlText } from '../../local/yaml/yaml-text.ts';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
@@ -43,7 +43,7 @@ function applySafely(edit: () => YamlText): YamlText {
 
 /** Loads an edited configuration as the agent would, without saving it. Rejects with a CommandError. */
 export async function loadDraft(directory: string, text: string): Promise<AgentConfig> {
-  const { loadAgentConfig } = await import('@xylem/leaf-agent/config');
+  const { loadAgentConfig } = await import('@xylem/agent/config');
   const draft = storeFile(directory, 'draft', 'yaml', text);
   try {
     const outcome = loadAgentConfig({ argv: ['--config', draft], env: {} });

@@ -1,0 +1,171 @@
+/** Finds the other names of a dialled address that the policy restricts: nodes, and DNS names that rules spell out. */
+import { networkInterfaces } from 'node:os';
+import { BoundedMap, formatAddressLabel, formatSubnetAddress, isUdp, parseSubnet, portNumber } from '@xylem/base';
+import type { Subnet } from '@xylem/base';
+import { findMfaRequirement, findRestrictingRule, isLoopbackLabel, listRestrictingRules } from '@xylem/policy';
+import type { Policy, PolicyQuery, TargetAlias } from '@xylem/policy';
+import { listAddressLabels } from '../nodes/address-book.ts';
+import { findSpecialPrefix } from '../nodes/connect.ts';
+import { isNoSuchName } from '../dns/dns-search.ts';
+import type { NodeList } from '../nodes/list.ts';
+import type { Resolver } from '../dns/resolve.ts';
+
+/** A name that the policy restricts, and a host name or address that it stands for. */
+interface RestrictedName {
+  readonly alias: TargetAlias;
+  readonly host: string;
+}
+
+interface FoundAliases {
+  readonly aliases: readonly TargetAlias[];
+  readonly unresolved: readonly TargetAlias[];
+  /** Whether DNS returned an IPv6 address for any restricted name. */
+  readonly hasIpv6Name: boolean;
+}
+
+/** Stands for every address of the agent's own machine, where one service may listen on all of them. */
+export const THIS_MACHINE = 'this machine';
+const CACHE_MS = 5_000;
+const MAX_CACHED_NAMES = 8_192;
+const LOOKUP_TIMEOUT_MS = 5_000;
+const CONCURRENT_LOOKUPS = 32;
+
+/** Reports whether a deny, record, seal or `mfa` rule covers a port of the queried name, which may be an SSH server. */
+export function isRestricted(policy: Policy, query: PolicyQuery, port: number | 'any'): boolean {
+  return (
+    (findRestrictingRule(policy, { ...query, isSsh: true }, port) ?? findMfaRequirement(policy, query, port)) !==
+    undefined
+  );
+}
+
+/** Parses an IPv6 address or subnet, unless it lies within a special range and so identifies no host. */
+function parseOrdinaryIpv6(text: string): Subnet | undefined {
+  const subnet = text.includes(':') ? parseSubnet(text) : undefined;
+  if (subnet?.bits !== 128) return undefined;
+  return subnet.prefix < (findSpecialPrefix(formatSubnetAddress(subnet)) ?? Infinity) ? subnet : undefined;
+}
+
+export class AliasFinder {
+  readonly #nodes: NodeList;
+  readonly #resolve: Resolver;
+  readonly #cache = new BoundedMap<string, { readonly at: number; readonly found: Promise<readonly string[]> }>(
+    MAX_CACHED_NAMES,
+  );
+  #own: { readonly at: number; readonly labels: ReadonlySet<string> } | undefined;
+
+  constructor(nodes: NodeList, resolve: Resolver) {
+    this.#nodes = nodes;
+    this.#resolve = resolve;
+  }
+
+  /** Returns keys that are equal for addresses of the same host, as far as the agent can tell. */
+  identifyHosts(addresses: readonly string[]): readonly string[] {
+    if (this.#own === undefined || performance.now() - this.#own.at > CACHE_MS) {
+      const own = Object.values(networkInterfaces()).flatMap((entries = []) => entries.map(({ address }) => address));
+      this.#own = { at: performance.now(), labels: new Set(listAddressLabels(own)) };
+    }
+    const { labels } = this.#own;
+    return listAddressLabels(addresses).map((label) =>
+      labels.has(label) || isLoopbackLabel(label) ? THIS_MACHINE : label,
+    );
+  }
+
+  /**
+   * Returns the restricted names that stand for one of the addresses, and those that might because their lookup failed.
+   *
+   * @param query The dial, with the port that the agent connects to.
+   * @param isAnyPort Whether a restriction on any port counts.
+   */
+  async find(
+    policy: Policy,
+    query: PolicyQuery,
+    addresses: readonly string[],
+    signal: AbortSignal,
+    isAnyPort = false,
+  ): Promise<FoundAliases> {
+    const restricted = this.#listRestrictedNames(policy, query, isAnyPort);
+    const dialled = new Set(restricted.length === 0 ? [] : this.identifyHosts(addresses));
+    const aliases: TargetAlias[] = [];
+    const unresolved: TargetAlias[] = [];
+    let hasIpv6Name = false;
+    for (let start = 0; start < restricted.length; start += CONCURRENT_LOOKUPS) {
+      const lookups = restricted.slice(start, start + CONCURRENT_LOOKUPS).map(async ({ alias, host }) => {
+        const found = signal.aborted ? undefined : await this.#lookUp(host, addresses).catch(() => undefined);
+        if (found === undefined) unresolved.push(alias);
+        else if (this.identifyHosts(found).some((key) => dialled.has(key))) aliases.push(alias);
+        return found?.some((address) => address !== host && parseOrdinaryIpv6(address) !== undefined);
+      });
+      if ((await Promise.all(lookups)).includes(true)) hasIpv6Name = true;
+    }
+    return { aliases, unresolved, hasIpv6Name };
+  }
+
+  /** Reports whether a host has one of the addresses, or might because its lookup failed. */
+  async mayBeHost(host: string, addresses: readonly string[]): Promise<boolean> {
+    const found = await this.#lookUp(host, addresses).catch(() => undefined);
+    const dialled = this.identifyHosts(addresses);
+    return found === undefined || this.identifyHosts(found).some((key) => dialled.includes(key));
+  }
+
+  /** Reports whether the policy restricts an IPv6 address or subnet, directly or as the address of a node. */
+  restrictsIpv6(policy: Policy, query: PolicyQuery, isAnyPort: boolean): boolean {
+    const targets = listRestrictingRules(policy, query).flatMap((rule) => rule.targets);
+    const applies = (alias: TargetAlias): boolean =>
+      isRestricted(policy, { ...query, ...alias }, isAnyPort ? 'any' : alias.port);
+    return (
+      targets
+        .flatMap(({ node }) => parseOrdinaryIpv6(node) ?? [])
+        .some((subnet) => applies({ node: formatAddressLabel(subnet), port: query.port, isListedNode: false })) ||
+      this.#listRestrictedNames(policy, query, isAnyPort).some(
+        ({ host, alias }) => parseOrdinaryIpv6(host) !== undefined && applies(alias),
+      )
+    );
+  }
+
+  #listRestrictedNames(policy: Policy, query: PolicyQuery, isAnyPort: boolean): readonly RestrictedName[] {
+    const rules = listRestrictingRules(policy, query);
+    if (rules.length === 0 && !isAnyPort) return [];
+    const { port } = query;
+    const patterns = new Set(rules.flatMap(({ targets }) => targets.map(({ node }) => node)));
+    const names = [...patterns]
+      .filter((pattern) => pattern.includes('.') && !/[*/]/.test(pattern))
+      .map((host) => ({ host, alias: { node: host, port, isListedNode: false } }));
+    // Two listed nodes may share an address on purpose, so only the record rules of one apply to the other.
+    const nodes = query.isListedNode === true ? [] : this.#listNodeNames(port);
+    return [...names, ...nodes].filter(({ alias, host }) => {
+      // A root proxy applies later rules to these names, so they include every node that needs no DNS lookup.
+      if (isAnyPort && parseSubnet(host) !== undefined) return true;
+      return isRestricted(policy, { ...query, ...alias }, isAnyPort ? 'any' : alias.port);
+    });
+  }
+
+  /** Returns each node's hosts with the same port, and with every port of the node that is forwarded to that port. */
+  #listNodeNames(port: number): readonly RestrictedName[] {
+    return [...this.#nodes.addresses].flatMap(([node, ports]) => {
+      const found = new Map<string, RestrictedName>();
+      for (const [listed, address] of ports) {
+        if ('path' in address) continue;
+        const isForwarded = address.port === portNumber(port) && isUdp(listed) === isUdp(port);
+        for (const each of isForwarded ? [port, listed] : [port])
+          found.set(`${address.host} ${each}`, { host: address.host, alias: { node, port: each, isListedNode: true } });
+      }
+      return [...found.values()];
+    });
+  }
+
+  /** Rejects unless the answer is complete for the families of the addresses with which it will be compared. */
+  #lookUp(host: string, compared: readonly string[]): Promise<readonly string[]> {
+    if (parseSubnet(host.replace(/%.*/, '')) !== undefined) return Promise.resolve([host]);
+    if (host === 'localhost') return Promise.resolve(['127.0.0.1']);
+    const families = compared.some((address) => address.includes(':') && address !== '::1') ? 'both' : 'ipv4';
+    const key = `${host} ${families}`;
+    const cached = this.#cache.get(key);
+    if (cached !== undefined && performance.now() - cached.at < CACHE_MS) return cached.found;
+    const found = this.#resolve(host, AbortSignal.timeout(LOOKUP_TIMEOUT_MS), families).catch((error: unknown) => {
+      if (isNoSuchName(error)) return [];
+      throw error;
+    });
+    this.#cache.set(key, { at: performance.now(), found });
+    return found;
+  }
+}

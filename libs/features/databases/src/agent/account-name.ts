@@ -1,0 +1,32 @@
+import { hash } from 'node:crypto';
+import type { DatabaseProtocol } from '../index.ts';
+
+export interface AccountHolder {
+  /** `node.site`. Two nodes may stand for one server. */
+  readonly node: string;
+  readonly user: string;
+  /** Tells a user from an earlier one of the same name. */
+  readonly userId: string;
+  readonly roles: readonly string[];
+  readonly sessionRole?: string | undefined;
+}
+
+const MAX_NAME_LENGTH = { postgres: 63, mysql: 32 } as const;
+/** 60 bits in base 32. */
+const SUFFIX_LENGTH = 12;
+
+/**
+ * Returns a name such as `alice_4k0s7q1vd2mh`, which needs no quotes in SQL. Accounts own objects, so the result must
+ * stay the same in every release.
+ */
+export function nameAccount(
+  protocol: DatabaseProtocol,
+  { node, user, userId, roles, sessionRole }: AccountHolder,
+): string {
+  const facts = [node, user, userId, roles.toSorted(), ...(sessionRole === undefined ? [] : [sessionRole])];
+  const digest = hash('sha256', JSON.stringify(facts), 'buffer');
+  const suffix = (digest.readBigUInt64BE() >> 4n).toString(32).padStart(SUFFIX_LENGTH, '0');
+  // PostgreSQL reserves the prefix `pg_`.
+  const readable = user.replaceAll(/[^a-z0-9]/g, '_').replace(/^(?=\d|pg(?:_|$))/, 'u_');
+  return `${readable.slice(0, MAX_NAME_LENGTH[protocol] - SUFFIX_LENGTH - 1)}_${suffix}`;
+}

@@ -1,0 +1,105 @@
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import { errorMessage } from '@xylem/base';
+import type { Endpoint } from '@xylem/connection';
+import { withDeadline } from '@xylem/net';
+import { nodeDialFailure } from '@xylem/agent/nodes/connect';
+import type { NodeDialFailure } from '@xylem/agent/nodes/connect';
+import type { NodeList } from '@xylem/agent/nodes/list';
+import type { JournalRecovery } from './journal-recovery.ts';
+import type { ServedDatabase, ServedDatabaseDeps } from './served-database.ts';
+import type { DatabaseDial } from './session.ts';
+
+/** Time allowed for clients to be told, and statements to be cancelled, when the agent stops. */
+const CLOSING_MS = 1_000;
+const STOPPING = 'the agent is stopping or restarting; connect again';
+
+/** Serves the dials to the agent's databases. The rest of this directory is loaded only if there is one. */
+export class DatabaseGateway {
+  readonly #nodes: Pick<NodeList, 'databases'>;
+  readonly #deps: ServedDatabaseDeps;
+  readonly #current = new Map<string, ServedDatabase>();
+  /** Includes the entries that were changed or removed, for as long as they have sessions. */
+  readonly #all = new Set<ServedDatabase>();
+  readonly #journalFile: string;
+  #recovery: Promise<JournalRecovery> | undefined;
+  #loaded: Promise<void> = Promise.resolve();
+  #drainTimer: NodeJS.Timeout | undefined;
+  #isStopped = false;
+
+  constructor(nodes: Pick<NodeList, 'databases'>, deps: ServedDatabaseDeps) {
+    this.#nodes = nodes;
+    this.#deps = deps;
+    this.#journalFile = join(deps.identityDirectory, 'statement-journal');
+    deps.policy.onUpdate(() => {
+      for (const { sweeper } of this.#all) void sweeper?.sweep();
+    });
+  }
+
+  /** Applies the current node list. The open grants close the sessions of a database that is gone. */
+  reload(): void {
+    if (this.#nodes.databases.size + this.#current.size === 0 && !existsSync(this.#journalFile)) return;
+    this.#loaded = this.#load().catch((error: unknown) => this.#deps.onDatabaseProblem('', errorMessage(error)));
+  }
+
+  async open(dial: DatabaseDial): Promise<{ readonly kind: 'connected'; readonly side: Endpoint } | NodeDialFailure> {
+    await this.#loaded;
+    if (this.#isStopped) return nodeDialFailure('tunnel-lost', STOPPING);
+    const { node } = dial.issued.request;
+    try {
+      const side = await this.#current.get(node)?.open(dial);
+      if (side !== undefined) return { kind: 'connected', side };
+    } catch (error) {
+      this.#deps.onDatabaseProblem(node, errorMessage(error));
+    }
+    return nodeDialFailure('refused', 'the agent cannot serve this database; see its log');
+  }
+
+  /** Closes the remaining sessions shortly before the deadline, while the tunnels can still carry the reason. */
+  drain(deadlineMs: number): void {
+    this.#drainTimer = setTimeout(() => this.#stop(), Math.max(0, deadlineMs - CLOSING_MS));
+  }
+
+  /** Resolves when the recordings that have started so far are stored or given up. */
+  async finished(): Promise<void> {
+    await Promise.all(Array.from(this.#all, ({ recordings }) => recordings.finished()));
+  }
+
+  async close(): Promise<void> {
+    this.#stop();
+    await withDeadline(Promise.all(Array.from(this.#all, (each) => each.sessionsEnded())), CLOSING_MS);
+    await withDeadline(Promise.all(Array.from(this.#all, (each) => each.close())), CLOSING_MS);
+    await (await this.#recovery)?.close();
+  }
+
+  #stop(): void {
+    this.#isStopped = true;
+    clearTimeout(this.#drainTimer);
+    for (const database of this.#all) database.interruptSessions(STOPPING);
+  }
+
+  async #load(): Promise<void> {
+    const file = await import('./served-database.ts');
+    const recovery = await (this.#recovery ??= import('./journal-recovery.ts').then((loaded) =>
+      loaded.JournalRecovery.open(this.#journalFile, this.#deps),
+    ));
+    if (this.#isStopped) return;
+    const { databases } = this.#nodes;
+    for (const [name, database] of this.#current) {
+      if (isDeepStrictEqual(databases.get(name), database.entry)) continue;
+      this.#current.delete(name);
+      void database.retire().then(() => this.#all.delete(database));
+    }
+    for (const [name, entry] of databases) {
+      if (this.#current.has(name)) continue;
+      // One sweeper looks after the accounts of a node at a server.
+      for (const { entry: old, sweeper } of this.#all)
+        if (old.name === name && old.address === entry.address && !entry.fixedAccount) sweeper?.stop();
+      const database = new file.ServedDatabase(entry, this.#deps, recovery);
+      this.#current.set(name, database);
+      this.#all.add(database);
+      void database.sweeper?.sweep();
+    }
+  }
+}

@@ -1,0 +1,49 @@
+import { setTimeout as delay } from 'node:timers/promises';
+import { errorMessage } from '@xylem/base';
+import { Journal, recoverRecording } from '@xylem/recordings';
+import type { AgentRecordingsDeps } from '@xylem/recordings/agent/recordings';
+import { RecordingUplink } from '@xylem/recordings/agent/uplink';
+
+const RETRY_MS = { first: 250, longest: 30_000 } as const;
+
+/** Delivers what is in the journal after a restart, or after a recorder has given up, for as long as that takes. */
+export class JournalRecovery {
+  readonly journal: Journal;
+  readonly #deps: AgentRecordingsDeps;
+  #isClosed = false;
+
+  private constructor(path: string, deps: AgentRecordingsDeps) {
+    this.journal = new Journal(path, deps.onProblem);
+    this.#deps = deps;
+  }
+
+  static async open(path: string, deps: AgentRecordingsDeps): Promise<JournalRecovery> {
+    const recovery = new JournalRecovery(path, deps);
+    for (const id of await recovery.journal.load()) void recovery.deliver(id);
+    return recovery;
+  }
+
+  /** Never rejects. */
+  async deliver(id: string): Promise<void> {
+    const { tunnels, own, onProblem } = this.#deps;
+    const uplink = new RecordingUplink(tunnels, '');
+    let isReported = false;
+    for (let waitMs: number = RETRY_MS.first; !this.#isClosed; waitMs = Math.min(2 * waitMs, RETRY_MS.longest)) {
+      try {
+        await recoverRecording(this.journal, id, own, (batch) => uplink.store(batch));
+        break;
+      } catch (error) {
+        if (!isReported && waitMs === RETRY_MS.longest)
+          onProblem(`the end of recording ${id} is waiting in the journal: ${errorMessage(error)}`);
+        isReported = waitMs === RETRY_MS.longest;
+        await delay(waitMs, undefined, { ref: false });
+      }
+    }
+    uplink.close();
+  }
+
+  close(): Promise<void> {
+    this.#isClosed = true;
+    return this.journal.close();
+  }
+}

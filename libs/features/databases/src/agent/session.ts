@@ -1,0 +1,179 @@
+/** Decides, records and audits one client's login to a database. */
+import type { AuditLog } from '@xylem/audit';
+import { errorMessage, escapeUnprintable, formatTarget, normalizeUserName } from '@xylem/base';
+import { DatabaseError } from '../index.ts';
+import type { AdmittedLogin, DatabaseProtocol, DatabaseSession, PersonalAccount, StatementLog } from '../index.ts';
+import { createStatementLog } from '../statements/log.ts';
+import { evaluateGrant, findDatabaseAccess, findPrivilegeExpiry, recordsParameters } from '@xylem/policy';
+import type { Grant } from '@xylem/policy';
+import type { IssuedGrant } from '@xylem/agent/grants/issuer';
+import type { OpenGrants } from '@xylem/agent/grants/open-grants';
+import { describeSession } from '@xylem/agent/grants/session';
+import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
+import { findAccountExpiry } from './account-expiry.ts';
+import type { DatabaseRecordings, RecordedConnection } from './recordings.ts';
+
+/** An authorized dial to a database. */
+export interface DatabaseDial {
+  /** The ID under which the connection's grant is held. */
+  readonly id: string;
+  readonly issued: IssuedGrant;
+  /** The root proxy that the dial came through. */
+  readonly proxy: string;
+}
+
+export interface ClientSessionDeps {
+  readonly protocol: DatabaseProtocol;
+  readonly policy: Pick<LeafPolicyCache, 'latest' | 'currentTimeMs'>;
+  readonly grants: Pick<OpenGrants, 'setPrivileges'>;
+  readonly audit: Pick<AuditLog, 'record'>;
+  readonly recordings: Pick<DatabaseRecordings, 'join'>;
+  /** Returns the user's account for these roles. */
+  readonly findAccount: (
+    issued: IssuedGrant,
+    roles: readonly string[],
+    sessionRole: string | undefined,
+  ) => Promise<PersonalAccount>;
+}
+
+/** The client chooses names, which messages and the audit log repeat. */
+const MAX_SHOWN_NAME = 128;
+const MAX_RECORDED_LOGIN = 256;
+/** A session that enters more databases depends on its roles in every database that its dial was granted. */
+const MAX_TRACKED_DATABASES = 64;
+
+export class ClientSession implements DatabaseSession {
+  readonly user: string;
+  readonly #deps: ClientSessionDeps;
+  readonly #dial: DatabaseDial;
+  readonly #abort = new AbortController();
+  /** The databases that the session has entered. */
+  readonly #databases = new Set<string>();
+  readonly #details: Record<string, string>;
+  #recording: RecordedConnection | undefined;
+  #isAdmitted = false;
+  /** Set once the login has been decided. */
+  account: PersonalAccount | undefined;
+  isTemporary = false;
+
+  constructor(dial: DatabaseDial, deps: ClientSessionDeps) {
+    this.user = dial.issued.request.user;
+    this.#dial = dial;
+    this.#deps = deps;
+    this.#details = { ...describeSession(dial.issued) };
+  }
+
+  get signal(): AbortSignal {
+    return this.#abort.signal;
+  }
+
+  get databases(): readonly string[] {
+    return [...new Set(this.#dial.issued.grant.rules.flatMap(({ databases = [] }) => databases))];
+  }
+
+  async admit(askedUser: string, database: string | undefined): Promise<AdmittedLogin> {
+    const { issued } = this.#dial;
+    if (database !== undefined) this.#details['database'] = show(database);
+    // The roles come from the dial's grant, because a later rule may require a second factor that was not checked.
+    const { roles, sessionRole } = findDatabaseAccess(issued.grant, database) ?? this.#refuseDatabase(database);
+    const account = await this.#deps.findAccount(issued, roles, sessionRole);
+    if (normalizeUserName(askedUser) !== this.user && askedUser !== account.name)
+      throw new DatabaseError('denied', `you cannot log in as "${show(askedUser)}"; use the user name ${this.user}`);
+    this.signal.throwIfAborted();
+    const grant = this.#enter(roles, database);
+    if (grant === undefined) throw new DatabaseError('denied', 'your access changed during the login; connect again');
+    const untilMs = findAccountExpiry(grant, roles);
+    [this.account, this.isTemporary] = [account, untilMs !== Infinity];
+    Object.assign(this.#details, { account: account.name, roles: roles.join(',') });
+    if (account.sessionRole !== undefined) this.#details['sessionRole'] = account.sessionRole;
+    const statements = grant.recordedBy === undefined ? undefined : await this.#record(account, database);
+    this.signal.throwIfAborted();
+    this.#isAdmitted = true;
+    this.#audit('database.login', 'done');
+    return { account, untilMs, statements, allowsDatabase: (name) => this.#enter(roles, name) !== undefined };
+  }
+
+  /** Makes the engine send the client an error, stop its statement and close the session. */
+  interrupt(reason: DatabaseError['reason'], message: string): void {
+    this.#abort.abort(new DatabaseError(reason, message));
+  }
+
+  /** Ends the recording and audits a failure, once the engine is done. */
+  finish(failure: DatabaseError | undefined): void {
+    // A login that is still being decided must not start a recording.
+    this.interrupt('unavailable', 'the session has ended');
+    this.#recording?.leave();
+    if (failure === undefined) return;
+    this.#details['cause'] = escapeUnprintable(failure.message);
+    const outcome = failure.reason === 'denied' ? 'denied' : 'failed';
+    this.#audit(this.#isAdmitted ? 'database.session-ended' : 'database.login', outcome);
+  }
+
+  #refuseDatabase(database: string | undefined): never {
+    const { request } = this.#dial.issued;
+    const wanted = database === undefined ? 'every database' : `the database "${show(database)}"`;
+    throw new DatabaseError(
+      'denied',
+      `the policy does not let you use ${wanted} of ${formatTarget(request)}; name one of: ${this.databases.join(', ')}`,
+    );
+  }
+
+  /** If the roles are granted in a database, makes the connection depend on that, and returns the current grant. */
+  #enter(roles: readonly string[], database: string | undefined): Grant | undefined {
+    const { policy: cache, grants } = this.#deps;
+    const { id, issued } = this.#dial;
+    const policy = cache.latest()?.policy ?? issued.policy;
+    const grant = evaluateGrant(policy, issued.request, cache.currentTimeMs());
+    const hasRoles = (each: Grant): boolean => {
+      const granted = findDatabaseAccess(each, database)?.roles ?? [];
+      return roles.every((role) => granted.includes(role));
+    };
+    if (grant.kind === 'denied' || !hasRoles(grant) || !hasRoles(issued.grant)) return undefined;
+    if (this.#databases.size <= MAX_TRACKED_DATABASES) this.#databases.add(database ?? '*');
+    const entered = this.#databases.size <= MAX_TRACKED_DATABASES && { databases: [...this.#databases] };
+    const used = issued.privileges
+      .filter(({ name = '' }) => roles.includes(name))
+      .map((role) => ({ ...role, ...entered }));
+    grants.setPrivileges(
+      id,
+      used.map((role) => [role, findPrivilegeExpiry(policy, this.user, grant, role)]),
+    );
+    return grant;
+  }
+
+  /** Resolves once a root proxy has taken the recording. */
+  async #record({ name, user }: PersonalAccount, database: string | undefined): Promise<StatementLog> {
+    const { recordings, protocol, policy } = this.#deps;
+    const { issued, proxy } = this.#dial;
+    const login = (database === undefined ? name : `${name}/${show(database)}`).slice(0, MAX_RECORDED_LOGIN);
+    const onFailed = (message: string): void => this.interrupt('unavailable', message);
+    try {
+      const recording = (this.#recording = recordings.join(
+        { user, login, address: formatTarget(issued.request) },
+        proxy,
+        onFailed,
+      ));
+      const failure = await recording.started;
+      if (failure !== undefined) throw failure;
+      this.#details['recording'] = recording.id;
+      if (recording.connection !== undefined) this.#details['recordedConnection'] = String(recording.connection);
+      if ((recording.connection ?? 1) === 1) this.#audit('recording.started', 'done');
+      const wantsParameters = recordsParameters(policy.latest()?.policy ?? issued.policy, issued.request);
+      return createStatementLog(recording, { protocol, wantsParameters });
+    } catch (error) {
+      throw new DatabaseError('unavailable', errorMessage(error), { cause: error });
+    }
+  }
+
+  #audit(
+    kind: 'database.login' | 'database.session-ended' | 'recording.started',
+    outcome: 'done' | 'denied' | 'failed',
+  ): void {
+    const subject = formatTarget(this.#dial.issued.request);
+    this.#deps.audit.record({ kind, actor: `user/${this.user}`, subject, outcome, details: { ...this.#details } });
+  }
+}
+
+function show(name: string): string {
+  return escapeUnprintable(name.slice(0, MAX_SHOWN_NAME));
+}

@@ -1,0 +1,304 @@
+import { setTimeout as delay } from 'node:timers/promises';
+import { errorMessage, isUserName } from '@xylem/base';
+import type { Target } from '@xylem/base';
+import type { DatabaseEngine, PersonalAccount, ProvisionedAccount } from '../index.ts';
+import { evaluateGrant } from '@xylem/policy';
+import type { Policy, TargetAlias } from '@xylem/policy';
+import { METERED_CHECK_INTERVAL_MS } from '@xylem/agent/trust/account-states';
+import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
+import { findAccountExpiry } from './account-expiry.ts';
+import { KnownAccounts } from './known-accounts.ts';
+import type { UserState, UserStates } from './user-states.ts';
+
+export interface AccountSweeperDeps {
+  readonly target: Target;
+  /** Returns the server's addresses and other names, whose deny rules apply too. */
+  readonly listAliases: () => readonly TargetAlias[];
+  readonly engine: () => Promise<Pick<DatabaseEngine, 'listAccounts' | 'disableAccount'>>;
+  readonly policy: Pick<LeafPolicyCache, 'current' | 'latest' | 'signedAtMs' | 'currentTimeMs' | 'requestUpdate'>;
+  readonly users: Pick<UserStates, 'fetch'>;
+  /** If set, the registry is rarely asked again about accounts that have not changed. */
+  readonly metered: boolean;
+  /** Whether the agent has a tunnel, over which a newer policy would arrive. */
+  readonly isConnected: () => boolean;
+  /** Whether this agent serves a session of the account whose access has not ended. */
+  readonly isInUse: (account: string) => boolean;
+  readonly onProblem: (detail: string) => void;
+  /** Called after each sweep, with the cause if the server has not confirmed a revocation. */
+  readonly onSwept: (unconfirmed: string | undefined) => void;
+}
+
+export type DisablingReason =
+  | 'user-removed'
+  | 'user-disabled'
+  | 'user-revoked'
+  | 'access-expired'
+  | 'access-withdrawn'
+  | 'session-closed'
+  | 'node-removed'
+  | 'unused';
+
+interface Verdict {
+  readonly reason: DisablingReason;
+  /**
+   * The account then loses its roles too. Otherwise it only refuses logins until an agent enables it again, which no
+   * user of Xylem notices.
+   */
+  readonly endsSessions: boolean;
+}
+
+interface SweepProblem {
+  readonly detail: string;
+  /** Undefined if the problem affects every account. */
+  readonly account?: string;
+  /** Whether an account may have access that has ended. */
+  readonly isRevocation: boolean;
+}
+
+const MAX_REPORTED_PROBLEMS = 20;
+/** How often the sweep of a removed node is repeated, at the longest interval. */
+const REMOVAL_RETRIES = 120;
+const UNUSED_MS = 3_600_000;
+const SWEEP_INTERVAL_MS = 300_000;
+const RETRY_MS = { first: 1_000, longest: 30_000 } as const;
+/** Time allowed for a policy that another agent has to reach this one. */
+const POLICY_DELAY_MS = 5_000;
+/** Signing times are rounded down to this. */
+const SIGNING_PRECISION_MS = 1_000;
+
+/**
+ * Disables the accounts of one database whose access has ended or that are unused. It compares the server's accounts
+ * with the policy and the registry, so it does not matter which agent enabled them, or how long either side was down.
+ */
+export class AccountSweeper {
+  readonly #deps: AccountSweeperDeps;
+  readonly #known: KnownAccounts;
+  /** The accounts of which a session has lost its access since the last complete sweep. */
+  readonly #cut = new Map<string, { readonly wasTemporary: boolean }>();
+  #disabling: { readonly account: string; readonly reason: DisablingReason; readonly done: Promise<void> } | undefined;
+  /** The last sweep that asked a registry and had no problem. */
+  #checked: { readonly summary: string; readonly atMs: number } | undefined;
+  #running: Promise<void> = Promise.resolve();
+  #queued: Promise<void> | undefined;
+  #timer: NodeJS.Timeout | undefined;
+  /** When the next sweep is due, in Unix milliseconds. */
+  #dueAtMs = 0;
+  #retryMs: number = RETRY_MS.first;
+  #problem: string | undefined;
+  #isStopped = false;
+  #isNodeRemoved = false;
+
+  constructor(deps: AccountSweeperDeps) {
+    this.#deps = deps;
+    this.#known = new KnownAccounts(deps.policy);
+  }
+
+  /** Resolves after a sweep that began after this call. Never rejects. */
+  sweep(): Promise<void> {
+    return (this.#queued ??= this.#running.then(() => {
+      this.#queued = undefined;
+      return (this.#running = this.#run());
+    }));
+  }
+
+  /** Sweeps after a session was closed because it lost its access. */
+  sweepAfterCut(account: string, wasTemporary: boolean): Promise<void> {
+    this.#cut.set(account, { wasTemporary });
+    return this.sweep();
+  }
+
+  /** Disables every account, because this agent will no longer look after them. Another agent can enable them again. */
+  async sweepRemovedNode(): Promise<void> {
+    this.#isNodeRemoved = true;
+    await this.sweep();
+    for (let left = REMOVAL_RETRIES; left > 0 && this.#problem !== undefined && !this.#isStopped; left -= 1)
+      await delay(RETRY_MS.longest, undefined, { ref: false });
+  }
+
+  /** Resolves when the account is not being disabled. */
+  async prepareLogin(account: PersonalAccount): Promise<void> {
+    if (this.#disabling?.account === account.name) await this.#disabling.done;
+    this.#known.noteLogin(account);
+  }
+
+  /** Returns why an account is being disabled. An engine may also disable an unused account by itself. */
+  findReason(account: string): DisablingReason {
+    return this.#disabling?.account === account ? this.#disabling.reason : 'unused';
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    clearTimeout(this.#timer);
+  }
+
+  async #run(): Promise<void> {
+    if (this.#isStopped) return;
+    const { policy } = this.#deps;
+    clearTimeout(this.#timer);
+    const nowMs = policy.currentTimeMs();
+    this.#dueAtMs = nowMs + SWEEP_INTERVAL_MS;
+    for (const { databaseRoles, untilMs = 0 } of policy.latest()?.policy.rules ?? [])
+      if (databaseRoles !== undefined && untilMs > nowMs) this.#dueAtMs = Math.min(this.#dueAtMs, untilMs);
+    const problems: SweepProblem[] = [];
+    await this.#sweepAll(problems).catch((error: unknown) =>
+      problems.push({ detail: errorMessage(error), isRevocation: false }),
+    );
+    this.#scheduleNext(problems);
+  }
+
+  #scheduleNext(problems: readonly SweepProblem[]): void {
+    if (this.#isStopped) return;
+    const { policy, onProblem, onSwept } = this.#deps;
+    const details = problems.flatMap(({ detail, isRevocation }) => (isRevocation ? detail : []));
+    const unconfirmed = details.length === 0 ? undefined : details.slice(0, MAX_REPORTED_PROBLEMS).join('; ');
+    onSwept(unconfirmed);
+    const problem = unconfirmed ?? (problems[0] && `cannot check its accounts: ${problems[0].detail}`);
+    if (problem !== undefined && problem !== this.#problem) onProblem(problem);
+    this.#problem = problem;
+    const waitMs = Math.min(this.#dueAtMs - policy.currentTimeMs(), problem === undefined ? Infinity : this.#retryMs);
+    this.#retryMs = problem === undefined ? RETRY_MS.first : Math.min(2 * this.#retryMs, RETRY_MS.longest);
+    this.#timer = setTimeout(() => void this.sweep(), Math.max(1, waitMs)).unref();
+  }
+
+  /** One account's problem does not hold up the others, and what the policy decides does not wait for a registry. */
+  async #sweepAll(problems: SweepProblem[]): Promise<void> {
+    const cut = [...this.#cut];
+    if (cut.length === 0 && this.#isIdle()) return;
+    const { accounts, outage } = await this.#list(problems);
+    /** Returns the account as it is afterwards, unless nothing more can be done to it. */
+    const apply = async (account: ProvisionedAccount, state?: UserState): Promise<readonly ProvisionedAccount[]> => {
+      const verdict = this.#isStopped ? undefined : this.#judge(account, state);
+      if (verdict === undefined || (!account.isEnabled && !verdict.endsSessions)) return [account];
+      const remaining = verdict.endsSessions ? [] : [{ ...account, isEnabled: false }];
+      const otherRoles = accounts
+        .filter(
+          (other) => other.user === account.user && other.isEnabled && this.#judge(other, state)?.endsSessions !== true,
+        )
+        .flatMap(({ roles }) => roles);
+      const failure = outage ?? (await this.#disable(account, verdict, otherRoles));
+      if (failure === undefined) this.#known.noteDisabled(account.name, remaining);
+      const isRevocation = verdict.reason !== 'unused';
+      const subject = isRevocation
+        ? `the revocation of ${account.name} is not confirmed`
+        : `${account.name} was not disabled`;
+      if (failure !== undefined)
+        problems.push({ account: account.name, detail: `${subject}: ${failure}`, isRevocation });
+      return remaining;
+    };
+    const left: ProvisionedAccount[] = [];
+    for (const account of accounts) left.push(...(await apply(account)));
+    const [summary, atMs] = [this.#summarize(left), this.#deps.policy.currentTimeMs()];
+    if (this.#needsRegistry(left, summary, atMs)) {
+      const earlier = problems.length;
+      const states = await this.#deps.users.fetch(left.map(({ user }) => user).filter(isUserName));
+      for (const account of left) await apply(account, states.get(account.user));
+      this.#checked = problems.length === earlier ? { summary, atMs } : undefined;
+    }
+    for (const [name, mark] of cut)
+      if (problems.every(({ account = name }) => account !== name) && this.#cut.get(name) === mark)
+        this.#cut.delete(name);
+  }
+
+  #isIdle(): boolean {
+    const { policy } = this.#deps;
+    const latest = policy.latest()?.policy;
+    if (latest === undefined || this.#problem !== undefined || this.#isNodeRemoved || !this.#known.isIdle) return false;
+    return this.#known.all?.every((account) => this.#isGranted(latest, account, policy.currentTimeMs())) === true;
+  }
+
+  /** If the server does not answer, returns the accounts that it last had, and the cause. */
+  async #list(
+    problems: SweepProblem[],
+  ): Promise<{ readonly accounts: readonly ProvisionedAccount[]; readonly outage?: string }> {
+    try {
+      return { accounts: await this.#known.refresh(async () => (await this.#deps.engine()).listAccounts()) };
+    } catch (error) {
+      const [outage, accounts] = [errorMessage(error), this.#known.all];
+      const unknown = `revocations cannot be confirmed, because the agent has not seen the accounts since it started: ${outage}`;
+      problems.push({ detail: accounts === undefined ? unknown : outage, isRevocation: accounts === undefined });
+      return { accounts: accounts ?? [], outage };
+    }
+  }
+
+  /** Returns the cause of a failure. */
+  async #disable(
+    account: ProvisionedAccount,
+    { reason, endsSessions }: Verdict,
+    otherRoles: readonly string[],
+  ): Promise<string | undefined> {
+    const { promise: done, resolve } = Promise.withResolvers<void>();
+    this.#disabling = { account: account.name, reason, done };
+    try {
+      await (await this.#deps.engine()).disableAccount(account, endsSessions ? 'ended' : 'unused', otherRoles);
+      return undefined;
+    } catch (error) {
+      return errorMessage(error);
+    } finally {
+      this.#disabling = undefined;
+      resolve();
+    }
+  }
+
+  /** Returns a text that changes when an account is enabled or falls out of use, or its user is revoked. */
+  #summarize(accounts: readonly ProvisionedAccount[]): string {
+    const { policy, isInUse } = this.#deps;
+    const revoked = policy.latest()?.revoked;
+    return accounts
+      .map(({ name, user, enabledAtMs }) => [name, enabledAtMs, isInUse(name), revoked?.get(`user/${user}`)].join())
+      .sort()
+      .join();
+  }
+
+  #needsRegistry(accounts: readonly ProvisionedAccount[], summary: string, nowMs: number): boolean {
+    const [checked, policy] = [this.#checked, this.#deps.policy.latest()?.policy];
+    if (!this.#deps.metered || policy === undefined || checked?.summary !== summary) return true;
+    const isOverdue = Math.abs(nowMs - checked.atMs) >= METERED_CHECK_INTERVAL_MS;
+    return isOverdue || accounts.some((account) => !this.#isGranted(policy, account, nowMs));
+  }
+
+  #judge(account: ProvisionedAccount, state: UserState | undefined): Verdict | undefined {
+    const { policy, isInUse } = this.#deps;
+    const { name, user, enabledAtMs } = account;
+    if (state !== undefined && state.status !== 'active')
+      return { reason: state.status === 'disabled' ? 'user-disabled' : 'user-removed', endsSessions: true };
+    // Its revocation is incomplete, whatever the policy says now.
+    if (account.isRevoked && !account.hasSessions) return { reason: 'access-withdrawn', endsSessions: true };
+    // A logout revokes one login, and leaves these times alone. A session that is still open is of a later login.
+    const revokedAtMs = Math.max(state?.revokedBeforeMs ?? 0, policy.latest()?.revoked.get(`user/${user}`) ?? 0);
+    if (enabledAtMs < revokedAtMs && !isInUse(name)) return { reason: 'user-revoked', endsSessions: true };
+    const byPolicy = this.#judgeByPolicy(account, state !== undefined);
+    if (byPolicy !== undefined) return byPolicy;
+    if (this.#isNodeRemoved) return { reason: 'node-removed', endsSessions: false };
+    if (isInUse(name)) return undefined;
+    if (this.#cut.has(name)) return { reason: 'session-closed', endsSessions: false };
+    return policy.currentTimeMs() - enabledAtMs > UNUSED_MS ? { reason: 'unused', endsSessions: false } : undefined;
+  }
+
+  /** Another agent may have enabled the account under a policy that this one has not received. */
+  #judgeByPolicy(account: ProvisionedAccount, hasRegistryAnswered: boolean): Verdict | undefined {
+    const { policy: cache, isConnected } = this.#deps;
+    const [policy, nowMs] = [cache.latest()?.policy, cache.currentTimeMs()];
+    if (policy === undefined || this.#isGranted(policy, account, nowMs)) return undefined;
+    const { name, enabledAtMs, hasSessions } = account;
+    const isCurrent = cache.current() !== undefined;
+    if (!isCurrent) cache.requestUpdate();
+    if (this.#isGranted(policy, account, enabledAtMs))
+      return { reason: 'access-expired', endsSessions: isCurrent || !hasSessions };
+    if (!isCurrent) return undefined;
+    if (enabledAtMs >= cache.signedAtMs + SIGNING_PRECISION_MS) {
+      const certainAtMs = enabledAtMs + POLICY_DELAY_MS;
+      if (nowMs < certainAtMs) this.#dueAtMs = Math.min(this.#dueAtMs, certainAtMs);
+      if (nowMs < certainAtMs || !hasRegistryAnswered || !isConnected()) return undefined;
+    }
+    // Sessions that may stay open need the roles, which a later sweep revokes.
+    const endsSessions = policy.cutOpenConnections || !hasSessions || this.#cut.get(name)?.wasTemporary === true;
+    return { reason: 'access-withdrawn', endsSessions };
+  }
+
+  #isGranted(policy: Policy, { user, roles }: ProvisionedAccount, atMs: number): boolean {
+    const aliases = this.#deps.listAliases();
+    const route = { aliases, isListedNode: true, isDatabase: true, isRecorded: true, isSealed: true };
+    const grant = evaluateGrant(policy, { ...this.#deps.target, ...route, isCluster: false, user }, atMs);
+    return grant.kind === 'grant' && findAccountExpiry(grant, roles) > 0;
+  }
+}

@@ -1,0 +1,43 @@
+import type { IssuedGrant } from '@xylem/agent/grants/issuer';
+import { nodeDialFailure } from '@xylem/agent/nodes/connect';
+import type { KubernetesApiProxy, KubernetesProxyDeps } from './api-proxy.ts';
+
+/** The agent's `kubernetes` section. */
+interface KubectlSettings {
+  readonly impersonate?: boolean | undefined;
+  readonly server?: string | undefined;
+  readonly serviceAccountDir: string;
+  readonly userPrefix?: string | undefined;
+}
+
+type KubectlGatewayDeps = Omit<KubernetesProxyDeps, keyof KubectlSettings>;
+
+const DEFAULT_USER_PREFIX = 'xylem:';
+
+/** Serves the dials to the Kubernetes API server that the agent offers. The proxy is loaded by the first dial. */
+export class KubectlGateway {
+  readonly #settings: KubectlSettings;
+  readonly #deps: KubectlGatewayDeps;
+  #proxy: Promise<KubernetesApiProxy> | undefined;
+
+  constructor(settings: KubectlSettings, deps: KubectlGatewayDeps) {
+    this.#settings = settings;
+    this.#deps = deps;
+  }
+
+  /** Opens a connection for an authorized dial. `id` is the connection ID for the audit log. */
+  async open(dial: IssuedGrant, id: string, proxy: string): Promise<ReturnType<KubernetesApiProxy['open']>> {
+    const { impersonate, server, serviceAccountDir, userPrefix = DEFAULT_USER_PREFIX } = this.#settings;
+    // A reloaded configuration changes the node list, but not these settings.
+    if (impersonate !== true || server === undefined)
+      return nodeDialFailure('denied', 'kubernetes.impersonate was set after the agent started; restart the agent');
+    const deps = { ...this.#deps, server, serviceAccountDir, userPrefix };
+    this.#proxy ??= import('./api-proxy.ts').then((file) => new file.KubernetesApiProxy(deps));
+    return (await this.#proxy).open(dial, id, proxy);
+  }
+
+  /** Resolves when the recordings that have started so far are stored or given up. */
+  async finished(): Promise<void> {
+    await (await this.#proxy)?.finished();
+  }
+}

@@ -1,0 +1,73 @@
+import type { TlsMaterial } from '@xylem/pki';
+import { Recorder } from '../index.ts';
+import type { Journal, RecordingHeader } from '../index.ts';
+import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
+import { RecordingUplink } from './uplink.ts';
+import type { RecordingTunnel } from './uplink.ts';
+
+export interface AgentRecordingsDeps {
+  readonly tunnels: () => readonly RecordingTunnel[];
+  readonly own: () => TlsMaterial;
+  readonly policy: Pick<LeafPolicyCache, 'latest'>;
+  readonly onProblem: (detail: string) => void;
+}
+
+/** Why a request of a recorded session was refused, or its channel or connection was closed. */
+export type RelayRefusal = Readonly<Record<'user' | 'node' | 'detail', string>>;
+
+/** Bounds the memory for segments that no root proxy has stored. */
+const MAX_RECORDINGS = 256;
+/** The last recordings are kept for users who have fewer than their share, so that a connection pool locks nobody out. */
+const RESERVED_RECORDINGS = 64;
+const SHARE_PER_USER = 8;
+
+/** The recordings that the agent is making, or still has to deliver. */
+export class AgentRecordings {
+  readonly #deps: AgentRecordingsDeps;
+  /** The user of each recording, by the promise of its end. */
+  readonly #unfinished = new Map<Promise<void>, string>();
+
+  constructor(deps: AgentRecordingsDeps) {
+    this.#deps = deps;
+  }
+
+  /**
+   * Starts a recording. Its `drained` tells whether a root proxy has taken it. Throws a user-facing error.
+   *
+   * @param proxy The root proxy to try first.
+   */
+  start(header: RecordingHeader, proxy: string, journal?: Journal): Recorder {
+    const { tunnels, own, policy, onProblem } = this.#deps;
+    this.#assertRoom(header.user);
+    const uplink = new RecordingUplink(tunnels, proxy);
+    const recorder = new Recorder({
+      header,
+      own,
+      journal,
+      recipients: () => policy.latest()?.policy.recordingRecipients ?? [],
+      store: (batch) => uplink.store(batch),
+      onLost: (detail) => onProblem(`recording ${header.id} of ${header.user} is incomplete: ${detail}`),
+    });
+    void recorder.failed.then(onProblem);
+    this.#unfinished.set(recorder.finished, header.user);
+    void recorder.finished.then(() => {
+      uplink.close();
+      this.#unfinished.delete(recorder.finished);
+    });
+    return recorder;
+  }
+
+  /** Resolves when the recordings that have started so far are stored or given up. */
+  async finished(): Promise<void> {
+    await Promise.all(this.#unfinished.keys());
+  }
+
+  #assertRoom(user: string): void {
+    const { size } = this.#unfinished;
+    if (size < MAX_RECORDINGS - RESERVED_RECORDINGS) return;
+    const problem = `the agent is already recording ${size} sessions`;
+    const own = [...this.#unfinished.values()].filter((each) => each === user).length;
+    if (own >= SHARE_PER_USER) throw new Error(`${problem}, of which ${own} are yours; close some of them`);
+    if (size >= MAX_RECORDINGS) throw new Error(`${problem}; try again later`);
+  }
+}

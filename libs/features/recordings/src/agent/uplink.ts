@@ -1,0 +1,111 @@
+/** Sends the segments of the agent's recordings to whichever root proxy can store them. */
+import { BoundedMap, errorMessage } from '@xylem/base';
+import { StatusError } from '@xylem/grpc';
+import type { GrpcChannel } from '@xylem/grpc';
+import { MAX_BATCH_BYTES, SegmentsRefusedError } from '../index.ts';
+import type { SegmentBatch } from '../index.ts';
+import { TunnelService } from '@xylem/wire';
+
+export interface RecordingTunnel {
+  readonly proxy: string;
+  readonly incarnation: bigint;
+  readonly channel: Pick<GrpcChannel, 'upload'>;
+}
+
+/** How long a root proxy may take once the segments have arrived. */
+const STORE_MS = 5_000;
+/**
+ * The latest stored segments are sent again to the next root proxy, because the previous one may have lost its disk or
+ * not uploaded them yet.
+ */
+const RETAINED_BYTES = 262_144;
+/** A root proxy regards a recording as abandoned after some minutes without a segment, so an idle one repeats its last. */
+const REPEAT_MS = 60_000;
+/** The gRPC codes of a root proxy that works but does not record: invalid argument, precondition, unimplemented. */
+const REFUSALS: ReadonlySet<number> = new Set([3, 9, 12]);
+const UNIMPLEMENTED = 12;
+const MAX_REMEMBERED = 16;
+
+/** The destination of one recording. It stays with a root proxy until that fails. */
+export class RecordingUplink {
+  readonly #tunnels: () => readonly RecordingTunnel[];
+  #current: string;
+  /** The next segment that each root proxy needs. One that has restarted counts as another. */
+  readonly #acknowledged = new BoundedMap<string, number>(MAX_REMEMBERED);
+  readonly #retained: Buffer[] = [];
+  #retainedBytes = 0;
+  #idle: NodeJS.Timeout | undefined;
+  #repeating: Promise<void> | undefined;
+
+  /** @param first The root proxy that the session came through. */
+  constructor(tunnels: () => readonly RecordingTunnel[], first: string) {
+    this.#tunnels = tunnels;
+    this.#current = first;
+  }
+
+  /** Tries each root proxy once. Rejects with a SegmentsRefusedError if all of them refuse. */
+  async store(batch: SegmentBatch): Promise<void> {
+    clearInterval(this.#idle);
+    // A repetition that arrived after the last segment would reopen the recording.
+    await this.#repeating;
+    await this.#storeAnywhere(batch);
+    if (batch.isLast) return;
+    const repetition = { ...batch, firstSequence: batch.firstSequence + batch.segments.length, segments: [] };
+    this.#idle = setInterval(() => this.#repeat(repetition), REPEAT_MS).unref();
+  }
+
+  /** Call it when the recorder has finished or given up. */
+  close(): void {
+    clearInterval(this.#idle);
+  }
+
+  /** A failure does not close the session, because all of its output is stored. */
+  #repeat(batch: SegmentBatch): void {
+    this.#repeating ??= this.#storeAnywhere(batch)
+      .catch(() => undefined)
+      .finally(() => (this.#repeating = undefined));
+  }
+
+  async #storeAnywhere(batch: SegmentBatch): Promise<void> {
+    const isCurrent = ({ proxy }: RecordingTunnel): number => Number(proxy === this.#current);
+    const tunnels = this.#tunnels().toSorted((a, b) => isCurrent(b) - isCurrent(a));
+    const refusals: string[] = [];
+    let failure = 'the agent is not connected to a root proxy';
+    for (const tunnel of tunnels) {
+      try {
+        return await this.#storeAt(tunnel, batch);
+      } catch (error) {
+        if (!(error instanceof StatusError) || !REFUSALS.has(error.code)) failure = errorMessage(error);
+        else refusals.push(error.code === UNIMPLEMENTED ? `root proxy ${tunnel.proxy} needs an upgrade` : error.detail);
+      }
+    }
+    throw tunnels.length > 0 && refusals.length === tunnels.length
+      ? new SegmentsRefusedError(refusals[0])
+      : new Error(failure);
+  }
+
+  async #storeAt(tunnel: RecordingTunnel, batch: SegmentBatch): Promise<void> {
+    const { header, segments, isLast } = batch;
+    const key = `${tunnel.proxy} ${tunnel.incarnation}`;
+    const next = batch.firstSequence + segments.length;
+    const left = [...this.#retained, ...segments].slice(-Math.max(1, next - (this.#acknowledged.get(key) ?? 0)));
+    while (left.length > 0) {
+      const firstSequence = next - left.length;
+      let bytes = 0;
+      const count = left.findIndex(({ length }) => (bytes += length) > MAX_BATCH_BYTES);
+      const part = { firstSequence, segments: left.splice(0, count === -1 ? left.length : Math.max(1, count)) };
+      const request = {
+        ...header,
+        ...part,
+        startedAtMs: BigInt(header.startedAtMs),
+        isLast: isLast && left.length === 0,
+      };
+      await tunnel.channel.upload(TunnelService.storeRecording, request, STORE_MS);
+      this.#acknowledged.set(key, next - left.length);
+    }
+    this.#current = tunnel.proxy;
+    this.#retained.push(...segments);
+    for (const { length } of segments) this.#retainedBytes += length;
+    while (this.#retainedBytes > RETAINED_BYTES) this.#retainedBytes -= this.#retained.shift()?.length ?? 0;
+  }
+}

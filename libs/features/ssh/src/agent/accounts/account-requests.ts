@@ -1,0 +1,47 @@
+/** The agent's side of the privileged helper's socket. */
+import { connect } from 'node:net';
+import { errorMessage } from '@xylem/base';
+import * as z from 'zod';
+import { readHelperMessage } from './unix-accounts.ts';
+import type { AccountCreationRequest } from './unix-accounts.ts';
+import { accountChangeSchema } from './lock.ts';
+import type { AccountChange, AccountUpdate } from './lock.ts';
+
+/** Shorter than the default dial timeout, so that the user sees the cause. */
+export const HELPER_TIMEOUT_MS = 8_000;
+/** systemd stops the helper after this time. */
+const UPDATE_TIMEOUT_MS = 30_000;
+const responseSchema = z.object({
+  error: z.string().optional(),
+  /** Why an update failed. The helper of release 0.3 answers every update with `error`. */
+  failure: z.string().optional(),
+  change: accountChangeSchema.optional(),
+});
+
+export async function requestAccountCreation(path: string, request: AccountCreationRequest): Promise<void> {
+  const { error } = await ask(path, request, HELPER_TIMEOUT_MS);
+  if (error !== undefined) throw new Error(error);
+}
+
+export async function requestAccountUpdate(path: string, request: AccountUpdate): Promise<AccountChange | undefined> {
+  const { error, failure, change } = await ask(path, request, UPDATE_TIMEOUT_MS);
+  if (error !== undefined)
+    throw new Error(
+      `the account helper refused the request (${error}); install this release's xylem program on the machine, which a remote upgrade does not replace`,
+    );
+  if (failure !== undefined) throw new Error(failure);
+  return change;
+}
+
+async function ask(path: string, request: object, timeoutMs: number): Promise<z.output<typeof responseSchema>> {
+  const socket = connect({ path, signal: AbortSignal.timeout(timeoutMs) });
+  socket.write(`${JSON.stringify(request)}\n`);
+  const response = await readHelperMessage(socket)
+    .catch((error: unknown) => {
+      throw new Error(`the account creation helper at ${path} did not answer (${errorMessage(error)})`, {
+        cause: error,
+      });
+    })
+    .finally(() => socket.destroy());
+  return responseSchema.parse(response);
+}

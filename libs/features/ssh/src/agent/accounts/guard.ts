@@ -1,0 +1,126 @@
+import { readFile } from 'node:fs/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { errorMessage } from '@xylem/base';
+import type { ServiceAddress } from '@xylem/service';
+import type { AuditLog } from '@xylem/audit';
+import { abbreviateUserId, verifySshCertificate } from '@xylem/pki';
+import { HELPER_TIMEOUT_MS, requestAccountCreation } from './account-requests.ts';
+import { isLocked } from './marker.ts';
+import type { CreatedAccount } from './marker.ts';
+import type { AccountWatcher } from './watcher.ts';
+import { nodeDialFailure } from '@xylem/agent/nodes/connect';
+import type { NodeDialFailure } from '@xylem/agent/nodes/connect';
+import type { SshAccountSettings } from '@xylem/agent/config-keys/ssh-accounts';
+import { createUnixAccount, hasUnixEntry } from './unix-accounts.ts';
+import type { AccountCreationRequest } from './unix-accounts.ts';
+
+/** An authorized dial whose client has announced the SSH login that it will attempt. */
+export interface AnnouncedSshLogin extends AccountCreationRequest {
+  readonly user: string;
+  /** The node's full name, such as `web.berlin`. */
+  readonly node: string;
+  readonly port: number;
+  readonly address: ServiceAddress;
+}
+
+interface AccountHolder {
+  readonly user: string;
+  readonly userId?: string;
+}
+
+const SSH_PORT = 22;
+const LOOPBACK = /^(?:127(?:\.\d+){3}|localhost|::1)$/;
+
+/**
+ * Checks, before an SSH login to the agent's own machine, that the account exists, and creates it if configured. A node
+ * is the agent's own machine if its address is on loopback and the local SSH server trusts its CA.
+ */
+export class SshAccountGuard {
+  readonly #settings: SshAccountSettings;
+  readonly #audit: Pick<AuditLog, 'record'>;
+  readonly #watcher: Pick<AccountWatcher, 'check' | 'find'> | undefined;
+  /** Account lookups in progress, keyed by login name. Concurrent dials share a lookup. */
+  readonly #pending = new Map<string, Promise<NodeDialFailure | undefined>>();
+
+  /** @param watcher Undefined if accounts are not locked. */
+  constructor(
+    settings: SshAccountSettings,
+    audit: Pick<AuditLog, 'record'>,
+    watcher?: Pick<AccountWatcher, 'check' | 'find'>,
+  ) {
+    this.#watcher = watcher;
+    this.#settings = settings;
+    this.#audit = audit;
+  }
+
+  /**
+   * Returns a failure if the login is known to be impossible. Otherwise returns undefined and leaves the decision to
+   * the SSH server. Never rejects.
+   */
+  async check(wanted: AnnouncedSshLogin): Promise<NodeDialFailure | undefined> {
+    const { user, node, port, address, login, certificate } = wanted;
+    const { onMissing, authoritiesFile } = this.#settings;
+    const isLocal = port === SSH_PORT && 'host' in address && LOOPBACK.test(address.host);
+    // Accounts are looked up and created with the programs of Linux. Elsewhere, the SSH server refuses a missing one.
+    if (!isLocal || process.platform !== 'linux') return undefined;
+    const authorities = await readFile(authoritiesFile, 'utf8').catch(() => '');
+    const verified = verifySshCertificate(certificate, authorities, Date.now());
+    if (verified?.node !== node) return undefined;
+    if (verified.user !== user || !verified.logins.includes(login))
+      return onMissing === 'ignore'
+        ? undefined
+        : nodeDialFailure('denied', `the SSH certificate does not grant ${user} this login`);
+    const obstacle = await this.#findObstacle(login, verified);
+    if (obstacle !== undefined) return nodeDialFailure('denied', obstacle);
+    if (onMissing === 'ignore') return undefined;
+    const running = this.#pending.get(login) ?? this.#ensureAccount(wanted).finally(() => this.#pending.delete(login));
+    this.#pending.set(login, running);
+    return running;
+  }
+
+  /** Explains why a created account is closed to the user, after giving a registry the chance to reopen it. */
+  async #findObstacle(login: string, holder: AccountHolder): Promise<string | undefined> {
+    const watcher = this.#watcher;
+    const account = await watcher?.find(login);
+    if (watcher === undefined || account === undefined) return undefined;
+    const isUnverified = account.marks.id === undefined && holder.userId !== undefined;
+    if (!isUnverified && describeObstacle(account, holder) === undefined) return undefined;
+    await Promise.race([watcher.check(), sleep(HELPER_TIMEOUT_MS, undefined, { ref: false })]);
+    return describeObstacle((await watcher.find(login)) ?? account, holder);
+  }
+
+  async #ensureAccount({ user, node, login, certificate }: AnnouncedSshLogin): Promise<NodeDialFailure | undefined> {
+    if ((await hasUnixEntry('passwd', login)) !== false) return undefined;
+    const { onMissing, authoritiesFile, helperSocket } = this.#settings;
+    const missing = `the account ${login} does not exist on this node`;
+    if (onMissing !== 'create') {
+      const remedy = `an administrator can create it, or assign you another account: xylem users add ${user} --replace --login ACCOUNT`;
+      return nodeDialFailure('denied', `${missing}; ${remedy}`);
+    }
+    const entry = { kind: 'account.created', actor: `user/${user}`, subject: `${login}@${node}` } as const;
+    try {
+      if (helperSocket === undefined) await createUnixAccount({ login, certificate }, authoritiesFile);
+      else await requestAccountCreation(helperSocket, { login, certificate });
+      this.#audit.record({ ...entry, outcome: 'done' });
+      void this.#watcher?.check();
+      return undefined;
+    } catch (error) {
+      const cause = errorMessage(error).slice(0, 160);
+      this.#audit.record({ ...entry, outcome: 'failed', details: { cause } });
+      return nodeDialFailure('denied', `${missing} and cannot be created: ${cause}`);
+    }
+  }
+}
+
+function describeObstacle(account: CreatedAccount, { user, userId }: AccountHolder): string | undefined {
+  const { id, state } = account.marks;
+  const isSuccessor =
+    account.user === user && id !== undefined && userId !== undefined && abbreviateUserId(id) !== userId;
+  const subject = `the account ${account.login} on this node`;
+  const remedy = 'an administrator can delete it or hand it over';
+  if (isSuccessor && state !== 'shared') return `${subject} belongs to an earlier user named ${user}; ${remedy}`;
+  if (!isLocked(account)) return undefined;
+  return account.user === user
+    ? `${subject} has not been unlocked yet; try again, or ask an administrator to read the agent's log`
+    : `${subject} is locked, because the user for whom it was created is removed or disabled; ${remedy}`;
+}

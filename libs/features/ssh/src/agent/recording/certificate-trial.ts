@@ -1,0 +1,20 @@
+import type { Duplex } from 'node:stream';
+import { logInToNode, logOut, NodeAuthenticator } from '../../index.ts';
+import type { NodeCertificate } from '../../index.ts';
+
+/** Tries a certificate on a connection of its own. A server that asks for a further factor has accepted it. */
+export async function isCertificateRefused(
+  server: { readonly stream: Duplex; readonly hostKey: Buffer },
+  login: string,
+  certificate: NodeCertificate,
+): Promise<boolean> {
+  let isRefused = false;
+  const credential = (_login: string, _problem: string, isContinued: boolean): Promise<undefined> => {
+    isRefused = !isContinued;
+    return Promise.resolve(undefined);
+  };
+  const dialogue = { credential, challenge: () => Promise.resolve(undefined), notice: () => undefined };
+  const authenticator = new NodeAuthenticator({ login, dialogue, onRejected: () => undefined });
+  await logInToNode(server, login, certificate, authenticator).then(logOut, () => undefined);
+  return isRefused;
+}

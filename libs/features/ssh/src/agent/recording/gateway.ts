@@ -1,0 +1,43 @@
+import { errorMessage } from '@xylem/base';
+import { nodeDialFailure } from '@xylem/agent/nodes/connect';
+import type { NodeDialFailure } from '@xylem/agent/nodes/connect';
+import type { RecordingSshServer, RecordingSshServerDeps, RelayedConnection, RelayedDial } from './server.ts';
+
+/** Serves the SSH dials that terminate in the agent. The server and ssh2 are loaded by the first of them. */
+export class RecordingGateway {
+  readonly #deps: RecordingSshServerDeps;
+  #server: RecordingSshServer | undefined;
+
+  constructor(deps: RecordingSshServerDeps) {
+    this.#deps = deps;
+  }
+
+  /** Takes over the connection to the node, and closes it on a failure. */
+  async open(dial: RelayedDial): Promise<(RelayedConnection & { readonly kind: 'connected' }) | NodeDialFailure> {
+    try {
+      return { kind: 'connected', ...(await this.#load()).open(dial) };
+    } catch (error) {
+      dial.node.stream.destroy();
+      this.#deps.onProblem(`cannot start a recorded session: ${errorMessage(error)}`);
+      return nodeDialFailure('denied', "this session must be recorded, but the agent's recorder failed; see its log");
+    }
+  }
+
+  /** As `RecordingSshServer.isTicketUseful`. Never rejects. */
+  async isTicketUseful(...args: Parameters<RecordingSshServer['isTicketUseful']>): Promise<boolean> {
+    return this.#load().then(
+      (server) => server.isTicketUseful(...args),
+      () => false,
+    );
+  }
+
+  async #load(): Promise<RecordingSshServer> {
+    const { RecordingSshServer: Server } = await import('./server.ts');
+    return (this.#server ??= new Server(this.#deps));
+  }
+
+  /** Resolves when the recordings that have started so far are stored or given up. */
+  async finished(): Promise<void> {
+    await this.#server?.recordings.finished();
+  }
+}
