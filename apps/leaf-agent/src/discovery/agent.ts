@@ -1,6 +1,6 @@
 import { withDeadline } from '@xylem/net';
 import type { HttpProxy, TransportSelector } from '@xylem/net';
-import { AgentRunner, DialFence, LeafDiscovery } from '@xylem/discovery';
+import { AgentRunner, DialFence, GreedyDiscovery } from '@xylem/discovery';
 import type { AgentHost, LeafConfig, LeafEffect, LeafEvent, LeafStatus } from '@xylem/discovery';
 import { isAgentId, isFencingToken, isIncarnation, isTunnelId } from '@xylem/base';
 import type { DialId, ProxyId, TunnelId } from '@xylem/base';
@@ -108,7 +108,7 @@ export class DiscoveryAgent implements AgentHost {
     hostKeys.onPinned = (node, port) => (nodes.foundSshServer(node, port) ? this.#offerChanged() : undefined);
     nodes.onChanged = () => this.#offerChanged();
     deps.policy.onUpdate(() => this.#refreshAddresses());
-    const discovery = new LeafDiscovery(config, SYSTEM_RANDOM, SYSTEM_CLOCK.now());
+    const discovery = new GreedyDiscovery(config, SYSTEM_RANDOM, SYSTEM_CLOCK.now());
     this.runner = new AgentRunner(discovery, new DialFence(), SYSTEM_CLOCK, this);
     this.#recorder = new DiscoveryRecorder(deps.telemetry, deps.audit, this.status(), deps.root);
     this.#keepalive = new AdaptiveKeepalive({

@@ -11,7 +11,7 @@
  */
 export { DialFence } from './agent/dial-fence.ts';
 export type { FenceMark } from './agent/dial-fence.ts';
-export { LeafDiscovery } from './agent/leaf-discovery.ts';
+export { GreedyDiscovery } from './agent/greedy-discovery.ts';
 export { AgentRunner } from './agent/runner.ts';
 export type { AgentHost } from './agent/runner.ts';
 export { defaultLeafConfig } from './agent/types.ts';

@@ -5,7 +5,7 @@ import type {
   DialFailure,
   FenceMark,
   LeafConfig,
-  LeafDiscovery,
+  GreedyDiscovery,
   LeafEffect,
   LeafEvent,
   RootCloseReason,
@@ -66,7 +66,7 @@ export class AgentProcess implements AgentHost {
     this.#config = config;
   }
 
-  get discovery(): LeafDiscovery | undefined {
+  get discovery(): GreedyDiscovery | undefined {
     return this.#runner?.discovery;
   }
 

@@ -1,11 +1,11 @@
-import { DialFence, LeafDiscovery, Liveness, RegistryLink, RootDiscovery, RegistryCore } from '@xylem/discovery';
+import { DialFence, GreedyDiscovery, Liveness, RegistryLink, RootDiscovery, RegistryCore } from '@xylem/discovery';
 import type { LeafConfig, RootConfig, RegistryConfig } from '@xylem/discovery';
 import type { Host } from './host.ts';
 import { LIVENESS } from './messages.ts';
 
 /** Factories for the state machines, called each time a process starts. */
 export interface CoreFactories {
-  readonly leaf: (config: LeafConfig, host: Host) => LeafDiscovery;
+  readonly leaf: (config: LeafConfig, host: Host) => GreedyDiscovery;
   readonly root: (config: RootConfig, host: Host) => RootDiscovery;
   readonly link: (registries: readonly string[], host: Host) => RegistryLink;
   readonly registry: (config: RegistryConfig, host: Host) => RegistryCore;
@@ -17,7 +17,7 @@ export interface CoreFactories {
 
 /** Factories for the unmodified production state machines. */
 export const PRODUCTION_CORES: CoreFactories = {
-  leaf: (config, host) => new LeafDiscovery(config, host.random, host.now()),
+  leaf: (config, host) => new GreedyDiscovery(config, host.random, host.now()),
   root: (config, host) => new RootDiscovery(config, host.random, host.now()),
   link: (registries, host) => new RegistryLink(registries, host.random, host.now()),
   registry: (config, host) => new RegistryCore(config, host.now()),

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { LeafDiscovery, rankProxies, RegistryCore } from '@xylem/discovery';
+import { GreedyDiscovery, rankProxies, RegistryCore } from '@xylem/discovery';
 import { SimulatedDeployment } from './world.ts';
 
 const RANKED = rankProxies(
@@ -18,7 +18,7 @@ function start(settings: { tunnelsPerAgent: number | undefined }, singleTunnel =
     balancer: 'random',
     cores: {
       registry: (config, host) => new RegistryCore({ ...config, ...settings }, host.now()),
-      leaf: (config, host) => new LeafDiscovery({ ...config, singleTunnel }, host.random, host.now()),
+      leaf: (config, host) => new GreedyDiscovery({ ...config, singleTunnel }, host.random, host.now()),
     },
   });
   const expectTunnels = (proxies: readonly string[]): void => {

@@ -3,7 +3,7 @@ import type { FencingToken, Instant } from '@xylem/base';
 import type { ClaimResponseHandler } from './claim-responses.ts';
 import type { DialPlanner } from './dial-planner.ts';
 import type { DiscoveryDial } from './dial-permits.ts';
-import { closeTunnel, type LeafDiscoveryContext } from './context.ts';
+import { closeTunnel, type DiscoveryContext } from './context.ts';
 import type { ProxyPoolEntry, PoolTunnel } from './pool.ts';
 import type { LeafEvent } from './types.ts';
 import { CLAIM_TIMEOUT_MS, MEMBERSHIP_EXPIRY_MS } from './types.ts';
@@ -17,11 +17,11 @@ type EventOf<Type extends LeafEvent['type']> = Extract<LeafEvent, { type: Type }
 
 /** Assigns new tunnels to pool entries, and updates an entry when its tunnel closes. */
 export class TunnelAssigner {
-  readonly #context: LeafDiscoveryContext;
+  readonly #context: DiscoveryContext;
   readonly #planner: DialPlanner;
   readonly #claims: ClaimResponseHandler;
 
-  constructor(context: LeafDiscoveryContext, planner: DialPlanner, claims: ClaimResponseHandler) {
+  constructor(context: DiscoveryContext, planner: DialPlanner, claims: ClaimResponseHandler) {
     this.#context = context;
     this.#planner = planner;
     this.#claims = claims;

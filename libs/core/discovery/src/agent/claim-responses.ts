@@ -1,6 +1,6 @@
 import type { AgentId, FencingToken, Incarnation, Instant } from '@xylem/base';
 import type { DialPlanner } from './dial-planner.ts';
-import type { LeafDiscoveryContext } from './context.ts';
+import type { DiscoveryContext } from './context.ts';
 import type { ProxyPoolEntry, PoolTunnel } from './pool.ts';
 
 /**
@@ -8,10 +8,10 @@ import type { ProxyPoolEntry, PoolTunnel } from './pool.ts';
  * accepted until a claim record shows that the root proxy is current.
  */
 export class ClaimResponseHandler {
-  readonly #context: LeafDiscoveryContext;
+  readonly #context: DiscoveryContext;
   readonly #planner: DialPlanner;
 
-  constructor(context: LeafDiscoveryContext, planner: DialPlanner) {
+  constructor(context: DiscoveryContext, planner: DialPlanner) {
     this.#context = context;
     this.#planner = planner;
   }

@@ -3,8 +3,8 @@ import type { MembershipView } from './membership-view.ts';
 import type { LeafDeadline, ProxyPool, PoolTunnel } from './pool.ts';
 import type { LeafCloseReason, LeafConfig, LeafEffect } from './types.ts';
 
-/** State shared by the components of LeafDiscovery. */
-export interface LeafDiscoveryContext {
+/** State shared by the components of GreedyDiscovery. */
+export interface DiscoveryContext {
   readonly config: LeafConfig;
   readonly random: Random;
   readonly membership: MembershipView;
@@ -17,7 +17,7 @@ export interface LeafDiscoveryContext {
 
 /** Marks a tunnel as closing and emits the effect that closes it. */
 export function closeTunnel(
-  context: LeafDiscoveryContext,
+  context: DiscoveryContext,
   tunnel: PoolTunnel,
   reason: LeafCloseReason,
   deadline?: Instant,
@@ -27,6 +27,6 @@ export function closeTunnel(
 }
 
 /** Returns the number of root proxies to which the agent keeps tunnels, or undefined if it connects to all. */
-export function getTunnelLimit({ config, membership }: LeafDiscoveryContext): number | undefined {
+export function getTunnelLimit({ config, membership }: DiscoveryContext): number | undefined {
   return config.singleTunnel === true ? 1 : membership.tunnelsPerAgent;
 }

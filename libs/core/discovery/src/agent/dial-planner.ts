@@ -1,7 +1,7 @@
 import { earliest, fullJitterMs, randomDelayMs } from '@xylem/base';
 import type { DialId, ProxyId, TunnelId, Instant } from '@xylem/base';
 import { DialPermits, type DiscoveryDial, type DialPurpose } from './dial-permits.ts';
-import type { LeafDiscoveryContext } from './context.ts';
+import type { DiscoveryContext } from './context.ts';
 import { needsDial, getPhaseTunnel } from './phase.ts';
 import type { ProxyPoolEntry } from './pool.ts';
 import { RelayScheduler } from './relay-scheduler.ts';
@@ -40,13 +40,13 @@ const FAILURE_TEXT: Readonly<Record<DialFailure, string>> = {
 export class DialPlanner {
   readonly dials: DialPermits;
   readonly relayed: RelayScheduler;
-  readonly #context: LeafDiscoveryContext;
+  readonly #context: DiscoveryContext;
   #probe: { attempts: number; dueAt: Instant | undefined } = { attempts: 0, dueAt: undefined };
   #probeDial: DialId | undefined;
   #optionalNotBefore: Instant;
   #silence: { sawGossip: boolean; endsAt: Instant };
 
-  constructor(context: LeafDiscoveryContext, now: Instant) {
+  constructor(context: DiscoveryContext, now: Instant) {
     this.#context = context;
     this.dials = new DialPermits(context.config.maxPermits);
     this.relayed = new RelayScheduler(context);

@@ -5,7 +5,7 @@ import type { MembershipSnapshot, ProxyRecord } from '../shared/gossip.ts';
 import type { AgentId, DialId, FencingToken, Incarnation, LeafId, ProxyId, TunnelId } from '@xylem/base';
 import { seededRandom } from '../testing/random.ts';
 import { defaultLeafConfig } from './types.ts';
-import { LeafDiscovery } from './leaf-discovery.ts';
+import { GreedyDiscovery } from './greedy-discovery.ts';
 import type { DialFailure, LeafEffect, LeafEvent } from './types.ts';
 
 /** One step of a well-behaved host whose peers and load balancer behave arbitrarily. */
@@ -30,7 +30,7 @@ const FAILURES: readonly DialFailure[] = ['unreachable', 'timeout', 'handshake',
 const CLOSE_REASONS = [undefined, 'standby-unwanted', 'draining', 'replaced', 'drain-deadline'] as const;
 
 class WildShell {
-  readonly core: LeafDiscovery;
+  readonly core: GreedyDiscovery;
   readonly dials = new Map<DialId, { target: ProxyId | undefined; deadline: number }>();
   readonly tunnels = new Set<TunnelId>();
   readonly closing = new Set<TunnelId>();
@@ -40,7 +40,7 @@ class WildShell {
 
   constructor(seed: number) {
     const config = { ...defaultLeafConfig('l' as LeafId, 'a1' as AgentId), maxPermits: 3 };
-    this.core = new LeafDiscovery(config, seededRandom(seed), 0);
+    this.core = new GreedyDiscovery(config, seededRandom(seed), 0);
     this.drain();
   }
 

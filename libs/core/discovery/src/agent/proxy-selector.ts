@@ -1,6 +1,6 @@
 import type { Instant, ProxyId } from '@xylem/base';
 import { rankProxies, type PlacementCandidate } from '../shared/placement.ts';
-import { closeTunnel, getTunnelLimit, type LeafDiscoveryContext } from './context.ts';
+import { closeTunnel, getTunnelLimit, type DiscoveryContext } from './context.ts';
 import type { DialPlanner } from './dial-planner.ts';
 import type { ProxyPoolEntry } from './pool.ts';
 
@@ -18,12 +18,12 @@ const SURPLUS_LINGER_MS = 24 * 24 * 3_600_000;
  * given up only while the agent has more answered claims than its limit.
  */
 export class ProxySelector {
-  readonly #context: LeafDiscoveryContext;
+  readonly #context: DiscoveryContext;
   readonly #planner: DialPlanner;
   #ranking: { readonly of: readonly PlacementCandidate[]; readonly ids: readonly ProxyId[] } | undefined;
   #releaseAt: Instant | undefined;
 
-  constructor(context: LeafDiscoveryContext, planner: DialPlanner) {
+  constructor(context: DiscoveryContext, planner: DialPlanner) {
     this.#context = context;
     this.#planner = planner;
   }

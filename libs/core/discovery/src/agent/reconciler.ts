@@ -2,7 +2,7 @@ import { MAX_PROXIES } from '../shared/gossip-view.ts';
 import type { ProxyId, Instant } from '@xylem/base';
 import type { ClaimResponseHandler } from './claim-responses.ts';
 import type { DialPlanner } from './dial-planner.ts';
-import { getTunnelLimit, type LeafDiscoveryContext } from './context.ts';
+import { getTunnelLimit, type DiscoveryContext } from './context.ts';
 import type { ProxyPoolEntry } from './pool.ts';
 import type { RelayState } from './relay-scheduler.ts';
 import { MEMBERSHIP_EXPIRY_MS } from './types.ts';
@@ -15,11 +15,11 @@ const MAX_ENTRIES = 2 * MAX_PROXIES;
  * gone, but never closes an open tunnel.
  */
 export class PoolReconciler {
-  readonly #context: LeafDiscoveryContext;
+  readonly #context: DiscoveryContext;
   readonly #planner: DialPlanner;
   readonly #claims: ClaimResponseHandler;
 
-  constructor(context: LeafDiscoveryContext, planner: DialPlanner, claims: ClaimResponseHandler) {
+  constructor(context: DiscoveryContext, planner: DialPlanner, claims: ClaimResponseHandler) {
     this.#context = context;
     this.#planner = planner;
     this.#claims = claims;

@@ -1,6 +1,6 @@
 import { backoffMs, fullJitterMs, randomDelayMs } from '@xylem/base';
 import type { DialId, Instant, ProxyId } from '@xylem/base';
-import type { LeafDiscoveryContext } from './context.ts';
+import type { DiscoveryContext } from './context.ts';
 import type { DiscoveryDial } from './dial-permits.ts';
 import type { PoolTunnel, ProxyPoolEntry } from './pool.ts';
 
@@ -52,7 +52,7 @@ interface ScheduledUpgrade {
  * - every relayed tunnel has used up its quick upgrades.
  */
 export class RelayScheduler {
-  readonly #context: LeafDiscoveryContext;
+  readonly #context: DiscoveryContext;
   /** The latest upgrade dial. */
   #upgradeDial: DialId | undefined;
   /** When the next quick upgrade is due, if one is allowed. */
@@ -60,7 +60,7 @@ export class RelayScheduler {
   /** The root proxy that the load balancer picked last, and how many times in a row. */
   #backend: { readonly proxy: ProxyId; readonly picks: number } | undefined;
 
-  constructor(context: LeafDiscoveryContext) {
+  constructor(context: DiscoveryContext) {
     this.#context = context;
   }
 

@@ -1,7 +1,7 @@
 import { Driver } from '@xylem/base';
 import type { Clock, ProxyId, TunnelId } from '@xylem/base';
 import type { FenceSequence, DialFence, FenceMark } from './dial-fence.ts';
-import type { LeafDiscovery } from './leaf-discovery.ts';
+import type { GreedyDiscovery } from './greedy-discovery.ts';
 import type { LeafEffect, LeafEvent, LeafStatus } from './types.ts';
 
 /** Performs the I/O for a leaf agent's discovery. Implemented by apps/leaf-agent and libs/testing/simulator. */
@@ -13,12 +13,12 @@ export interface AgentHost {
 
 /** Runs a leaf agent's discovery state machine and keeps the dial fence up to date. */
 export class AgentRunner {
-  readonly discovery: LeafDiscovery;
+  readonly discovery: GreedyDiscovery;
   readonly #fence: DialFence;
   readonly #driver: Driver<LeafEvent, LeafEffect>;
   readonly #tunnels = new Map<TunnelId, { readonly proxy: ProxyId; readonly admission: FenceSequence }>();
 
-  constructor(discovery: LeafDiscovery, fence: DialFence, clock: Clock, host: AgentHost) {
+  constructor(discovery: GreedyDiscovery, fence: DialFence, clock: Clock, host: AgentHost) {
     this.discovery = discovery;
     this.#fence = fence;
     const settled = (): void => {

@@ -58,7 +58,7 @@ const MOVES: Readonly<Record<State['kind'], readonly State['kind'][]>> = {
  * Maintains a root proxy's registry session: chooses a replica, registers, resumes and retries. Losing the session never
  * closes a tunnel, because claims are decided in memory and recorded after reconnecting.
  *
- * It performs no I/O and reads no clock, and is driven in the same way as LeafDiscovery.
+ * It performs no I/O and reads no clock, and is driven in the same way as GreedyDiscovery.
  */
 export class RegistryLink {
   /** Addresses of registry replicas, tried in turn. */

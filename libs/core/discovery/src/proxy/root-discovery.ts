@@ -28,7 +28,7 @@ interface Challenge {
 
 /**
  * Decides which tunnels hold the claims on one root proxy, what gossip its agents receive, and what to record in the
- * store. It performs no I/O and reads no clock, and is driven in the same way as LeafDiscovery.
+ * store. It performs no I/O and reads no clock, and is driven in the same way as GreedyDiscovery.
  *
  * A freed claim is reassigned within the same `handle()` call and recorded afterwards, so claims keep working while the
  * store or all registries are down.

@@ -1,5 +1,5 @@
 import { defaultLeafConfig } from '../agent/types.ts';
-import { LeafDiscovery } from '../agent/leaf-discovery.ts';
+import { GreedyDiscovery } from '../agent/greedy-discovery.ts';
 import type { DialFailure, LeafEffect, LeafEvent } from '../agent/types.ts';
 import { defaultRootConfig } from '../proxy/types.ts';
 import { RootDiscovery } from '../proxy/root-discovery.ts';
@@ -99,7 +99,7 @@ function showSnapshot({ revision, proxies }: MembershipSnapshot): string {
 
 class LeafMachine implements Machine {
   readonly shows = 'pool';
-  #core: LeafDiscovery | undefined;
+  #core: GreedyDiscovery | undefined;
   readonly #options: ReadonlyMap<string, string>;
 
   constructor(options: ReadonlyMap<string, string>) {
@@ -111,13 +111,13 @@ class LeafMachine implements Machine {
     else this.#core?.handle(parseLeafEvent(event), at);
   }
 
-  #start(at: number): LeafDiscovery {
+  #start(at: number): GreedyDiscovery {
     const maxPermits = Number(this.#options.get('permits') ?? '8');
     const config = {
       ...defaultLeafConfig('berlin' as LeafId, 'a1' as AgentId),
       maxPermits,
     } as const;
-    return new LeafDiscovery(config, fixedRandom(Number(this.#options.get('draw') ?? '0')), at);
+    return new GreedyDiscovery(config, fixedRandom(Number(this.#options.get('draw') ?? '0')), at);
   }
 
   nextTimeout(): number | undefined {

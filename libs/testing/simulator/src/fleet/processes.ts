@@ -9,7 +9,7 @@ import {
   defaultRootConfig,
   DialFence,
   HandshakeRateLimiter,
-  LeafDiscovery,
+  GreedyDiscovery,
   ProxyRunner,
   RegistryLink,
   RootDiscovery,
@@ -57,7 +57,7 @@ export class FleetAgent implements AgentHost {
   constructor(world: FleetEnvironment, leaf: LeafId) {
     this.#world = world;
     this.leaf = leaf;
-    const core = new LeafDiscovery(defaultLeafConfig(leaf, 'a1' as AgentId), world.random, world.now());
+    const core = new GreedyDiscovery(defaultLeafConfig(leaf, 'a1' as AgentId), world.random, world.now());
     this.runner = new AgentRunner(core, new DialFence(), world, this);
   }
 

@@ -4,7 +4,7 @@ import type { ProxyRecord } from '../shared/gossip.ts';
 import type { AgentId, DialId, Incarnation, LeafId, ProxyId, TunnelId } from '@xylem/base';
 import { fixedRandom } from '../testing/random.ts';
 import { defaultLeafConfig } from './types.ts';
-import { LeafDiscovery } from './leaf-discovery.ts';
+import { GreedyDiscovery } from './greedy-discovery.ts';
 import { assertPhaseTransition } from './phase.ts';
 import type { LeafConfig, LeafEffect, LeafEvent } from './types.ts';
 
@@ -12,12 +12,12 @@ const A = 'a' as ProxyId;
 const B = 'b' as ProxyId;
 
 class Bench {
-  readonly core: LeafDiscovery;
+  readonly core: GreedyDiscovery;
   now = 0;
 
   constructor(overrides: Partial<LeafConfig> = {}, draw = 0) {
     const config = { ...defaultLeafConfig('l' as LeafId, 'a1' as AgentId), ...overrides };
-    this.core = new LeafDiscovery(config, fixedRandom(draw), 0);
+    this.core = new GreedyDiscovery(config, fixedRandom(draw), 0);
   }
 
   done(): LeafEffect[] {

@@ -6,7 +6,7 @@ import { ClaimResponseHandler } from './claim-responses.ts';
 import { MEMBERSHIP_EXPIRY_MS } from './types.ts';
 import { DialPlanner } from './dial-planner.ts';
 import { MembershipView } from './membership-view.ts';
-import { closeTunnel, getTunnelLimit, type LeafDiscoveryContext } from './context.ts';
+import { closeTunnel, getTunnelLimit, type DiscoveryContext } from './context.ts';
 import { needsDial, getPhaseTunnel } from './phase.ts';
 import { ProxyPool, type ProxyPoolEntry, type LeafDeadline, type PoolTunnel } from './pool.ts';
 import { ProxySelector } from './proxy-selector.ts';
@@ -27,8 +27,8 @@ type EventOf<Type extends LeafEvent['type']> = Extract<LeafEvent, { type: Type }
  * `{ type: 'timeout' }` at `nextTimeout()`; early or late timeouts are harmless. Events caused by a peer are accepted in
  * any order. Events that violate the host's contract throw.
  */
-export class LeafDiscovery {
-  readonly #context: LeafDiscoveryContext;
+export class GreedyDiscovery {
+  readonly #context: DiscoveryContext;
   readonly #planner: DialPlanner;
   readonly #claims: ClaimResponseHandler;
   readonly #attachments: TunnelAssigner;
