@@ -18,7 +18,6 @@ const chosen = positionals.length === 0 ? CHECKS : all.filter((check) => positio
 if (values.fix === true) {
   for (const check of chosen) await check.fix?.(root);
 }
-const { failed, skipped } = await runChecks(root, chosen);
-if (skipped.length > 0) console.error(`\nSkipped: ${skipped.join(', ')}`);
-if (failed.length > 0) console.error(`\nFailed: ${failed.join(', ')}`);
+const failed = await runChecks(root, chosen);
+if (failed.length > 0) console.error(`\nNot passed: ${failed.join(', ')}`);
 process.exit(failed.length > 0 ? 1 : 0);

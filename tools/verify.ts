@@ -8,9 +8,7 @@ import { runTests } from './testing/run-tests.ts';
 import { failOnUnlistedSkips, isSuccess, summaryLines } from './testing/summary.ts';
 
 const root = dirname(import.meta.dirname);
-const { failed, skipped } = await runChecks(root, CHECKS);
-// None of these checks may be skipped.
-const failedChecks = [...failed, ...skipped];
+const failedChecks = await runChecks(root, CHECKS);
 process.env['SHIPPED_XYLEM'] = await temporaryExecutable(root);
 const outcome = failOnUnlistedSkips(await runTests(root, [], 'all'));
 console.log(`\n${summaryLines(outcome, failedChecks).join('\n')}`);

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 
 import { REPOSITORY } from '../testing/fixture.ts';
+import { CHECKS, SCHEDULED_CHECKS } from './catalogue.ts';
 import { readWorkspace } from './workspace.ts';
 
 test('every project has the lint and typecheck targets, because nx skips a project that lacks one', () => {
@@ -13,4 +14,13 @@ test('every project has the lint and typecheck targets, because nx skips a proje
       assert.match(scripts[target] ?? '', new RegExp(`tools/check-project\\.ts ${target}$`), directory);
     }
   }
+});
+
+test('every check has one nx target, which runs that check', () => {
+  const targets = readWorkspace(REPOSITORY).projects.flatMap(({ directory }) => {
+    const { nx } = JSON.parse(readFileSync(join(REPOSITORY, directory, 'package.json'), 'utf8'));
+    return Object.entries<{ command: string }>(nx.targets ?? {}).map(([name, { command }]) => `${name}: ${command}`);
+  });
+  const wanted = [...CHECKS, ...SCHEDULED_CHECKS].map(({ name }) => `check-${name}: node tools/check-one.ts ${name}`);
+  assert.deepEqual(targets.sort(), wanted.sort());
 });

@@ -19,8 +19,13 @@ export async function runTests(
   patterns: readonly string[],
   suite: Suite,
   shard?: Shard,
+  projects?: readonly string[],
 ): Promise<TestOutcome> {
-  const phases = planTests(root, patterns, availableParallelism(), suite, shard);
+  const isWanted = (file: string): boolean => projects?.some((project) => file.startsWith(`${project}/`)) ?? true;
+  const phases = planTests(root, patterns, availableParallelism(), suite, shard).map((phase) => ({
+    ...phase,
+    files: phase.files.filter(isWanted),
+  }));
   if (phases.every((phase) => phase.files.length === 0)) {
     const named = patterns.map((pattern) => `"${pattern}"`).join(' or ');
     return { counts: NO_TESTS, files: [], problem: `No test file matches ${named}.` };

@@ -9,8 +9,15 @@ import { parseShard, WHOLE_SUITE, type Suite } from './test-files.ts';
 const ROOT = join(import.meta.dirname, '..', '..');
 const LONG_TESTS_NOTE = 'The tests in *.long.test.ts files did not run. To include them: npm run test:all';
 
-/** Runs the tests of a suite that `args` select, prints the summary, and returns the exit status. */
-export async function testCommand(suite: Suite, args: readonly string[]): Promise<number> {
+/**
+ * Runs the tests of a suite that `args` select, prints the summary, and returns the exit status.
+ * @param projects Limits the run to the projects in these directories.
+ */
+export async function testCommand(
+  suite: Suite,
+  args: readonly string[],
+  projects?: readonly string[],
+): Promise<number> {
   const [shard, patterns] = args[0] === '--shard' ? [parseShard(args[1] ?? ''), args.slice(2)] : [WHOLE_SUITE, args];
   const flag = patterns.find((pattern) => pattern.startsWith('-'));
   if (flag !== undefined || shard === undefined) {
@@ -23,7 +30,7 @@ export async function testCommand(suite: Suite, args: readonly string[]): Promis
   // The executable starts three times faster than the sources. Building it pays off only for a whole run.
   if (patterns.length === 0) process.env['SHIPPED_XYLEM'] = await temporaryExecutable(ROOT);
   const commit = suite === 'extended' && args.length === 0 ? findCleanCommit(ROOT) : undefined;
-  const result = await runTests(ROOT, patterns, suite, shard);
+  const result = await runTests(ROOT, patterns, suite, shard, projects);
   // A release relies on the nightly run, in which a skipped test must not count as a pass.
   const outcome = suite === 'extended' && patterns.length === 0 ? failOnUnlistedSkips(result) : result;
   if (suite === 'standard' && patterns.length === 0) console.log(`\n${LONG_TESTS_NOTE}`);
