@@ -20,6 +20,7 @@ const schema = z.strictObject({
     .describe('number of consecutive seeds to run, starting at --seed'),
   trace: z.boolean().default(false).describe('print the events of every process'),
   planted: z.boolean().default(false).describe('inject each known bug in turn and show which invariant detects it'),
+  compare: z.boolean().default(false).describe('compare greedy discovery with simpler agents, and update its page'),
   sites: z.coerce
     .number()
     .int()

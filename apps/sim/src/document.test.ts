@@ -4,8 +4,10 @@ import { test } from 'node:test';
 
 const ROOT = new URL('../../../', import.meta.url);
 
-test('every file that docs/internals/simulation.md names exists', () => {
-  const text = readFileSync(new URL('docs/internals/simulation.md', ROOT), 'utf8');
+const PAGES = ['docs/internals/simulation.md', 'docs/internals/greedy-discovery.md'];
+
+test('every file that the pages on simulation and greedy discovery name exists', () => {
+  const text = PAGES.map((page) => readFileSync(new URL(page, ROOT), 'utf8')).join('\n');
   const files = [...text.matchAll(/`((?:apps|libs|docs)\/[\w./-]+)`/g)].flatMap(([, file]) => file ?? []);
   assert.ok(files.length > 15);
   assert.deepEqual(

@@ -1,4 +1,6 @@
+import { readFileSync, writeFileSync } from 'node:fs';
 import { formatTraceLine, PLANTED_BUGS, simulate } from '@xylem/simulator';
+import { COMPARISON_PAGE, describeBothAgents, renderTables, replaceTables } from './comparison.ts';
 import type { SimConfig } from './config.ts';
 import { PLANTED_RESUMPTION_BUGS } from './resumption/planted.ts';
 import { simulateResumption } from './resumption/run.ts';
@@ -11,7 +13,17 @@ const SHOWN_SEEDS = 10;
 /** Runs one seed. Returns false if an invariant is violated. */
 export async function runOne(config: SimConfig): Promise<boolean> {
   const hasConverged = runDiscovery(config);
-  return (await runResumption(config)) && hasConverged;
+  const hasResumed = await runResumption(config);
+  console.log(describeBothAgents(config.seed));
+  return hasResumed && hasConverged;
+}
+
+/** Prints the comparison of discovery protocols and writes it into its page. */
+export function runComparison(): boolean {
+  const tables = renderTables();
+  console.log(tables.join('\n\n'));
+  writeFileSync(COMPARISON_PAGE, replaceTables(readFileSync(COMPARISON_PAGE, 'utf8'), tables));
+  return true;
 }
 
 async function runResumption({ seed, trace: keepTrace }: SimConfig): Promise<boolean> {

@@ -1,7 +1,7 @@
 /**
  * Control plane logic for discovery, claims and membership.
  *
- * - `agent/` decides which root proxies a leaf agent dials.
+ * - `agent/` decides which root proxies a leaf agent dials. Start with `agent/greedy-discovery.ts`.
  * - `proxy/` grants claims, sends gossip and maintains a root proxy's registry session.
  * - `registry/` maintains membership and claims in the store.
  * - `shared/` holds gossip ordering, liveness checks and routing by TLS server name.
@@ -13,7 +13,7 @@ export { DialFence } from './agent/dial-fence.ts';
 export type { FenceMark } from './agent/dial-fence.ts';
 export { GreedyDiscovery } from './agent/greedy-discovery.ts';
 export { AgentRunner } from './agent/runner.ts';
-export type { AgentHost } from './agent/runner.ts';
+export type { AgentCore, AgentHost } from './agent/runner.ts';
 export { defaultLeafConfig } from './agent/types.ts';
 export type {
   DialFailure,

@@ -1,11 +1,11 @@
 import type { AgentId, DialId, InstanceNonce, LeafId, ProxyId, TunnelId } from '@xylem/base';
 import { AgentRunner, PingRunner } from '@xylem/discovery';
 import type {
+  AgentCore,
   AgentHost,
   DialFailure,
   FenceMark,
   LeafConfig,
-  GreedyDiscovery,
   LeafEffect,
   LeafEvent,
   RootCloseReason,
@@ -66,7 +66,7 @@ export class AgentProcess implements AgentHost {
     this.#config = config;
   }
 
-  get discovery(): GreedyDiscovery | undefined {
+  get discovery(): AgentCore | undefined {
     return this.#runner?.discovery;
   }
 

@@ -1,11 +1,11 @@
 import { DialFence, GreedyDiscovery, Liveness, RegistryLink, RootDiscovery, RegistryCore } from '@xylem/discovery';
-import type { LeafConfig, RootConfig, RegistryConfig } from '@xylem/discovery';
+import type { AgentCore, LeafConfig, RootConfig, RegistryConfig } from '@xylem/discovery';
 import type { Host } from './host.ts';
 import { LIVENESS } from './messages.ts';
 
 /** Factories for the state machines, called each time a process starts. */
 export interface CoreFactories {
-  readonly leaf: (config: LeafConfig, host: Host) => GreedyDiscovery;
+  readonly leaf: (config: LeafConfig, host: Host) => AgentCore;
   readonly root: (config: RootConfig, host: Host) => RootDiscovery;
   readonly link: (registries: readonly string[], host: Host) => RegistryLink;
   readonly registry: (config: RegistryConfig, host: Host) => RegistryCore;

@@ -3,6 +3,9 @@
  * virtual time, on a simulated network, load balancer and store. It injects faults and checks the guarantees in
  * docs/internals/guarantees.md. A seed fully determines a run.
  */
+export { BALANCER_POLICIES } from './balancer.ts';
+export { AGENT_KINDS, COLD_START, ROTATION, simulateColdStart, simulateRotation } from './comparison/scenarios.ts';
+export type { AgentKind, ColdStart } from './comparison/scenarios.ts';
 export { detectPlantedBug, PLANTED_BUGS } from './planted.ts';
 export { simulateFleet } from './fleet/run.ts';
 export type { FleetOptions, FleetStep } from './fleet/run.ts';

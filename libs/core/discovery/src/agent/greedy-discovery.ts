@@ -1,3 +1,24 @@
+/**
+ * Greedy discovery: how an agent that knows only a load balancer's address gets a tunnel to every root proxy.
+ *
+ * 1. Dial the load balancer, and claim whichever root proxy answers.
+ * 2. Merge the member lists that root proxies gossip with what handshakes have shown (membership-view.ts).
+ * 3. Dial each known root proxy that has no tunnel, by its TLS server name (reconciler.ts, dial-planner.ts).
+ *
+ * Gossip may be lost, repeated or reordered. A naive agent takes the last list that it received for the truth:
+ *
+ *     root cluster   {A B} ──► {B C} ──► {C D}
+ *     arrival        {A B}     {C D}     {B C}     the second list is late
+ *     naive agent    {A B}     {C D}     {B C}     drops D and keeps dialling B, which is gone
+ *     greedy agent   {A B}     {C D}     {C D}
+ *
+ * The greedy agent never gives up a root proxy merely because a list omits it. An open tunnel stays open, and dialling
+ * stops only if the list's revision proves that the root proxy has left, or if nothing has confirmed it for three
+ * minutes. Merging keeps the highest revision, so the order of arrival does not matter. Once the newest list has arrived,
+ * each successful dial claims one more root proxy and no late list undoes that, so the agent converges.
+ *
+ * docs/internals/greedy-discovery.md has the details and a comparison with the naive agent.
+ */
 import { assert, unreachable, randomDelayMs, Deadlines, Queue } from '@xylem/base';
 import type { MembershipSnapshot } from '../shared/gossip.ts';
 import type { DialId, ProxyId, TunnelId, Instant, Random } from '@xylem/base';

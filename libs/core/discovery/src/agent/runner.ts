@@ -4,6 +4,9 @@ import type { FenceSequence, DialFence, FenceMark } from './dial-fence.ts';
 import type { GreedyDiscovery } from './greedy-discovery.ts';
 import type { LeafEffect, LeafEvent, LeafStatus } from './types.ts';
 
+/** What the runner needs of a discovery protocol. The simulator also runs simpler ones, for comparison. */
+export type AgentCore = Pick<GreedyDiscovery, 'handle' | 'pollEffect' | 'nextTimeout' | 'status'>;
+
 /** Performs the I/O for a leaf agent's discovery. Implemented by apps/leaf-agent and libs/testing/simulator. */
 export interface AgentHost {
   perform(effect: LeafEffect): void;
@@ -13,12 +16,12 @@ export interface AgentHost {
 
 /** Runs a leaf agent's discovery state machine and keeps the dial fence up to date. */
 export class AgentRunner {
-  readonly discovery: GreedyDiscovery;
+  readonly discovery: AgentCore;
   readonly #fence: DialFence;
   readonly #driver: Driver<LeafEvent, LeafEffect>;
   readonly #tunnels = new Map<TunnelId, { readonly proxy: ProxyId; readonly admission: FenceSequence }>();
 
-  constructor(discovery: GreedyDiscovery, fence: DialFence, clock: Clock, host: AgentHost) {
+  constructor(discovery: AgentCore, fence: DialFence, clock: Clock, host: AgentHost) {
     this.discovery = discovery;
     this.#fence = fence;
     const settled = (): void => {
