@@ -80,7 +80,8 @@ export class SimpleAgent implements AgentCore {
   }
 
   #missing(): readonly ProxyId[] {
-    return [...this.#wanted.difference(new Set(this.#tunnels.values()))];
+    const connected = new Set(this.#tunnels.values());
+    return [...this.#wanted].filter((proxy) => !connected.has(proxy));
   }
 
   #dial(now: Instant): void {
