@@ -1,6 +1,6 @@
+import { operation } from '@xylem/operations/operation';
 import { AdminService } from '@xylem/wire/admin';
-import { operation } from '../api/operation.ts';
-import type { Operation } from '../api/operation.ts';
+import type { Operation } from '../api/services.ts';
 
 /** Who can reach what. It reveals the policy and the users, so it has their permissions. */
 export const GET_ACCESS_REPORT: Operation = operation(AdminService.getAccessReport, {

@@ -1,10 +1,10 @@
 import { isName, normalizeUserName, parseTarget } from '@xylem/base';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { parseLabelSelector } from '@xylem/policy/labels';
 import type { Period, ReportFilter } from '@xylem/policy/report';
 import type { admin } from '@xylem/wire/admin';
 import * as z from 'zod';
 import { rejectInvalidLabels } from '../ca/token-labels.ts';
-import { RegistryRequestError } from '../errors.ts';
 
 export interface ReportInput extends ReportFilter {
   readonly user: string | undefined;

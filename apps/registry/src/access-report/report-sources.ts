@@ -1,8 +1,8 @@
 /** Finds the facts for a report, and says how much of the requested period they cover. */
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { formatExpiry } from '@xylem/policy';
 import { overlaps } from '@xylem/policy/report';
 import type { Period } from '@xylem/policy/report';
-import { RegistryRequestError } from '../errors.ts';
 import { StoreDownError } from '../store/registry-store.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import type { ReportNotice } from './compute-report.ts';

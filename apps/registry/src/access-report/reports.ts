@@ -1,10 +1,10 @@
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { withDeadline } from '@xylem/net';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { AccessReportTooLargeError } from '@xylem/policy/report';
 import type { admin } from '@xylem/wire/admin';
 import { accessHistoryKeys } from '../config/access-history-settings.ts';
 import type { AccessHistorySettings } from '../config/access-history-settings.ts';
-import { RegistryRequestError } from '../errors.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { computeReport } from './compute-report.ts';
 import { HistoryRecorder } from './history-recorder.ts';

@@ -1,16 +1,15 @@
 import { ACCESS_REQUESTS_PATH, accessCommandSchema } from '@xylem/api';
 import type { AccessCommand, AccessRequestList, AccessRequestView, AccessSummary } from '@xylem/api';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { enrolmentOperation, operation } from '@xylem/operations/operation';
+import { authenticateSignature, authenticateToken } from '@xylem/operations/proofs';
+import type { SignedLogin, TokenLogin } from '@xylem/operations/proofs';
+import { accessTokenField, parseBody, parseRequestJson, signedBody } from '@xylem/operations/request-body';
 import { UserService, descendingKey, selectPage } from '@xylem/wire/admin';
 import type { user as wire } from '@xylem/wire/admin';
 import * as z from 'zod';
-import { enrolmentOperation, operation } from '../api/operation.ts';
-import type { CallContext, EnrolmentContext, Operation } from '../api/operation.ts';
-import { authenticateSignature, authenticateToken } from '../api/proofs.ts';
-import type { SignedLogin, TokenLogin } from '../api/proofs.ts';
-import { accessTokenField, parseBody, parseRequestJson, signedBody } from '../api/request-body.ts';
-import type { RegistryServices } from '../api/services.ts';
+import type { CallContext, EnrolmentContext, Operation, RegistryServices } from '../api/services.ts';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
-import { RegistryRequestError } from '../errors.ts';
 import { describeRequest, describeRequestableRules, listRequestableNodes, summarizeOwnAccess } from './request-view.ts';
 
 /** The web UI sends a command with the user's access token. The CLI signs it with the login's key. */

@@ -4,6 +4,7 @@ import { MAX_REQUEST_TARGETS } from '@xylem/api';
 import type { AccessCommand } from '@xylem/api';
 import { escapeUnprintable, parseDuration, parseTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { findRequestableRules, formatAccessDuration, formatSubject, listRequestableRules } from '@xylem/policy';
 import type { PolicyQuery, RequestableRule } from '@xylem/policy';
 import {
@@ -14,7 +15,6 @@ import {
   parseLabelSelector,
 } from '@xylem/policy/labels';
 import type { LabelSelector } from '@xylem/policy/labels';
-import { RegistryRequestError } from '../errors.ts';
 import { listApprovals } from '../policy/temporary-rules.ts';
 import type { RequestContext } from '../policy/temporary-rules.ts';
 import { getOriginalId, listRequestParts } from './access-request-record.ts';

@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { RateQuota } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
+import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import type { VersionedRecord } from '@xylem/pki';
 import type { AccessRequestList, AccessRequestView } from '@xylem/api';
 import {
@@ -14,7 +15,6 @@ import {
 } from './access-request-record.ts';
 import type { AccessRequestRecord } from './access-request-record.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
-import { RegistryRequestError, notFoundError } from '../errors.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
 import type { ListAgents } from './request-coverage.ts';
 import { buildExtensionRecord, buildRequestRecords, readRequestText } from './request-input.ts';

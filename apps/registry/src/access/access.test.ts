@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { describe, it, test } from 'node:test';
 import type { TestContext } from 'node:test';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { REVOCATIONS_PREFIX, decodeRevocation, userKey } from '@xylem/pki';
 import { evaluatePolicy, readCanonicalPolicy } from '@xylem/policy';
 import type { AuditEntry, AuditLog } from '@xylem/audit';
 import { openRegistryStore } from '../store/registry-store.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { embedded, STORES } from '../testing/world.ts';
-import { RegistryRequestError } from '../errors.ts';
 import { ActivePolicy } from '../policy/active-policy.ts';
 import type { AccessSnapshot } from '../policy/active-policy.ts';
 import { PasswordHasher } from '../users/passwords.ts';

@@ -2,15 +2,15 @@ import type { AuditLog } from '@xylem/audit';
 import { RateQuota } from '@xylem/base';
 import type { RateLimits } from '@xylem/base';
 import type { StreamPeer } from '@xylem/connection';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import type { Call, Role } from '@xylem/operations/operation';
 import { BACKDATE_MS, DISTRUSTED_CODE, describeIdentity, parseIdentity } from '@xylem/pki';
 import type { Identity } from '@xylem/pki';
 import { formatIdentityPath } from '../ca/enrolments.ts';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
-import { RegistryRequestError } from '../errors.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
 import { NOT_LOADED } from '../users/callers.ts';
 import type { CallerChecker } from '../users/callers.ts';
-import type { CallContext, Role } from './operation.ts';
 
 export interface AuthorizerDeps {
   readonly domain: string;
@@ -25,7 +25,7 @@ interface GuardedMethod {
   readonly rateLimit?: RateLimits;
 }
 
-type Caller = Pick<CallContext, 'actor' | 'callerName' | 'issuedAtMs'>;
+type Caller = Pick<Call, 'actor' | 'callerName' | 'issuedAtMs'>;
 
 /** Rate limit per user, high enough for a script that makes sequential requests. */
 const DEFAULT_LIMITS: RateLimits = { perSecond: 200, burst: 5_000 };

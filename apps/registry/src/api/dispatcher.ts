@@ -3,26 +3,25 @@ import { handleUnreadUnary } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
 import type { EncodedCall, JsonRoute } from '@xylem/grpc/json';
 import { parseHostPort } from '@xylem/net';
-import { unmapIpv4Address } from '@xylem/service';
-import { BACKDATE_MS, identityUri } from '@xylem/pki';
-import { RegistryRequestError, toRequestError, toStatusError } from '../errors.ts';
-import { isRecentLogin } from '../users/login-times.ts';
-import { withExplainedDeadline } from '../store/waits.ts';
-import { RegistryAuthorizer } from './authorizer.ts';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import type {
-  CallContext,
-  EnrolmentContext,
+  EnrolmentCall,
   EnrolmentOperation,
   EnrolmentResponse,
-  Operation,
   Relay,
   RootProxyAccess,
   StreamOperation,
   UnaryOperation,
-} from './operation.ts';
-import { bodyTooLarge, parseRequestJson } from './request-body.ts';
+} from '@xylem/operations/operation';
+import { bodyTooLarge, parseRequestJson } from '@xylem/operations/request-body';
+import { unmapIpv4Address } from '@xylem/service';
+import { BACKDATE_MS, identityUri } from '@xylem/pki';
+import { toRequestError, toStatusError } from '../error-mapping.ts';
+import { isRecentLogin } from '../users/login-times.ts';
+import { withExplainedDeadline } from '../store/waits.ts';
+import { RegistryAuthorizer } from './authorizer.ts';
 import { LargeBodyQuota } from './request-limits.ts';
-import type { RegistryServices } from './services.ts';
+import type { CallContext, Operation, RegistryServices } from './services.ts';
 
 /** Deadline for handling an enrolment request. Clients time out after 6 s. */
 export const RESPONSE_TIMEOUT_MS = 5_000;
@@ -35,7 +34,7 @@ export interface DispatcherHooks {
 }
 
 /** A request to the enrolment API that was received over HTTPS or forwarded over gRPC. */
-export interface EnrolmentRequest extends Pick<EnrolmentContext, 'path' | 'address' | 'origin' | 'isRelayed'> {
+export interface EnrolmentRequest extends EnrolmentCall {
   readonly method: string;
   /** Reads and parses the JSON body. It is called only if a route matches. */
   readonly body: (maxBytes: number) => Promise<unknown>;
@@ -75,7 +74,7 @@ export class Dispatcher implements Relay {
    * Names the quota for a large body: one for each role that operations require. Administrators have their own, because
    * `xylem apply` starts with a diff, which auditors could otherwise block.
    */
-  chooseQuota({ caller }: UnaryOperation, peer: StreamPeer): string {
+  chooseQuota({ caller }: UnaryOperation<RegistryServices>, peer: StreamPeer): string {
     return this.#authorizer.isAdmin(peer) ? `${caller}/admin` : caller;
   }
 
@@ -154,7 +153,7 @@ export class Dispatcher implements Relay {
   }
 
   async #runEnrolment(
-    routes: readonly EnrolmentOperation[],
+    routes: readonly EnrolmentOperation<RegistryServices>[],
     { method, body, ...from }: EnrolmentRequest,
   ): Promise<object> {
     if (routes.length === 0) throw new RegistryRequestError('unknown', 'path not found');
@@ -183,7 +182,7 @@ export class Dispatcher implements Relay {
     return { code, status, retryAfter, text: JSON.stringify({ code, error: message, remedy, mfa: challenge }) };
   }
 
-  #bindStream(operation: StreamOperation): MethodBinding {
+  #bindStream(operation: StreamOperation<RegistryServices>): MethodBinding {
     return operation.bind(({ peer, handle, refuse }) =>
       withStatusErrors(() => {
         let context: CallContext;
@@ -198,18 +197,18 @@ export class Dispatcher implements Relay {
     );
   }
 
-  #authorize(operation: UnaryOperation | StreamOperation, peer: StreamPeer): CallContext {
+  #authorize(operation: Exclude<Operation, { kind: 'enrolment' }>, peer: StreamPeer): CallContext {
     const address = unmapIpv4Address(parseHostPort(peer.address)?.host ?? '');
     return { ...this.#services, ...this.#authorizer.authorize(operation, peer), peer, address, relay: this };
   }
 
-  findUnary(path: string): UnaryOperation {
+  findUnary(path: string): UnaryOperation<RegistryServices> {
     const found = this.#operations.find((each) => each.path === path);
     if (found?.kind === 'unary') return found;
     throw new RegistryRequestError('unknown', 'unknown method');
   }
 
-  #findEnrolment(path: string): readonly EnrolmentOperation[] {
+  #findEnrolment(path: string): readonly EnrolmentOperation<RegistryServices>[] {
     return this.#operations.flatMap((each) => (each.kind === 'enrolment' && each.path === path ? each : []));
   }
 }

@@ -1,12 +1,12 @@
 /** Limits the size of each request, and the memory that large requests take together. */
 import { CountQuota } from '@xylem/base';
-import { RegistryRequestError, toStatusError } from '../errors.ts';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { DEFAULT_BODY_BYTES } from '@xylem/operations/operation';
+import { toStatusError } from '../error-mapping.ts';
 
 export const KIB = 1024;
 export const MIB = 1024 * KIB;
 
-/** The limits of operations that declare none. Anyone can call the enrolment API. */
-export const DEFAULT_BODY_BYTES = { unary: 64 * KIB, enrolment: 8 * KIB } as const;
 /** Fits the most SSH keys and groups that a user can have. */
 export const MAX_USER_BYTES = 256 * KIB;
 /** The limit of every message in a stream, and of health checks and reflection. */

@@ -1,5 +1,6 @@
 import type { AuditLog } from '@xylem/audit';
 import type { RegistryRunner } from '@xylem/discovery';
+import type { Call, EnrolmentCall, Operation as Declared } from '@xylem/operations/operation';
 import type { StatementSigner, StatementVerifier } from '@xylem/pki/statements';
 import type { Telemetry } from '@xylem/service';
 import type { access } from '@xylem/wire/access';
@@ -59,3 +60,7 @@ export interface RegistryServices {
   readonly workloadLogins: WorkloadLoginService;
   readonly fleet: FleetServices;
 }
+
+export type Operation = Declared<RegistryServices>;
+export type CallContext = Call & RegistryServices;
+export type EnrolmentContext = EnrolmentCall & RegistryServices;

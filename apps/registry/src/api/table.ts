@@ -24,7 +24,7 @@ import { ACCOUNT_OPERATIONS } from '../users/account-operations.ts';
 import { USER_OPERATIONS } from '../users/operations.ts';
 import { WORKLOAD_LOGIN_OPERATIONS } from '../workloads/login-operations.ts';
 import { WORKLOAD_OPERATIONS } from '../workloads/operations.ts';
-import type { Operation } from './operation.ts';
+import type { Operation } from './services.ts';
 
 /** Every operation that a registry serves. docs/reference/permissions.md is generated from it. */
 export const OPERATIONS: readonly Operation[] = [

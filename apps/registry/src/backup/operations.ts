@@ -1,8 +1,8 @@
 import { status as Status } from '@grpc/grpc-js';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { streamOperation } from '@xylem/operations/operation';
 import { AdminService } from '@xylem/wire/admin';
-import { streamOperation } from '../api/operation.ts';
-import type { Operation } from '../api/operation.ts';
-import { RegistryRequestError } from '../errors.ts';
+import type { Operation } from '../api/services.ts';
 import { BackupError, encodeBackup } from './archive.ts';
 
 const CHUNK_BYTES = 256 * 1024;

@@ -1,5 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { AuditLog } from '@xylem/audit';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import type { JoinOrigin } from '@xylem/operations/operation';
 import { formatLabels } from '@xylem/policy/labels';
 import {
   announcesHandovers,
@@ -36,11 +38,9 @@ import type {
 import type { Keyring } from './keyring.ts';
 import { readPruningCutoff } from './prune-identities.ts';
 import type { ReturnQueue } from './returns.ts';
-import { RegistryRequestError } from '../errors.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { listPlannedLabels, planTokenLabels } from './token-labels.ts';
 import { checkTokenSource } from './token-sources.ts';
-import type { JoinOrigin } from './token-sources.ts';
 import { mergeTransactions, retryOnConflict } from '../store/transaction.ts';
 import { isSameHash } from '../store/secrets.ts';
 

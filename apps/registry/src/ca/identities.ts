@@ -1,8 +1,8 @@
 import type { AuditLog } from '@xylem/audit';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { IDENTITIES_PREFIX, decodeIdentity, identityKey, planRevocation, parseIdentity } from '@xylem/pki';
 import type { IdentityRecord } from '@xylem/pki';
 import { runAudited } from '../store/audited-change.ts';
-import { RegistryRequestError } from '../errors.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { Collection } from '../store/collection.ts';
 import { mergeTransactions, planDeletion, retryOnConflict } from '../store/transaction.ts';

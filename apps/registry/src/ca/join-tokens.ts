@@ -1,4 +1,5 @@
 import type { AuditLog } from '@xylem/audit';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { formatLabels, parseLabels } from '@xylem/policy/labels';
 import type { Labels } from '@xylem/policy/labels';
 import {
@@ -16,7 +17,6 @@ import {
 import type { JoinRole, TokenRecord, EnrolmentAddress, Secret } from '@xylem/pki';
 import { isName, isProxyName } from '@xylem/base';
 import type { Keyring } from './keyring.ts';
-import { RegistryRequestError } from '../errors.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { checkTokenLabels, rejectInvalidLabels } from './token-labels.ts';
 import { parseSourceRanges } from './token-sources.ts';

@@ -1,11 +1,11 @@
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { operation } from '@xylem/operations/operation';
 import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
 import type { IdentityRecord } from '@xylem/pki';
 import { AdminService, UserService, admin } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
-import { operation } from '../api/operation.ts';
-import type { Operation } from '../api/operation.ts';
+import type { Operation } from '../api/services.ts';
 import { readPage } from '../api/paging.ts';
-import { RegistryRequestError } from '../errors.ts';
 import { isRemovedEphemeralDevice } from '../fleet/sweeper.ts';
 import { isUnlisted } from './identities.ts';
 import { getUserState, isRevokedPredecessor } from '../users/identity-state.ts';

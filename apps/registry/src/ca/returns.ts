@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
 import type { AuditLog } from '@xylem/audit';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { compareUnchanged, decodeIdentity, identityKey } from '@xylem/pki';
 import type { IdentityRecord, PresentedCertificate, TransactionPlan, VersionedRecord } from '@xylem/pki';
-import { RegistryRequestError } from '../errors.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { commitAudited, planWrite, retryOnConflict } from '../store/transaction.ts';
 import {

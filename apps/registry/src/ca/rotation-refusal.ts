@@ -1,5 +1,5 @@
 /** The error that names the services and users whom a change of the CA would leave behind. */
-import { RegistryRequestError } from '../errors.ts';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import type { ReturnOutcome } from './retired-roots.ts';
 
 /** An agent or root proxy that has not caught up with the CA. */

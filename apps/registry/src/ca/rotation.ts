@@ -1,4 +1,5 @@
 import type { AuditLog } from '@xylem/audit';
+import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import {
   TRUST_KEY,
   WORKLOAD_KEY_PREFIX,
@@ -13,7 +14,6 @@ import {
 import type { IdentityRecord, TransactionPlan, TrustRecord, TrustRoot } from '@xylem/pki';
 import { LoginStore } from '../login/login-records.ts';
 import type { IdentityStore } from './identities.ts';
-import { RegistryRequestError, notFoundError } from '../errors.ts';
 import type { Collection, StoredRecord } from '../store/collection.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { commitAudited, mergeTransactions, planWrite } from '../store/transaction.ts';

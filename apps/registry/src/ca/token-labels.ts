@@ -1,4 +1,5 @@
 /** Applies the labels of a join token to the leaf cluster that an agent joins. */
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { LabelError, changeSiteLabels, emptySiteLabels, formatLabels, getLabel } from '@xylem/policy/labels';
 import type { Labels } from '@xylem/policy/labels';
 import { compareUnchanged } from '@xylem/pki';
@@ -13,7 +14,6 @@ import {
   planLabelWrite,
 } from '../labels/label-record.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
-import { RegistryRequestError } from '../errors.ts';
 import { mergeTransactions } from '../store/transaction.ts';
 
 const NO_WRITES: TransactionPlan = { compares: [], steps: [] };

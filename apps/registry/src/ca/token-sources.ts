@@ -1,18 +1,8 @@
 import { BlockList, isIP } from 'node:net';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import type { JoinOrigin } from '@xylem/operations/operation';
 import { unmapIpv4Address } from '@xylem/service';
 import type { TokenRecord } from '@xylem/pki';
-import { RegistryRequestError } from '../errors.ts';
-
-/** Where a join request comes from. */
-export interface JoinOrigin {
-  /**
-   * The client's IP address. Undefined if the request was relayed by a host that is not a root proxy connected to this
-   * registry.
-   */
-  readonly client: string | undefined;
-  /** The other end of the TCP connection: the client itself, or a relay. */
-  readonly peer: string;
-}
 
 const MAX_SOURCES = 16;
 const RANGE = /^([0-9A-Fa-f:.]{2,45})(?:\/([0-9]{1,3}))?$/;

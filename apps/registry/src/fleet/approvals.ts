@@ -1,8 +1,8 @@
 import type { AuditLog } from '@xylem/audit';
+import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { decodeIdentity, identityKey } from '@xylem/pki';
 import type { IdentityStore } from '../ca/identities.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
-import { RegistryRequestError, notFoundError } from '../errors.ts';
 import { decodeFleetDevice, decodeFleetToken, fleetDeviceKey, fleetTokenKey, formatDeviceIdentity } from './records.ts';
 import type { FleetDeviceRecord } from './records.ts';
 import { commitAudited, conflictError, planWrite } from '../store/transaction.ts';

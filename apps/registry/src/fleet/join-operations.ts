@@ -1,10 +1,10 @@
 import { FLEET_JOIN_PATH, MAX_HARDWARE_IDS, isFleetSecret } from '@xylem/api';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { enrolmentOperation } from '@xylem/operations/operation';
+import { nameField } from '@xylem/operations/request-body';
 import * as z from 'zod';
-import { enrolmentOperation } from '../api/operation.ts';
-import type { EnrolmentContext, Operation } from '../api/operation.ts';
-import { nameField } from '../api/request-body.ts';
+import type { EnrolmentContext, Operation } from '../api/services.ts';
 import { buildEnrolmentResponse } from '../ca/enrolment-response.ts';
-import { RegistryRequestError } from '../errors.ts';
 
 export const fleetJoinBody = z.strictObject({
   secret: z.string().refine(isFleetSecret),

@@ -5,6 +5,8 @@
  */
 import { createHash } from 'node:crypto';
 import type { AuditLog } from '@xylem/audit';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import type { JoinOrigin } from '@xylem/operations/operation';
 import { parseLabels } from '@xylem/policy/labels';
 import {
   IDENTITIES_PREFIX,
@@ -20,8 +22,6 @@ import type { EnrolmentResult } from '../ca/enrolments.ts';
 import type { IdentityStore } from '../ca/identities.ts';
 import { planTokenLabels } from '../ca/token-labels.ts';
 import { checkTokenSource } from '../ca/token-sources.ts';
-import type { JoinOrigin } from '../ca/token-sources.ts';
-import { RegistryRequestError } from '../errors.ts';
 import { expandSiteTemplate, listCandidateNames } from './names.ts';
 import type { FleetNameChecker } from './names.ts';
 import {

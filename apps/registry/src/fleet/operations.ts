@@ -1,13 +1,12 @@
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { operation } from '@xylem/operations/operation';
 import { decodeIdentity, identityKey } from '@xylem/pki';
 import { AdminService, admin, selectPage } from '@xylem/wire/admin';
-import { operation } from '../api/operation.ts';
-import type { Operation } from '../api/operation.ts';
 import { readPage } from '../api/paging.ts';
-import type { RegistryServices } from '../api/services.ts';
+import type { Operation, RegistryServices } from '../api/services.ts';
 import { isUnlisted } from '../ca/identities.ts';
 import { PROXY_ID_PREFIX } from '../ca/return-records.ts';
 import type { ReturningMachine } from '../ca/returns.ts';
-import { RegistryRequestError } from '../errors.ts';
 import { decideFleetDevice } from './approvals.ts';
 import type { FleetDecision } from './approvals.ts';
 import { FLEET_DEVICES_PREFIX, decodeFleetDevice, fleetTokenFingerprint, formatDeviceIdentity } from './records.ts';

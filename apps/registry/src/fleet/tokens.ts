@@ -1,5 +1,6 @@
 import { isName } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { formatLabels, parseLabels } from '@xylem/policy/labels';
 import { generateFleetSecret } from '@xylem/api';
 import { joinTokenHash } from '@xylem/pki';
@@ -7,7 +8,6 @@ import type { Secret } from '@xylem/pki';
 import type { CaService } from '../ca/ca-service.ts';
 import { checkTokenLabels, rejectInvalidLabels } from '../ca/token-labels.ts';
 import { parseSourceRanges } from '../ca/token-sources.ts';
-import { RegistryRequestError } from '../errors.ts';
 import { isSiteTemplate } from './names.ts';
 import {
   FLEET_TOKENS_PREFIX,

@@ -1,8 +1,8 @@
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { operation } from '@xylem/operations/operation';
 import { upgradeOrderSchema } from '@xylem/pki/statements';
 import { UpgradeSigningService } from '@xylem/wire/upgrade';
-import { operation } from '../api/operation.ts';
-import type { Operation } from '../api/operation.ts';
-import { RegistryRequestError } from '../errors.ts';
+import type { Operation } from '../api/services.ts';
 
 /**
  * Only the local administrator may sign an order, because other administrators' passwords and web sessions pass through

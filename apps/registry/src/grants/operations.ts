@@ -14,14 +14,14 @@ import {
 } from '@xylem/api';
 import { parseTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { enrolmentOperation, operation } from '@xylem/operations/operation';
+import { authenticateAgent, authenticateSignature, requireUser, verifySignature } from '@xylem/operations/proofs';
+import { parseBody, parseRequestJson, signedBody } from '@xylem/operations/request-body';
 import { sshGatewayKey, verifyHostKey } from '@xylem/pki';
 import { RegistryService } from '@xylem/wire/registry';
 import * as z from 'zod';
-import { enrolmentOperation, operation } from '../api/operation.ts';
-import type { Operation } from '../api/operation.ts';
-import { authenticateAgent, authenticateSignature, requireUser, verifySignature } from '../api/proofs.ts';
-import { parseBody, parseRequestJson, signedBody } from '../api/request-body.ts';
-import { RegistryRequestError } from '../errors.ts';
+import type { Operation } from '../api/services.ts';
 import { describeAccounts } from './account-states.ts';
 
 /** The start of `login@node.leaf:port`. */

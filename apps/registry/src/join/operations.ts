@@ -1,16 +1,16 @@
 import { CA_HANDOVERS_PATH, RENEW_PATH, isFleetSecret } from '@xylem/api';
 import { upgradeRequiredMessage } from '@xylem/base';
 import { parseHostPort } from '@xylem/net';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { enrolmentOperation, operation } from '@xylem/operations/operation';
+import { nameField, parseBody } from '@xylem/operations/request-body';
 import { findTrustedIntermediate, verifySignedRequest } from '@xylem/pki';
 import type { PresentedCertificate, SignedRequest } from '@xylem/pki';
 import { RenewalService } from '@xylem/wire';
 import * as z from 'zod';
-import { enrolmentOperation, operation } from '../api/operation.ts';
-import type { EnrolmentContext, Operation } from '../api/operation.ts';
-import { nameField, parseBody } from '../api/request-body.ts';
+import type { EnrolmentContext, Operation } from '../api/services.ts';
 import { buildEnrolmentResponse } from '../ca/enrolment-response.ts';
 import { buildHandoverChain, isCompromised } from '../ca/retired-roots.ts';
-import { RegistryRequestError } from '../errors.ts';
 import { fleetJoinBody, joinFleet } from '../fleet/join-operations.ts';
 
 const MAX_REQUEST_TEXT = 6_000;

@@ -1,13 +1,13 @@
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { operation } from '@xylem/operations/operation';
 import { TOKENS_PREFIX, decodeToken } from '@xylem/pki';
 import type { JoinRole, TokenRecord } from '@xylem/pki';
 import { formatLabels } from '@xylem/policy/labels';
 import { format1TokenSources } from '@xylem/wire';
 import { AdminService, admin, selectPage } from '@xylem/wire/admin';
-import { operation } from '../api/operation.ts';
-import type { Operation } from '../api/operation.ts';
+import type { Operation } from '../api/services.ts';
 import { readPage } from '../api/paging.ts';
 import { isTokenUsable } from '../ca/join-tokens.ts';
-import { RegistryRequestError } from '../errors.ts';
 import { fleetTokenToWire } from '../fleet/operations.ts';
 
 /** Starts the page tokens of fleet tokens, which are listed after the join tokens. */

@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { isName } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { NO_LABELS, changeSiteLabels, emptySiteLabels, formatLabels } from '@xylem/policy/labels';
 import type { LabelChange, SiteLabels } from '@xylem/policy/labels';
 import type { TransactionPlan } from '@xylem/pki';
@@ -14,7 +15,6 @@ import {
   planLabelWrite,
 } from './label-record.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
-import { RegistryRequestError } from '../errors.ts';
 import { commitAudited, mergeTransactions, planDeletion, planWrite, retryOnConflict } from '../store/transaction.ts';
 
 export interface LabelUpdateResult {

@@ -1,4 +1,5 @@
 import { isDeepStrictEqual } from 'node:util';
+import { operation } from '@xylem/operations/operation';
 import { emptySiteLabels, encodeSiteLabels, parseLabelKey, parseLabels } from '@xylem/policy/labels';
 import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
@@ -6,8 +7,7 @@ import { rejectInvalidLabels } from '../ca/token-labels.ts';
 import { describeKnownAgent } from '../membership/inventory.ts';
 import { LABELS_PREFIX, decodeLabelRecord } from './label-record.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
-import { operation } from '../api/operation.ts';
-import type { Operation } from '../api/operation.ts';
+import type { Operation } from '../api/services.ts';
 import { readPage } from '../api/paging.ts';
 
 /** The trusted labels of sites and nodes. */

@@ -1,4 +1,6 @@
 import { RateQuota } from '@xylem/base';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import type { PresentedToken } from '@xylem/operations/proofs';
 import { addressLimitKey } from '@xylem/service';
 import type { AuditLog } from '@xylem/audit';
 import { CsrError, csrKeyFingerprint, keyFingerprint, loginId, pemToDer, verifyCertificate } from '@xylem/pki';
@@ -8,9 +10,7 @@ import type { CaService } from '../ca/ca-service.ts';
 import { runAudited } from '../store/audited-change.ts';
 import { DeviceLoginStore } from './device-login-records.ts';
 import type { DeviceLoginRecord, StoredDeviceLogin } from './device-login-records.ts';
-import { RegistryRequestError } from '../errors.ts';
 import type { LoginService } from './logins.ts';
-import type { PresentedToken } from '../mfa/mfa.ts';
 import { hashSecret, isSameHash } from '../store/secrets.ts';
 
 export interface DeviceLoginDeps {

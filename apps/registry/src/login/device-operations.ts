@@ -1,11 +1,10 @@
 import { DEVICE_POLL_PATH, DEVICE_REVIEW_PATH, DEVICE_START_PATH } from '@xylem/api';
 import { escapeUnprintable, isUserName } from '@xylem/base';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { enrolmentOperation } from '@xylem/operations/operation';
+import { authenticateToken } from '@xylem/operations/proofs';
 import * as z from 'zod';
-import { enrolmentOperation } from '../api/operation.ts';
-import type { Operation } from '../api/operation.ts';
-import { authenticateToken } from '../api/proofs.ts';
-import type { RegistryServices } from '../api/services.ts';
-import { RegistryRequestError } from '../errors.ts';
+import type { Operation, RegistryServices } from '../api/services.ts';
 import type { DeviceLoginService } from './device-logins.ts';
 
 const MAX_LABEL = 64;

@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import type { AuthenticationResponseJSON } from '@simplewebauthn/server';
 import type { AuditLog } from '@xylem/audit';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import {
   decodeRevocation,
   loginId,
@@ -27,7 +28,6 @@ import type { UserRecord } from '../users/user-record.ts';
 import type { UserStore } from '../users/users.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import type { EnrolmentResult, EnrolmentService } from '../ca/enrolments.ts';
-import { RegistryRequestError } from '../errors.ts';
 import { MfaService } from '../mfa/mfa.ts';
 import type { ChallengePurpose } from '../mfa/mfa-challenges.ts';
 import { readProviderMfa, supportsReauthentication } from '../sso/provider-mfa.ts';

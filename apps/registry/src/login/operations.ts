@@ -11,14 +11,9 @@ import {
   signOnStartSchema,
 } from '@xylem/api';
 import { normalizeUserName } from '@xylem/base';
-import { isUserName } from '@xylem/pki';
-import { UserService, selectPage } from '@xylem/wire/admin';
-import { RegistryService } from '@xylem/wire/registry';
-import type { registry } from '@xylem/wire/registry';
-import * as z from 'zod';
-import { enrolmentOperation, operation } from '../api/operation.ts';
-import type { CallContext, EnrolmentContext, Operation } from '../api/operation.ts';
-import { authenticateToken, checkSignature, verifySignature } from '../api/proofs.ts';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { enrolmentOperation, operation } from '@xylem/operations/operation';
+import { authenticateToken, checkSignature, verifySignature } from '@xylem/operations/proofs';
 import {
   ID_TOKEN_LIMITS,
   accessTokenField,
@@ -27,8 +22,13 @@ import {
   deviceField,
   signedBody,
   webAuthnField,
-} from '../api/request-body.ts';
-import { RegistryRequestError } from '../errors.ts';
+} from '@xylem/operations/request-body';
+import { isUserName } from '@xylem/pki';
+import { UserService, selectPage } from '@xylem/wire/admin';
+import { RegistryService } from '@xylem/wire/registry';
+import type { registry } from '@xylem/wire/registry';
+import * as z from 'zod';
+import type { CallContext, EnrolmentContext, Operation } from '../api/services.ts';
 import { completeLogin } from './complete-login.ts';
 import type { LoginService } from './logins.ts';
 

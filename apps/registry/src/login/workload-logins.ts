@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import { RateQuota, toPrintableAscii } from '@xylem/base';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { addressLimitKey } from '@xylem/service';
 import type { AuditLog } from '@xylem/audit';
 import { parseLabels } from '@xylem/policy/labels';
@@ -15,7 +16,6 @@ import { formatWorkloadOwner } from '../ca/workload-owner.ts';
 import { LoginTimeAllocator } from '../users/login-times.ts';
 import { USED_ID_TOKENS_PREFIX, getServiceAccountId } from '../workloads/workload-records.ts';
 import type { WorkloadRuleRecord } from '../workloads/workload-records.ts';
-import { RegistryRequestError } from '../errors.ts';
 import type { UserLoginResult } from './logins.ts';
 import { WorkloadTokenVerifier } from '../workloads/workload-tokens.ts';
 import type { MatchedIdToken } from '../workloads/workload-tokens.ts';

@@ -1,7 +1,7 @@
 import { searchAudit } from '@xylem/audit';
+import { operation } from '@xylem/operations/operation';
 import { RegistryService } from '@xylem/wire/registry';
-import { operation } from '../api/operation.ts';
-import type { Operation } from '../api/operation.ts';
+import type { Operation } from '../api/services.ts';
 import { KIB, MIB } from '../api/request-limits.ts';
 
 const MAX_REPORTED = 500;

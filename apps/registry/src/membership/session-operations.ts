@@ -2,14 +2,13 @@ import { status as Status } from '@grpc/grpc-js';
 import { upgradeRequiredMessage } from '@xylem/base';
 import type { MessageStream } from '@xylem/grpc';
 import type { CloseReason, SessionIdentity, SessionReply, SessionTransport } from '@xylem/discovery';
+import { streamOperation } from '@xylem/operations/operation';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
 import { ATTRIBUTE, SPAN } from '@xylem/service';
 import type { SpanHandle } from '@xylem/service';
 import { isFormat1Certificate } from '@xylem/pki';
-import { streamOperation } from '../api/operation.ts';
-import type { Operation } from '../api/operation.ts';
-import type { RegistryServices } from '../api/services.ts';
+import type { Operation, RegistryServices } from '../api/services.ts';
 import { replyToWire, requestFromWire } from './session-messages.ts';
 
 type SessionStream = MessageStream<registry.SessionResponse, registry.SessionRequest>;

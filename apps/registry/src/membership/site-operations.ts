@@ -1,5 +1,7 @@
 import { isName } from '@xylem/base';
 import type { Target } from '@xylem/base';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { operation } from '@xylem/operations/operation';
 import { IDENTITIES_PREFIX, decodeIdentity, identityKey } from '@xylem/pki';
 import type { IdentityRecord } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
@@ -8,9 +10,7 @@ import type { ActivePolicy } from '../policy/active-policy.ts';
 import { labelsKey } from '../labels/label-record.ts';
 import { describeKnownAgent } from './inventory.ts';
 import { StoreDownError } from '../store/registry-store.ts';
-import { RegistryRequestError } from '../errors.ts';
-import { operation } from '../api/operation.ts';
-import type { CallContext, Operation } from '../api/operation.ts';
+import type { CallContext, Operation } from '../api/services.ts';
 import { readPage } from '../api/paging.ts';
 
 const AGENTS_PREFIX = `${IDENTITIES_PREFIX}leaf/`;

@@ -1,12 +1,12 @@
 import { randomBytes, randomUUID } from 'node:crypto';
 import { backoffMs, escapeUserName } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
+import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { Secret, TOTP } from 'otpauth';
 import { encode } from 'uqr';
 import { FACTORS_PREFIX, NO_FACTORS, decodeFactors, factorKey } from './factor-record.ts';
 import type { FactorRecord } from './factor-record.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
-import { RegistryRequestError, notFoundError } from '../errors.ts';
 import type { UserStore } from '../users/users.ts';
 import { Collection } from '../store/collection.ts';
 import type { RecordChange } from '../store/collection.ts';

@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { AUTHORITY_PREFIX } from '@xylem/pki';
 import * as z from 'zod';
 import type { RegistryStore } from '../store/registry-store.ts';
-import { RegistryRequestError } from '../errors.ts';
 import { Collection, jsonDecoder } from '../store/collection.ts';
 import type { StoredRecord } from '../store/collection.ts';
 import { issueSecret } from '../store/secrets.ts';

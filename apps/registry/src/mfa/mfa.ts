@@ -2,9 +2,11 @@ import { randomBytes } from 'node:crypto';
 import type { AuthenticationResponseJSON } from '@simplewebauthn/server';
 import { RateQuota } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import type { PresentedToken } from '@xylem/operations/proofs';
 import { loginId } from '@xylem/pki';
 import { usesMfa } from '@xylem/policy';
-import type { AccessToken, StatementSigner, VerifiedStatement } from '@xylem/pki/statements';
+import type { StatementSigner } from '@xylem/pki/statements';
 import type { MfaChallenge } from '@xylem/api';
 import { findUserRefusal } from '../users/callers.ts';
 import { createTotpEnrolment } from './factors.ts';
@@ -16,7 +18,6 @@ import { isMfaRequiredFor } from '../policy/unconfirmed-groups.ts';
 import { MfaSessionStore } from './mfa-sessions.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import type { UserRecord } from '../users/user-record.ts';
-import { RegistryRequestError } from '../errors.ts';
 import { MfaChallengeStore, challengeExpiredError, challengeId } from './mfa-challenges.ts';
 import type { ChallengePurpose, ChallengeRecord } from './mfa-challenges.ts';
 import type { PasskeyService } from './passkeys.ts';
@@ -49,9 +50,6 @@ interface AcceptedFactor {
 
 /** A challenge that was answered correctly. */
 export type PassedChallenge = AcceptedFactor & ChallengeRecord & { readonly verifiedAtMs: number };
-
-/** A verified access token and its text. */
-export type PresentedToken = VerifiedStatement<AccessToken> & { readonly text: string };
 
 /**
  * Rate limit on challenges per login on each replica. Challenges for new logins are covered by the first factor's rate

@@ -1,12 +1,12 @@
 import type { AuthenticationResponseJSON } from '@simplewebauthn/server';
 import { MFA_PATH } from '@xylem/api';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { enrolmentOperation } from '@xylem/operations/operation';
+import { authenticateToken, checkSignature } from '@xylem/operations/proofs';
+import { accessTokenField, deviceField, webAuthnField } from '@xylem/operations/request-body';
 import { loginId } from '@xylem/pki';
 import * as z from 'zod';
-import { enrolmentOperation } from '../api/operation.ts';
-import type { EnrolmentContext, Operation } from '../api/operation.ts';
-import { authenticateToken, checkSignature } from '../api/proofs.ts';
-import { accessTokenField, deviceField, webAuthnField } from '../api/request-body.ts';
-import { RegistryRequestError } from '../errors.ts';
+import type { EnrolmentContext, Operation } from '../api/services.ts';
 import { completeLogin } from '../login/complete-login.ts';
 import type { PassedChallenge } from './mfa.ts';
 

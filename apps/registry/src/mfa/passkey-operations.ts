@@ -1,11 +1,11 @@
 import type { RegistrationResponseJSON } from '@simplewebauthn/server';
 import { APPROVE_PASSKEY_PATH, PASSKEYS_PATH } from '@xylem/api';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { enrolmentOperation } from '@xylem/operations/operation';
+import { authenticateSignature, authenticateToken } from '@xylem/operations/proofs';
+import { accessTokenField, PASSKEY_LIMITS, signedBody, webAuthnField } from '@xylem/operations/request-body';
 import * as z from 'zod';
-import { enrolmentOperation } from '../api/operation.ts';
-import type { Operation } from '../api/operation.ts';
-import { authenticateSignature, authenticateToken } from '../api/proofs.ts';
-import { accessTokenField, PASSKEY_LIMITS, signedBody, webAuthnField } from '../api/request-body.ts';
-import { RegistryRequestError } from '../errors.ts';
+import type { Operation } from '../api/services.ts';
 import { checkMayChangeCredentials } from '../users/own-credentials.ts';
 
 const passkeysBody = z.strictObject({

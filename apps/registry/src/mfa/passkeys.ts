@@ -1,6 +1,6 @@
 import type { AuthenticationResponseJSON, RegistrationResponseJSON } from '@simplewebauthn/server';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { isUserName } from '@xylem/pki';
-import { RegistryRequestError } from '../errors.ts';
 import type { Passkey, UserRecord } from '../users/user-record.ts';
 import type { UserStore } from '../users/users.ts';
 import type { BrowserKeys } from '../ca/browser-keys.ts';

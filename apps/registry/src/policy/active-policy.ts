@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { POLICY_KEY, USERS_PREFIX } from '@xylem/pki';
 import {
   encodeAppsWithOptions,
@@ -20,7 +21,6 @@ import {
 import type { GrantedRole, PolicyDecision, PolicyQuery, RequestableRule, Policy, Rule } from '@xylem/policy';
 import { ACCESS_REQUESTS_PREFIX, decodeAccessRequest } from '../access-requests/access-request-record.ts';
 import type { AccessRequestRecord } from '../access-requests/access-request-record.ts';
-import { RegistryRequestError } from '../errors.ts';
 import { APPLY_PROGRESS_KEY } from '../resources/resource-records.ts';
 import type { StoreMirror } from '../store/mirror.ts';
 import { decodePolicyRecord } from './policy-record.ts';

@@ -1,17 +1,17 @@
 import { isName, isNetworkHost, isPort, isTargetHost, normalizeGroupName, normalizeUserName } from '@xylem/base';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { operation } from '@xylem/operations/operation';
 import { formatLabels, getNodeLabels } from '@xylem/policy/labels';
 import { formatExpiry, requiresMfaToLogIn } from '@xylem/policy';
 import { AdminService, descendingKey, selectPage } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
-import { RegistryRequestError } from '../errors.ts';
 import type { ActivePolicy } from './active-policy.ts';
 import type { SetPolicyResult } from './policies.ts';
 import { choosePolicyView } from './policy-view.ts';
 import { RESERVED_NAMES } from '../users/users.ts';
 import { StoreDownError } from '../store/registry-store.ts';
 import { isMfaRequiredFor } from './unconfirmed-groups.ts';
-import { operation } from '../api/operation.ts';
-import type { Operation } from '../api/operation.ts';
+import type { Operation } from '../api/services.ts';
 import { MIB } from '../api/request-limits.ts';
 
 /** The access policy. */

@@ -1,12 +1,12 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { removeByteOrderMarks } from '@xylem/base/yaml-characters';
 import type { AuditLog } from '@xylem/audit';
+import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { IDENTITIES_PREFIX, POLICY_KEY, USERS_PREFIX, decodeIdentity, compareUnchanged } from '@xylem/pki';
 import type { VersionedRecord } from '@xylem/pki';
 import { findRedactedHeaders, formatPolicyProblem, readNewPolicy, isAdmin, redactPolicyText } from '@xylem/policy';
 import type { KnownNames, Policy } from '@xylem/policy';
 import type { RegistryStore } from '../store/registry-store.ts';
-import { RegistryRequestError, notFoundError } from '../errors.ts';
 import { listPastLoginNames } from './name-reuse.ts';
 import { SiteLabelReader } from './site-labels.ts';
 import { runAudited } from '../store/audited-change.ts';

@@ -1,10 +1,10 @@
+import { RegistryRequestError } from '@xylem/operations/errors';
 import * as z from 'zod';
 import { formatTarget } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
 import { AUTHORITY_PREFIX } from '@xylem/pki';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { RegistryStore } from '../store/registry-store.ts';
-import { RegistryRequestError } from '../errors.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
 import { Collection, jsonDecoder } from '../store/collection.ts';
 

@@ -1,11 +1,11 @@
 import { PUBLISH_PATH, publishRequestSchema } from '@xylem/api';
+import { enrolmentOperation, operation } from '@xylem/operations/operation';
+import { authenticateSignature } from '@xylem/operations/proofs';
+import { parseBody, parseRequestJson, signedBody } from '@xylem/operations/request-body';
 import { UserService, selectPage } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import * as z from 'zod';
-import { enrolmentOperation, operation } from '../api/operation.ts';
-import type { Operation } from '../api/operation.ts';
-import { authenticateSignature } from '../api/proofs.ts';
-import { parseBody, parseRequestJson, signedBody } from '../api/request-body.ts';
+import type { Operation } from '../api/services.ts';
 
 /** Published ports and host names, and the certificates of web apps. */
 export const PUBLISH_OPERATIONS: readonly Operation[] = [

@@ -1,3 +1,4 @@
+import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import {
   parseHostName,
   formatPublishLocation,
@@ -10,7 +11,6 @@ import type { PolicyQuery, PublishLocation } from '@xylem/policy';
 import type { PublishResponse, PublishRequest } from '@xylem/api';
 import { formatTarget, isUdp, parsePort, formatPort, parseTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import { RegistryRequestError, notFoundError } from '../errors.ts';
 import { MAX_PUBLISHED } from '../users/user-record.ts';
 import type { PublicationRecord } from '../users/user-record.ts';
 import type { ActivePolicy, UserPublication } from '../policy/active-policy.ts';

@@ -1,10 +1,10 @@
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { operation } from '@xylem/operations/operation';
 import { ResourceService, resources as wire } from '@xylem/wire/admin';
-import { operation } from '../api/operation.ts';
-import type { CallContext, Operation } from '../api/operation.ts';
+import type { CallContext, Operation } from '../api/services.ts';
 import { MAX_MESSAGE_BYTES } from '../api/request-limits.ts';
 import { readPage } from '../api/paging.ts';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
-import { RegistryRequestError } from '../errors.ts';
 import { choosePolicyView } from '../policy/policy-view.ts';
 import { getResourceId } from './resource.ts';
 import { OWNERS_PREFIX, decodeOwner } from './resource-records.ts';

@@ -1,9 +1,9 @@
 /** `xylem export`, `diff` and `apply`. docs/operate/configuration-as-code.md states the guarantees. */
 import { setTimeout as sleep } from 'node:timers/promises';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { compareUnchanged } from '@xylem/pki';
 import type { TransactionPlan } from '@xylem/pki';
 import { resources as wire } from '@xylem/wire/admin';
-import { RegistryRequestError } from '../errors.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
 import { PolicyStore } from '../policy/policies.ts';
 import type { PolicyView } from '../policy/policy-view.ts';

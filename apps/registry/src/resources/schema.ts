@@ -9,9 +9,9 @@ import {
   normalizeUserName,
   parseDuration,
 } from '@xylem/base';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { LabelError, formatLabels, parseLabelKey, parseLabels } from '@xylem/policy/labels';
 import * as z from 'zod';
-import { RegistryRequestError } from '../errors.ts';
 import { canonicalPlace, parsePublishedTarget } from '../publish/publications.ts';
 import { readSshKeys } from '../users/ssh-key.ts';
 import { MAX_SSH_KEYS } from '../users/users.ts';

@@ -1,9 +1,9 @@
 /** Stages one change by calling the code behind the corresponding administrative command. */
 import { isDeepStrictEqual } from 'node:util';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { revocationKey, userKey } from '@xylem/pki';
 import { NO_LABELS, emptySiteLabels, parseLabels } from '@xylem/policy/labels';
 import type { Labels } from '@xylem/policy/labels';
-import { RegistryRequestError } from '../errors.ts';
 import { decodeLabelRecord, labelsKey } from '../labels/label-record.ts';
 import { LabelStore } from '../labels/label-store.ts';
 import { PolicyStore } from '../policy/policies.ts';

@@ -1,8 +1,8 @@
+import { operation } from '@xylem/operations/operation';
 import { ScimService, selectPage } from '@xylem/wire/admin';
 import type { scim } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
-import { operation } from '../api/operation.ts';
-import type { Operation } from '../api/operation.ts';
+import type { Operation } from '../api/services.ts';
 import { KIB, MIB } from '../api/request-limits.ts';
 import type { ScimTokenRecord } from './records.ts';
 

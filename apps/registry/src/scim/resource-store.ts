@@ -1,10 +1,10 @@
 import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { AuditLog } from '@xylem/audit';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { compareUnchanged } from '@xylem/pki';
 import type { TransactionPlan, VersionedRecord } from '@xylem/pki';
 import type * as z from 'zod';
-import { RegistryRequestError } from '../errors.ts';
 import { runAudited } from '../store/audited-change.ts';
 import { Collection } from '../store/collection.ts';
 import type { RecordDecoder, RegistryStore } from '../store/registry-store.ts';

@@ -4,8 +4,9 @@
  */
 import { RateQuota, findJsonExcess, parseJson } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import type { registry as wire } from '@xylem/wire/registry';
-import { RegistryRequestError, toRequestError } from '../errors.ts';
+import { toRequestError } from '../error-mapping.ts';
 import { applyPatch, readResource } from './edit.ts';
 import type { Edit } from './edit.ts';
 import { ScimError, quote } from './error.ts';

@@ -1,7 +1,7 @@
 import { isName } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { Secret } from '@xylem/pki';
-import { RegistryRequestError } from '../errors.ts';
 import { Collection } from '../store/collection.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { hashSecret, isSameHash, issueSecret } from '../store/secrets.ts';

@@ -1,8 +1,8 @@
 /** Disables the Xylem users of a person whom the identity provider has deactivated or deleted. */
 import { normalizeUserName } from '@xylem/base';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { usesMfa } from '@xylem/policy';
 import type { TransactionPlan } from '@xylem/pki';
-import { RegistryRequestError } from '../errors.ts';
 import type { FactorStore } from '../mfa/factors.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
 import { Collection } from '../store/collection.ts';

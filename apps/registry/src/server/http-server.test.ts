@@ -7,9 +7,9 @@ import { json } from 'node:stream/consumers';
 import { describe, it } from 'node:test';
 import type { TestContext } from 'node:test';
 import { bindServer } from '@xylem/net';
+import { operation } from '@xylem/operations/operation';
 import { AdminService } from '@xylem/wire/admin';
 import { Dispatcher } from '../api/dispatcher.ts';
-import { operation } from '../api/operation.ts';
 import { RegistryHttpServer } from './http-server.ts';
 
 /** Serves two routes to an administrator, whose standing the test can change through `state`. */

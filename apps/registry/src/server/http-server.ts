@@ -6,10 +6,10 @@ import type { StreamPeer } from '@xylem/connection';
 import { JSON_ERROR_STATUS, JsonApiError, JsonGateway, writeJsonResponse, toJsonRequest } from '@xylem/grpc/json';
 import type { JsonResponse } from '@xylem/grpc/json';
 import { readBody } from '@xylem/net';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import type { JoinOrigin } from '@xylem/operations/operation';
+import { bodyTooLarge, parseRequestJson } from '@xylem/operations/request-body';
 import type { Dispatcher } from '../api/dispatcher.ts';
-import { bodyTooLarge, parseRequestJson } from '../api/request-body.ts';
-import type { JoinOrigin } from '../ca/token-sources.ts';
-import { RegistryRequestError } from '../errors.ts';
 
 /** Time allowed for the handshake and request together, and also for reading the body of an enrolment request. */
 export const REQUEST_MS = 5_000;

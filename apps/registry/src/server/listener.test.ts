@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import type { TestContext } from 'node:test';
+import { enrolmentOperation } from '@xylem/operations/operation';
 import { CertificateIssuer, createRootCa } from '@xylem/pki';
 import * as z from 'zod';
 import { post, sendRaw } from '../testing/raw-enrolment.ts';
 import type { RawResponse } from '../testing/raw-enrolment.ts';
 import { Dispatcher } from '../api/dispatcher.ts';
 import type { DispatcherHooks } from '../api/dispatcher.ts';
-import { enrolmentOperation } from '../api/operation.ts';
 import { RegistryHttpServer } from './http-server.ts';
 import { EnrolmentListener } from './listener.ts';
 

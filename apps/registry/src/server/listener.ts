@@ -14,12 +14,12 @@ import {
   peekClientHello,
 } from '@xylem/net';
 import type { PeekStep } from '@xylem/net';
+import type { JoinOrigin } from '@xylem/operations/operation';
 import { BACKDATE_MS, identityUri, verifyCertificate } from '@xylem/pki';
 import type { TlsMaterial } from '@xylem/pki';
 import { unmapIpv4Address } from '@xylem/service';
 import { RESPONSE_TIMEOUT_MS } from '../api/dispatcher.ts';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
-import type { JoinOrigin } from '../ca/token-sources.ts';
 import { FairAcceptor } from './acceptor.ts';
 import type { RemoteAdminServer } from './admin-listener.ts';
 import { REQUEST_MS } from './http-server.ts';

@@ -1,8 +1,8 @@
 /** Builds, audits and retries compare-and-swap transactions. `Collection` uses these for changes to a single record. */
 import type { AuditEntry, AuditLog } from '@xylem/audit';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { compareUnchanged } from '@xylem/pki';
 import type { TransactionPlan, VersionedRecord } from '@xylem/pki';
-import { RegistryRequestError } from '../errors.ts';
 import { runAudited } from './audited-change.ts';
 import type { RegistryStore } from './registry-store.ts';
 

@@ -1,7 +1,7 @@
 /** The type check fails if any of these declarations compiles. */
+import { enrolmentOperation, operation } from '@xylem/operations/operation';
 import { AdminService } from '@xylem/wire/admin';
 import * as z from 'zod';
-import { enrolmentOperation, operation } from '../api/operation.ts';
 
 const handle = (): object => ({});
 const contract = { path: '/v1/example', body: z.object({}) };

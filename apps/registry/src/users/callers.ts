@@ -1,11 +1,11 @@
 /** Decides whether a credential still stands for its holder. Every operation of the registry asks here first. */
 import type { StreamPeer } from '@xylem/connection';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
 import type { RegistryRevocationChecker } from '../ca/revocation-checker.ts';
 import { MAX_BACKDATING_MS } from './login-times.ts';
 import type { StoreMirror } from '../store/mirror.ts';
 import { StoreDownError } from '../store/registry-store.ts';
-import { RegistryRequestError } from '../errors.ts';
 import type { UserRecord } from './user-record.ts';
 import type { UserDirectory } from './user-directory.ts';
 import type { UserView } from './user-transaction.ts';

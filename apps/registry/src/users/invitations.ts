@@ -1,8 +1,8 @@
 import { RateQuota, isUserName } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
+import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { addressLimitKey } from '@xylem/service';
 import { factorKey } from '../mfa/factor-record.ts';
-import { RegistryRequestError, notFoundError } from '../errors.ts';
 import type { Invitation, Passkey, UserRecord } from './user-record.ts';
 import type { PasswordHasher } from './passwords.ts';
 import { checkAssignableGroups, checkUserLogins, checkUserName, validatePassword } from './users.ts';

@@ -1,4 +1,6 @@
 import { normalizeGroupName, normalizeUserName } from '@xylem/base';
+import { notFoundError } from '@xylem/operations/errors';
+import { operation } from '@xylem/operations/operation';
 import { USERS_PREFIX } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
@@ -14,11 +16,8 @@ import { readLastLogin } from './last-login.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { decodeUser, getUserGroups, hasUsablePassword } from './user-record.ts';
 import type { UserRecord } from './user-record.ts';
-import { operation } from '../api/operation.ts';
-import type { Operation } from '../api/operation.ts';
 import { MAX_USER_BYTES } from '../api/request-limits.ts';
-import type { RegistryServices } from '../api/services.ts';
-import { notFoundError } from '../errors.ts';
+import type { Operation, RegistryServices } from '../api/services.ts';
 import { readPage } from '../api/paging.ts';
 
 /** The administration of users. */

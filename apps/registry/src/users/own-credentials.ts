@@ -1,5 +1,5 @@
+import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import type { AccessToken } from '@xylem/pki/statements';
-import { RegistryRequestError, notFoundError } from '../errors.ts';
 import { extractSshKey } from './user-record.ts';
 import type { UserRecord } from './user-record.ts';
 import type { PasswordHasher } from './passwords.ts';

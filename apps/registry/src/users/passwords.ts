@@ -1,5 +1,5 @@
 import { randomBytes, scrypt, timingSafeEqual } from 'node:crypto';
-import { RegistryRequestError } from '../errors.ts';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { waitFor } from '../store/waits.ts';
 import { UNUSABLE_HASH } from './user-record.ts';
 import type { PasswordHash } from './user-record.ts';

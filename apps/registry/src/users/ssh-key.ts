@@ -1,7 +1,7 @@
 import { createHash, createPublicKey } from 'node:crypto';
 import { formatSshPublicKey, parseSshPublicKeys } from '@xylem/base';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import type { ParsedKey } from 'ssh2';
-import { RegistryRequestError } from '../errors.ts';
 import { extractSshKey } from './user-record.ts';
 import { parseSecurityKey, verifySecurityKey } from './security-key.ts';
 

@@ -1,5 +1,5 @@
 /** Edits that add and remove single entries of a user's lists. */
-import { RegistryRequestError } from '../errors.ts';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { extractSshKey } from './user-record.ts';
 import type { UserRecord } from './user-record.ts';
 import { getServiceAccountId } from '../workloads/workload-records.ts';

@@ -1,11 +1,11 @@
 import { GROUP_NAME_RULE, USER_NAME_RULE, formatGroupList, isBasicGroupName, isGroupName } from '@xylem/base';
 import type { AuditLog } from '@xylem/audit';
+import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { USERS_PREFIX, userKey, isUserName } from '@xylem/pki';
 import type { TransactionStep, VersionedRecord } from '@xylem/pki';
 import { parseLogin } from '@xylem/policy';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
-import { RegistryRequestError, notFoundError } from '../errors.ts';
 import { chooseChangedBy } from './disabling.ts';
 import type { DisablingUpdate } from './disabling.ts';
 import type { PasswordHasher } from './passwords.ts';

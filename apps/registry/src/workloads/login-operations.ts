@@ -5,11 +5,17 @@ import {
   WORKLOAD_LOGIN_PATH,
 } from '@xylem/api/workloads';
 import { isUserName } from '@xylem/base';
+import { enrolmentOperation } from '@xylem/operations/operation';
+import { checkSignature } from '@xylem/operations/proofs';
+import {
+  ID_TOKEN_LIMITS,
+  certificateRequestField,
+  clientField,
+  deviceField,
+  nameField,
+} from '@xylem/operations/request-body';
 import * as z from 'zod';
-import { enrolmentOperation } from '../api/operation.ts';
-import type { EnrolmentContext, Operation } from '../api/operation.ts';
-import { checkSignature } from '../api/proofs.ts';
-import { ID_TOKEN_LIMITS, certificateRequestField, clientField, deviceField, nameField } from '../api/request-body.ts';
+import type { EnrolmentContext, Operation } from '../api/services.ts';
 import { buildEnrolmentResponse } from '../ca/enrolment-response.ts';
 import { completeLogin } from '../login/complete-login.ts';
 

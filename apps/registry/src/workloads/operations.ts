@@ -1,17 +1,16 @@
 import { normalizeGroupName, normalizeUserName } from '@xylem/base';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { operation } from '@xylem/operations/operation';
 import { WorkloadService, selectPage } from '@xylem/wire/admin';
 import type { workload } from '@xylem/wire/admin';
 import { creationWarnings, removalWarnings } from '../policy/name-reuse.ts';
 import { findPastedKeyWarnings } from './pasted-keys.ts';
 import type { CreatedApiKey } from './service-accounts.ts';
 import { findUserWarnings } from '../users/user-warnings.ts';
-import { RegistryRequestError } from '../errors.ts';
 import type { UserRecord } from '../users/user-record.ts';
 import type { ApiKeyRecord } from './workload-records.ts';
-import { operation } from '../api/operation.ts';
-import type { Operation } from '../api/operation.ts';
 import { KIB, MAX_USER_BYTES } from '../api/request-limits.ts';
-import type { RegistryServices } from '../api/services.ts';
+import type { Operation, RegistryServices } from '../api/services.ts';
 
 /** Service accounts, their API keys, and workload rules. They give lasting access, so the web UI only lists them. */
 export const WORKLOAD_OPERATIONS: readonly Operation[] = [

@@ -1,10 +1,10 @@
 import { randomBytes } from 'node:crypto';
 import type { AuditLog } from '@xylem/audit';
+import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
 import { Secret } from '@xylem/pki';
 import type { TransactionPlan } from '@xylem/pki';
 import { API_KEY_FORMAT } from '@xylem/api/workloads';
 import type { RegistryStore } from '../store/registry-store.ts';
-import { RegistryRequestError, notFoundError } from '../errors.ts';
 import type { UserRecord } from '../users/user-record.ts';
 import { API_KEYS_PREFIX, SERVICE_ACCOUNT_SALT, decodeApiKey, getServiceAccountId } from './workload-records.ts';
 import type { ApiKeyRecord } from './workload-records.ts';

@@ -1,6 +1,6 @@
 /** Validates and evaluates the claim requirements of workload rules. */
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { matchesPattern } from '@xylem/policy';
-import { RegistryRequestError } from '../errors.ts';
 import type { WorkloadRuleRecord } from './workload-records.ts';
 
 type Requirement = WorkloadRuleRecord['claims'][number];

@@ -1,13 +1,13 @@
 import { createHash } from 'node:crypto';
 import { toPrintableAscii } from '@xylem/base';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import type { RegistryErrorCode } from '@xylem/operations/errors';
 import { decodeJwt, errors } from 'jose';
 import type { JWTPayload } from 'jose';
 import { isUnknownKey } from '../sso/signing-keys.ts';
 import type { SigningKeys } from '../sso/signing-keys.ts';
 import { findClaimMismatches } from './workload-claims.ts';
 import type { WorkloadRuleRecord } from './workload-records.ts';
-import { RegistryRequestError } from '../errors.ts';
-import type { RegistryErrorCode } from '../errors.ts';
 import { OidcError } from '../sso/oidc-error.ts';
 import { IssuerKeyCache } from './workload-issuers.ts';
 

@@ -1,6 +1,6 @@
 /** Generates the most expensive bodies that an operation's limits allow, from the fields of its request. */
 import { findMethod } from '@xylem/grpc/json-transcoding';
-import type { UnaryOperation } from '../../api/operation.ts';
+import type { UnaryOperation } from '@xylem/operations/operation';
 
 type Field = ReturnType<typeof findMethod>['input']['fields'][number];
 export type Body = readonly [name: string, create: () => Buffer];
@@ -19,7 +19,7 @@ export function* listJsonBodies(maxBytes: number, maxValues: number): Generator<
 }
 
 /** Fills each list and each string of the request in turn. */
-export function* listFieldBodies(operation: UnaryOperation, format: 'json' | 'protobuf'): Generator<Body> {
+export function* listFieldBodies(operation: UnaryOperation<never>, format: 'json' | 'protobuf'): Generator<Body> {
   const { maxBodyBytes, maxValues } = operation;
   const room = maxBodyBytes - ENVELOPE;
   const wrap = format === 'json' ? wrapJson : wrapProtobuf;

@@ -1,6 +1,9 @@
 /**
- * Declares an operation of the registry: its contract, who may call it, and its handler. `table.ts` lists the
- * declarations, and `dispatcher.ts` enforces them. See "Add an operation" in CONTRIBUTING.md.
+ * Declares an operation of the registry: its contract, who may call it, and its handler. The registry's `api/table.ts`
+ * lists the declarations, and its dispatcher enforces them. See "Add an operation" in CONTRIBUTING.md.
+ *
+ * `Services` is what a handler uses of the registry. It is inferred from the type of the list that holds the
+ * declaration, so a feature names the few functions that it needs, and the registry must have them.
  */
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { MAX_REQUEST_VALUES } from '@xylem/base';
@@ -10,10 +13,10 @@ import { checkRequestSize, decodeRequest, handleStream } from '@xylem/grpc';
 import type { MessageStream, MethodBinding } from '@xylem/grpc';
 import type { JsonRoute } from '@xylem/grpc/json';
 import type * as z from 'zod';
-import type { JoinOrigin } from '../ca/token-sources.ts';
 import { parseBody } from './request-body.ts';
-import { DEFAULT_BODY_BYTES } from './request-limits.ts';
-import type { RegistryServices } from './services.ts';
+
+/** The limits of operations that declare none. Anyone can call the enrolment API. */
+export const DEFAULT_BODY_BYTES = { unary: 64 * 1024, enrolment: 8 * 1024 } as const;
 
 /**
  * Who may call a gRPC method, judged by the client certificate. `auditor` includes administrators, and `admin` includes
@@ -40,8 +43,8 @@ export interface Permission<Caller, Request> {
   readonly needsBuiltInCa?: boolean;
 }
 
-/** What a handler of a gRPC method gets besides the request. */
-export interface CallContext extends RegistryServices {
+/** What a handler of a gRPC method gets besides the request and the services. */
+export interface Call {
   /** The caller's identity for the audit log, such as `user/alice`. */
   readonly actor: string;
   /** The name of the calling user or root proxy. */
@@ -68,7 +71,7 @@ export interface EnrolmentResponse {
   readonly text: string;
 }
 
-interface UnaryDeclaration<Request, Response>
+interface UnaryDeclaration<Request, Response, Services>
   extends Permission<Role, Request>, Partial<Pick<JsonRoute, 'route' | 'creates' | 'problemsIn' | 'maxValues'>> {
   /** A field of the response. If it is false, the JSON API answers 404. */
   readonly foundIf?: keyof Response & string;
@@ -76,7 +79,7 @@ interface UnaryDeclaration<Request, Response>
   readonly maxBodyBytes?: number;
   /** Replaces the usual limit per caller. */
   readonly rateLimit?: RateLimits;
-  readonly handle: (request: Request, context: CallContext) => Response | Promise<Response>;
+  readonly handle: (request: Request, context: Call & Services) => Response | Promise<Response>;
 }
 
 /** A decoded request, with the access that it needs. */
@@ -85,22 +88,22 @@ export interface PreparedCall<Run> {
   readonly run: Run;
 }
 
-export interface UnaryOperation extends Permission<Role, never>, Partial<JsonRoute> {
+export interface UnaryOperation<Services> extends Permission<Role, never>, Partial<JsonRoute> {
   readonly kind: 'unary';
   readonly path: string;
   readonly maxBodyBytes: number;
   readonly maxValues: number;
   readonly rateLimit?: RateLimits;
-  readonly prepare: (request: Buffer) => PreparedCall<(context: CallContext) => Promise<Buffer>>;
+  readonly prepare: (request: Buffer) => PreparedCall<(context: Call & Services) => Promise<Buffer>>;
 }
 
 /** Declares a unary gRPC method. With a `route`, it is part of the public JSON API too. */
-export function operation<Request, Response>(
+export function operation<Request, Response, Services>(
   method: MethodDefinition<Request, Response>,
-  { handle, ...declared }: NoInfer<UnaryDeclaration<Request, Response>>,
-): UnaryOperation {
+  { handle, ...declared }: NoInfer<UnaryDeclaration<Request, Response, Services>>,
+): Operation<Services> {
   const { maxBodyBytes = DEFAULT_BODY_BYTES.unary, maxValues = MAX_REQUEST_VALUES } = declared;
-  const prepare: UnaryOperation['prepare'] = (bytes) => {
+  const prepare: UnaryOperation<Services>['prepare'] = (bytes) => {
     checkRequestSize(bytes.length, maxBodyBytes);
     const request = decodeRequest(method, bytes, maxValues);
     return {
@@ -118,32 +121,32 @@ function findRootProxyAccess<Request>(
   return except?.when(request) === true ? except.viaRootProxy : viaRootProxy;
 }
 
-interface StreamDeclaration<Stream> extends Permission<Role, never> {
+interface StreamDeclaration<Stream, Services> extends Permission<Role, never> {
   readonly viaRootProxy: 'never';
-  readonly handle: (stream: Stream, context: CallContext) => Promise<void>;
+  readonly handle: (stream: Stream, context: Call & Services) => Promise<void>;
   /** Tells a refused caller why within the stream. By default, the stream fails. */
-  readonly refuse?: (stream: Stream, detail: string, services: RegistryServices) => Promise<void>;
+  readonly refuse?: (stream: Stream, detail: string, services: Services) => Promise<void>;
 }
 
 /** A stream's handlers, bound to one call. */
-export interface StreamCall {
+interface StreamCall<Services> {
   readonly peer: StreamPeer;
-  readonly handle: (context: CallContext) => Promise<void>;
-  readonly refuse: ((detail: string, services: RegistryServices) => Promise<void>) | undefined;
+  readonly handle: (context: Call & Services) => Promise<void>;
+  readonly refuse: ((detail: string, services: Services) => Promise<void>) | undefined;
 }
 
-export interface StreamOperation extends Permission<Role, never> {
+export interface StreamOperation<Services> extends Permission<Role, never> {
   readonly kind: 'stream';
   readonly path: string;
-  readonly bind: (serve: (call: StreamCall) => Promise<void>) => MethodBinding;
+  readonly bind: (serve: (call: StreamCall<Services>) => Promise<void>) => MethodBinding;
 }
 
 /** Declares a streaming gRPC method. */
-export function streamOperation<Request, Response>(
+export function streamOperation<Request, Response, Services>(
   method: MethodDefinition<Request, Response>,
-  { handle, refuse, ...declared }: StreamDeclaration<MessageStream<Response, Request>>,
-): StreamOperation {
-  const bind: StreamOperation['bind'] = (serve) =>
+  { handle, refuse, ...declared }: NoInfer<StreamDeclaration<MessageStream<Response, Request>, Services>>,
+): Operation<Services> {
+  const bind: StreamOperation<Services>['bind'] = (serve) =>
     handleStream(method, (stream) =>
       serve({
         peer: stream.peer,
@@ -154,8 +157,19 @@ export function streamOperation<Request, Response>(
   return { ...declared, kind: 'stream', path: method.path, bind };
 }
 
-/** What a handler of an enrolment route gets besides the request. */
-export interface EnrolmentContext extends RegistryServices {
+/** Where a request to the enrolment API comes from. */
+export interface JoinOrigin {
+  /**
+   * The client's IP address. Undefined if the request was relayed by a host that is not a root proxy connected to this
+   * registry.
+   */
+  readonly client: string | undefined;
+  /** The other end of the TCP connection: the client itself, or a relay. */
+  readonly peer: string;
+}
+
+/** What a handler of an enrolment route gets besides the request and the services. */
+export interface EnrolmentCall {
   readonly path: string;
   /** The client's IP address, if known. */
   readonly address: string;
@@ -184,28 +198,28 @@ interface EnrolmentContract<Body> {
 }
 
 /** `anyone` means that the request needs no login. Its handler checks the token, password or link that it contains. */
-type EnrolmentDeclaration<Body, Login> = Permission<'anyone' | 'user' | 'agent' | 'user-or-agent', Body> &
+type EnrolmentDeclaration<Body, Login, Context> = Permission<'anyone' | 'user' | 'agent' | 'user-or-agent', Body> &
   (
     | {
         readonly caller: 'anyone';
-        readonly handle: (body: Body, context: EnrolmentContext) => object | Promise<object>;
+        readonly handle: (body: Body, context: Context) => object | Promise<object>;
       }
     | {
         readonly caller: 'user' | 'agent' | 'user-or-agent';
         /** Authenticates the caller. See proofs.ts. */
-        readonly proof: (body: Body, context: EnrolmentContext) => Login | Promise<Login>;
-        readonly handle: (body: Body, context: EnrolmentContext, login: Login) => object | Promise<object>;
+        readonly proof: (body: Body, context: Context) => Login | Promise<Login>;
+        readonly handle: (body: Body, context: Context, login: Login) => object | Promise<object>;
       }
   );
 
-export interface EnrolmentOperation
+export interface EnrolmentOperation<Services>
   extends Permission<'anyone' | 'user' | 'agent' | 'user-or-agent', never>, Omit<EnrolmentContract<unknown>, 'body'> {
   readonly kind: 'enrolment';
   readonly maxBodyBytes: number;
   /** Validates the body and authenticates the caller. */
   readonly prepare: (
     body: unknown,
-    context: EnrolmentContext,
+    context: EnrolmentCall & Services,
   ) => Promise<PreparedCall<() => object | Promise<object>> & { readonly login?: ProvenLogin }>;
 }
 
@@ -213,11 +227,11 @@ export interface EnrolmentOperation
  * Declares a route of the enrolment API, whose callers have no client certificate: they are about to obtain one, or
  * they prove their login within the request. See "Enrolment" in docs/reference/protocol.md.
  */
-export function enrolmentOperation<Body, Login extends ProvenLogin>(
+export function enrolmentOperation<Body, Login extends ProvenLogin, Services>(
   { body: schema, ...contract }: EnrolmentContract<Body>,
-  declared: EnrolmentDeclaration<NoInfer<Body>, Login>,
-): EnrolmentOperation {
-  const prepare: EnrolmentOperation['prepare'] = async (input, context) => {
+  declared: EnrolmentDeclaration<NoInfer<Body>, Login, NoInfer<EnrolmentCall & Services>>,
+): Operation<Services> {
+  const prepare: EnrolmentOperation<Services>['prepare'] = async (input, context) => {
     const body = parseBody(schema, input);
     const viaRootProxy = findRootProxyAccess(declared, body);
     if (declared.caller === 'anyone') return { viaRootProxy, run: () => declared.handle(body, context) };
@@ -227,4 +241,4 @@ export function enrolmentOperation<Body, Login extends ProvenLogin>(
   return { maxBodyBytes: DEFAULT_BODY_BYTES.enrolment, ...declared, ...contract, kind: 'enrolment', prepare };
 }
 
-export type Operation = UnaryOperation | StreamOperation | EnrolmentOperation;
+export type Operation<Services> = UnaryOperation<Services> | StreamOperation<Services> | EnrolmentOperation<Services>;

@@ -1,8 +1,5 @@
 import { status as Status } from '@grpc/grpc-js';
 import type { MfaChallenge } from '@xylem/api';
-import { AuditError } from '@xylem/audit';
-import { StatusError } from '@xylem/grpc';
-import { RecordError, StoreDownError } from './store/registry-store.ts';
 
 /** Every error code, with its HTTP status and its gRPC status. See "Enrolment" in docs/reference/protocol.md. */
 const STATUSES = {
@@ -87,27 +84,10 @@ export class RegistryRequestError extends Error {
     this.challenge = options.challenge;
     this.reason = options.reason;
   }
-}
 
-/** Returns the error to send to an HTTP client, who may be anonymous, or undefined for an internal error. */
-export function toRequestError(error: unknown): RegistryRequestError | undefined {
-  if (error instanceof RegistryRequestError) return error;
-  if (error instanceof StoreDownError)
-    return new RegistryRequestError('unavailable', 'the store is unavailable', 'try again');
-  if (error instanceof AuditError)
-    return new RegistryRequestError('unavailable', 'the audit log is not writable', 'try again');
-  return undefined;
-}
-
-/** Converts an expected error to a StatusError. Others pass through; the server logs them and hides the details. */
-export function toStatusError(error: unknown): unknown {
-  if (error instanceof RegistryRequestError) {
-    const detail = error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`;
-    return new StatusError(STATUSES[error.code][1], detail, { cause: error, reason: error.reason });
+  get grpcStatus(): Status {
+    return STATUSES[this.code][1];
   }
-  if (error instanceof StoreDownError || error instanceof AuditError)
-    return new StatusError(Status.UNAVAILABLE, error.message, { cause: error });
-  return error instanceof RecordError ? new StatusError(Status.INTERNAL, error.message, { cause: error }) : error;
 }
 
 /**

@@ -1,7 +1,7 @@
 /** Validates the JSON bodies of the enrolment API, and holds the fields that several of its routes share. */
 import { findJsonExcess, isName, parseJson } from '@xylem/base';
 import * as z from 'zod';
-import { RegistryRequestError } from '../errors.ts';
+import { RegistryRequestError } from './errors.ts';
 
 export const nameField = z.string().refine(isName);
 export const accessTokenField = z.string().min(1).max(4_096);

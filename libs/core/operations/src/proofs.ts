@@ -1,9 +1,29 @@
 /** How a request to the enrolment API proves a login. Each function fails with a RegistryRequestError. */
 import { verifySignedRequest } from '@xylem/pki';
 import type { PresentedCertificate, SignedRequest } from '@xylem/pki';
-import { RegistryRequestError } from '../errors.ts';
-import type { PresentedToken } from '../mfa/mfa.ts';
-import type { EnrolmentContext } from './operation.ts';
+import type { AccessToken, StatementVerifier, VerifiedStatement } from '@xylem/pki/statements';
+import { RegistryRequestError } from './errors.ts';
+import type { EnrolmentCall } from './operation.ts';
+
+/** What the proofs use of the registry. */
+export interface ProofServices {
+  readonly domain: string;
+  readonly verifier: Pick<StatementVerifier, 'accessToken'>;
+  readonly caService: { readonly keyring: { readonly issuer: { readonly ca: string } } };
+  /** Both return why a credential that was issued to the identity at that time is no longer valid. */
+  readonly callers: {
+    refusal(identity: string, issuedAtMs: number): string | undefined;
+    finalRefusal(
+      identity: string,
+      issuedAtMs: number,
+    ): { readonly detail: string; readonly remedy: string } | undefined;
+  };
+}
+
+type ProofContext = EnrolmentCall & ProofServices;
+
+/** A verified access token and its text. */
+export type PresentedToken = VerifiedStatement<AccessToken> & { readonly text: string };
 
 export interface TokenLogin {
   readonly user: string;
@@ -20,7 +40,7 @@ const LOG_IN = 'run: xylem login';
 /** Accepts an access token that has neither expired nor been revoked. */
 export async function authenticateToken(
   { accessToken }: { readonly accessToken: string },
-  { verifier, callers }: EnrolmentContext,
+  { verifier, callers }: ProofContext,
 ): Promise<TokenLogin> {
   const token = await verifier.accessToken(accessToken);
   if (token.kind === 'refused') throw new RegistryRequestError('token-refused', token.detail, LOG_IN);
@@ -31,14 +51,14 @@ export async function authenticateToken(
 }
 
 /** Accepts a request that is signed with the key of a user's valid login. */
-export function authenticateSignature(request: SignedRequest, context: EnrolmentContext): SignedLogin {
+export function authenticateSignature(request: SignedRequest, context: ProofContext): SignedLogin {
   return requireUser(verifySignature(request, context), context);
 }
 
 /** Accepts a request that is signed with the key of an agent's valid certificate. */
 export function authenticateAgent(
   request: SignedRequest,
-  context: EnrolmentContext,
+  context: ProofContext,
 ): { readonly leaf: string; readonly agent: string; readonly issuedAtMs: number } {
   const { identity, issuedAtMs, notAfterMs } = verifySignature(request, context);
   if (identity.kind !== 'agent') throw new RegistryRequestError('denied', 'this request requires an agent certificate');
@@ -49,7 +69,7 @@ export function authenticateAgent(
 }
 
 /** Returns the certificate whose key signed the request. It may have expired or been revoked. */
-export function verifySignature(request: SignedRequest, context: EnrolmentContext): PresentedCertificate {
+export function verifySignature(request: SignedRequest, context: ProofContext): PresentedCertificate {
   const presented = checkSignature(request, context);
   if (presented.kind === 'problem') throw new RegistryRequestError('certificate-refused', presented.detail, LOG_IN);
   return presented;
@@ -58,12 +78,12 @@ export function verifySignature(request: SignedRequest, context: EnrolmentContex
 /** Like `verifySignature`, but returns the problem. */
 export function checkSignature(
   request: SignedRequest,
-  { path, caService, domain }: EnrolmentContext,
+  { path, caService, domain }: ProofContext,
 ): ReturnType<typeof verifySignedRequest> {
   return verifySignedRequest(path, request, caService.keyring.issuer.ca, domain);
 }
 
-export function requireUser(presented: PresentedCertificate, { callers }: EnrolmentContext): SignedLogin {
+export function requireUser(presented: PresentedCertificate, { callers }: ProofContext): SignedLogin {
   const { identity, issuedAtMs, notAfterMs } = presented;
   if (identity.kind !== 'user') throw new RegistryRequestError('invalid', 'this request requires a user certificate');
   const ended =
