@@ -1,7 +1,6 @@
-/** Returns memory to the operating system after a load. V8 and glibc would both keep their free pages indefinitely. */
+/** Returns memory to the operating system after a load. V8 would keep its free pages indefinitely. */
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
-import { trimMalloc } from '@xylem/net/node-internals';
 import { ReclaimSchedule, SAMPLE_INTERVAL_MS } from './reclaim-schedule.ts';
 
 /** A forced collection is not incremental, so a larger heap is left to V8. */
@@ -32,10 +31,7 @@ export function reclaimWhenQuiet(): void {
     opened = 0;
     if (residentBytes === undefined || !schedule.isDue({ ...sample, residentBytes })) return;
     if (getHeapStatistics().used_heap_size <= MAX_COLLECTED_HEAP_BYTES) shrinkHeap();
-    setTimeout(() => {
-      trimMalloc();
-      schedule.reclaimed(readResidentBytes() ?? residentBytes);
-    }, SWEEP_MS).unref();
+    setTimeout(() => schedule.reclaimed(readResidentBytes() ?? residentBytes), SWEEP_MS).unref();
   }, SAMPLE_INTERVAL_MS).unref();
 }
 

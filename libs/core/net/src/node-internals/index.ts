@@ -2,7 +2,6 @@
  * The only place that uses private interfaces of Node. docs/internals/private-interfaces.md says what each use gains
  * and what happens without it.
  */
-export { trimMalloc } from './malloc-trim.ts';
 export { ParkedSocket, SocketParker, bindWithoutAccepting, collectParked } from './parked-sockets.ts';
 export type { Parked } from './parked-sockets.ts';
 export { resetOnExit, waitForSocketDelivery } from './reset-on-exit.ts';
