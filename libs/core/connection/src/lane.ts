@@ -11,11 +11,10 @@
  * earlier close counts as a lost lane, because Node's TLS cannot distinguish a killed peer from a clean close; the
  * connection may then be resumed on another lane.
  */
-import { TlsReadAhead, writeLargeChunksSeparately } from '@xylem/net/node-internals';
+import { writeLargeChunksSeparately } from '@xylem/net/node-internals';
 import type { StreamReader } from '@xylem/net/node-internals';
 import { carry } from '@xylem/wire';
 import type { Duplex } from 'node:stream';
-import { TLSSocket } from 'node:tls';
 import type { PooledBuffer } from './buffer-pool.ts';
 import { reasonFromWire, reasonToWire } from './outcome.ts';
 import type { ResetReason } from './outcome.ts';
@@ -145,11 +144,7 @@ export class Lane implements DialTransport {
     void promise.then(() => countOpen(-1));
     this.#stream = stream;
     writeLargeChunksSeparately(stream);
-    const readAhead = stream instanceof TLSSocket ? new TlsReadAhead(stream) : undefined;
-    this.#reader = readStream(stream, (bytes) => {
-      this.#readBorrowed(bytes);
-      if (!this.#isClosed) readAhead?.delivered(bytes.length);
-    });
+    this.#reader = readStream(stream, (bytes) => this.#readBorrowed(bytes));
     stream.on('drain', () => {
       if (this.#lateConfirmation !== undefined) this.confirm(this.#lateConfirmation, false);
       this.#listener?.drained();

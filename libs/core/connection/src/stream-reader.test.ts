@@ -1,10 +1,8 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import type { Socket } from 'node:net';
 import { test } from 'node:test';
 import { setImmediate as nextTick } from 'node:timers/promises';
-import { TlsReadAhead } from '@xylem/net/node-internals';
 import { MAX_POOLED_BYTES } from './buffer-pool.ts';
 import { readStream } from './stream-reader.ts';
 import { createTcpPair, createTlsPair } from './testing/socket-pairs.ts';
@@ -80,28 +78,11 @@ for (const [name, createPair] of Object.entries({ TCP: createTcpPair, TLS: creat
   });
 }
 
-/** Receives DATA with read-ahead. */
-async function transferWithReadAhead(sender: Socket, socket: Socket): Promise<void> {
-  const readAhead = new TlsReadAhead(socket);
+test('TLS inside TLS delivers every byte in order', async (t) => {
+  const [sender, socket] = await createTlsPair(t, await createTlsPair(t));
   const chunks: Buffer[] = [];
-  readStream(socket, (bytes) => {
-    chunks.push(Buffer.from(bytes));
-    readAhead.delivered(bytes.length);
-  });
+  readStream(socket, (bytes) => chunks.push(Buffer.from(bytes)));
   sender.end(DATA);
   await once(socket, 'end');
   assert.ok(Buffer.concat(chunks).equals(DATA));
-}
-
-test('this version of Node accepts ciphertext that was read ahead', async (t) => {
-  const transport = await createTcpPair(t);
-  await transferWithReadAhead(...(await createTlsPair(t, transport)));
-  // Node counts only its own reads.
-  assert.ok(transport[1].bytesRead < DATA.length);
-});
-
-test('TLS inside TLS does not read ahead', async (t) => {
-  const transport = await createTcpPair(t);
-  await transferWithReadAhead(...(await createTlsPair(t, await createTlsPair(t, transport))));
-  assert.ok(transport[1].bytesRead > DATA.length);
 });

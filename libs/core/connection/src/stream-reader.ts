@@ -1,7 +1,6 @@
 import type { Duplex } from 'node:stream';
 import { WebSocketStream } from '@xylem/net';
-import type { BorrowingReader } from '@xylem/net';
-import { readIntoSharedBuffer, TlsReadAhead } from '@xylem/net/node-internals';
+import { readIntoSharedBuffer } from '@xylem/net/node-internals';
 import type { StreamReader } from '@xylem/net/node-internals';
 import { MAX_POOLED_BYTES } from './buffer-pool.ts';
 
@@ -18,20 +17,11 @@ export const MAX_READ_BYTES = MAX_POOLED_BYTES / 2;
 export function readStream(stream: Duplex, onData: (bytes: Buffer) => void): StreamReader {
   // Data that was buffered by the stream, for example while it was paused, always arrives through this event.
   stream.on('data', onData);
-  WebSocketStream.beneath(stream)?.readWith(readOuterSocket);
+  WebSocketStream.beneath(stream)?.readWith(readStream);
   if (stream instanceof WebSocketStream) return borrowFromWebSocket(stream, onData);
   const shared = readIntoSharedBuffer(stream, onData, MAX_READ_BYTES);
   return shared ?? { pause: () => void stream.pause(), detach: () => void stream.off('data', onData) };
 }
-
-/** Reads the socket that carries a WebSocket. As for a lane, a reset and a close without a final message are alike. */
-const readOuterSocket: BorrowingReader = (socket, onData) => {
-  const readAhead = new TlsReadAhead(socket);
-  return readStream(socket, (bytes) => {
-    onData(bytes);
-    readAhead.delivered(bytes.length);
-  });
-};
 
 function borrowFromWebSocket(stream: WebSocketStream, onData: (bytes: Buffer) => void): StreamReader {
   stream.lendsBuffers = true;

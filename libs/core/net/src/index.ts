@@ -63,5 +63,4 @@ export type { TransportChoice, TransportMode } from './transport-selector.ts';
 export { encodeWebSocketFrame, WEBSOCKET_OPCODE } from './websocket/frames.ts';
 export { TLS_RECORD_BYTES, WebSocketStream } from './websocket/stream.ts';
 export { acceptWebSocket, UPGRADE_REQUIRED_STATUS, WEBSOCKET_TRANSPORT_PATH } from './websocket/upgrade.ts';
-export type { BorrowingReader } from './websocket/stream.ts';
 export { Preconnector } from './preconnector.ts';

@@ -27,13 +27,6 @@ interface StreamHandle {
   useUserBuffer(buffer: Buffer): void;
 }
 
-/** Node's TLSWrap. */
-interface TlsHandle {
-  /** The transport beneath the TLS layer. */
-  readonly _parent?: { readonly fd?: number };
-  receive(ciphertext: Buffer): void;
-}
-
 /** Node's PipeWrap in IPC mode. */
 export interface IpcPipe {
   readonly writeQueueSize: number;
@@ -84,10 +77,6 @@ export function getSocketHandle(socket: Socket): SocketHandle | undefined {
 
 export function getStreamHandle(socket: Socket): StreamHandle | undefined {
   return withMethods<StreamHandle>(inner(socket, '_handle'), 'readStop', 'useUserBuffer');
-}
-
-export function getTlsHandle(socket: Socket): TlsHandle | undefined {
-  return withMethods<TlsHandle>(inner(socket, '_handle'), 'receive');
 }
 
 /** Returns -1 if the socket has no descriptor, as on Windows. */

@@ -10,4 +10,3 @@ export type { StreamReader } from './shared-reader.ts';
 export { interceptWrites, writeLargeChunksSeparately } from './socket-writes.ts';
 export type { WriteCallback } from './socket-writes.ts';
 export { replaceStandardInput } from './standard-input.ts';
-export { TlsReadAhead } from './tls-read-ahead.ts';

@@ -15,7 +15,7 @@ const CLOSED = 'the WebSocket connection is closed';
 const NORMAL_CLOSURE = Buffer.of(0x03, 0xe8);
 
 /** Reads a socket, and may reuse the buffer that it passes to `onData`. `socket.resume()` must undo `pause`. */
-export type BorrowingReader = (socket: Socket, onData: (bytes: Buffer) => void) => { pause(): void };
+type BorrowingReader = (socket: Socket, onData: (bytes: Buffer) => void) => { pause(): void };
 
 /** The WebSocket beneath each socket that `toSocket` has returned. */
 const carriers = new WeakMap<object, WebSocketStream>();
