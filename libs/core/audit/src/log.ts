@@ -1,6 +1,6 @@
 import { rm } from 'node:fs/promises';
 import { errorMessage, RateQuota } from '@xylem/base';
-import { withFormat1Kinds } from './aliases.ts';
+import { withFormat1Kinds } from './compat/format-1.ts';
 import type { ChainHead } from './chain.ts';
 import { AuditFile } from './file.ts';
 import { formatAuditLines } from './line.ts';

@@ -74,5 +74,5 @@ export type { Target } from './target.ts';
 export { errorMessage, toPrintableAscii, escapeUnprintable, quoteShellWord } from './text.ts';
 export { MAX_TIMER_MS, roundDown, truncateToSeconds } from './time.ts';
 export type { Clock, Instant, Random } from './time.ts';
-export { upgradeRequiredMessage } from './upgrade.ts';
+export { upgradeRequiredMessage } from './compat/format-1.ts';
 export type { RateLimits } from './quotas.ts';

@@ -76,7 +76,7 @@ export type {
   TrustRoot,
 } from './authority/types.ts';
 export { deriveP256Key, deriveSecret } from './certificates/derived-key.ts';
-export { isFormat1Certificate, findTrustedIntermediate } from './certificates/format-1.ts';
+export { isFormat1Certificate, findTrustedIntermediate } from './compat/format-1.ts';
 export { describeIdentity, identityUri, isUserName, parseIdentity } from './certificates/identity.ts';
 export type { Identity } from './certificates/identity.ts';
 export { CertificateIssuer } from './certificates/issuer.ts';

@@ -25,7 +25,7 @@ export {
   withoutExtendedNameRules,
   withoutPostQuantumRecipients,
   withoutSessionRoles,
-} from './file/portable-text.ts';
+} from './compat/portable-text.ts';
 export type { PolicyKey, RuleKey } from './file/schema.ts';
 export { findUserMentions } from './file/warnings.ts';
 export type { KnownNames } from './file/warnings.ts';
@@ -77,7 +77,7 @@ export { listAccountHolders } from './rules/account-holders.ts';
 export { HostIndex, isLoopbackLabel } from './rules/hosts.ts';
 export type { AddressReport } from './rules/hosts.ts';
 export { isClusterTarget, isKubernetesSystemName, KUBERNETES_NODE, KUBERNETES_PORT } from './rules/kubernetes.ts';
-export { selectBasicLabels, withoutExtendedNames } from './rules/extended-names.ts';
+export { selectBasicLabels, withoutExtendedNames } from './compat/extended-names.ts';
 export { restoreLabelRules, toLabelFallback } from './rules/label-rules.ts';
 export {
   decodeMfaRules,

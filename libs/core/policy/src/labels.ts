@@ -18,7 +18,7 @@ export {
   isExtendedLabel,
   listReportedLabels,
   withoutExtendedLabels,
-} from './labels/extended-labels.ts';
+} from './compat/extended-labels.ts';
 export type { Labels } from './labels/labels.ts';
 export { formatLabelSelector, matchesLabelSelector, parseLabelSelector } from './labels/selector.ts';
 export type { LabelRequirement, LabelSelector } from './labels/selector.ts';

@@ -7,7 +7,7 @@ export { addressLimitKey, httpProxyFor, httpProxyUrlFor, unmapIpv4Address, reach
 export { commonKeys, identityKeys } from './config/common.ts';
 export { listConfigKeys, loadConfig, MAX_CONFIG_BYTES } from './config/config.ts';
 export type { ConfigInput, ConfigResult } from './config/config.ts';
-export type { LegacyKeys } from './config/legacy.ts';
+export type { LegacyKeys } from './compat/legacy-keys.ts';
 export {
   address,
   domainName,

@@ -13,9 +13,9 @@ import type { Policy } from '@xylem/policy';
 import * as z from 'zod';
 import { isDomain, isUserName } from '../certificates/identity.ts';
 import { isName } from '@xylem/base';
-import { decodeDatabaseTerms, encodeDatabaseTerms, isDatabaseTerm } from './database-terms.ts';
-import { decodeExpiringRules, encodeExpiringRules } from './expiring-rules.ts';
-import { decodeRecordingTerms, encodeRecordingTerms, isRecordingTerm } from './recording-terms.ts';
+import { decodeDatabaseTerms, encodeDatabaseTerms, isDatabaseTerm } from '../compat/database-terms.ts';
+import { decodeExpiringRules, encodeExpiringRules } from '../compat/expiring-rules.ts';
+import { decodeRecordingTerms, encodeRecordingTerms, isRecordingTerm } from '../compat/recording-terms.ts';
 import type {
   AccessToken,
   LeafPolicy,

@@ -13,7 +13,7 @@ import {
   withoutDatabaseKeys,
   withoutExtendedNameRules,
   withoutPostQuantumRecipients,
-} from './portable-text.ts';
+} from '../compat/portable-text.ts';
 import { POLICY_LIMITS, canonicalSchema, formatSchemaIssue, policySchema } from './schema.ts';
 import { findStrayPorts, withStrayPorts } from './stray-ports.ts';
 import { pathInRule, subjectPathsInRule } from './warning-paths.ts';

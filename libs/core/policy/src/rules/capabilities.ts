@@ -1,7 +1,7 @@
 /** The optional features that agents and root proxies announce, and those that a rule requires of them. */
 import { isNetworkPattern } from '@xylem/base';
 import type { Rule } from './types.ts';
-import { usesExtendedNames } from './extended-names.ts';
+import { usesExtendedNames } from '../compat/extended-names.ts';
 
 /** The component reads underscores in DNS names, and labels as clouds and Kubernetes have them. */
 export const EXTENDED_NAMES = 'extended-names';

@@ -4,7 +4,7 @@ import { CLAIM_ENCODERS, CLAIM_SCHEMAS } from '@xylem/pki/statements';
 import { diffPolicyAccess } from '../diff/diff-access.ts';
 import { canonicalPolicy } from '../file/canonical.ts';
 import { decodeDistributedPolicy, encodeDistributedPolicy } from '../file/distribution.ts';
-import { applyTextEdits, withoutDatabaseKeys, withoutSessionRoles } from '../file/portable-text.ts';
+import { applyTextEdits, withoutDatabaseKeys, withoutSessionRoles } from '../compat/portable-text.ts';
 import { readPolicy } from '../file/read-policy.ts';
 import { resolveRequest } from './approvals.ts';
 import { CAPABILITIES } from './capabilities.ts';

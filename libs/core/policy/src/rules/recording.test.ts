@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { bech32 } from '@scure/base';
 import { decodeDistributedPolicy, encodeDistributedPolicy } from '../file/distribution.ts';
-import { applyTextEdits, toPortablePolicy, withoutPostQuantumRecipients } from '../file/portable-text.ts';
+import { applyTextEdits, toPortablePolicy, withoutPostQuantumRecipients } from '../compat/portable-text.ts';
 import { readPolicy } from '../file/read-policy.ts';
 import { CAPABILITIES, RECORDING_RECIPIENTS } from './capabilities.ts';
 import { evaluateGrant } from './grant.ts';

@@ -1,5 +1,5 @@
 import * as z from 'zod';
-import type { LegacyKeys } from './legacy.ts';
+import type { LegacyKeys } from '../compat/legacy-keys.ts';
 import { readableFile } from './schemas.ts';
 
 /** Returns the `tls.*` keys: PEM files managed by an external CA, as an alternative to joining with a token. */

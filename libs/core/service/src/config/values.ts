@@ -2,7 +2,7 @@ import { foldCase, parseDuration } from '@xylem/base';
 import { expandHome } from '@xylem/pki';
 import { toFlagName, toEnvVariable } from './key.ts';
 import type { ConfigKey } from './key.ts';
-import type { AcceptedKey } from './legacy.ts';
+import type { AcceptedKey } from '../compat/legacy-keys.ts';
 import { readYamlDocument } from './yaml.ts';
 
 const MILLISECONDS = /[a-z]Ms$/;

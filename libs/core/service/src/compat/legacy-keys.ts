@@ -1,7 +1,7 @@
-import { toFlagName, toEnvVariable } from './key.ts';
-import type { ConfigKey } from './key.ts';
-import type { ConfigProblem } from './problem.ts';
-import type { ConfigLayer } from './layer.ts';
+import { toFlagName, toEnvVariable } from '../config/key.ts';
+import type { ConfigKey } from '../config/key.ts';
+import type { ConfigProblem } from '../config/problem.ts';
+import type { ConfigLayer } from '../config/layer.ts';
 
 /** How a configuration key of an earlier release is handled. None of these keys appears in --help. */
 export type LegacyKey =

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { canonicalPolicy } from './canonical.ts';
-import { locatePolicyWarnings } from './locate-warnings.ts';
+import { canonicalPolicy } from '../file/canonical.ts';
+import { locatePolicyWarnings } from '../file/locate-warnings.ts';
 import { applyTextEdits, toPortablePolicy } from './portable-text.ts';
-import { formatPolicyProblem, readNewPolicy } from './read-policy.ts';
-import { POLICY_LIMITS } from './schema.ts';
+import { formatPolicyProblem, readNewPolicy } from '../file/read-policy.ts';
+import { POLICY_LIMITS } from '../file/schema.ts';
 
 const policyWith = (keys: string): string => `rules: [{name: r, allow: [alice], nodes: [db], ${keys}}]`;
 

@@ -1,6 +1,6 @@
 /** Components without the capability `extended-names` reject a whole message for one label outside their grammar. */
-import type { Labels } from './labels.ts';
-import type { SiteLabels } from './site-labels.ts';
+import type { Labels } from '../labels/labels.ts';
+import type { SiteLabels } from '../labels/site-labels.ts';
 
 const BASIC_LABEL = /^[a-z0-9](?:[a-z0-9._/-]{0,61}[a-z0-9])?=[a-z0-9*](?:[a-z0-9._*-]{0,61}[a-z0-9*])?$/;
 const basicSites = new WeakMap<SiteLabels, SiteLabels>();

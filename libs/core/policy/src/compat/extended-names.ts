@@ -1,10 +1,10 @@
 /** What components without the capability `extended-names` get in place of labels and DNS names that they reject. */
 import { isExtendedNetworkPattern } from '@xylem/base';
-import { isExtendedLabel, listExtendedLabels, withoutExtendedLabels } from '../labels/extended-labels.ts';
+import { isExtendedLabel, listExtendedLabels, withoutExtendedLabels } from './extended-labels.ts';
 import { meetsLabelRequirement } from '../labels/selector.ts';
 import type { SiteLabelMap } from '../labels/site-labels.ts';
-import { toLabelFallback } from './label-rules.ts';
-import type { Policy, Rule } from './types.ts';
+import { toLabelFallback } from '../rules/label-rules.ts';
+import type { Policy, Rule } from '../rules/types.ts';
 
 export function usesExtendedNames(rule: Rule): boolean {
   const { labels = [] } = rule;

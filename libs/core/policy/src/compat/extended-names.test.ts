@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { decodeDistributedPolicy, encodeDistributedPolicy } from '../file/distribution.ts';
-import { applyTextEdits, withoutExtendedNameRules } from '../file/portable-text.ts';
+import { applyTextEdits, withoutExtendedNameRules } from './portable-text.ts';
 import { readNewPolicy } from '../file/read-policy.ts';
 import { decodeSiteLabels } from '../labels/site-labels.ts';
-import { CAPABILITIES, EXTENDED_NAMES } from './capabilities.ts';
-import { evaluatePolicy } from './decide.ts';
+import { CAPABILITIES, EXTENDED_NAMES } from '../rules/capabilities.ts';
+import { evaluatePolicy } from '../rules/decide.ts';
 import { selectBasicLabels, usesExtendedNames, withoutExtendedNames } from './extended-names.ts';
-import type { Policy } from './types.ts';
+import type { Policy } from '../rules/types.ts';
 
 const TEXT = `apps: { app.example.com: 'web.berlin.:80' }
 rules:

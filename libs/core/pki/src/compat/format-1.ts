@@ -1,5 +1,5 @@
 import { X509Certificate } from 'node:crypto';
-import { pemToDer } from './pem.ts';
+import { pemToDer } from '../certificates/pem.ts';
 
 /** Release 0.1 issued every certificate through an intermediate CA with this name. Later ones sign with the root. */
 const INTERMEDIATE_NAME = 'CN=Xylem intermediate CA of ';

@@ -1,4 +1,4 @@
-import type { AuditEntry, AuditKind, AuditLog } from './types.ts';
+import type { AuditEntry, AuditKind, AuditLog } from '../types.ts';
 
 /** Events that release 0.1 recorded under another kind. Alerts may match either name. */
 const FORMAT_1_KINDS: Partial<Record<AuditKind, AuditKind>> = {

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as z from 'zod';
-import { listConfigKeys, loadConfig } from './config.ts';
-import type { LegacyKeys } from './legacy.ts';
+import { listConfigKeys, loadConfig } from '../config/config.ts';
+import type { LegacyKeys } from './legacy-keys.ts';
 
 const legacy: LegacyKeys = {
   'old.port': { status: 'aliased', replacement: 'port' },

@@ -4,13 +4,13 @@
  */
 import { isNetworkPattern } from '@xylem/base';
 import * as z from 'zod';
-import { toExtendedNamesFallback, usesExtendedNames } from '../rules/extended-names.ts';
-import { PolicyDocument } from './document.ts';
-import type { ScalarSource, YamlPath } from './document.ts';
-import { formatSubject, formatTargetPattern } from './grammar.ts';
-import { isPostQuantumRecipient, toUnrecordableFallback } from './recordings.ts';
-import { ruleSchema } from './schema.ts';
-import { expandPlainDate } from './temporary.ts';
+import { toExtendedNamesFallback, usesExtendedNames } from './extended-names.ts';
+import { PolicyDocument } from '../file/document.ts';
+import type { ScalarSource, YamlPath } from '../file/document.ts';
+import { formatSubject, formatTargetPattern } from '../file/grammar.ts';
+import { isPostQuantumRecipient, toUnrecordableFallback } from '../file/recordings.ts';
+import { ruleSchema } from '../file/schema.ts';
+import { expandPlainDate } from '../file/temporary.ts';
 
 /** Replaces `length` UTF-16 code units at `offset` with `text`. */
 export type TextEdit = readonly [offset: number, length: number, text: string];
