@@ -2,7 +2,8 @@
  * The leaf agent runs inside a leaf cluster, behind its firewall. It dials out to every root proxy, keeps a tunnel to
  * each, authorizes the dials that arrive, and forwards connections to the nodes and networks that it offers.
  *
- * This file owns the agent's startup and shutdown, and `components.ts` wires together what serves dials.
+ * This file owns the agent's startup and shutdown, `components.ts` wires together what serves dials, and
+ * `features.ts` lists the protocols that the agent understands.
  */
 import { join } from 'node:path';
 import { errorMessage } from '@xylem/base';
@@ -87,7 +88,7 @@ async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): 
   const tls = await openAgentCredentials(config, { via: proxy, transport }, telemetry);
   const audit: AuditReporter = createAuditReporter(config, ownAudit, () => agent, telemetry);
   const shared = { telemetry, audit, proxy, transport };
-  const { agent, handover, accounts, databases, nodes: list } = createAgent(config, overrides, shared, tls);
+  const { agent, handover, features, nodes: list } = createAgent(config, overrides, shared, tls);
   tls.renewThrough((body) => agent.renew(body));
   const ops = await serveOps({
     listen: config.ops.listen,
@@ -100,18 +101,18 @@ async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): 
   const services = await discoverServices(config, agent, telemetry);
   if (services !== undefined) list.mayReturn = (name) => services.mayReturn(name);
   const upgrader = overrides.supervision && (await acceptUpgrades(config, agent, telemetry, overrides.supervision));
-  databases.reload();
+  for (const feature of features) feature.reload?.();
   agent.start();
   telemetry.log.info(EVENT.serviceReady, { root: config.root, nodes: config.nodes.map(({ name }) => name) });
   const leave = async (closeConnections: () => Promise<void>): Promise<void> => {
     telemetry.log.info(EVENT.serviceStopping);
     services?.stop();
     upgrader?.stop();
-    accounts?.stop();
+    for (const feature of features) feature.stop?.();
     await audit.flush();
-    databases.drain(config.drain.deadlineMs);
+    for (const feature of features) feature.drain?.(config.drain.deadlineMs);
     await closeConnections();
-    await databases.close();
+    for (const feature of features) await feature.close?.();
     tls.close();
     audit.close();
     await ownAudit.close();
@@ -128,7 +129,7 @@ async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): 
       if (outcome.kind !== 'loaded') return;
       const nodes = services?.merge(outcome.config.nodes) ?? outcome.config.nodes;
       agent.offer(nodes, outcome.config.networks);
-      databases.reload();
+      for (const feature of features) feature.reload?.();
       telemetry.log.info(EVENT.nodesOffered, { nodes: nodes.map(({ name }) => name) });
     },
     stop: () => (stopped ??= leave(() => drain(agent, handover, config.drain.deadlineMs))),

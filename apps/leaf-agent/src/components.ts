@@ -11,34 +11,26 @@ import type { LeafConfig } from '@xylem/discovery';
 import { ResumableConnections } from '@xylem/connection';
 import { parseHostPort } from '@xylem/net';
 import type { HttpProxy, TransportSelector } from '@xylem/net';
-import { EVENT } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import type { AgentConfig } from '@xylem/agent/config';
-import { DatabaseGateway } from '@xylem/databases/agent/gateway';
-import type { AskRegistry } from '@xylem/agent/trust/account-states';
+import type { AgentContext, AgentFeature, StartFeature } from '@xylem/agent/feature';
+import { PLAIN_PROTOCOL } from '@xylem/agent/protocols/plain';
 import { DiscoveryAgent } from './discovery/agent.ts';
+import { FEATURES } from './features.ts';
 import { GrantIssuer } from '@xylem/agent/grants/issuer';
 import { OpenGrants } from '@xylem/agent/grants/open-grants';
 import { AgentHandover } from './handover/handover.ts';
 import type { HandoverSocket } from './handover/socket.ts';
 import type { DeploymentIdentity } from './handover/state.ts';
-import { KubectlGateway } from '@xylem/kubectl/agent/gateway';
 import { NetworkGate } from '@xylem/agent/networks/gate';
-import { openAccountWatcher } from '@xylem/ssh/agent/accounts/open-watcher';
-import type { AccountWatcher } from '@xylem/ssh/agent/accounts/watcher';
-import { HostKeyStore } from '@xylem/ssh/agent/host-keys';
 import { NodeList } from '@xylem/agent/nodes/list';
 import { machineFingerprint } from '@xylem/agent/nodes/machine';
 import type { Resolver } from '@xylem/agent/dns/resolve';
-import { SshAccountGuard } from '@xylem/ssh/agent/accounts/guard';
 import { listRegistries } from './outbound.ts';
-import { RecordingGateway } from '@xylem/ssh/agent/recording/gateway';
-import type { RelayRefusal } from '@xylem/recordings/agent/recordings';
 import { DialTelemetry } from './telemetry/dial-telemetry.ts';
 import { DialAuthenticator } from '@xylem/agent/trust/dial-admission';
 import { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
 import type { AttachScheduler } from './tunnel/attach.ts';
-import type { DialHandlerDeps } from './tunnel/dial-handler.ts';
 import { SpareLanePool } from './tunnel/lanes.ts';
 import { OpenConnections } from './tunnel/open-connections.ts';
 
@@ -49,6 +41,7 @@ export interface ComponentOverrides {
   /** Discovery timeouts and limits. */
   readonly discovery?: Partial<Omit<LeafConfig, 'leaf' | 'agent'>>;
   readonly resolve?: Resolver;
+  readonly features?: readonly StartFeature[];
   /** Lets agents that share a process take turns. */
   readonly scheduleAttach?: AttachScheduler;
   /** Set if the agent inherited a socket through which connections outlive its restart. */
@@ -58,8 +51,7 @@ export interface ComponentOverrides {
 interface AgentComponents {
   readonly agent: DiscoveryAgent;
   readonly handover: AgentHandover | undefined;
-  readonly accounts: AccountWatcher | undefined;
-  readonly databases: DatabaseGateway;
+  readonly features: readonly AgentFeature[];
   readonly nodes: NodeList;
 }
 
@@ -70,62 +62,17 @@ interface AgentServices {
   readonly transport: TransportSelector;
 }
 
-/** Creates the components that take part in SSH, kubectl and database sessions, instead of only forwarding them. */
-function createGateways(
-  config: AgentConfig,
+/** Starts the features, which take part in sessions instead of only forwarding them. */
+function startFeatures(
+  { features = FEATURES, resolve }: ComponentOverrides,
   { telemetry: { log }, audit, proxy, transport }: AgentServices,
-  {
-    tls,
-    policy,
-    tunnels,
-    nodes,
-    grants,
-    resolve,
-  }: Pick<DialHandlerDeps, 'nodes' | 'grants'> & {
-    readonly resolve: Resolver | undefined;
-    readonly tls: ServiceCredentials;
-    readonly policy: LeafPolicyCache;
-    readonly tunnels: () => DiscoveryAgent['connections'];
-  },
-): Pick<DialHandlerDeps, 'sshAccounts' | 'kubectl'> & {
-  readonly recording: RecordingGateway;
-  readonly databases: DatabaseGateway;
-  readonly accounts: AccountWatcher | undefined;
-} {
-  const { domain, leaf, metered } = config;
+  parts: Pick<AgentContext, 'config' | 'nodes' | 'policy' | 'grants' | 'own' | 'tunnels'>,
+): readonly AgentFeature[] {
+  const { config, own } = parts;
   const registries = listRegistries(config, { via: proxy, transport });
-  const ask: AskRegistry = (request) => requestAccountStates(registries, { domain, material: tls.current() }, request);
-  const accounts = openAccountWatcher(config.sshAccounts, {
-    leaf,
-    metered,
-    policy,
-    audit,
-    ask,
-    onProblem: (detail) => log.error(EVENT.accountsUnchecked, { detail }),
-  });
-  const sshAccounts = new SshAccountGuard(config.sshAccounts, audit, accounts);
-  const onProblem = (detail: string): void => log.error(EVENT.recordingFailed, { detail });
-  const recorder = { policy, audit, tunnels, onProblem, own: () => tls.current() };
-  const onRelayRefused = (fields: RelayRefusal): void => log.warn(EVENT.relayRefused, fields);
-  const onDatabaseProblem = (node: string, detail: string): void => log.error(EVENT.databaseFailed, { node, detail });
-  return {
-    accounts,
-    sshAccounts,
-    recording: new RecordingGateway({ ...recorder, onRelayRefused, domain, registries, accounts: sshAccounts }),
-    kubectl: new KubectlGateway(config.kubernetes, { ...recorder, onRelayRefused }),
-    databases: new DatabaseGateway(nodes, {
-      ...recorder,
-      leaf,
-      metered,
-      grants,
-      book: nodes.book,
-      ask,
-      resolve,
-      onDatabaseProblem,
-      identityDirectory: config.identity.dir,
-      onSwept: (node, isUnconfirmed) => nodes.setUnconfirmedRevocation(node, isUnconfirmed),
-    }),
-  };
+  const ask: AgentContext['ask'] = (request) =>
+    requestAccountStates(registries, { domain: config.domain, material: own() }, request);
+  return features.map((start) => start({ ...parts, log, audit, registries, ask, resolve }));
 }
 
 /** Creates the discovery agent and the components that serve dials. */
@@ -142,8 +89,7 @@ export function createAgent(
   const trust = (): string => tls.current().ca;
   const verifier = new StatementVerifier({ domain, trust, hasExternalCa: config.tls !== undefined });
   const policy: LeafPolicyCache = new LeafPolicyCache({ domain, leaf, verifier, tls });
-  const hostKeys = new HostKeyStore({ directory: config.identity.dir, resolve: overrides.resolve });
-  const nodes = new NodeList(config.nodes, machineFingerprint(), (node, port) => hostKeys.isPinned(node, port));
+  const nodes = new NodeList(config.nodes, machineFingerprint());
   const opsPort = parseHostPort(config.ops.listen)?.port ?? 0;
   const networks = new NetworkGate(config.networks, { nodes, resolve: overrides.resolve, opsPort });
   const authenticator = new DialAuthenticator({ domain, leaf, trust, verifier, policy });
@@ -155,13 +101,18 @@ export function createAgent(
   const isRemoved = (node: string, port: number): boolean =>
     networks.find(node, port).kind !== 'listed' && !nodes.mayReturn(node);
   const [socket, deployment] = [overrides.handoverSocket, () => identifyDeployment(domain, trust())];
-  const recordingsFinished = (): Promise<unknown> =>
-    Promise.all([gateways.recording.finished(), gateways.kubectl.finished(), gateways.databases.finished()]);
+  const recordingsFinished = (): Promise<unknown> => Promise.all(features.map(async (each) => each.finished?.()));
   const shared = { isRemoved, recordingsFinished };
   const handover = socket && AgentHandover.open({ ...own, ...shared, deployment, socket, tables, policy, telemetry });
   const tunnels = (): DiscoveryAgent['connections'] => discovery.connections;
-  const parts = { tls, policy, tunnels, nodes, grants, resolve: overrides.resolve };
-  const { accounts, ...gateways } = createGateways(config, services, parts);
+  const features = startFeatures(overrides, services, {
+    config,
+    nodes,
+    policy,
+    grants,
+    own: () => tls.current(),
+    tunnels,
+  });
   const route = { root, proxy, transport, domain, tls, metered: config.metered };
   const discovery: DiscoveryAgent = new DiscoveryAgent(
     { ...defaultLeafConfig(leaf, agent), ...(config.metered && METERED_DISCOVERY), ...overrides.discovery },
@@ -184,15 +135,13 @@ export function createAgent(
         ...shared,
         admitsDials: handover && (() => handover.admitsDials()),
         lanes: new SpareLanePool({ ...route, refusal: (peer) => policy.refusal(peer) }),
-        hostKeys,
-        ...gateways,
-        own: () => tls.current(),
+        protocols: [PLAIN_PROTOCOL, ...features.map(({ protocol }) => protocol)],
         maxConnectionsPerTunnel: config.maxConnectionsPerTunnel,
-        ...(overrides.resolve === undefined ? {} : { resolve: overrides.resolve }),
+        resolve: overrides.resolve,
       },
     },
   );
-  return { agent: discovery, handover, accounts, databases: gateways.databases, nodes };
+  return { agent: discovery, handover, features, nodes };
 }
 
 function identifyDeployment(domain: string, ca: string): DeploymentIdentity {

@@ -104,9 +104,7 @@ export class DiscoveryAgent implements AgentHost {
   constructor(config: LeafConfig, deps: DiscoveryAgentDeps) {
     this.#config = config;
     this.#deps = deps;
-    const { hostKeys, nodes } = deps.dialDeps;
-    hostKeys.onPinned = (node, port) => (nodes.foundSshServer(node, port) ? this.#offerChanged() : undefined);
-    nodes.onChanged = () => this.#offerChanged();
+    deps.dialDeps.nodes.onChanged = () => this.#offerChanged();
     deps.policy.onUpdate(() => this.#refreshAddresses());
     const discovery = new GreedyDiscovery(config, SYSTEM_RANDOM, SYSTEM_CLOCK.now());
     this.runner = new AgentRunner(discovery, new DialFence(), SYSTEM_CLOCK, this);

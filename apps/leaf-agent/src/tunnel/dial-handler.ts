@@ -1,34 +1,31 @@
-import { randomUUID, X509Certificate } from 'node:crypto';
+/** Serves the dials of one tunnel: checks each, has it authorized, and hands it to the protocol of its target. */
+import { randomUUID } from 'node:crypto';
+import { decodeOpen } from '@xylem/agent/dials/request';
+import type { DialRequest } from '@xylem/agent/dials/request';
+import { identifyTarget } from '@xylem/agent/dials/target';
+import type { Resolver } from '@xylem/agent/dns/resolve';
+import { NO_POLICY } from '@xylem/agent/grants/issuer';
+import type { GrantIssuer, IssuedGrant } from '@xylem/agent/grants/issuer';
+import type { OpenGrants } from '@xylem/agent/grants/open-grants';
+import { grantToWire, hideHostNodes } from '@xylem/agent/grants/wire';
+import type { NetworkGate } from '@xylem/agent/networks/gate';
+import { checkDescriptorsForDial, nodeDialFailure } from '@xylem/agent/nodes/connect';
+import type { NodeDialFailure } from '@xylem/agent/nodes/connect';
+import { GrantOnlyEndpoint, NodeEndpoint } from '@xylem/agent/nodes/endpoints';
+import type { NodeList } from '@xylem/agent/nodes/list';
+import type { NodeProtocol, OpenedNode } from '@xylem/agent/protocols/protocol';
+import { assert, isPort, isUdp } from '@xylem/base';
 import {
   UNKNOWN_CONNECTION,
   AgentStandbyChannel,
   RESUME_HEADROOM,
   ResumableEndpoint,
-  isStandbyRequest,
   outcomeToWire,
 } from '@xylem/connection';
-import type { DialOutcome, Lane, ResumableConnections, Endpoint } from '@xylem/connection';
+import type { DialOutcome, Lane, ResumableConnections } from '@xylem/connection';
 import type { FenceMark, PingRunner } from '@xylem/discovery';
-import { isRecordingTicket, signHostKey } from '@xylem/pki';
-import type { TlsMaterial } from '@xylem/pki';
 import type { DenialReason } from '@xylem/policy';
-import { assert, formatAddressLabel, isPort, isUdp, parseAddressLabel } from '@xylem/base';
 import type { carry } from '@xylem/wire';
-import type { DatabaseGateway } from '@xylem/databases/agent/gateway';
-import { NO_POLICY } from '@xylem/agent/grants/issuer';
-import type { GrantIssuer, IssuedGrant } from '@xylem/agent/grants/issuer';
-import type { OpenGrants } from '@xylem/agent/grants/open-grants';
-import { grantToWire, hideHostNodes } from '@xylem/agent/grants/wire';
-import type { KubectlGateway } from '@xylem/kubectl/agent/gateway';
-import type { NetworkGate } from '@xylem/agent/networks/gate';
-import { checkDescriptorsForDial, connectNode, openUdpFlow, nodeDialFailure } from '@xylem/agent/nodes/connect';
-import type { NodeConnectOptions, NodeDialFailure } from '@xylem/agent/nodes/connect';
-import { GrantOnlyEndpoint, InterruptibleEndpoint, NodeEndpoint } from '@xylem/agent/nodes/endpoints';
-import type { HostKeyStore } from '@xylem/ssh/agent/host-keys';
-import type { NodeAddress, NodeList } from '@xylem/agent/nodes/list';
-import type { Resolver } from '@xylem/agent/dns/resolve';
-import type { SshAccountGuard } from '@xylem/ssh/agent/accounts/guard';
-import type { RecordingGateway } from '@xylem/ssh/agent/recording/gateway';
 import type { DialObserver, DialTelemetry } from '../telemetry/dial-telemetry.ts';
 import type { SpareLanePool } from './lanes.ts';
 import type { OpenConnections } from './open-connections.ts';
@@ -54,18 +51,13 @@ export interface DialHandlerDeps {
   readonly connections: OpenConnections;
   /** Resolves with false while the agent has yet to take over from its previous process. */
   readonly admitsDials?: (() => Promise<boolean>) | undefined;
-  readonly hostKeys: HostKeyStore;
-  readonly sshAccounts: SshAccountGuard;
-  readonly kubectl: KubectlGateway;
-  readonly databases: Pick<DatabaseGateway, 'open'>;
-  readonly recording: Pick<RecordingGateway, 'open' | 'isTicketUseful'>;
+  /** A dial whose target needs any other protocol is refused. */
+  readonly protocols: readonly NodeProtocol[];
   /** Resolves when the recordings that have started so far are stored or given up. */
   readonly recordingsFinished: () => Promise<unknown>;
-  /** Returns the agent's current certificate and key. */
-  readonly own: () => TlsMaterial;
   readonly maxConnectionsPerTunnel: number;
   /** DNS resolver for node addresses. Defaults to the system resolver. */
-  readonly resolve?: Resolver;
+  readonly resolve: Resolver | undefined;
 }
 
 /** The tunnel whose dials are being served. */
@@ -75,18 +67,15 @@ interface ParentTunnel {
   whyStale(mark: FenceMark): string | undefined;
 }
 
-interface OpenedEndpoint {
-  readonly kind: 'connected';
-  readonly side: Endpoint;
-  /** Whether the agent's own SSH server is the endpoint. */
-  readonly isRelayed?: boolean;
-  readonly recording?: string | undefined;
+interface Granted {
+  readonly issued: IssuedGrant;
+  readonly protocol: NodeProtocol;
 }
 
 /** A successful dial: a new connection to the node, a resumed one, or the grant of a sealed lane. */
 type DialSuccess =
-  | { readonly kind: 'sealed'; readonly user: string; readonly port: number; readonly issued: IssuedGrant }
-  | (OpenedEndpoint & { readonly id: string; readonly issued: IssuedGrant })
+  | (Granted & { readonly kind: 'sealed' })
+  | (Granted & OpenedNode & { readonly id: string })
   | {
       readonly kind: 'resumed';
       readonly side: ResumableEndpoint;
@@ -99,9 +88,6 @@ type DialFailure = NodeDialFailure & {
   readonly earlyDataToken?: string | undefined;
 };
 
-/** Connect timeout for a dial that does not specify one. */
-const DEFAULT_TIMEOUT_MS = 10_000;
-const MAX_TIMEOUT_MS = 60_000;
 const SSH_PORT = 22;
 /**
  * Number of sealed lanes that a tunnel may have in addition to its connection limit. Idle sealed lanes do not count
@@ -111,7 +97,6 @@ const MAX_IDLE_SEALED = 256;
 /** Valid connection IDs are printable ASCII, because they are written to logs. */
 const CONNECTION_ID = /^[\x21-\x7e]{1,128}$/;
 
-/** Serves the dials of one tunnel and tracks the resulting connections. */
 export class TunnelDialHandler {
   readonly #deps: DialHandlerDeps;
   readonly #proxy: string;
@@ -142,16 +127,16 @@ export class TunnelDialHandler {
    * @param onSealedOutcome Given only for a dial on a sealed lane.
    */
   async dial(lane: Lane, open: carry.Open, onSealedOutcome?: SealedDialListener): Promise<boolean> {
-    if (!CONNECTION_ID.test(open.claim?.connection ?? '')) {
+    const request = decodeOpen(open, this.#proxy, onSealedOutcome !== undefined);
+    if (!CONNECTION_ID.test(request.connection)) {
       return this.#refuse(lane, nodeDialFailure('invalid', 'the dial has a missing or invalid connection ID'));
     }
     const record = this.#observe(open, onSealedOutcome);
-    const isSealed = onSealedOutcome !== undefined;
     const abort = new AbortController();
     this.#dialling.add(abort);
     this.#tunnel.pings.setUsed(true);
     lane.onClosed = () => abort.abort();
-    const result = this.#check(open) ?? (await this.#connect(open, isSealed, record, abort.signal));
+    const result = this.#check(request) ?? (await this.#connect(request, record, abort.signal));
     lane.onClosed = undefined;
     this.#dialling.delete(abort);
     if (result.kind === 'resumed') {
@@ -232,21 +217,18 @@ export class TunnelDialHandler {
   }
 
   /** Grants a request for a sealed lane. `lane` becomes the control lane of the new sealed lane. */
-  #seal(
-    lane: Lane,
-    { target, claim, traceparent, seal }: carry.Open,
-    { user, port, issued }: Extract<DialSuccess, { kind: 'sealed' }>,
-  ): void {
+  #seal(lane: Lane, { target, claim, traceparent, seal }: carry.Open, granted: Granted): void {
+    const { request, requester } = granted.issued;
     assert(
       target !== undefined && claim !== undefined,
       'the root proxy requested a sealed lane without specifying a target or claim',
     );
-    this.#answer(lane, 'connected', { sealed: true, earlyDataToken: this.#earlyDataToken(issued) });
+    this.#answer(lane, 'connected', { sealed: true, earlyDataToken: this.#earlyDataToken(granted) });
     const sealed: AgentSealedLane = new AgentSealedLane(
       lane,
-      { target: { ...target, port }, claim, traceparent, ticket: seal?.ticket },
+      { target: { ...target, port: request.port }, claim, traceparent, ticket: seal?.ticket },
       {
-        accept: (ticket) => this.#deps.lanes.acceptSealed(this.#proxy, ticket, user),
+        accept: (ticket) => this.#deps.lanes.acceptSealed(this.#proxy, ticket, requester.user),
         dial: (...dial) => this.#dialSealed(sealed, ...dial),
       },
     );
@@ -270,7 +252,7 @@ export class TunnelDialHandler {
     return isCarried;
   }
 
-  #check({ target, claim, seal, resume }: carry.Open): NodeDialFailure | undefined {
+  #check({ purpose, open: { target, claim, resume } }: DialRequest): NodeDialFailure | undefined {
     if (this.#aborted) return nodeDialFailure('tunnel-lost', 'the leaf agent has closed this tunnel');
     const { incarnation = 0n, token = 0n } = claim ?? {};
     const stale = this.#tunnel.whyStale({ incarnation, token });
@@ -283,7 +265,7 @@ export class TunnelDialHandler {
     const shortage = resume === undefined ? checkDescriptorsForDial() : undefined;
     if (shortage !== undefined) return shortage;
     const headroom = resume === undefined ? 0 : RESUME_HEADROOM;
-    if (this.size <= limit + headroom && (seal === undefined || this.#sealed.hasRoom)) return undefined;
+    if (this.size <= limit + headroom && (purpose.kind !== 'sealed-lane' || this.#sealed.hasRoom)) return undefined;
     return nodeDialFailure(
       'overloaded',
       `the agent has reached its limit of ${limit} connections for this root proxy (maxConnectionsPerTunnel)`,
@@ -291,29 +273,23 @@ export class TunnelDialHandler {
   }
 
   /** Authorizes the dial and connects. The agent's own nodes and networks come first, so no policy can grant others. */
-  async #connect(
-    open: carry.Open,
-    isOnSealedLane: boolean,
-    record: DialObserver,
-    signal: AbortSignal,
-  ): Promise<DialSuccess | DialFailure> {
+  async #connect(request: DialRequest, record: DialObserver, signal: AbortSignal): Promise<DialSuccess | DialFailure> {
+    const { open, purpose, node, port } = request;
     const { userRequest, resume } = open;
-    const { networks, issuer, grants, admitsDials } = this.#deps;
-    const node = open.target?.node ?? '';
-    const target = networks.find(node, open.target?.port ?? 0);
-    if (target.kind !== 'listed') {
+    const { nodes, networks, issuer, grants, protocols, resolve, admitsDials } = this.#deps;
+    const listed = networks.find(node, port);
+    if (listed.kind !== 'listed') {
       // Clients keep trying to resume after `no-such-node`. After `denied` they stop, and show the cause.
-      return resume !== undefined && this.#deps.isRemoved(node, open.target?.port ?? 0)
-        ? nodeDialFailure('denied', `cannot resume: ${target.detail}`)
-        : nodeDialFailure(target.kind, target.detail);
+      return resume !== undefined && this.#deps.isRemoved(node, port)
+        ? nodeDialFailure('denied', `cannot resume: ${listed.detail}`)
+        : nodeDialFailure(listed.kind, listed.detail);
     }
+    const target = identifyTarget(request, listed, nodes);
     if (admitsDials !== undefined && !(await admitsDials())) return nodeDialFailure('overloaded', NO_POLICY);
     // The ID includes the node name, so that access to one node cannot be used to resume a connection to another.
     const idOf = (nonce: Buffer | undefined): string => `${nonce?.toString('hex')} ${node}:${target.port}`;
     const id = idOf(resume?.connection ?? userRequest?.signature?.nonce);
-    const timeoutMs = open.timeoutMs === 0 ? DEFAULT_TIMEOUT_MS : Math.min(open.timeoutMs, MAX_TIMEOUT_MS);
-    const resumed = resume && grants.get(id);
-    const issued = await issuer.issue({ open, target, proxy: this.#proxy, isOnSealedLane, resumed, signal, timeoutMs });
+    const issued = await issuer.issue({ ...request, target, resumed: resume && grants.get(id), signal });
     if (issued.kind === 'failed') return issued;
     record.judged(issued.kind === 'granted' ? issued.requester : issued);
     if (issued.kind === 'refused') {
@@ -322,73 +298,28 @@ export class TunnelDialHandler {
     }
     // The tunnel may have closed during authorization, for example because the root proxy was revoked.
     if (signal.aborted) return nodeDialFailure('tunnel-lost', 'the dial was cancelled');
-    if (open.seal !== undefined) return { kind: 'sealed', user: issued.requester.user, port: target.port, issued };
-    if (isStandbyRequest(resume)) {
-      const side = new AgentStandbyChannel(this.#deps.resumable, issued.requester.owner, idOf);
-      // The user chooses nonces, and must not be able to give two grants one ID.
-      return { kind: 'connected', side, id: `standby ${randomUUID()}`, issued };
+    const protocol = protocols.find(({ name }) => name === target.protocol);
+    if (protocol === undefined)
+      return nodeDialFailure('denied', `this build of the agent does not serve ${target.protocol} connections`);
+    const withoutNode = { kind: 'connected', endsInAgent: false, issued, protocol } as const;
+    switch (purpose.kind) {
+      case 'sealed-lane':
+        return { kind: 'sealed', issued, protocol };
+      case 'standby': {
+        const side = new AgentStandbyChannel(this.#deps.resumable, issued.requester.owner, idOf);
+        // The user chooses nonces, and must not be able to give two grants one ID.
+        return { ...withoutNode, side, id: `standby ${randomUUID()}` };
+      }
+      case 'resume':
+        return this.#resume(id, issued, purpose.attempt);
+      case 'grant-only':
+        return { ...withoutNode, side: new GrantOnlyEndpoint(), id };
+      case 'connect': {
+        const route = { address: issued.host.address, client: open.publishedClient, signal, resolve };
+        const opened = await protocol.open({ ...request, ...route, id, issued });
+        return opened.kind === 'failed' ? opened : { ...opened, id, issued, protocol };
+      }
     }
-    if (resume !== undefined) return this.#resume(id, issued, resume.attempt);
-    if (open.grantOnly === true) return { kind: 'connected', side: new GrantOnlyEndpoint(), id, issued };
-    const connected = await this.#openEndpoint(open, id, issued, timeoutMs, signal);
-    return connected.kind === 'failed' ? connected : { ...connected, id, issued };
-  }
-
-  /** Connects to the address of an authorized dial. */
-  async #openEndpoint(
-    open: carry.Open,
-    id: string,
-    issued: IssuedGrant,
-    timeoutMs: number,
-    signal: AbortSignal,
-  ): Promise<OpenedEndpoint | NodeDialFailure> {
-    const { address } = issued.host;
-    const { user, node, port } = issued.request;
-    const { leaf, sshAccounts, hostKeys, resolve, kubectl, databases } = this.#deps;
-    if (issued.request.isCluster === true) return kubectl.open(issued, open.claim?.connection ?? '', this.#proxy);
-    if (issued.request.isDatabase === true) return databases.open({ id, issued, proxy: this.#proxy });
-    const sshLogin = open.userRequest?.sshLogin;
-    if (sshLogin !== undefined) {
-      const failure = await sshAccounts.check({ ...sshLogin, user, node: `${node}.${leaf}`, port, address });
-      if (failure !== undefined) return failure;
-    }
-    const head = await this.#hostKeyFor(open, port, address);
-    if (head.kind === 'failed') return head;
-    const who = open.userRequest?.who;
-    const mustRelay = issued.request.isRecordedByAgent === true;
-    if (mustRelay && (head.kind === 'unasked' || who?.$case !== 'certificate'))
-      return nodeDialFailure('denied', 'sessions on this node are recorded, and this one cannot be; use xylem ssh');
-    const options: NodeConnectOptions = {
-      address,
-      client: open.publishedClient,
-      timeoutMs,
-      signal,
-      ...(resolve === undefined ? {} : { resolve }),
-    };
-    if (isUdp(port)) return openUdpFlow(options);
-    const result = await connectNode(options);
-    if (result.kind === 'failed') return result;
-    if (head.kind === 'unasked') return { kind: 'connected', side: new NodeEndpoint(result.socket) };
-    const refusal = await hostKeys.refusalOn(result.socket, address);
-    if (refusal !== undefined) {
-      result.socket.destroy();
-      return refusal;
-    }
-    // A registry issues a ticket wherever a rule may apply, and only the agent can use it.
-    const isRelayed =
-      mustRelay ||
-      (sshLogin !== undefined &&
-        isRecordingTicket(sshLogin.certificate) &&
-        (await this.#deps.recording.isTicketUseful(issued, sshLogin, head.key, () => connectNode(options))));
-    if (isRelayed && who?.$case === 'certificate') {
-      const { publicKey: userKey } = new X509Certificate(who.value.certificates[0] ?? '');
-      const server = { stream: result.socket, hostKey: head.key };
-      const dial = { issued, userKey, proxy: this.#proxy, announced: sshLogin, node: server, attest: head.attest };
-      const relayed = await this.#deps.recording.open(dial);
-      return relayed.kind === 'failed' ? relayed : { ...relayed, isRelayed: true };
-    }
-    result.socket.unshift(head.attest(head.key));
-    return { kind: 'connected', side: new NodeEndpoint(result.socket) };
   }
 
   #resume(id: string, issued: IssuedGrant, attempt: number): DialSuccess | DialFailure {
@@ -403,39 +334,18 @@ export class TunnelDialHandler {
     return { kind: 'resumed', ...taken, issued };
   }
 
-  /** Returns the node's SSH host key, if the client requested it. A key is attested before the server's first bytes. */
-  async #hostKeyFor(
-    { target, userRequest }: carry.Open,
-    port: number,
-    address: NodeAddress,
-  ): Promise<
-    | NodeDialFailure
-    | { readonly kind: 'unasked' }
-    | { readonly kind: 'known'; readonly key: Buffer; readonly attest: (key: Buffer) => Buffer }
-  > {
-    const { signature, wantsHostKey } = userRequest ?? {};
-    if (wantsHostKey !== true || signature === undefined) return { kind: 'unasked' };
-    const { leaf, hostKeys, own } = this.#deps;
-    const node = target?.node ?? '';
-    // Every spelling of an IPv6 address shares one pinned key.
-    const literal = this.#deps.nodes.addresses.has(node) ? undefined : parseAddressLabel(node);
-    const found = await hostKeys.of(literal === undefined ? node : formatAddressLabel(literal), port, address);
-    if (found.kind === 'failed') return found;
-    const dial = { leaf, node, port: signature.port, nonce: signature.nonce };
-    return { ...found, attest: (key) => signHostKey(own(), key, dial) };
-  }
-
   #carry(
     lane: Lane,
     { userRequest }: carry.Open,
-    { side: node, id, issued, isRelayed = false, recording }: Extract<DialSuccess, { kind: 'connected' }>,
+    connected: Extract<DialSuccess, { kind: 'connected' }>,
     record: DialObserver,
   ): void {
+    const { side: node, id, issued, endsInAgent, recording } = connected;
     const grant = { ...grantToWire(issued), ...(recording !== undefined && { recording }) };
     // Send the outcome before any bookkeeping, because the user is waiting for it.
     this.#answer(lane, 'connected', {
       grant: hideHostNodes(grant, issued),
-      earlyDataToken: this.#earlyDataToken(issued),
+      earlyDataToken: this.#earlyDataToken(connected),
     });
     record.outcome('connected', '', grant);
     const { resumable, grants, connections } = this.#deps;
@@ -444,19 +354,12 @@ export class TunnelDialHandler {
     const user = isStandby ? new ResumableEndpoint(lane) : resumable.begin(id, owner, lane);
     this.#occupy(lane);
     const isKnownSsh = issued.request.port === SSH_PORT || userRequest?.wantsHostKey === true;
-    const endsInAgent =
-      isRelayed ||
-      node instanceof InterruptibleEndpoint ||
-      (issued.request.isCluster === true && !isStandby && !(node instanceof GrantOnlyEndpoint));
     grants.hold(id, issued, connections.start({ id, owner, user, node, isKnownSsh, endsInAgent, record }));
     if (node instanceof NodeEndpoint) connections.deliverEarlyData(id, lane, node);
   }
 
-  /** Only a plain TCP connection to a node takes early data. */
-  #earlyDataToken({ request: { isCluster, isDatabase, port } }: IssuedGrant): string | undefined {
-    return isCluster === true || isDatabase === true || isUdp(port)
-      ? undefined
-      : this.#deps.connections.earlyData.token;
+  #earlyDataToken({ protocol, issued }: Granted): string | undefined {
+    return protocol.takesEarlyData && !isUdp(issued.request.port) ? this.#deps.connections.earlyData.token : undefined;
   }
 
   /** Counts the lane as in use by this tunnel until it becomes idle or closes. */

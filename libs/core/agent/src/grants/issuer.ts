@@ -1,12 +1,13 @@
 /** Decides each dial, once and with everything that the agent knows, and returns the decision as a grant. */
 import { deriveSessionId } from '@xylem/audit';
 import { formatTarget, isUdp } from '@xylem/base';
-import { isStandbyRequest } from '@xylem/connection';
-import { evaluateGrant, findMfaDenial, KUBERNETES_NODE, listPrivileges } from '@xylem/policy';
+import { evaluateGrant, findMfaDenial, listPrivileges } from '@xylem/policy';
 import type { Denial, Grant, GrantRequest, Policy, Privilege } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
+import type { DialRequest } from '../dials/request.ts';
+import type { DialTarget } from '../dials/target.ts';
 import type { DialledHost } from '../networks/address-checker.ts';
-import type { NetworkGate, TargetLookup } from '../networks/gate.ts';
+import type { NetworkGate } from '../networks/gate.ts';
 import type { NodeDialFailure } from '../nodes/connect.ts';
 import type { NodeList } from '../nodes/list.ts';
 import type { DialAuthenticator, DialRefusal, DialRequester } from '../trust/dial-admission.ts';
@@ -20,20 +21,15 @@ export interface GrantIssuerDeps {
   readonly authenticator: Pick<DialAuthenticator, 'check'>;
   readonly policy: Pick<LeafPolicyCache, 'current' | 'signer' | 'currentTimeMs' | 'waitForUpdate' | 'findRevocation'>;
   readonly networks: Pick<NetworkGate, 'resolve' | 'findDatabases'>;
-  readonly nodes: Pick<NodeList, 'offersCluster' | 'databases' | 'book'>;
+  readonly nodes: Pick<NodeList, 'book'>;
 }
 
 /** A dial to a target that the agent's own configuration offers. */
-export interface OfferedDial {
-  readonly open: carry.Open;
-  readonly target: Extract<TargetLookup, { kind: 'listed' }>;
-  /** The root proxy at the other end of the lane. */
-  readonly proxy: string;
-  readonly isOnSealedLane: boolean;
+export interface OfferedDial extends DialRequest {
+  readonly target: DialTarget;
   /** The grant of the open connection that the dial resumes. */
   readonly resumed: Pick<IssuedGrant, 'requester' | 'request' | 'host' | 'issuedAtMs'> | undefined;
   readonly signal: AbortSignal;
-  readonly timeoutMs: number;
 }
 
 export interface IssuedGrant {
@@ -76,28 +72,24 @@ export class GrantIssuer {
 
   /** Authenticates and decides a dial. DNS is queried only for a name that the policy allows. Never rejects. */
   async issue(dial: OfferedDial): Promise<IssuedGrant | DialRefusal | NodeDialFailure> {
-    const { leaf, authenticator, policy, networks, nodes } = this.#deps;
-    const { open, target, proxy, isOnSealedLane, resumed } = dial;
+    const { leaf, authenticator, policy, networks } = this.#deps;
+    const { open, purpose, node, target, proxy, isOnSealedLane, resumed } = dial;
     const { userRequest, resume: resumes, recorded: isRecorded = false } = open;
-    const [node, { port }] = [open.target?.node ?? '', target];
+    const { port } = target;
     const requester = await authenticator.check({ userRequest, proxy, node, port, resumes, isOnSealedLane });
     if (requester.kind === 'refused') return requester;
     // A metered agent's policy is sent with the dial, but on the control stream, so it may arrive second.
     if (policy.current() === undefined) await policy.waitForUpdate(POLICY_WAIT_MS);
-    const isCluster = nodes.offersCluster && node === KUBERNETES_NODE;
-    const isDatabase = nodes.databases.has(node);
     const request: GrantRequest = {
       ...{ user: requester.user, leaf, node, port, aliases: [], isRecorded },
       isListedNode: target.networks === undefined,
-      isCluster,
-      ...(isDatabase && { isDatabase }),
-      isSealed: isOnSealedLane || open.seal !== undefined,
-      // The agent ends every connection to an API server or a database, so it can record any of them.
-      ...((isCluster || isDatabase) && resumed === undefined
+      ...target.hostKind,
+      isSealed: isOnSealedLane || purpose.kind === 'sealed-lane',
+      ...(target.alwaysEndsInAgent && resumed === undefined
         ? { isRecordedByAgent: true }
         : describeSsh(dial, requester)),
     };
-    const allowsSshForwards = isRootProxyLogin(requester, userRequest) || this.#mayRelaySsh(request);
+    const allowsSshForwards = isRootProxyLogin(requester, userRequest) || this.#mayRecordSsh(target, request);
     const host = resumed?.host ?? { address: target.address, networks: target.networks, allowsSshForwards };
     let byName = this.#decide(dial, requester, request, host);
     if (byName.kind === 'refused' && byName.cause === 'policy') {
@@ -106,7 +98,7 @@ export class GrantIssuer {
       byName = this.#decide(dial, requester, request, host);
     }
     // Each connection on a new sealed lane or a standby channel has a grant of its own, which covers its addresses.
-    if (byName.kind === 'refused' || open.seal !== undefined || isStandbyRequest(resumes)) return byName;
+    if (byName.kind === 'refused' || purpose.kind === 'sealed-lane' || purpose.kind === 'standby') return byName;
     const query = { policy: byName.policy, request, nowMs: byName.issuedAtMs };
     const resolved = await networks.resolve(host, query, dial.signal, dial.timeoutMs);
     if (resolved.kind === 'failed') return resolved;
@@ -156,12 +148,8 @@ export class GrantIssuer {
       hostNodes: this.#deps.nodes.book.listHostNodes(request),
     };
     const issued = { kind: 'granted', requester, request, host, ...decision, ...audited, resume } as const;
-    if (request.isDatabase === true)
-      return {
-        ...issued,
-        account: undefined,
-        databaseProtocol: this.#deps.nodes.databases.get(request.node)?.protocol,
-      };
+    const { databaseProtocol } = dial.target;
+    if (databaseProtocol !== undefined) return { ...issued, account: undefined, databaseProtocol };
     if (announced === undefined || all.some(({ name }) => name === undefined)) return issued;
     const own = all.filter(({ name }) => name === announced.login);
     // A certificate outlives the withdrawal of its account by up to five minutes.
@@ -176,10 +164,9 @@ export class GrantIssuer {
   }
 
   /** Whether the agent may turn out to record the session, and so have to decide its forwards. */
-  #mayRelaySsh({ isRecordedByAgent, isCluster, isDatabase }: GrantRequest): boolean {
-    if (isDatabase === true) return false;
+  #mayRecordSsh({ alwaysEndsInAgent }: DialTarget, { isRecordedByAgent }: GrantRequest): boolean {
     const { rules = [] } = this.#deps.policy.current()?.policy ?? {};
-    return isRecordedByAgent === true && isCluster !== true && rules.some(({ effect }) => effect === 'record');
+    return isRecordedByAgent === true && !alwaysEndsInAgent && rules.some(({ effect }) => effect === 'record');
   }
 
   /** A root proxy records a session only if the rule matches the dialled name, so the usual remedy would not help. */
@@ -205,8 +192,8 @@ function describeSsh(
   if (open.resume !== undefined) return { isRecordedByAgent: proxy === undefined };
   if (open.userRequest?.wantsHostKey !== true) return {};
   // A sealed lane needs no signature, but without its nonce the agent attests no host key and is not the SSH server.
-  const canRelay = open.userRequest.signature !== undefined && open.grantOnly !== true && !isUdp(target.port);
-  return { isSsh: true, isRecordedByAgent: proxy === undefined && canRelay };
+  const canRecord = open.userRequest.signature !== undefined && open.grantOnly !== true && !isUdp(target.port);
+  return { isSsh: true, isRecordedByAgent: proxy === undefined && canRecord };
 }
 
 /** Whether the root proxy is the SSH client, as for web terminals and the gateway. Users cannot set these fields. */

@@ -36,7 +36,7 @@ export interface NodeConnectOptions {
   /** Aborts the attempt, which then resolves with `timed-out`. */
   readonly signal: AbortSignal;
   /** DNS resolver. Defaults to the system's hosts file and name servers. */
-  readonly resolve?: Resolver;
+  readonly resolve?: Resolver | undefined;
 }
 
 /** Delay before the next address of a name is tried in parallel, as RFC 8305 recommends. */

@@ -72,9 +72,9 @@ function isOnThisMachine(address: ServiceAddress): boolean {
 export class NodeList {
   readonly book = new AddressBook();
   readonly #machine: string;
-  readonly #isSshServer: (node: string, port: number) => boolean;
   readonly #unconfirmed = new Set<string>();
-  /** Called when `offered` has changed because of a database's state or a node's addresses. */
+  #isSshServer: (node: string, port: number) => boolean = () => false;
+  /** Called when `offered` has changed because of a database's state, a node's addresses or its SSH ports. */
   onChanged: () => void = () => undefined;
   /** Whether a node may be missing only because service discovery has no answer at present. */
   mayReturn: (name: string) => boolean = () => false;
@@ -88,16 +88,10 @@ export class NodeList {
 
   /**
    * @param machine Fingerprint of this machine, advertised for nodes with a loopback or Unix socket address.
-   * @param isSshServer Tells whether an SSH server has been found on a port.
    * @throws Error if an address is invalid, which configuration validation should have caught.
    */
-  constructor(
-    nodes: readonly ListedNode[],
-    machine: string,
-    isSshServer: (node: string, port: number) => boolean = () => false,
-  ) {
+  constructor(nodes: readonly ListedNode[], machine: string) {
     this.#machine = machine;
-    this.#isSshServer = isSshServer;
     this.replace(nodes);
   }
 
@@ -133,6 +127,12 @@ export class NodeList {
     if (!(await this.book.refresh(resolve))) return;
     this.offered = [...this.offered];
     this.onChanged();
+  }
+
+  /** Sets how to tell whether an SSH server has been found on a port. Call it before the nodes are advertised. */
+  findSshServers(isSshServer: (node: string, port: number) => boolean): void {
+    this.#isSshServer = isSshServer;
+    this.offered = this.offered.map((node) => this.#withSshPorts(node));
   }
 
   /** Updates the advertised SSH ports of a node. Returns whether the list has changed. */

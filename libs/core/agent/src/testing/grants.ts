@@ -5,6 +5,8 @@ import { readPolicy, slicePolicyForLeaf } from '@xylem/policy';
 import { StatementSigner, StatementVerifier } from '@xylem/pki/statements';
 import type { LeafPolicyForm } from '@xylem/pki/statements';
 import { carry } from '@xylem/wire';
+import { decodeOpen } from '../dials/request.ts';
+import { identifyTarget } from '../dials/target.ts';
 import { GrantIssuer } from '../grants/issuer.ts';
 import type { IssuedGrant } from '../grants/issuer.ts';
 import { OpenGrants } from '../grants/open-grants.ts';
@@ -163,11 +165,12 @@ export class GrantBench {
       networks: this.#networks,
       nodes: this.nodes,
     });
-    const target = this.#networks.find(node, port);
-    assert.ok(target.kind === 'listed');
-    const request = { ...carry.Open.fromPartial({ target: { leaf: 'berlin', node, port } }), ...open };
+    const listed = this.#networks.find(node, port);
+    assert.ok(listed.kind === 'listed');
+    const message = carry.Open.fromPartial({ target: { leaf: 'berlin', node, port }, timeoutMs: 30_000 });
+    const request = decodeOpen({ ...message, ...open }, 'p1', isOnSealedLane);
     const { signal } = new AbortController();
-    return issuer.issue({ open: request, target, proxy: 'p1', isOnSealedLane, resumed, signal, timeoutMs: 30_000 });
+    return issuer.issue({ ...request, target: identifyTarget(request, listed, this.nodes), resumed, signal });
   }
 
   /** Opens a connection, and returns the list to which the reason is added when the connection is cut. */

@@ -40,7 +40,7 @@ export async function openDatabaseEngine(
     name,
     connect: async () => {
       const { signal } = new AbortController();
-      const result = await connectNode({ address, timeoutMs: CONNECT_TIMEOUT_MS, signal, ...(resolve && { resolve }) });
+      const result = await connectNode({ address, timeoutMs: CONNECT_TIMEOUT_MS, signal, resolve });
       if (result.kind === 'connected') return result.socket;
       throw new DatabaseError('unavailable', `cannot connect to the database server: ${result.detail}`);
     },

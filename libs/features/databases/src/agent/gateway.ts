@@ -2,11 +2,12 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { errorMessage } from '@xylem/base';
-import type { Endpoint } from '@xylem/connection';
 import { withDeadline } from '@xylem/net';
 import { nodeDialFailure } from '@xylem/agent/nodes/connect';
 import type { NodeDialFailure } from '@xylem/agent/nodes/connect';
 import type { NodeList } from '@xylem/agent/nodes/list';
+import type { AgentFeature } from '@xylem/agent/feature';
+import type { NodeProtocol, OpenedNode } from '@xylem/agent/protocols/protocol';
 import type { JournalRecovery } from './journal-recovery.ts';
 import type { ServedDatabase, ServedDatabaseDeps } from './served-database.ts';
 import type { DatabaseDial } from './session.ts';
@@ -16,7 +17,8 @@ const CLOSING_MS = 1_000;
 const STOPPING = 'the agent is stopping or restarting; connect again';
 
 /** Serves the dials to the agent's databases. The rest of this directory is loaded only if there is one. */
-export class DatabaseGateway {
+export class DatabaseGateway implements AgentFeature {
+  readonly protocol: NodeProtocol = { name: 'database', takesEarlyData: false, open: (dial) => this.#open(dial) };
   readonly #nodes: Pick<NodeList, 'databases'>;
   readonly #deps: ServedDatabaseDeps;
   readonly #current = new Map<string, ServedDatabase>();
@@ -43,13 +45,13 @@ export class DatabaseGateway {
     this.#loaded = this.#load().catch((error: unknown) => this.#deps.onDatabaseProblem('', errorMessage(error)));
   }
 
-  async open(dial: DatabaseDial): Promise<{ readonly kind: 'connected'; readonly side: Endpoint } | NodeDialFailure> {
+  async #open(dial: DatabaseDial): Promise<OpenedNode | NodeDialFailure> {
     await this.#loaded;
     if (this.#isStopped) return nodeDialFailure('tunnel-lost', STOPPING);
     const { node } = dial.issued.request;
     try {
       const side = await this.#current.get(node)?.open(dial);
-      if (side !== undefined) return { kind: 'connected', side };
+      if (side !== undefined) return { kind: 'connected', side, endsInAgent: true };
     } catch (error) {
       this.#deps.onDatabaseProblem(node, errorMessage(error));
     }
@@ -61,7 +63,6 @@ export class DatabaseGateway {
     this.#drainTimer = setTimeout(() => this.#stop(), Math.max(0, deadlineMs - CLOSING_MS));
   }
 
-  /** Resolves when the recordings that have started so far are stored or given up. */
   async finished(): Promise<void> {
     await Promise.all(Array.from(this.#all, ({ recordings }) => recordings.finished()));
   }

@@ -1,8 +1,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { errorMessage } from '@xylem/base';
 import { Journal, recoverRecording } from '@xylem/recordings';
-import type { AgentRecordingsDeps } from '@xylem/recordings/agent/recordings';
-import { RecordingUplink } from '@xylem/recordings/agent/uplink';
+import type { AgentRecordingsDeps } from '@xylem/recordings/agent';
+import { RecordingUplink } from '@xylem/recordings/agent';
 
 const RETRY_MS = { first: 250, longest: 30_000 } as const;
 

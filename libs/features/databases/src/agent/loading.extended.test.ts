@@ -4,16 +4,22 @@ import { registerHooks } from 'node:module';
 import { join } from 'node:path';
 import { test } from 'node:test';
 
-const DATABASE_CODE = /\/libs\/features\/databases\/|\/node_modules\/(?:pg|mysql2)\b|\/databases\/(?!gateway\.ts)/;
-const OTHER_FEATURES =
-  /\/node_modules\/(?:ssh2|@opentelemetry\/sdk|age-encryption)|leaf-agent\/src\/(?:upgrade|recording|kubectl|service-discovery)\/(?!(?:gateway|schema|node)\.ts)/;
+const DATABASE_CODE =
+  /\/libs\/features\/databases\/(?!src\/agent\/(?:feature|gateway)\.ts)|\/node_modules\/(?:pg|mysql2)\b/;
+const OTHER_FEATURES = [
+  /\/node_modules\/(?:ssh2|@opentelemetry\/sdk|age-encryption)/,
+  /\/leaf-agent\/src\/(?:upgrade|service-discovery)\//,
+  /\/libs\/features\/recordings\//,
+  /\/libs\/features\/kubectl\/(?!src\/agent\/(?:feature|gateway)\.ts)/,
+  /\/libs\/features\/ssh\/(?!src\/agent\/(?:accounts\/|(?:feature|dial|host-keys|ssh-probe|recording\/gateway)\.ts))/,
+];
 
 test('an agent loads no optional feature, and database code only once it has a database, and only for its protocol', async (t) => {
   const loaded: string[] = [];
   const hooks = registerHooks({
     resolve: (name, context, next) => {
       const resolved = next(name, context);
-      if (DATABASE_CODE.test(resolved.url) || OTHER_FEATURES.test(resolved.url)) loaded.push(resolved.url);
+      if ([DATABASE_CODE, ...OTHER_FEATURES].some((pattern) => pattern.test(resolved.url))) loaded.push(resolved.url);
       return resolved;
     },
   });

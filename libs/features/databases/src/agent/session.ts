@@ -9,18 +9,12 @@ import type { Grant } from '@xylem/policy';
 import type { IssuedGrant } from '@xylem/agent/grants/issuer';
 import type { OpenGrants } from '@xylem/agent/grants/open-grants';
 import { describeSession } from '@xylem/agent/grants/session';
+import type { GrantedDial } from '@xylem/agent/protocols/protocol';
 import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
 import { findAccountExpiry } from './account-expiry.ts';
 import type { DatabaseRecordings, RecordedConnection } from './recordings.ts';
 
-/** An authorized dial to a database. */
-export interface DatabaseDial {
-  /** The ID under which the connection's grant is held. */
-  readonly id: string;
-  readonly issued: IssuedGrant;
-  /** The root proxy that the dial came through. */
-  readonly proxy: string;
-}
+export type DatabaseDial = Pick<GrantedDial, 'id' | 'issued' | 'proxy'>;
 
 export interface ClientSessionDeps {
   readonly protocol: DatabaseProtocol;

@@ -7,7 +7,6 @@ import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { errorMessage } from '@xylem/base';
 import { SocketEndpoint } from '@xylem/connection';
-import type { Endpoint } from '@xylem/connection';
 import {
   ForwardingError,
   Http1Exchange,
@@ -28,6 +27,7 @@ import { getServerPath, mayLeaveServerPath } from '@xylem/agent/kubernetes/serve
 import { connectNode, nodeDialFailure } from '@xylem/agent/nodes/connect';
 import type { NodeDialFailure } from '@xylem/agent/nodes/connect';
 import { createStreamPair } from '@xylem/agent/nodes/stream-pair';
+import type { OpenedNode } from '@xylem/agent/protocols/protocol';
 import { RefusedRequestError, viewExchange } from './exchange.ts';
 import { buildImpersonatedHeaders, requestsImpersonation } from './impersonation.ts';
 import type { KubernetesIdentity } from './impersonation.ts';
@@ -79,11 +79,7 @@ export class KubernetesApiProxy {
   }
 
   /** Opens a connection to the proxy for an authorized dial. `id` is the connection ID for the audit log. */
-  open(
-    dial: IssuedGrant,
-    id: string,
-    proxy: string,
-  ): { readonly kind: 'connected'; readonly side: Endpoint } | NodeDialFailure {
+  open(dial: IssuedGrant, id: string, proxy: string): OpenedNode | NodeDialFailure {
     const user = this.#deps.userPrefix + dial.request.user;
     if (isKubernetesSystemName(user)) return nodeDialFailure('denied', `Kubernetes reserves the user name ${user}`);
     const groups = dial.privileges.flatMap(({ name }) => name ?? []);
@@ -91,7 +87,7 @@ export class KubernetesApiProxy {
     this.#connections.set(stream, { id, dial, proxy, client: stream, user, groups });
     stream.once('close', () => this.#connections.delete(stream));
     this.#server.emit('connection', stream);
-    return { kind: 'connected', side: new SocketEndpoint(far) };
+    return { kind: 'connected', side: new SocketEndpoint(far), endsInAgent: true };
   }
 
   /** Resolves when the recordings that have started so far are stored or given up. */

@@ -1,15 +1,9 @@
+import type { AgentConfig } from '@xylem/agent/config';
 import type { IssuedGrant } from '@xylem/agent/grants/issuer';
 import { nodeDialFailure } from '@xylem/agent/nodes/connect';
 import type { KubernetesApiProxy, KubernetesProxyDeps } from './api-proxy.ts';
 
-/** The agent's `kubernetes` section. */
-interface KubectlSettings {
-  readonly impersonate?: boolean | undefined;
-  readonly server?: string | undefined;
-  readonly serviceAccountDir: string;
-  readonly userPrefix?: string | undefined;
-}
-
+type KubectlSettings = AgentConfig['kubernetes'];
 type KubectlGatewayDeps = Omit<KubernetesProxyDeps, keyof KubectlSettings>;
 
 const DEFAULT_USER_PREFIX = 'xylem:';

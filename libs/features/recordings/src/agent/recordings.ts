@@ -1,13 +1,10 @@
-import type { TlsMaterial } from '@xylem/pki';
+import type { AgentContext } from '@xylem/agent/feature';
 import { Recorder } from '../index.ts';
 import type { Journal, RecordingHeader } from '../index.ts';
 import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
 import { RecordingUplink } from './uplink.ts';
-import type { RecordingTunnel } from './uplink.ts';
 
-export interface AgentRecordingsDeps {
-  readonly tunnels: () => readonly RecordingTunnel[];
-  readonly own: () => TlsMaterial;
+export interface AgentRecordingsDeps extends Pick<AgentContext, 'tunnels' | 'own'> {
   readonly policy: Pick<LeafPolicyCache, 'latest'>;
   readonly onProblem: (detail: string) => void;
 }

@@ -1,16 +1,10 @@
 /** Sends the segments of the agent's recordings to whichever root proxy can store them. */
+import type { OpenTunnel } from '@xylem/agent/feature';
 import { BoundedMap, errorMessage } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
-import type { GrpcChannel } from '@xylem/grpc';
 import { MAX_BATCH_BYTES, SegmentsRefusedError } from '../index.ts';
 import type { SegmentBatch } from '../index.ts';
 import { TunnelService } from '@xylem/wire';
-
-export interface RecordingTunnel {
-  readonly proxy: string;
-  readonly incarnation: bigint;
-  readonly channel: Pick<GrpcChannel, 'upload'>;
-}
 
 /** How long a root proxy may take once the segments have arrived. */
 const STORE_MS = 5_000;
@@ -28,7 +22,7 @@ const MAX_REMEMBERED = 16;
 
 /** The destination of one recording. It stays with a root proxy until that fails. */
 export class RecordingUplink {
-  readonly #tunnels: () => readonly RecordingTunnel[];
+  readonly #tunnels: () => readonly OpenTunnel[];
   #current: string;
   /** The next segment that each root proxy needs. One that has restarted counts as another. */
   readonly #acknowledged = new BoundedMap<string, number>(MAX_REMEMBERED);
@@ -38,7 +32,7 @@ export class RecordingUplink {
   #repeating: Promise<void> | undefined;
 
   /** @param first The root proxy that the session came through. */
-  constructor(tunnels: () => readonly RecordingTunnel[], first: string) {
+  constructor(tunnels: () => readonly OpenTunnel[], first: string) {
     this.#tunnels = tunnels;
     this.#current = first;
   }
@@ -67,7 +61,7 @@ export class RecordingUplink {
   }
 
   async #storeAnywhere(batch: SegmentBatch): Promise<void> {
-    const isCurrent = ({ proxy }: RecordingTunnel): number => Number(proxy === this.#current);
+    const isCurrent = ({ proxy }: OpenTunnel): number => Number(proxy === this.#current);
     const tunnels = this.#tunnels().toSorted((a, b) => isCurrent(b) - isCurrent(a));
     const refusals: string[] = [];
     let failure = 'the agent is not connected to a root proxy';
@@ -84,7 +78,7 @@ export class RecordingUplink {
       : new Error(failure);
   }
 
-  async #storeAt(tunnel: RecordingTunnel, batch: SegmentBatch): Promise<void> {
+  async #storeAt(tunnel: OpenTunnel, batch: SegmentBatch): Promise<void> {
     const { header, segments, isLast } = batch;
     const key = `${tunnel.proxy} ${tunnel.incarnation}`;
     const next = batch.firstSequence + segments.length;

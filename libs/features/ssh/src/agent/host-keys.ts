@@ -132,7 +132,7 @@ export class HostKeyStore {
     const probe = async (): Promise<HostKeyResult> => {
       const { resolve } = this.#options;
       const signal = AbortSignal.timeout(PROBE_MS);
-      const connected = await connectNode({ address, timeoutMs: PROBE_MS, signal, ...(resolve && { resolve }) });
+      const connected = await connectNode({ address, timeoutMs: PROBE_MS, signal, resolve });
       if (connected.kind === 'failed') {
         this.#probes.delete(name);
         return connected;

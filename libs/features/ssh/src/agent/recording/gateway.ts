@@ -1,7 +1,8 @@
 import { errorMessage } from '@xylem/base';
 import { nodeDialFailure } from '@xylem/agent/nodes/connect';
 import type { NodeDialFailure } from '@xylem/agent/nodes/connect';
-import type { RecordingSshServer, RecordingSshServerDeps, RelayedConnection, RelayedDial } from './server.ts';
+import type { OpenedNode } from '@xylem/agent/protocols/protocol';
+import type { RecordingSshServer, RecordingSshServerDeps, RelayedDial } from './server.ts';
 
 /** Serves the SSH dials that terminate in the agent. The server and ssh2 are loaded by the first of them. */
 export class RecordingGateway {
@@ -13,9 +14,9 @@ export class RecordingGateway {
   }
 
   /** Takes over the connection to the node, and closes it on a failure. */
-  async open(dial: RelayedDial): Promise<(RelayedConnection & { readonly kind: 'connected' }) | NodeDialFailure> {
+  async open(dial: RelayedDial): Promise<OpenedNode | NodeDialFailure> {
     try {
-      return { kind: 'connected', ...(await this.#load()).open(dial) };
+      return (await this.#load()).open(dial);
     } catch (error) {
       dial.node.stream.destroy();
       this.#deps.onProblem(`cannot start a recorded session: ${errorMessage(error)}`);

@@ -7,7 +7,6 @@ import { withDetails } from '@xylem/audit';
 import type { AuditLog } from '@xylem/audit';
 import { BoundedMap, errorMessage, escapeUnprintable, formatTarget } from '@xylem/base';
 import { SocketEndpoint } from '@xylem/connection';
-import type { Endpoint } from '@xylem/connection';
 import { isCertificateForKey, sshPublicKey } from '@xylem/pki';
 import { createRecordingId, RECORDING_NOTICE } from '@xylem/recordings';
 import {
@@ -31,9 +30,10 @@ import { aliasToWire } from '@xylem/agent/grants/wire';
 import type { connectNode } from '@xylem/agent/nodes/connect';
 import type { SshAccountGuard } from '../accounts/guard.ts';
 import { createStreamPair } from '@xylem/agent/nodes/stream-pair';
+import type { OpenedNode } from '@xylem/agent/protocols/protocol';
 import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
-import { AgentRecordings } from '@xylem/recordings/agent/recordings';
-import type { AgentRecordingsDeps, RelayRefusal } from '@xylem/recordings/agent/recordings';
+import { AgentRecordings } from '@xylem/recordings/agent';
+import type { AgentRecordingsDeps, RelayRefusal } from '@xylem/recordings/agent';
 import { LoginCertificates } from './certificates.ts';
 import type { LoginCertificate, LoginCertificatesDeps } from './certificates.ts';
 import { isCertificateRefused } from './certificate-trial.ts';
@@ -61,12 +61,6 @@ export interface RelayedDial {
   readonly attest: (hostKey: Buffer) => Buffer;
 }
 
-export interface RelayedConnection {
-  readonly side: Endpoint;
-  /** Undefined if the client has a ticket although the policy requires no recording. */
-  readonly recording: string | undefined;
-}
-
 /** Time allowed for a client to read the cause and close its end. */
 const LINGER_MS = 5_000;
 const MAX_ACCOUNT_CHARACTERS = 256;
@@ -88,7 +82,8 @@ export class RecordingSshServer {
     this.#certificates = new LoginCertificates(deps);
   }
 
-  open(dial: RelayedDial): RelayedConnection {
+  /** The result names no recording if the client has a ticket although the policy requires none. */
+  open(dial: RelayedDial): OpenedNode {
     const { issued, userKey, announced, node, attest } = dial;
     const recording = issued.grant.recordedBy === undefined ? undefined : createRecordingId(Date.now());
     // Fetch the certificate during the key exchange.
@@ -123,7 +118,7 @@ export class RecordingSshServer {
       void new ClientLogin({ connection, transport, userKey, logIn, onLoggedIn, end });
     });
     server.injectSocket(stream as Socket);
-    return { side: new SocketEndpoint(far), recording };
+    return { kind: 'connected', side: new SocketEndpoint(far), endsInAgent: true, recording };
   }
 
   /**

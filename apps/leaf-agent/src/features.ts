@@ -1,0 +1,7 @@
+/** The features of the agent. No other file of the agent may import one. */
+import type { StartFeature } from '@xylem/agent/feature';
+import { startDatabases } from '@xylem/databases/agent';
+import { startKubectl } from '@xylem/kubectl/agent';
+import { startSsh } from '@xylem/ssh/agent';
+
+export const FEATURES: readonly StartFeature[] = [startSsh, startKubectl, startDatabases];

@@ -1,0 +1,53 @@
+/** What a feature gets from the agent, and what the agent asks of it. */
+import type { AuditLog } from '@xylem/audit';
+import type { GrpcChannel } from '@xylem/grpc';
+import type { EnrolmentAddress, TlsMaterial } from '@xylem/pki';
+import type { Log } from '@xylem/service';
+import type { AgentConfig } from './config.ts';
+import type { Resolver } from './dns/resolve.ts';
+import type { OpenGrants } from './grants/open-grants.ts';
+import type { NodeList } from './nodes/list.ts';
+import type { NodeProtocol } from './protocols/protocol.ts';
+import type { AskRegistry } from './trust/account-states.ts';
+import type { LeafPolicyCache } from './trust/leaf-policy.ts';
+
+/** Runs in every agent, before it has a tunnel. Code that only some agents need must be imported on demand. */
+export type StartFeature = (agent: AgentContext) => AgentFeature;
+
+export interface AgentContext {
+  /** The configuration that the agent started with. Only `nodes` follows a reload. */
+  readonly config: AgentConfig;
+  readonly log: Log;
+  readonly audit: Pick<AuditLog, 'record' | 'healthy'>;
+  readonly nodes: NodeList;
+  readonly policy: LeafPolicyCache;
+  readonly grants: Pick<OpenGrants, 'setPrivileges'>;
+  /** Returns the agent's current certificate and key. */
+  readonly own: () => TlsMaterial;
+  readonly tunnels: () => readonly OpenTunnel[];
+  readonly registries: readonly EnrolmentAddress[];
+  readonly ask: AskRegistry;
+  /** Undefined for the system's resolver. */
+  readonly resolve: Resolver | undefined;
+}
+
+export interface OpenTunnel {
+  readonly proxy: string;
+  readonly incarnation: bigint;
+  readonly channel: Pick<GrpcChannel, 'upload'>;
+}
+
+/** The agent calls the methods in this order. */
+export interface AgentFeature {
+  readonly protocol: NodeProtocol;
+  /** Applies the current nodes: at the start, and after each reload of the configuration. */
+  reload?(): void;
+  /** Ends background work, before the agent delivers its last audit events. */
+  stop?(): void;
+  /** Announces how long open connections may still last. */
+  drain?(deadlineMs: number): void;
+  /** Resolves when the recordings that have started so far are stored or given up. The tunnels wait briefly for it. */
+  finished?(): Promise<void>;
+  /** Releases everything, once the tunnels have closed. */
+  close?(): Promise<void>;
+}

@@ -1,0 +1,77 @@
+/** Serves a dial whose client has announced an SSH login or asked for the server's host key. */
+import { X509Certificate } from 'node:crypto';
+import type { AgentContext } from '@xylem/agent/feature';
+import { connectNode, nodeDialFailure } from '@xylem/agent/nodes/connect';
+import type { NodeDialFailure } from '@xylem/agent/nodes/connect';
+import { NodeEndpoint } from '@xylem/agent/nodes/endpoints';
+import { PLAIN_PROTOCOL } from '@xylem/agent/protocols/plain';
+import type { GrantedDial, OpenedNode } from '@xylem/agent/protocols/protocol';
+import { formatAddressLabel, isUdp, parseAddressLabel } from '@xylem/base';
+import { isRecordingTicket, signHostKey } from '@xylem/pki';
+import type { SshAccountGuard } from './accounts/guard.ts';
+import type { HostKeyStore } from './host-keys.ts';
+import type { RecordingGateway } from './recording/gateway.ts';
+
+interface SshDialDeps extends Pick<AgentContext, 'nodes' | 'own'> {
+  readonly hostKeys: HostKeyStore;
+  readonly accounts: SshAccountGuard;
+  readonly recording: RecordingGateway;
+}
+
+type RequestedHostKey =
+  | { readonly kind: 'unasked' }
+  | { readonly kind: 'known'; readonly key: Buffer; readonly attest: (key: Buffer) => Buffer };
+
+/** Connects the client to the node's SSH server, or to the agent's own if the agent has to log in for it. */
+export async function openSshDial(dial: GrantedDial, deps: SshDialDeps): Promise<OpenedNode | NodeDialFailure> {
+  const { hostKeys, accounts, recording } = deps;
+  const { issued, address, proxy } = dial;
+  const { user, node, leaf, port } = issued.request;
+  const { sshLogin, who } = dial.open.userRequest ?? {};
+  if (sshLogin !== undefined) {
+    const failure = await accounts.check({ ...sshLogin, user, node: `${node}.${leaf}`, port, address });
+    if (failure !== undefined) return failure;
+  }
+  const hostKey = await findHostKey(dial, deps);
+  if (hostKey.kind === 'failed') return hostKey;
+  const mustRecord = issued.request.isRecordedByAgent === true;
+  if (mustRecord && (hostKey.kind === 'unasked' || who?.$case !== 'certificate'))
+    return nodeDialFailure('denied', 'sessions on this node are recorded, and this one cannot be; use xylem ssh');
+  if (hostKey.kind === 'unasked' || isUdp(port)) return PLAIN_PROTOCOL.open(dial);
+  const result = await connectNode(dial);
+  if (result.kind === 'failed') return result;
+  const refusal = await hostKeys.refusalOn(result.socket, address);
+  if (refusal !== undefined) {
+    result.socket.destroy();
+    return refusal;
+  }
+  // A registry issues a ticket wherever a rule may apply, and only the agent can use it.
+  const endsSshInAgent =
+    mustRecord ||
+    (sshLogin !== undefined &&
+      isRecordingTicket(sshLogin.certificate) &&
+      (await recording.isTicketUseful(issued, sshLogin, hostKey.key, () => connectNode(dial))));
+  if (endsSshInAgent && who?.$case === 'certificate') {
+    const { publicKey: userKey } = new X509Certificate(who.value.certificates[0] ?? '');
+    const server = { stream: result.socket, hostKey: hostKey.key };
+    return recording.open({ issued, userKey, proxy, announced: sshLogin, node: server, attest: hostKey.attest });
+  }
+  result.socket.unshift(hostKey.attest(hostKey.key));
+  return { kind: 'connected', side: new NodeEndpoint(result.socket), endsInAgent: false };
+}
+
+/** Returns the node's SSH host key, if the client requested it. A key is attested before the server's first bytes. */
+async function findHostKey(
+  { open, issued, address }: GrantedDial,
+  { nodes, hostKeys, own }: SshDialDeps,
+): Promise<RequestedHostKey | NodeDialFailure> {
+  const { signature, wantsHostKey } = open.userRequest ?? {};
+  if (wantsHostKey !== true || signature === undefined) return { kind: 'unasked' };
+  const { leaf, node, port } = issued.request;
+  // Every spelling of an IPv6 address shares one pinned key.
+  const literal = nodes.addresses.has(node) ? undefined : parseAddressLabel(node);
+  const found = await hostKeys.of(literal === undefined ? node : formatAddressLabel(literal), port, address);
+  if (found.kind === 'failed') return found;
+  const signed = { leaf, node, port: signature.port, nonce: signature.nonce };
+  return { ...found, attest: (key) => signHostKey(own(), key, signed) };
+}
