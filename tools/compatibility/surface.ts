@@ -8,6 +8,7 @@ import { join } from 'node:path';
 
 import { CLIENT_CONFIG } from '@xylem/cli/config';
 import { STATUS } from '@xylem/cli/exit';
+import { loadFeatures } from '@xylem/cli/features';
 import { createProgram } from '@xylem/cli/program';
 import { AGENT_CONFIG } from '@xylem/agent/config';
 import { REGISTRY_CONFIG } from '@xylem/registry/config';
@@ -17,6 +18,8 @@ import { EVENT, listConfigKeys, METRIC, SPAN } from '@xylem/service';
 import { isProductCode, listFiles } from '../checks/workspace.ts';
 
 type Command = ReturnType<typeof createProgram>;
+
+const FEATURES = await loadFeatures('all');
 
 const VARIABLE = /['"`](XYLEM_[A-Z_]+)['"`]/g;
 /** A route of the JSON API, with its verb. */
@@ -29,7 +32,7 @@ export function currentSurface(root: string): readonly string[] {
     .filter((file) => isProductCode(file) && !file.startsWith('apps/web/'))
     .map((file) => readFileSync(join(root, file), 'utf8'));
   const entries = [
-    ...commandEntries(createProgram(silent), 'xylem'),
+    ...commandEntries(createProgram(silent, FEATURES), 'xylem'),
     ...configurationEntries(),
     ...Object.values(STATUS).map((status) => `exit-status ${status}`),
     ...telemetryEntries(),

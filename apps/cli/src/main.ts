@@ -8,10 +8,12 @@
 import { writeSync } from 'node:fs';
 import { VERSION } from '@xylem/service/version';
 import { clearProgress } from './terminal/progress.ts';
-import { SERVICES, SUPERVISE_COMMAND, startService, superviseService } from './host/services.ts';
+import { SERVICES, startService, superviseService } from './host/services.ts';
 import { canRedraw } from './terminal/terminal.ts';
+import type { Terminal } from './terminal/terminal.ts';
+import { SUPERVISE_COMMAND } from './host/self-command.ts';
+import { CONNECT_COMMANDS, loadFeatures } from './features.ts';
 
-const SSH_COMMANDS = ['ssh', 'scp', 'connect', 'ssh-prepare', 'ssh-login'];
 const CONNECTION_OPTION = /^--(?:profile|root|identity-dir|domain|timeout-ms|config|transport)(=|$)/;
 
 let hasPrinted = false;
@@ -24,15 +26,18 @@ async function run([command = '', ...rest]: readonly string[]): Promise<void> {
   // `xylem root-proxy join` and `xylem registry join` are CLI commands; all other arguments go to the service.
   if (SERVICES.has(command) && (rest[0] !== 'join' || command === 'leaf-agent')) return startService(command, rest);
   if (command === SUPERVISE_COMMAND) return superviseService(rest);
+  const part = isConnectCommand([command, ...rest]) ? 'connect' : 'all';
   const { createProgram } = await (command === 'up'
     ? import('./commands/background/program.ts')
-    : isSshCommand([command, ...rest])
+    : part === 'connect'
       ? import('./commands/connect/program.ts')
       : import('./commands/program.ts'));
+  // The background client loads its own part of the features.
+  const features = command === 'up' ? [] : await loadFeatures(part);
   const { describeFailure } = await import('./commands/base-program.ts');
   const { flushClientTraces } = await import('./client/tracing.ts');
   const { addLoginHooks } = await import('./commands/login-hooks.ts');
-  const program = createProgram({
+  const terminal: Terminal = {
     out: print,
     note,
     color: process.env['NO_COLOR'] === undefined && canRedraw(1),
@@ -40,8 +45,9 @@ async function run([command = '', ...rest]: readonly string[]): Promise<void> {
     get rows() {
       return canRedraw(1) ? process.stdout.rows : undefined;
     },
-  });
-  const nameProfile = addLoginHooks(program, note);
+  };
+  const program = createProgram(terminal, features);
+  const nameProfile = addLoginHooks(program, features, note);
   try {
     await program.parseAsync();
     await flushClientTraces();
@@ -57,9 +63,9 @@ async function run([command = '', ...rest]: readonly string[]): Promise<void> {
 }
 
 /** After any unknown option, the full command tree decides. */
-function isSshCommand([first = '', ...rest]: readonly string[]): boolean {
+function isConnectCommand([first = '', ...rest]: readonly string[]): boolean {
   const option = CONNECTION_OPTION.exec(first);
-  return option === null ? SSH_COMMANDS.includes(first) : isSshCommand(rest.slice(option[1] === '=' ? 0 : 1));
+  return option === null ? CONNECT_COMMANDS.includes(first) : isConnectCommand(rest.slice(option[1] === '=' ? 0 : 1));
 }
 
 function note(text: string): void {

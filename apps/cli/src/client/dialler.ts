@@ -16,7 +16,6 @@ import {
   ResumeScheduler,
 } from '@xylem/connection';
 import type { DialOutcome, EarlyDataSource, ResumeResult, Endpoint } from '@xylem/connection';
-import type { DatabaseProtocol } from '@xylem/databases';
 import { checkDescriptorReserve, clientTransport } from '@xylem/net';
 import { parseIdentity, readUriSansFromPem, verifyHostKey } from '@xylem/pki';
 import type { FileTlsSource } from '@xylem/pki';
@@ -30,10 +29,7 @@ import { warnBeforeLoginExpiry } from './login-expiry.ts';
 import { isInOfferedNetwork, readCachedNames, formatNodeSuggestion } from './name-cache.ts';
 import { nameProfileInRemedies } from './profiles.ts';
 import { DialFactorPrompt } from './second-factor.ts';
-import { DatabaseClientEndpoint } from './databases/client-endpoint.ts';
 import { confirmDatabase, parseDatabaseProtocol } from './databases/known-databases.ts';
-import { refuseDatabaseClient } from './databases/refusal.ts';
-import type { FailedDial } from './databases/refusal.ts';
 import { fetchNodes } from './requestable-nodes.ts';
 import {
   ApprovalDeniedError,
@@ -49,12 +45,13 @@ import type { DialAttempt, Exchange } from './dial-exchange.ts';
 import { answerRelayedDial, dialThroughBackground } from './relayed-dial.ts';
 import { DowngradeGuard } from './downgrade-guard.ts';
 import { sendAccess } from './access-requests.ts';
-import { forgetSshLogin } from './ssh-certificate-file.ts';
 import { TemporaryAccessWatch } from './temporary-access.ts';
 import { traceDial } from './tracing.ts';
 import { nextSignal } from '../terminal/signals.ts';
 import { ClientLanes } from './client-lanes.ts';
 import { DialRequests } from './dial-requests.ts';
+import { refuseClient } from './dial-hooks.ts';
+import type { DialHooks, FailedDial } from './dial-hooks.ts';
 
 /** Delay before retrying a dial whose route was lost. */
 const LOST_PAUSE_MS = 100;
@@ -87,6 +84,7 @@ interface DiallerOptions {
   readonly isWatched?: boolean;
   /** Replaces the prompt for a second factor. The caller then also warns before the login expires. */
   readonly factorPrompt?: Pick<DialFactorPrompt, 'renew'>;
+  readonly hooks?: readonly DialHooks[];
 }
 
 /**
@@ -101,15 +99,14 @@ export class Dialler {
   readonly #lanes: ClientLanes;
   readonly #requests: DialRequests;
   readonly #dialsOnce: boolean;
+  readonly #hooks: readonly DialHooks[];
   readonly #resumes = new ResumeScheduler(SYSTEM_CLOCK, SYSTEM_RANDOM);
   readonly #carried = new Set<Connection>();
   readonly #stopWarning: (() => void) | undefined;
   readonly #factorPrompt: Pick<DialFactorPrompt, 'renew'>;
   readonly #temporaryAccess: TemporaryAccessWatch;
-  /** The target of each endpoint that `dial` has returned. */
-  readonly #targets = new WeakMap<Endpoint, Target>();
-  /** The protocol of those endpoints that lead to a database. */
-  readonly #databases = new WeakMap<Endpoint, DatabaseProtocol>();
+  /** What each endpoint that `dial` has returned leads to. */
+  readonly #dialled = new WeakMap<Endpoint, { readonly target: Target; readonly grant: carry.Grant | undefined }>();
 
   /**
    * Throws a CommandError if the user is not logged in or the login has expired.
@@ -119,10 +116,11 @@ export class Dialler {
   constructor(
     config: ClientConfig,
     note: (text: string) => void,
-    { dialsOnce = false, mustSeal = false, isWatched = dialsOnce, factorPrompt }: DiallerOptions = {},
+    { dialsOnce = false, mustSeal = false, isWatched = dialsOnce, factorPrompt, hooks = [] }: DiallerOptions = {},
   ) {
     this.#config = config;
     this.#dialsOnce = dialsOnce;
+    this.#hooks = hooks;
     this.#note = note;
     this.#tls = openIdentity(config);
     this.#factorPrompt = factorPrompt ?? new DialFactorPrompt(config, note, isWatched);
@@ -227,10 +225,9 @@ export class Dialler {
         this.#resumes,
       );
       const node = onHostKey === undefined ? side : this.#withHostKeyCheck(side, target, userRequest, onHostKey);
-      this.#targets.set(node, target);
+      this.#dialled.set(node, { target, grant: response?.grant });
       const protocol = parseDatabaseProtocol(response?.grant?.databaseProtocol);
       if (sealedTo !== undefined) confirmDatabase(this.#config.identityDir, target, protocol);
-      if (protocol !== undefined) this.#databases.set(node, protocol);
       this.#temporaryAccess.watch(target, response?.grant, onHostKey !== undefined);
       return node;
     }
@@ -238,7 +235,7 @@ export class Dialler {
     else lane.close();
     const detail = response === undefined || response.detail === '' ? '' : `: ${escapeUnprintable(response.detail)}`;
     if (onHostKey !== undefined && isDeniedFor(answer, 'approval-required'))
-      forgetSshLogin(this.#config.identityDir, formatTarget(target));
+      for (const hook of this.#hooks) hook.onAccessEnded?.(this.#config.identityDir, target);
     if (isDeniedFor(answer, 'mfa-required')) throw new MfaDeniedError(detail.slice(2), userRequest.mfaProof);
     const hint = MAY_BE_MISTYPED.has(outcome) ? await this.#hint(target, outcome, onHostKey !== undefined) : '';
     const message = `${formatTarget(target)} ${OUTCOME_TEXT[outcome]}${detail}${hint}`;
@@ -262,7 +259,7 @@ export class Dialler {
     if (recovery.kind === 'unknown')
       throw new UnknownOutcomeError(STATUS.unavailable, `${formatTarget(target)}: ${recovery.detail}`);
     const node = new ResumableClientEndpoint(recovery.lane, path, this.#resumes, recovery);
-    this.#targets.set(node, target);
+    this.#dialled.set(node, { target, grant: undefined });
     return node;
   }
 
@@ -323,7 +320,7 @@ export class Dialler {
     this.#carried.add(connection);
     void connection.closed.then(async ({ reason, lostSide, detail }) => {
       this.#carried.delete(connection);
-      const target = this.#targets.get(node);
+      const target = this.#dialled.get(node)?.target;
       // A command with a single connection exits with the cause instead.
       if (this.#dialsOnce || target === undefined || reason !== 'denied' || lostSide !== 'node') return;
       const cause = `${escapeUnprintable(detail)}${await this.explainDenial(target)}`;
@@ -334,13 +331,16 @@ export class Dialler {
 
   #toLocalEndpoint(socket: Duplex | DatagramEndpoint, node: Endpoint): Endpoint {
     if (socket instanceof DatagramEndpoint) return socket;
-    const protocol = this.#databases.get(node);
-    return protocol === undefined ? new SocketEndpoint(socket) : new DatabaseClientEndpoint(socket, protocol);
+    for (const { wrapClient } of this.#hooks) {
+      const wrapped = wrapClient?.(socket, this.#dialled.get(node)?.grant);
+      if (wrapped !== undefined) return wrapped;
+    }
+    return new SocketEndpoint(socket);
   }
 
-  /** Tells a database's client why its dial failed. For any other target, leaves the socket alone and returns false. */
+  /** Tells a program in its own protocol why its dial failed, or leaves the socket alone and returns false. */
   refuse(failed: FailedDial): boolean {
-    return refuseDatabaseClient(this.#config.identityDir, failed);
+    return refuseClient(this.#hooks, this.#config.identityDir, failed);
   }
 
   /** Returns a clause that says who revoked the access to the target, or an empty string. */

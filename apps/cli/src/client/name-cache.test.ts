@@ -7,6 +7,7 @@ import { test } from 'node:test';
 import { completionScript } from '../commands/completion.ts';
 import { readCachedNames, cacheNames, closestNames } from './name-cache.ts';
 import { createProgram } from '../commands/program.ts';
+import { FEATURES } from '../testing/run.ts';
 
 const KNOWN = ['web.berlin', 'db.berlin', 'web.tokyo', 'build-7.tokyo'];
 
@@ -36,7 +37,7 @@ test('bash completes commands, options and names of nodes without starting xylem
   writeFileSync(join(directory, 'nodes'), KNOWN.map((name) => `${name}\n`).join(''));
   const script = completionScript(
     'bash',
-    createProgram({ out: () => {}, note: () => {}, color: false, rows: undefined }),
+    createProgram({ out: () => {}, note: () => {}, color: false, rows: undefined }, FEATURES),
   );
   const complete = (...words: readonly string[]): string => {
     const typed = `COMP_WORDS=(${words.join(' ')}); COMP_CWORD=${words.length - 1}; _xylem; echo "\${COMPREPLY[@]}"`;

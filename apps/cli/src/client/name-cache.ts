@@ -13,7 +13,6 @@ import type { access } from '@xylem/wire/access';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { listDatabases, rememberDatabases } from './databases/known-databases.ts';
 import { listProfiles } from './profiles.ts';
-import { addSshPatterns } from './ssh-installation.ts';
 
 /** Holds one `<node>.<site>` per line. Shell completion reads this file. */
 const NODES_FILE = 'nodes';
@@ -39,6 +38,18 @@ export interface CachedNames {
   readonly networks: readonly CachedNetwork[];
   /** Root proxy addresses, as host:port. */
   readonly rootProxies: readonly string[];
+}
+
+export interface NameWatcher {
+  /** Receives a login's sites, including those on request, and its DNS patterns, whenever its names are cached. */
+  readonly onNamesCached?: (directory: string, sites: readonly string[], dnsPatterns: readonly string[]) => void;
+}
+
+let watchers: readonly NameWatcher[] = [];
+
+/** Sets the watchers for the whole process, because nearly every command updates the cache along the way. */
+export function setNameWatchers(list: readonly NameWatcher[]): void {
+  watchers = list;
 }
 
 export function readCachedNames(directory: string): CachedNames {
@@ -78,7 +89,8 @@ export function cacheNames(directory: string, response: access.ListNodesResponse
       mode: 0o600,
     });
     const onRequest = (requestable?.nodes ?? []).map(({ leaf }) => leaf).filter(isName);
-    addSshPatterns(directory, [...listSiteNames(names), ...onRequest], listDnsPatterns(names));
+    for (const { onNamesCached } of watchers)
+      onNamesCached?.(directory, [...listSiteNames(names), ...onRequest], listDnsPatterns(names));
   } catch {
     // A directory that is managed by another tool may be read-only. The cache is optional.
   }

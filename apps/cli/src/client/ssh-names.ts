@@ -1,33 +1,21 @@
 /** Decides which deployment, if any, a host name given to ssh belongs to. */
 import { readdirSync, rmSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { formatTarget, foldHostName } from '@xylem/base';
+import { formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import { setClientTransport, TransportSelector } from '@xylem/net';
 import { createKeyFile, makePrivateDirectory } from '@xylem/pki';
 import { readForeignFile } from '@xylem/platform';
 import { CommandError, STATUS } from '../terminal/exit.ts';
-import { loadProfileConfig, loadTransportSettings } from './config.ts';
+import { loadProfileConfig } from './config.ts';
 import { cacheNames, listNetworkPorts, readCachedNames } from './name-cache.ts';
-import { DEFAULT_PROFILE, listProfiles, profileNamed, selectLogin } from './profiles.ts';
+import { listProfiles, profileNamed, selectLogin } from './profiles.ts';
 import type { Profile } from './profiles.ts';
 import { fetchNodes, formatNodeName, selectRequestable } from './requestable-nodes.ts';
 import { sshInstallationPath } from './ssh-installation.ts';
+import { useTransportOf } from './full-names.ts';
 
 export const SSH_LOOKUP_TIMEOUT_MS = 5_000;
 const BINDINGS = 'short-names';
-
-/** Splits a name such as `web.berlin.xylem-staging.internal`. The profile need not exist. */
-export function splitFullName(host: string): { readonly name: string; readonly profile: Profile } | undefined {
-  const [, name, profile = DEFAULT_PROFILE] =
-    /^(.+\.[^.]+)\.xylem(?:-([^.]+))?\.internal$/.exec(foldHostName(host)) ?? [];
-  return name === undefined ? undefined : { name, profile: profileNamed(profile) };
-}
-
-/** Makes the next connections use the transport of a profile that the command's options did not select. */
-export function useTransportOf({ name }: Profile): void {
-  setClientTransport(() => new TransportSelector(loadTransportSettings({ profile: name })));
-}
 
 /** Reports whether the cached names include a target without a port, as a node or in a network. */
 export function isCachedHost(identityDir: string, target: Target): boolean {

@@ -7,6 +7,8 @@ import { CommandError, STATUS } from '../terminal/exit.ts';
 import { normalizeInput } from '../terminal/normalize-input.ts';
 import { withConnectionOptions } from './options.ts';
 import type { Terminal } from '../terminal/terminal.ts';
+import type { CliFeature } from '../client/feature.ts';
+import { setNameWatchers } from '../client/name-cache.ts';
 
 export function createBaseProgram(terminal: Terminal): Command {
   return withConnectionOptions(new Command('xylem'))
@@ -22,6 +24,12 @@ export function createBaseProgram(terminal: Terminal): Command {
     })
     .enablePositionalOptions()
     .exitOverride();
+}
+
+/** Adds the features' commands, and lets them watch the names that any command caches. */
+export function addFeatures(program: Command, terminal: Terminal, features: readonly CliFeature[]): void {
+  for (const { addCommands } of features) addCommands?.(program, terminal);
+  setNameWatchers(features);
 }
 
 /** Call it once, after all commands have been added. */

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { installCondaPackage } from '@xylem/testkit';
 import { PROFILE_COMPLETIONS, writeCompletionProfiles } from '../testing/completion-profiles.ts';
+import { FEATURES } from '../testing/run.ts';
 import { completionScript } from './completion.ts';
 import { createProgram } from './program.ts';
 
@@ -20,7 +21,7 @@ test('PowerShell completes commands, options, profiles and valid node names', { 
   const bin = await installCondaPackage('powershell=7.6');
   const home = mkdtempSync(join(tmpdir(), 'xylem-completion-'));
   t.after(() => rmSync(home, { recursive: true }));
-  const program = createProgram({ out: () => {}, note: () => {}, color: false, rows: undefined });
+  const program = createProgram({ out: () => {}, note: () => {}, color: false, rows: undefined }, FEATURES);
   writeFileSync(join(home, 'script'), completionScript('powershell', program));
   writeFileSync(join(home, 'nodes'), 'db-1.berlin\n$(touch ran).x\nweb.tokyo; touch ran\nweb.tokyo\n');
   writeFileSync(join(home, 'lines'), 'xylem forw\nxylem ssh \nxylem ssh w\nxylem forward --local\n');

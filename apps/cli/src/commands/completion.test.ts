@@ -7,6 +7,7 @@ import { test } from 'node:test';
 import { cacheNames } from '../client/name-cache.ts';
 import { createProgram } from './program.ts';
 import { PROFILE_COMPLETIONS, writeCompletionProfiles } from '../testing/completion-profiles.ts';
+import { FEATURES } from '../testing/run.ts';
 import { SHELLS, completionScript } from './completion.ts';
 
 const INVALID = ['$(touch ran).x', '`touch ran`.x', 'a.b;touch ran', '${HOME}.x', '*', '{a,b}.x', '-x.y', 'a.b\0c'];
@@ -30,7 +31,7 @@ for (const shell of SHELLS.filter((name) => name !== 'powershell')) {
   test(`${shell} neither evaluates nor offers cached lines that are not node names`, (t) => {
     const home = mkdtempSync(join(tmpdir(), 'xylem-completion-'));
     t.after(() => rmSync(home, { recursive: true }));
-    const program = createProgram({ out: () => {}, note: () => {}, color: false, rows: undefined });
+    const program = createProgram({ out: () => {}, note: () => {}, color: false, rows: undefined }, FEATURES);
     writeFileSync(join(home, 'script'), completionScript(shell, program));
     writeFileSync(join(home, 'nodes'), ['db-1.berlin', ...INVALID, 'web.tokyo', ''].join('\n'));
     const env = { PATH: '/usr/bin:/bin', HOME: home, XYLEM_IDENTITY_DIR: home };
@@ -47,7 +48,7 @@ for (const shell of SHELLS.filter((name) => name !== 'powershell')) {
   test(`${shell} completes profiles, and the nodes of the selected profile`, (t) => {
     const home = mkdtempSync(join(tmpdir(), 'xylem-completion-'));
     t.after(() => rmSync(home, { recursive: true }));
-    const program = createProgram({ out: () => {}, note: () => {}, color: false, rows: undefined });
+    const program = createProgram({ out: () => {}, note: () => {}, color: false, rows: undefined }, FEATURES);
     writeFileSync(join(home, 'script'), completionScript(shell, program));
     writeCompletionProfiles(home);
     const complete = (line: string, more: object = {}): string =>

@@ -34,8 +34,10 @@ Exit status:
   70 internal error, 75 temporary failure, 76 protocol error, 77 permission denied`;
 
 function formatFirstScreen(program: Command): string {
+  const formatRow = ([name, summary]: readonly [string, string]): string | readonly [] =>
+    program.commands.some((command) => command.name() === name) ? `  ${name.padEnd(10)}${summary}` : [];
   const groups = Object.entries(COMMON_COMMANDS).map(([heading, commands]) =>
-    [heading, ...Object.entries(commands).map(([name, summary]) => `  ${name.padEnd(10)}${summary}`)].join('\n'),
+    [heading, ...Object.entries(commands).flatMap(formatRow)].join('\n'),
   );
   const more = 'For all commands and options, run: xylem help --all\nFor one command, run: xylem help COMMAND';
   return `${[`Usage: xylem ${program.usage()}`, program.description(), ...groups, more].join('\n\n')}\n`;

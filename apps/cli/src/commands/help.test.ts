@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { VERSION } from '@xylem/service/version';
 import type { Command } from 'commander';
-import { runCommand, runXylem } from '../testing/run.ts';
+import { FEATURES, runCommand, runXylem } from '../testing/run.ts';
 import { COMMON_COMMANDS } from './first-screen.ts';
 import { createProgram } from './program.ts';
 
@@ -38,7 +38,10 @@ describe('--site', () => {
   const flatten = (command: Command): readonly Command[] => [command, ...command.commands.flatMap(flatten)];
 
   it('sets the same normalized value as --leaf in every command that has --leaf', () => {
-    const program = createProgram({ out: () => undefined, note: () => undefined, color: false, rows: undefined });
+    const program = createProgram(
+      { out: () => undefined, note: () => undefined, color: false, rows: undefined },
+      FEATURES,
+    );
     const commands = flatten(program).filter(({ options }) => options.some(({ long }) => long === '--leaf'));
     assert.notEqual(commands.length, 0);
     for (const command of commands) {
@@ -79,7 +82,10 @@ describe('xylem --help', () => {
 describe('xylem help --all', () => {
   it('lists every command under a topic, with the global options and exit statuses', async () => {
     const { out } = await runCommand(['help', '--all']);
-    const program = createProgram({ out: () => undefined, note: () => undefined, color: false, rows: undefined });
+    const program = createProgram(
+      { out: () => undefined, note: () => undefined, color: false, rows: undefined },
+      FEATURES,
+    );
     for (const command of program.createHelp().visibleCommands(program))
       assert.match(out, new RegExp(`^  ${command.name()} `, 'm'));
     assert.doesNotMatch(out, /^Commands:$/m);

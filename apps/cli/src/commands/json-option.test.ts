@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import { admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { formatJsonOutput } from '../terminal/json.ts';
+import { FEATURES } from '../testing/run.ts';
 import { createProgram } from './program.ts';
 
 /** The commands that have no `--json`, grouped by the reason. Every other command must have it. */
@@ -54,7 +55,10 @@ function listCommands(parent: Command, prefix = ''): readonly (readonly [string,
 }
 
 test('every command that prints data has --json', () => {
-  const program = createProgram({ out: () => undefined, note: () => undefined, color: false, rows: undefined });
+  const program = createProgram(
+    { out: () => undefined, note: () => undefined, color: false, rows: undefined },
+    FEATURES,
+  );
   const lacking = listCommands(program).filter(([, { options }]) => !options.some(({ long }) => long === '--json'));
   assert.deepEqual(
     lacking.map(([name]) => name).toSorted(),

@@ -6,19 +6,25 @@ import { currentProfile, nameProfileInRemedies, selectProfile, standardDirectory
 import { updateStandardDirectory } from '../client/standard-directory.ts';
 import { CommandError } from '../terminal/exit.ts';
 import { warnOnce } from '../terminal/warn-once.ts';
+import type { CliFeature } from '../client/feature.ts';
 import { offerLogin } from './account/login-offer.ts';
 import { connectionFlags } from './options.ts';
 
 const RELOAD_TIMEOUT_MS = 5_000;
 
 /** Adds the hooks, and returns a function that names the command's profile in the remedies of a failure message. */
-export function addLoginHooks(program: Command, note: (text: string) => void): (message: string) => string {
+export function addLoginHooks(
+  program: Command,
+  features: readonly CliFeature[],
+  note: (text: string) => void,
+): (message: string) => string {
   let running: Command | undefined;
   program.hook('preAction', async (_, command) => {
     running = command;
     await refreshCopy();
     program.setOptionValue('currentAtStart', unlessInvalid(currentProfile));
-    return offerLogin(command, note);
+    const [use] = features.flatMap(({ loginUse }) => loginUse?.(command) ?? []);
+    return offerLogin(command, use ?? (command.name() === 'connect' ? 'connects' : undefined), note);
   });
   program.hook('postAction', async (_, command) => {
     await refreshCopy();

@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { createBaseProgram, finishProgram } from './base-program.ts';
+import { addFeatures, createBaseProgram, finishProgram } from './base-program.ts';
 import { addAccessCommand } from './account/access.ts';
 import { addAccountCommands } from './account/account.ts';
 import { addAgentsCommand } from './admin/agents.ts';
@@ -11,17 +11,13 @@ import { addCaCommand } from './admin/ca.ts';
 import { addBackupCommand } from './host/backup.ts';
 import { addCompletionCommand } from './completion.ts';
 import { addConnectCommand } from './connect/connect.ts';
-import { addCreateAccountCommand } from './host/create-account.ts';
-import { addDatabaseCommands } from './databases/commands.ts';
 import { addDoctorCommand } from './doctor/doctor.ts';
-import { addExecCommand } from './connect/exec.ts';
 import { useFirstScreen } from './first-screen.ts';
 import { addForwardCommand } from './connect/forward.ts';
 import { addHelpCommands } from './help.ts';
 import { addDevicesCommand } from './admin/devices.ts';
 import { addIdentitiesCommand } from './admin/identities.ts';
 import { addJoinCommand } from './host/join.ts';
-import { addKubeconfigCommand } from './connect/kubeconfig.ts';
 import { addKubernetesTokensCommand } from './admin/kubernetes-tokens.ts';
 import { addLabelsCommand } from './admin/labels.ts';
 import { addListCommand } from './connect/ls.ts';
@@ -31,20 +27,15 @@ import { addNodesCommand } from './host/nodes.ts';
 import { addPasskeyCommands } from './account/passkeys.ts';
 import { addPolicyCommand } from './admin/policy.ts';
 import { addProfilesCommand } from './account/profiles.ts';
-import { addNamesCommand } from './host/names.ts';
 import { addBackgroundCommands } from './background/commands.ts';
 import { addProxyCommand } from './connect/proxy.ts';
 import { addPublishCommand } from './connect/publish.ts';
 import { addReadyCommand } from './host/ready.ts';
-import { addRecordingsCommand } from './recordings/commands.ts';
 import { addResourceCommands } from './resources/commands.ts';
 import { addRestoreCommand } from './host/restore.ts';
 import { addServerCommand } from './host/server.ts';
 import { addServiceAccountsCommand } from './admin/service-accounts.ts';
 import { addSitesCommand } from './admin/sites.ts';
-import { addSshAuthorityCommand } from './host/ssh-authority.ts';
-import { addSshConfigCommand } from './connect/ssh-config.ts';
-import { addSshCommands } from './connect/ssh.ts';
 import { addStatusCommand } from './doctor/status.ts';
 import { addTokensCommand } from './admin/tokens.ts';
 import { addTopCommands } from './connect/top.ts';
@@ -54,10 +45,11 @@ import { addWorkloadRulesCommand } from './admin/workload-rules.ts';
 import { addLegacyCommands } from './legacy/commands.ts';
 import { SERVICES } from '../host/services.ts';
 import type { Terminal } from '../terminal/terminal.ts';
+import type { CliFeature } from '../client/feature.ts';
 
 export { useFullHelp } from './first-screen.ts';
 
-/** The headings of the full help and their commands, in the order in which a new user needs them. */
+/** The headings of the full help and the core's commands, in the order in which a new user needs them. */
 const GROUPS = new Map([
   [
     'Setup:',
@@ -70,7 +62,6 @@ const GROUPS = new Map([
       'logout',
       'whoami',
       'profiles',
-      'names',
       'passwd',
       'ssh-keys',
       'mfa',
@@ -78,27 +69,7 @@ const GROUPS = new Map([
       'completion',
     ],
   ],
-  [
-    'Access:',
-    [
-      'up',
-      'down',
-      'ls',
-      'ssh',
-      'scp',
-      'exec',
-      'forward',
-      'proxy',
-      'connect',
-      'kubeconfig',
-      'db',
-      'publish',
-      'access',
-      'recordings',
-      'ssh-config',
-      'ssh-authority',
-    ],
-  ],
+  ['Access:', ['up', 'down', 'ls', 'forward', 'proxy', 'connect', 'publish', 'access']],
   ['Monitoring and troubleshooting:', ['doctor', 'status', 'ready', 'top', 'kill']],
   [
     'Administration (log in as an administrator, or run on the server):',
@@ -126,7 +97,7 @@ const GROUPS = new Map([
   ['Other:', ['help', 'version']],
 ]);
 
-const COMMANDS: readonly ((program: Command, terminal: Terminal) => void)[] = [
+const COMMANDS: readonly ((program: Command, terminal: Terminal, features: readonly CliFeature[]) => void)[] = [
   addAccessCommand,
   addAccountCommands,
   addAgentsCommand,
@@ -138,16 +109,12 @@ const COMMANDS: readonly ((program: Command, terminal: Terminal) => void)[] = [
   addCaCommand,
   addCompletionCommand,
   addConnectCommand,
-  addCreateAccountCommand,
-  addDatabaseCommands,
   addDoctorCommand,
-  addExecCommand,
   addForwardCommand,
   addHelpCommands,
   addDevicesCommand,
   addIdentitiesCommand,
   addJoinCommand,
-  addKubeconfigCommand,
   addLabelsCommand,
   addListCommand,
   addLoginCommands,
@@ -156,20 +123,15 @@ const COMMANDS: readonly ((program: Command, terminal: Terminal) => void)[] = [
   addPasskeyCommands,
   addPolicyCommand,
   addProfilesCommand,
-  addNamesCommand,
   addBackgroundCommands,
   addProxyCommand,
   addPublishCommand,
   addReadyCommand,
-  addRecordingsCommand,
   addResourceCommands,
   addRestoreCommand,
   addServerCommand,
   addServiceAccountsCommand,
   addSitesCommand,
-  addSshAuthorityCommand,
-  addSshCommands,
-  addSshConfigCommand,
   addStatusCommand,
   addTopCommands,
   addUninstallCommand,
@@ -178,9 +140,10 @@ const COMMANDS: readonly ((program: Command, terminal: Terminal) => void)[] = [
 ];
 
 /** Builds the `xylem` command tree. Its actions reject with a CommandError on failure. */
-export function createProgram(terminal: Terminal): Command {
+export function createProgram(terminal: Terminal, features: readonly CliFeature[]): Command {
   const program = createBaseProgram(terminal);
-  for (const addCommand of COMMANDS) addCommand(program, terminal);
+  for (const addCommand of COMMANDS) addCommand(program, terminal, features);
+  addFeatures(program, terminal, features);
   addKubernetesTokensCommand(addTokensCommand(program, terminal), terminal);
   for (const [name, description] of SERVICES) {
     program
@@ -190,15 +153,18 @@ export function createProgram(terminal: Terminal): Command {
       .allowUnknownOption();
   }
   addLegacyCommands(program, terminal);
-  return useFirstScreen(inGroups(finishProgram(program)));
+  return useFirstScreen(inGroups(finishProgram(program), features));
 }
 
-function inGroups(program: Command): Command {
-  const order = [...GROUPS.values()].flat();
+function inGroups(program: Command, features: readonly CliFeature[]): Command {
+  const withFollowers = (names: readonly string[]): readonly string[] =>
+    names.flatMap((name) => [name, ...features.flatMap(({ listedAfter }) => listedAfter?.[name] ?? [])]);
+  const groups = [...GROUPS].map(([heading, names]) => [heading, withFollowers(names)] as const);
+  const order = groups.flatMap(([, names]) => names);
   // Help follows the order of this list, which commander types as read-only.
   const commands = program.commands as Command[];
   commands.sort((a, b) => order.indexOf(a.name()) - order.indexOf(b.name()));
-  for (const [heading, names] of GROUPS) {
+  for (const [heading, names] of groups) {
     for (const command of commands) if (names.includes(command.name())) command.helpGroup(heading);
   }
   return program;

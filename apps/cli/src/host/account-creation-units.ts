@@ -3,7 +3,7 @@ import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { basename } from 'node:path';
 import { promisify } from 'node:util';
 import { systemdCommand } from '../terminal/quoting.ts';
-import { selfCommand } from './systemd.ts';
+import { selfCommand } from './self-command.ts';
 
 /*
  * An agent's unit has no privileges, so it cannot create or lock accounts. systemd starts a helper as root for each

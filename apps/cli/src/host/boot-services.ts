@@ -7,9 +7,9 @@ import { findBootServiceManager } from '@xylem/platform/services';
 import type { BootServiceManager } from '@xylem/platform/services';
 import { SYSTEM_STATE, searchPath } from '../client/config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
-import { SUPERVISE_COMMAND } from './services.ts';
 import * as systemd from './systemd.ts';
 import type { Unit } from './systemd.ts';
+import { selfCommand, SUPERVISE_COMMAND } from './self-command.ts';
 
 /** A service is identified by its directory. The asynchronous methods reject with a CommandError. */
 export interface BootServices {
@@ -63,7 +63,7 @@ function adaptManager(manager: BootServiceManager): BootServices {
     });
   const install = ({ args, description, directory }: Unit): Promise<void> => {
     const supervisor = process.platform === 'win32' ? [SUPERVISE_COMMAND, manager.logFile(directory)] : [];
-    const command = [...systemd.selfCommand().map(preferLinkInPath), ...supervisor, ...args];
+    const command = [...selfCommand().map(preferLinkInPath), ...supervisor, ...args];
     return attempt(directory, 'installed', manager.install({ command, description, directory }));
   };
   return {
@@ -73,7 +73,7 @@ function adaptManager(manager: BootServiceManager): BootServices {
       if (dirname(directory) !== SYSTEM_STATE) return `a service's directory must be in ${SYSTEM_STATE}`;
       if (!/^[\w-]+$/.test(basename(directory)))
         return `${JSON.stringify(basename(directory))} cannot name a ${manager.kind}; use a --dir name of letters, digits, underscores or hyphens`;
-      return manager.findProgramObstacle(systemd.selfCommand());
+      return manager.findProgramObstacle(selfCommand());
     },
     findProgramCopy() {
       const program = manager.installedProgram(process.execPath);

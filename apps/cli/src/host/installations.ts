@@ -6,6 +6,11 @@ import { SYSTEM_STATE, stateDirectory } from '../client/config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 
 export const AGENT_CONFIG_FILE = 'leaf-agent.yaml';
+export const AGENT_DIR_OPTION = [
+  '--dir <directory>',
+  "the agent's directory (default: found under /var/lib/xylem or ~/.local/state/xylem)",
+] as const;
+
 const CONFIG_FILES = [AGENT_CONFIG_FILE, 'root-proxy.yaml', 'registry.yaml'];
 
 /** Returns how a user of this system runs a command with the privileges to read a service's directory. */

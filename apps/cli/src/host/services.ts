@@ -1,4 +1,5 @@
 import { disableProgress } from '../terminal/progress.ts';
+import { selfCommand, SUPERVISE_COMMAND } from './self-command.ts';
 
 /** The services that `xylem <name>` runs, with their help descriptions. */
 export const SERVICES: ReadonlyMap<string, string> = new Map([
@@ -22,9 +23,6 @@ export async function startService(name: string, args: readonly string[]): Promi
   await MAINS[name]?.();
 }
 
-/** The internal command that a Windows boot task runs: `xylem supervise-service <log file> <service> <flags>`. */
-export const SUPERVISE_COMMAND = 'supervise-service';
-
 /** Runs a service in a child process, and restarts it whenever it exits. */
 export async function superviseService([logFile = '', ...args]: readonly string[]): Promise<void> {
   if (!SERVICES.has(args[0] ?? '') && args[0] !== 'names') {
@@ -33,7 +31,6 @@ export async function superviseService([logFile = '', ...args]: readonly string[
     return;
   }
   const { superviseProgram } = await import('@xylem/platform/services');
-  const { selfCommand } = await import('./systemd.ts');
   process.exitCode = await superviseProgram({ command: [...selfCommand(), ...args], logFile });
 }
 

@@ -11,12 +11,12 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { basename, dirname } from 'node:path';
-import { isSea } from 'node:sea';
 import { promisify } from 'node:util';
 import { SYSTEM_STATE } from '../client/config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { systemdCommand } from '../terminal/quoting.ts';
 import { handoverSocketName, renderHandoverSettings, renderHandoverSocket } from './handover-unit.ts';
+import { selfCommand } from './self-command.ts';
 
 /** A systemd service that runs `xylem`. */
 export interface Unit {
@@ -271,12 +271,6 @@ SystemCallErrorNumber=EPERM
 [Install]
 WantedBy=multi-user.target
 `;
-}
-
-/** Returns the command that runs this program: the single executable, or Node and the script. */
-export function selfCommand(): readonly string[] {
-  const [, script = ''] = process.argv;
-  return isSea() ? [process.execPath] : [process.execPath, script];
 }
 
 function isOpenToAll(path: string): boolean {

@@ -1,34 +1,29 @@
-/** Plans the steps that undo `xylem up` and `xylem ssh-config --install` in a user's account. */
+/** Plans the steps that undo `xylem up`, and what features have set up, in a user's account. */
 import { execFile } from 'node:child_process';
-import { homedir } from 'node:os';
 import { promisify } from 'node:util';
 import { errorMessage, escapeUnprintable } from '@xylem/base';
 import { Autostart } from '@xylem/platform/desktop';
 import * as z from 'zod';
-import { hasSshInclude, removeSshInclude } from '../client/ssh-include.ts';
 import { queryBackground, stopBackground } from '../local/background/lifecycle.ts';
 import { variable } from '../terminal/config.ts';
-import { selfCommand } from './systemd.ts';
+import { selfCommand } from './self-command.ts';
+import type { UninstallStep, HostHooks } from './host-hooks.ts';
 
 const ACCOUNT_TIMEOUT_MS = 60_000;
 
-export interface UninstallStep {
-  /** What the step removes, as a noun phrase. */
-  readonly what: string;
-  readonly run: () => unknown;
-}
-
 /** Plans the steps for the account that runs this process. */
-export async function planOwnAccount(note: (text: string) => void): Promise<readonly UninstallStep[]> {
+export async function planOwnAccount(
+  features: readonly HostHooks[],
+  note: (text: string) => void,
+): Promise<readonly UninstallStep[]> {
   const steps: UninstallStep[] = [];
   try {
-    const [autostart, home] = [new Autostart(), homedir()];
+    const autostart = new Autostart();
     if (autostart.isEnabled())
       steps.push({ what: `the autostart entry ${autostart.location}`, run: () => autostart.disable() });
     if (['running', 'unresponsive'].includes((await queryBackground()).state))
       steps.push({ what: 'the background client', run: () => stopBackground() });
-    if (hasSshInclude(home))
-      steps.push({ what: `Xylem's Include in the SSH configuration in ${home}`, run: () => removeSshInclude(home) });
+    for (const { uninstall } of features) steps.push(...(uninstall?.planAccount?.() ?? []));
   } catch (error) {
     // An unreadable home directory must not prevent the removal of the services.
     note(`warning: cannot inspect this account: ${errorMessage(error)}\n`);

@@ -5,10 +5,14 @@ import { test } from 'node:test';
 import type { Command } from 'commander';
 import { readForward } from '../commands/connect/forward.ts';
 import { createProgram } from '../commands/program.ts';
+import { FEATURES } from '../testing/run.ts';
 
 /** Parses a command line with the real program, and returns what its action would get. */
 async function parse(path: readonly string[], ...args: readonly string[]): Promise<Record<string, unknown>> {
-  const program = createProgram({ out: () => undefined, note: () => undefined, color: false, rows: undefined });
+  const program = createProgram(
+    { out: () => undefined, note: () => undefined, color: false, rows: undefined },
+    FEATURES,
+  );
   const command = path.reduce<Command>(
     (parent, name) => parent.commands.find((each) => each.name() === name) ?? assert.fail(name),
     program,

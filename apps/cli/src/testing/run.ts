@@ -6,6 +6,9 @@ import { text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
 import { describeFailure } from '../commands/base-program.ts';
 import { createProgram } from '../commands/program.ts';
+import { loadFeatures } from '../features.ts';
+
+export const FEATURES = await loadFeatures('all');
 
 export const BIN = fileURLToPath(new URL('../../bin/xylem.js', import.meta.url));
 
@@ -53,7 +56,7 @@ export async function runCommand(args: readonly string[]): Promise<CliResult> {
     rows: undefined,
   };
   try {
-    await createProgram(terminal).parseAsync(args, { from: 'user' });
+    await createProgram(terminal, FEATURES).parseAsync(args, { from: 'user' });
     // Some commands report their result through process.exitCode.
     const status = Number(process.exitCode ?? 0);
     process.exitCode = undefined;

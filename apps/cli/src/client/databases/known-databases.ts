@@ -6,13 +6,14 @@ import { readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { isName } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import type { DatabaseProtocol } from '@xylem/databases';
 import { writeKeyFile } from '@xylem/pki';
 import type { access } from '@xylem/wire/access';
 
 /** Holds one `<node>.<site> <port> <protocol>` per line. Port 0 stands for the node's only port. */
 export const DATABASES_FILE = 'databases';
 const MAX_KNOWN_DATABASES = 10_000;
+
+type DatabaseProtocol = 'postgres' | 'mysql';
 
 export interface DatabaseTarget extends Target {
   readonly protocol: DatabaseProtocol;

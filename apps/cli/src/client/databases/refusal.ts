@@ -1,20 +1,11 @@
 import type { Duplex } from 'node:stream';
 import { errorMessage } from '@xylem/base';
-import type { Target } from '@xylem/base';
 import { encodeRefusal } from '@xylem/databases/refusals';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
 import { nameProfileInRemedies } from '../profiles.ts';
+import type { FailedDial } from '../dial-hooks.ts';
 import { findDatabaseProtocol } from './known-databases.ts';
 import { NEGOTIATION_TIMEOUT_MS, negotiatePostgres, readBytes } from './negotiation.ts';
-
-/** A dial that failed, and the unread socket of the program that wanted it. */
-export interface FailedDial {
-  readonly target: Target;
-  readonly error: unknown;
-  readonly socket: Duplex;
-  /** A proxy's reply of success, without which the program would not start its own protocol. */
-  readonly preamble?: Buffer | string;
-}
 
 /**
  * If the target is a database, takes the socket over and sends the cause in the database's protocol, so that a program

@@ -14,11 +14,11 @@ import { clientFile } from '../../client/client-file.ts';
 import { isHeld, tryLock } from '../../client/pid-lock.ts';
 import { commandFor, listProfiles, selectLogin } from '../../client/profiles.ts';
 import type { LoginSelection } from '../../client/profiles.ts';
-import { selfCommand } from '../../host/systemd.ts';
-import { CREDENTIAL_COMMAND } from '../../local/kubernetes/kubeconfig-file.ts';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
 import { canPrompt, promptUntil, promptYesNo } from '../../terminal/prompt.ts';
 import { adminFlags, connectionFlags, savedConnectionFlags } from '../options.ts';
+import { selfCommand } from '../../host/self-command.ts';
+import type { LoginUse } from '../../client/feature.ts';
 
 type Note = (text: string) => void;
 
@@ -31,15 +31,13 @@ const LOCK_FILE = 'login-offer.pid';
 
 /** The commands that select a login, but manage it or report on it. */
 const WORKS_WITHOUT_LOGIN: ReadonlySet<string> = new Set(['login', 'logout', 'doctor', 'status', 'up']);
-/** The commands that can wait for the background client to ask for a login. */
-const CONNECTING: ReadonlySet<string> = new Set(['connect', 'exec', 'scp', 'ssh', 'ssh-login', CREDENTIAL_COMMAND]);
 
 /** Resolves once the command may run, also if the offer was declined. Rejects with a CommandError if the login fails. */
-export async function offerLogin(command: Command, note: Note): Promise<void> {
+export async function offerLogin(command: Command, use: LoginUse | undefined, note: Note): Promise<void> {
   const isBatchMode = command.args.some((word) => /^(?:-o)?BatchMode[= ]+yes$/i.test(word));
   // ssh and kubectl may be using the terminal themselves.
-  const mayPrompt = !isRunByOtherProgram(command) && !isBatchMode && canPrompt();
-  const login = mayPrompt || CONNECTING.has(command.name()) ? findExpiredLogin(command) : undefined;
+  const mayPrompt = !isRunByOtherProgram(command, use) && !isBatchMode && canPrompt();
+  const login = use !== 'none' && (mayPrompt || use !== undefined) ? findExpiredLogin(command, use) : undefined;
   if (login === undefined) return;
   if (mayPrompt) return offerOnTerminal(login, command, note);
   const directory = login.identityDir;
@@ -48,9 +46,9 @@ export async function offerLogin(command: Command, note: Note): Promise<void> {
   );
 }
 
-function isRunByOtherProgram(command: Command): boolean {
+function isRunByOtherProgram(command: Command, use: LoginUse | undefined): boolean {
   const { parent } = command;
-  if (command.name() === 'connect') return command.getOptionValue('ssh') === true;
+  if (use === 'for-program') return true;
   return parent?.parent === null && !parent.createHelp().visibleCommands(parent).includes(command);
 }
 
@@ -68,10 +66,10 @@ async function offerOnTerminal(login: LoginSelection, command: Command, note: No
   }
 }
 
-function findExpiredLogin(command: Command): LoginSelection | undefined {
+function findExpiredLogin(command: Command, use: LoginUse | undefined): LoginSelection | undefined {
   try {
-    const flags = isRunByOtherProgram(command) ? savedConnectionFlags(command) : connectionFlags(command);
-    const login = needsLogin(command) ? selectLogin(flags) : undefined;
+    const flags = isRunByOtherProgram(command, use) ? savedConnectionFlags(command) : connectionFlags(command);
+    const login = needsLogin(command, use) ? selectLogin(flags) : undefined;
     return login !== undefined && expiredForMs(login) > 0 ? login : undefined;
   } catch (error) {
     // The command reports these itself.
@@ -86,16 +84,15 @@ function expiredForMs({ identityDir }: LoginSelection): number {
 }
 
 /** Reports whether a parsed command would fail without a valid login. */
-function needsLogin(command: Command): boolean {
-  const { parent, args, options } = command;
+function needsLogin(command: Command, use: LoginUse | undefined): boolean {
+  const { parent, options } = command;
   const has = (flag: string): boolean => options.some(({ long }) => long === flag);
   const isSet = (key: string): boolean => command.getOptionValue(key) !== undefined;
   if (parent?.parent === null) {
     const name = command.name();
     if (WORKS_WITHOUT_LOGIN.has(name) || ['remove', 'install', 'uninstall'].some(isSet)) return false;
-    if (CONNECTING.has(name)) return true;
+    if (use !== undefined) return true;
     if (name === 'proxy') return !isSet('save');
-    if (name === 'ssh-config') return args.length === 0;
   }
   return has('--profile') && !(has('--admin-dir') && selectAdminDirectory(adminFlags(command)) !== undefined);
 }

@@ -5,12 +5,13 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { describeFailure } from '../base-program.ts';
 import { createProgram } from '../program.ts';
+import { FEATURES } from '../../testing/run.ts';
 import { explainNoSessions } from './audit-sessions.ts';
 
 async function audit(...args: readonly string[]): Promise<{ readonly status: number; readonly output: string }> {
   let output = '';
   const print = (text: string): void => void (output += text);
-  const program = createProgram({ out: print, note: print, color: false, rows: undefined });
+  const program = createProgram({ out: print, note: print, color: false, rows: undefined }, FEATURES);
   const { status, text } = await program
     .parseAsync(['audit', ...args], { from: 'user' })
     .then(() => ({ status: 0, text: '' }), describeFailure);

@@ -8,7 +8,6 @@ import { MAX_WAIT_MS } from '../../client/background-control.ts';
 import { loadClientConfig } from '../../client/config.ts';
 import { listProfiles } from '../../client/profiles.ts';
 import { preferLinkInPath } from '../../host/boot-services.ts';
-import { selfCommand } from '../../host/systemd.ts';
 import type { BackgroundOptions } from '../../local/background/background-client.ts';
 import { queryBackground, startBackground, stopBackground } from '../../local/background/lifecycle.ts';
 import { variable } from '../../terminal/config.ts';
@@ -18,6 +17,8 @@ import type { JsonFlag } from '../../terminal/json.ts';
 import type { Terminal } from '../../terminal/terminal.ts';
 import type { WorkloadLoginFlags } from '../account/workload-login.ts';
 import { append } from '../options.ts';
+import { selfCommand } from '../../host/self-command.ts';
+import { loadFeatures } from '../../features.ts';
 import { formatBackground } from './format-status.ts';
 import { requireProfile } from './saving.ts';
 
@@ -94,9 +95,10 @@ async function up(flags: UpFlags, self: Command, terminal: Terminal): Promise<vo
 
 async function runInForeground(options: BackgroundOptions, terminal: Terminal): Promise<never> {
   const { BackgroundClient } = await import('../../local/background/background-client.ts');
+  const features = await loadFeatures('background');
   // The command that started this process stops reading when it exits.
   process.stderr.on('error', () => undefined);
-  await new BackgroundClient(options, (text) => terminal.note(text)).run();
+  await new BackgroundClient(options, features, (text) => terminal.note(text)).run();
   process.exit();
 }
 

@@ -25,6 +25,7 @@ import { readTarget } from '../../terminal/parse-target.ts';
 import { PendingTasks } from '../../local/pending-tasks.ts';
 import type { JsonFlag } from '../../terminal/json.ts';
 import type { Terminal } from '../../terminal/terminal.ts';
+import type { DialHooks } from '../../client/dial-hooks.ts';
 import { LOCAL_USERS, LOCAL_USERS_HELP } from './local-port-options.ts';
 import type { LocalPortFlags } from './local-port-options.ts';
 import { applyFullNames } from './full-names.ts';
@@ -76,9 +77,10 @@ async function forward(
   users: LocalUsers,
   { program, json }: { readonly program: readonly string[] } & JsonFlag,
   terminal: Terminal,
+  hooks: readonly DialHooks[],
 ): Promise<void> {
   const note = (text: string): void => terminal.note(nameProfileInRemedies(text, config.identityDir));
-  const dialler = new Dialler(config, note);
+  const dialler = new Dialler(config, note, { hooks });
   const dials = new PendingTasks();
   const ends: LocalListener[] = [];
   let signal: NodeJS.Signals | undefined;
@@ -166,7 +168,7 @@ ${LOCAL_USERS_HELP}
 A Unix socket accepts only your account, in every mode. On Windows, use a named pipe such as \\\\.\\pipe\\docker instead.`;
 
 /** Registers `xylem forward`. */
-export function addForwardCommand(program: Command, terminal: Terminal): void {
+export function addForwardCommand(program: Command, terminal: Terminal, hooks: readonly DialHooks[]): void {
   addClientCommand(program, 'forward <[port|file:]node.site[:port]...>', 'forward local ports or Unix sockets to nodes')
     .option(...LOCAL_USERS)
     .option('--save', 'save the forwards for xylem up to run, and exit; --local-users then defaults to me')
@@ -189,6 +191,7 @@ export function addForwardCommand(program: Command, terminal: Terminal): void {
         users,
         { ...options, program: started },
         terminal,
+        hooks,
       );
     });
 }

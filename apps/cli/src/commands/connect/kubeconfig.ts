@@ -10,7 +10,6 @@ import { formatSuggestion } from '../../client/name-cache.ts';
 import { DEFAULT_PROFILE, findCopiedProfile, hasAddress, profileExists, selectLogin } from '../../client/profiles.ts';
 import type { Profile } from '../../client/profiles.ts';
 import { fetchNames, openIdentity } from '../../client/root-proxy-client.ts';
-import { selfCommand } from '../../host/systemd.ts';
 import { defaultContextName, findContextProfile, hasContext } from '../../local/kubernetes/context-profile.ts';
 import { helperEndpointFile, prepareHelperEndpoint } from '../../local/kubernetes/loopback-endpoint.ts';
 import {
@@ -32,7 +31,7 @@ import type { JsonFlag } from '../../terminal/json.ts';
 import { shellCommand } from '../../terminal/quoting.ts';
 import type { Terminal } from '../../terminal/terminal.ts';
 import { addClientCommand, connectionFlags, savedConnectionFlags, withConnectionOptions } from '../options.ts';
-import { ownCommand } from './ssh-setup.ts';
+import { ownCommand, selfCommand } from '../../host/self-command.ts';
 
 interface KubeconfigFlags extends JsonFlag {
   readonly context?: string;

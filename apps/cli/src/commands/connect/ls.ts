@@ -11,7 +11,6 @@ import { loadClientConfig } from '../../client/config.ts';
 import { cacheNames } from '../../client/name-cache.ts';
 import { selectNodes } from '../../client/node-selection.ts';
 import type { LabelledNode } from '../../client/node-selection.ts';
-import { fetchAnsibleInventory } from './ansible-inventory.ts';
 import { formatNetworkTable } from './list-networks.ts';
 import {
   createAccessEndFormatter,
@@ -25,10 +24,10 @@ import { readSelection, withSelectionOptions } from './selection-options.ts';
 import type { SelectionFlags } from './selection-options.ts';
 import type { Terminal } from '../../terminal/terminal.ts';
 import { formatJsonOutput } from '../../terminal/json.ts';
+import type { CliFeature } from '../../client/feature.ts';
 
 interface ListFlags extends SelectionFlags {
   readonly json?: boolean;
-  readonly ansible?: boolean;
   readonly requestable?: boolean;
 }
 
@@ -40,7 +39,12 @@ const MAX_REQUESTABLE_ROWS = 20;
  *
  * @param leaf The site to list, or an empty string for all sites.
  */
-async function listNodes(leaf: string, command: Command, terminal: Terminal): Promise<void> {
+async function listNodes(
+  leaf: string,
+  command: Command,
+  terminal: Terminal,
+  format: CliFeature['listFormat'],
+): Promise<void> {
   const flags = command.opts<ListFlags>();
   const selection = readSelection(flags);
   const config = loadClientConfig(connectionFlags(command));
@@ -48,8 +52,8 @@ async function listNodes(leaf: string, command: Command, terminal: Terminal): Pr
   if (leaf === '') cacheNames(config.identityDir, response);
   if (flags.requestable === true) return listRequestable(response, selection.selector, flags, terminal);
   const { nodes, notice } = selectNodes(response, selection);
-  if (flags.ansible === true) {
-    const { text, warnings } = await fetchAnsibleInventory(config, nodes);
+  if (format !== undefined) {
+    const { text, warnings } = await format.format(config, nodes);
     terminal.out(text);
     for (const warning of warnings) terminal.note(warning);
   } else if (flags.json === true) terminal.out(listJson(response, nodes, selection.selector));
@@ -150,12 +154,18 @@ function explainEmptyList(leaf: string, selector: LabelSelector): string {
 }
 
 /** Registers `xylem ls`. */
-export function addListCommand(program: Command, terminal: Terminal): void {
-  withSelectionOptions(
+export function addListCommand(program: Command, terminal: Terminal, features: readonly CliFeature[]): void {
+  const command = withSelectionOptions(
     addClientCommand(program, 'ls [site]', 'list your nodes and networks; administrators see all of them'),
-  )
-    .option('--ansible', 'print an Ansible inventory of the SSH nodes, with a group for each site and label')
-    .addOption(new Option('--requestable', 'list only the nodes that you can request').conflicts('ansible'))
+  );
+  const formats = features.flatMap(({ listFormat }) => listFormat ?? []);
+  for (const { name, description } of formats) command.option(`--${name}`, description);
+  const requestable = new Option('--requestable', 'list only the nodes that you can request');
+  command
+    .addOption(requestable.conflicts(formats.map(({ name }) => name)))
     .option('--json', 'print as JSON')
-    .action((leaf: string | undefined, _: unknown, self: Command) => listNodes(leaf ?? '', self, terminal));
+    .action((leaf: string | undefined) => {
+      const format = formats.find(({ name }) => command.getOptionValue(name) === true);
+      return listNodes(leaf ?? '', command, terminal, format);
+    });
 }

@@ -1,13 +1,13 @@
 import type { Command } from 'commander';
 import type { Terminal } from '../../terminal/terminal.ts';
-import { createBaseProgram, finishProgram } from '../base-program.ts';
+import { addFeatures, createBaseProgram, finishProgram } from '../base-program.ts';
+import type { CliFeature } from '../../client/feature.ts';
 import { addConnectCommand } from './connect.ts';
-import { addSshCommands } from './ssh.ts';
 
-/** Builds a command tree for SSH alone, which starts `xylem` two or three times for each connection. */
-export function createProgram(terminal: Terminal): Command {
+/** Builds a command tree for `xylem connect` and the features' commands that start as often as it does. */
+export function createProgram(terminal: Terminal, features: readonly CliFeature[]): Command {
   const program = createBaseProgram(terminal);
-  addConnectCommand(program, terminal);
-  addSshCommands(program, terminal);
+  addConnectCommand(program, terminal, features);
+  addFeatures(program, terminal, features);
   return finishProgram(program);
 }

@@ -22,6 +22,7 @@ import type { SavingFlags } from '../background/saving.ts';
 import { JSON_OPTION, formatJsonOutput } from '../../terminal/json.ts';
 import type { JsonFlag } from '../../terminal/json.ts';
 import type { Terminal } from '../../terminal/terminal.ts';
+import type { DialHooks } from '../../client/dial-hooks.ts';
 import { readPort } from './forward.ts';
 import { LOCAL_USERS, LOCAL_USERS_HELP } from './local-port-options.ts';
 import type { LocalPortFlags } from './local-port-options.ts';
@@ -32,9 +33,10 @@ async function serveProxy(
   { port, json }: { readonly port: number } & JsonFlag,
   access: ProxyAccess,
   terminal: Terminal,
+  hooks: readonly DialHooks[],
 ): Promise<void> {
   const note = (text: string): void => terminal.note(nameProfileInRemedies(text, config.identityDir));
-  const dialler = new Dialler(config, note);
+  const dialler = new Dialler(config, note, { hooks });
   const leaves = new SiteCache(config);
   const failed = createErrorReporter(note);
   const deps = { dialler, access, leaves, failed };
@@ -79,7 +81,7 @@ async function saveProxy(self: Command, flags: ProxyFlags, terminal: Terminal): 
 }
 
 /** Registers `xylem proxy`. */
-export function addProxyCommand(program: Command, terminal: Terminal): void {
+export function addProxyCommand(program: Command, terminal: Terminal, hooks: readonly DialHooks[]): void {
   addClientCommand(
     program,
     'proxy',
@@ -113,6 +115,7 @@ export function addProxyCommand(program: Command, terminal: Terminal): void {
         { ...options, port: readPort(port) },
         { users, password, origins },
         terminal,
+        hooks,
       );
     });
 }

@@ -22,9 +22,10 @@ import { CommandError, STATUS } from '../../terminal/exit.ts';
 import { sshConfigPath, sshMatchCommand } from '../../terminal/quoting.ts';
 import type { Terminal } from '../../terminal/terminal.ts';
 import { addClientCommand, connectionFlags } from '../options.ts';
+import { ownCommand } from '../../host/self-command.ts';
 import { formatExistenceCheck, hostFilesDirectory } from './ssh-host-files.ts';
 import type { SshSetup } from './ssh-options.ts';
-import { loadSshSetup, ownCommand, withConfigHome } from './ssh-setup.ts';
+import { loadSshSetup, withConfigHome } from './ssh-setup.ts';
 
 interface SshConfigFlags {
   readonly install?: boolean;

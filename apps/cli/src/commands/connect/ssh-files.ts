@@ -1,11 +1,9 @@
 /** The files in the identity directory that ssh reads for one node: the user's key and the node's host keys. */
-import { randomUUID } from 'node:crypto';
-import { existsSync, readFileSync, renameSync, statSync, symlinkSync } from 'node:fs';
+import { existsSync, readFileSync, statSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { canUseSymlinks, sshFileName } from '@xylem/platform';
 import { makePrivateDirectory, readIdentityDirectory, sshKeyLine, writeKeyFile } from '@xylem/pki';
 import type { ClientConfig } from '../../client/config.ts';
-import { movedDefaultDirectory, standardDirectory } from '../../client/profiles.ts';
 import { readTarget } from '../../terminal/parse-target.ts';
 
 const SSH_PORT = 22;
@@ -38,19 +36,6 @@ export function linkKey(identityDir: string, path: string): void {
     symlinkSync(join('..', 'key.pem'), path);
   } catch (error) {
     if (!existsSync(path)) throw error;
-  }
-}
-
-/** Links a node's files into the standard directory, where the entries of 0.2 and 0.3 expect the default profile's. */
-export function linkMovedFiles(config: ClientConfig, target: string): void {
-  if (config.identityDir !== movedDefaultDirectory() || !canUseSymlinks()) return;
-  const standard = { identityDir: standardDirectory() };
-  makePrivateDirectory(join(standard.identityDir, 'ssh'));
-  for (const suffix of ['', '-cert.pub', '.known_hosts']) {
-    const link = sshFilePath(standard, target, suffix);
-    const temporary = `${link}.${randomUUID()}.tmp`;
-    symlinkSync(sshFilePath(config, target, suffix), temporary);
-    renameSync(temporary, link);
   }
 }
 

@@ -1,4 +1,4 @@
-/** The hidden commands that ssh runs through `Match exec`. Exit status 0 makes ssh apply the block. */
+/** The hidden command that ssh runs through `Match exec`. Exit status 0 makes ssh apply the block. */
 import { lookup } from 'node:dns/promises';
 import { userInfo } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -20,18 +20,17 @@ import {
   findCachedProfiles,
   isCachedHost,
   lookUpProfiles,
-  splitFullName,
   SSH_LOOKUP_TIMEOUT_MS,
-  useTransportOf,
 } from '../../client/ssh-names.ts';
 import { isGeneratedConfigOff, readUserSshSettings } from '../../client/ssh-program.ts';
 import type { SshSettings } from '../../client/ssh-program.ts';
-import { selfCommand } from '../../host/systemd.ts';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
 import type { Terminal } from '../../terminal/terminal.ts';
 import { savedConnectionFlags, withConnectionOptions } from '../options.ts';
+import { selfCommand } from '../../host/self-command.ts';
+import { splitFullName, useTransportOf } from '../../client/full-names.ts';
 import { assertLoginAllowed, sshLogin } from './ssh-certificates.ts';
-import { linkMovedFiles, normalizeTarget } from './ssh-files.ts';
+import { normalizeTarget } from './ssh-files.ts';
 import {
   hostFilesDirectory,
   REFUSAL,
@@ -242,22 +241,8 @@ async function prepare(request: Request, printed: SshSetup | undefined): Promise
   return true;
 }
 
-/** Obtains a certificate for the configuration that earlier releases printed. `text` is as in `readRequest`. */
-async function prepareCertificate(config: ClientConfig, text: string, note: Request['note']): Promise<void> {
-  openIdentity(config).close();
-  const at = text.lastIndexOf('@');
-  const target = text.slice(at + 1);
-  linkMovedFiles(config, normalizeTarget(target));
-  const login = await sshLogin(config, target, note, at > 0 ? text.slice(0, at) : undefined);
-  if (login === undefined) throw new CommandError(STATUS.unavailable, 'falling back to your own SSH keys');
-  if (at === -1) return;
-  const user = text.slice(0, at);
-  await assertLoginAllowed(config, login, target, user);
-  saveSshLoginName(config.identityDir, target, user);
-}
-
-/** Registers `xylem ssh-prepare` and `xylem ssh-login`. */
-export function addSshPrepareCommands(program: Command, terminal: Terminal): void {
+/** Registers `xylem ssh-prepare`. */
+export function addSshPrepareCommand(program: Command, terminal: Terminal): void {
   const note = (text: string): void => terminal.note(text);
   withConnectionOptions(program.command('ssh-prepare <user@host:port>', { hidden: true }))
     .option('--installed', 'choose the profile by the host name')
@@ -273,10 +258,4 @@ export function addSshPrepareCommands(program: Command, terminal: Terminal): voi
       // ssh waits for this process, which may still be connecting to an unreachable deployment.
       process.stderr.write('', () => process.exit(isNode ? STATUS.ok : STATUS.failed));
     });
-  withConnectionOptions(program.command('ssh-login <user@node.site:port>', { hidden: true })).action(
-    async (login: string, _: unknown, self: Command) => {
-      if (isGeneratedConfigOff()) throw new CommandError(STATUS.failed, '');
-      await prepareCertificate(loadClientConfig(savedConnectionFlags(self)), login, note);
-    },
-  );
 }

@@ -13,7 +13,6 @@ import { findPortBound } from '../../client/ssh-certificate-file.ts';
 import type { CachedSshLogin } from '../../client/ssh-certificate-file.ts';
 import { createSignerPath } from '../../local/ssh-signer.ts';
 import { profileAt, selectLogin } from '../../client/profiles.ts';
-import { splitFullName, useTransportOf } from '../../client/ssh-names.ts';
 import {
   findSshProgram,
   isOpenSshBefore,
@@ -39,10 +38,11 @@ import {
   userOption,
 } from './ssh-options.ts';
 import type { SshOption, SshSetup } from './ssh-options.ts';
-import { addSshPrepareCommands } from './ssh-prepare.ts';
-import { loadSshSetup, ownCommand } from './ssh-setup.ts';
+import { loadSshSetup } from './ssh-setup.ts';
 import { shellCommand, sshConfigPath, sshProxyArguments } from '../../terminal/quoting.ts';
 import type { Terminal } from '../../terminal/terminal.ts';
+import { ownCommand } from '../../host/self-command.ts';
+import { splitFullName, useTransportOf } from '../../client/full-names.ts';
 
 /** Overrides the settings in the user's ssh configuration that do not suit a run on many nodes. */
 const UNATTENDED_OPTIONS = [
@@ -288,7 +288,7 @@ function resolveDestination(args: readonly string[]): Destination | number {
   };
 }
 
-/** Registers `xylem ssh` and `xylem scp`, and the hidden commands that generated SSH configuration calls. */
+/** Registers `xylem ssh` and `xylem scp`. */
 export function addSshCommands(program: Command, terminal: Terminal): void {
   const note = (text: string): void => terminal.note(text);
   program
@@ -313,7 +313,6 @@ export function addSshCommands(program: Command, terminal: Terminal): void {
     .action(async (args: readonly string[], _: unknown, self: Command) => {
       process.exitCode = await runScp(self, args);
     });
-  addSshPrepareCommands(program, terminal);
 }
 
 const SSH_EXAMPLES = `

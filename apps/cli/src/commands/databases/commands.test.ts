@@ -7,6 +7,7 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { readAgentConfig } from '../../host/installations.ts';
 import { runCommand } from '../../testing/run.ts';
+import { loadFeatures } from '../../features.ts';
 import { planClientRun } from './client-program.ts';
 import { selectDatabase } from './connect.ts';
 
@@ -96,6 +97,7 @@ test('add names the flag that is wrong, even without a check', async (t) => {
 test('neither the commands nor the background client load a driver', async () => {
   await import('../background/program.ts');
   await import('../../local/background/background-client.ts');
+  await loadFeatures('background');
   const loaded = Object.keys(createRequire(import.meta.url).cache);
   assert.ok(loaded.some((file) => file.includes('node_modules/yaml/')));
   assert.deepEqual(

@@ -28,6 +28,7 @@ import { canPrompt } from '../../terminal/prompt.ts';
 import { runInForeground } from '../../terminal/foreground.ts';
 import type { Terminal } from '../../terminal/terminal.ts';
 import { ApprovalRequiredError, chooseRule, offerRequest } from '../connect/request-offer.ts';
+import { FEATURE as DIAL_HOOKS } from '../../features/databases-dial.ts';
 import { findClientProgram, planClientRun } from './client-program.ts';
 
 type Note = (text: string) => void;
@@ -53,7 +54,7 @@ export async function connectToDatabase(
   const { nodes } = cacheNames(config.identityDir, response);
   const { protocol, ...target } = selectDatabase(request.name, listDatabases(response), nodes);
   const program = request.client ?? findClientProgram(protocol, variable('PATH') ?? '');
-  const dialler = new Dialler(config, note, { mustSeal: true, isWatched: true });
+  const dialler = new Dialler(config, note, { mustSeal: true, isWatched: true, hooks: [DIAL_HOOKS] });
   const dials = new PendingTasks();
   let listener: LocalListener | undefined;
   let first: Endpoint | undefined;

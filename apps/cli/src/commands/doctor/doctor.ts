@@ -16,13 +16,10 @@ import { loadClientConfig } from '../../client/config.ts';
 import type { ClientConfig, ConnectionFlags } from '../../client/config.ts';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
 import { addClientCommand, adminFlags, connectionFlags, withAdminOptions } from '../options.ts';
-import { findOpenSshProblem } from '../../client/ssh-program.ts';
 import { fromGrpcError } from '../../client/status-error.ts';
 import { shellCommand } from '../../terminal/quoting.ts';
 import type { Terminal } from '../../terminal/terminal.ts';
-import { diagnoseDatabases } from './databases.ts';
 import { diagnoseMesh } from './mesh.ts';
-import { diagnoseNames } from './names.ts';
 import { diagnoseRegistry } from './registry.ts';
 import { readAgentStatus } from '../../host/agent-status.ts';
 import { readAgentConfig } from '../../host/installations.ts';
@@ -34,6 +31,7 @@ import { diagnoseRootProxy } from './root-proxy.ts';
 import { describeTransport } from './transport.ts';
 import { LOCAL_DIR_OPTION, selectLocalServices } from '../host/local-services.ts';
 import type { LocalServices } from '../host/local-services.ts';
+import type { CliFeature } from '../../client/feature.ts';
 import { formatFinding } from './finding.ts';
 import type { Finding } from './finding.ts';
 
@@ -209,6 +207,7 @@ async function checkBalancer(
 /** Checks the services on this machine. If a service cannot be inspected, reports a finding instead of throwing. */
 async function diagnoseLocalServices(
   { servers, agents, rootProxies }: LocalServices,
+  features: readonly CliFeature[],
   found: (finding: Finding) => void,
 ): Promise<void> {
   const reportAs = (what: string) => (error: unknown) => {
@@ -230,20 +229,23 @@ async function diagnoseLocalServices(
     if (config === undefined) continue;
     for (const finding of diagnoseAgent(await readAgentStatus(directory, config), Date.now())) found(finding);
     for (const finding of await probeNodes(config)) found(finding);
-    for (const finding of await diagnoseDatabases(directory, config)) found(finding);
+    for (const feature of features)
+      for (const finding of (await feature.diagnoseAgent?.(directory, config)) ?? []) found(finding);
   }
 }
 
-async function runChecks(command: Command, found: (finding: Finding) => void): Promise<void> {
+async function runChecks(
+  command: Command,
+  features: readonly CliFeature[],
+  found: (finding: Finding) => void,
+): Promise<void> {
   const admin = adminFlags(command);
   if (admin.adminDir !== undefined)
     return withRegistry(admin, (registry) => diagnoseRegistry(registry, Date.now(), found));
   const local = selectLocalServices(command);
-  if (local !== undefined) return diagnoseLocalServices(local, found);
+  if (local !== undefined) return diagnoseLocalServices(local, features, found);
   await diagnose(loadDoctorConfig(connectionFlags(command)), Date.now(), found);
-  const sshProblem = findOpenSshProblem();
-  if (sshProblem !== undefined) found({ state: 'warn', what: 'ssh', text: sshProblem });
-  for (const finding of await diagnoseNames()) found(finding);
+  for (const { diagnoseClient } of features) for (const finding of (await diagnoseClient?.()) ?? []) found(finding);
 }
 
 /** Loads the client's settings. If `--config` names a service's file by mistake, the error suggests `--dir`. */
@@ -264,14 +266,14 @@ Without a login, checks the server, root proxy or agent that runs on this machin
 With --admin-dir, checks only the registry: revocations, overdue renewals, pending approvals and CA rotation.`;
 
 /** Registers `xylem doctor`. */
-export function addDoctorCommand(program: Command, terminal: Terminal): void {
+export function addDoctorCommand(program: Command, terminal: Terminal, features: readonly CliFeature[]): void {
   withAdminOptions(addClientCommand(program, 'doctor', 'diagnose connectivity and configuration problems'))
     .option(...LOCAL_DIR_OPTION)
     .option(...JSON_OPTION)
     .addHelpText('after', DOCTOR_HELP)
     .action(async ({ json }: JsonFlag, self: Command) => {
       const findings: Finding[] = [];
-      await runChecks(self, (finding) => {
+      await runChecks(self, features, (finding) => {
         findings.push(finding);
         if (json !== true) terminal.out(formatFinding(finding));
       });

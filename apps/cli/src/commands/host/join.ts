@@ -27,7 +27,6 @@ import { buildPortPrompt, defaultMemberName, localHostNode, readNodes, readPorts
 import type { NodeEntry } from '../../host/nodes.ts';
 import { chooseRunMode } from '../../host/run-mode.ts';
 import type { RunMode } from '../../host/run-mode.ts';
-import { offerSshLogins } from '../../host/ssh-server.ts';
 import { assertNotDatabases, readDatabaseNodes } from '../../host/node-list-file.ts';
 import { reviseSocketAccess } from '../../host/socket-access.ts';
 import { readSocketDropIn } from '../../host/systemd.ts';
@@ -39,6 +38,7 @@ import { shellCommand } from '../../terminal/quoting.ts';
 import { startService } from '../../host/services.ts';
 import type { Terminal } from '../../terminal/terminal.ts';
 import { readInputFile } from '../../terminal/text-file.ts';
+import type { HostHooks } from '../../host/host-hooks.ts';
 import { AGENT_DESCRIPTION, assertUpdateServiceAlone, updateAgentServices } from './update-service.ts';
 import { readIdTokenJoin, withWorkloadJoinOptions } from './workload-join.ts';
 import type { IdTokenJoin, WorkloadJoinFlags } from './workload-join.ts';
@@ -52,8 +52,6 @@ export interface JoinFlags extends NetworkFlags, WorkloadJoinFlags {
   readonly name?: string;
   readonly dir?: string;
   readonly yes?: boolean;
-  readonly ssh?: boolean;
-  readonly createAccounts?: boolean;
   readonly allowUpgrades?: boolean;
   readonly metered?: boolean;
   readonly updateService?: boolean;
@@ -75,6 +73,7 @@ interface JoinPlan {
 }
 
 type Note = (text: string) => void;
+type JoinHooks = NonNullable<HostHooks['join']>;
 
 const TOKEN_AS_ARGUMENT =
   'do not pass the join token as an argument, where other users of this machine can read it; run xylem join with only its options and paste the token at the prompt';
@@ -91,7 +90,12 @@ const READY = {
 } as const;
 
 /** Enrols this machine in a root cluster and starts its service. Rejects with a CommandError. */
-async function joinCluster(words: readonly string[], flags: JoinFlags, note: Note): Promise<void> {
+async function joinCluster(
+  words: readonly string[],
+  flags: JoinFlags,
+  hooks: readonly JoinHooks[],
+  note: Note,
+): Promise<void> {
   // Only these words are safe to print, because any other may be part of a token.
   if (/^(?:true|false|yes|no|on|off)$/i.test(words.join()))
     throw new CommandError(
@@ -100,15 +104,12 @@ async function joinCluster(words: readonly string[], flags: JoinFlags, note: Not
     );
   if (words.length > 0) throw new CommandError(STATUS.usage, TOKEN_AS_ARGUMENT);
   if (flags.updateService === true) return updateAgentServices(flags.dir, note);
-  if (flags.createAccounts === true && flags.ssh !== true)
-    throw new CommandError(STATUS.usage, '--create-accounts requires --ssh');
-  if (flags.createAccounts === true && process.platform !== 'linux')
-    throw new CommandError(STATUS.usage, '--create-accounts is available only on Linux; create the accounts by hand');
+  for (const { check } of hooks) check(flags);
   const plan = await planJoin(readIdTokenJoin(flags) ?? (await readLine(note)), flags, note);
   const { directory } = plan;
   try {
     // The directory may belong to a service that an earlier join installed.
-    const member = await withDirectoryOwnership(directory, () => enrolAndConfigure(plan, flags, note));
+    const member = await withDirectoryOwnership(directory, () => enrolAndConfigure(plan, flags, hooks, note));
     await start(member, plan, flags, note);
   } catch (error) {
     throw toJoinError(error, join(directory, 'leaf-agent.yaml'));
@@ -134,8 +135,12 @@ function obtainIdentity(
     : joinByToken({ ...request, as: { role: line.role, name } });
 }
 
-async function enrolAndConfigure(plan: JoinPlan, flags: JoinFlags, note: Note): Promise<Member> {
-  const { ssh, createAccounts } = flags;
+async function enrolAndConfigure(
+  plan: JoinPlan,
+  flags: JoinFlags,
+  hooks: readonly JoinHooks[],
+  note: Note,
+): Promise<Member> {
   const { line, directory, nodes } = plan;
   const { role, domain } = line;
   const transport = selectTransport(plan, flags);
@@ -167,10 +172,10 @@ async function enrolAndConfigure(plan: JoinPlan, flags: JoinFlags, note: Note): 
     if (flags.subnet !== undefined || flags.dnsSuffix !== undefined)
       note("to let users reach this agent's subnets and DNS suffixes, list them under networks in a policy rule\n");
     const [, leaf = ''] = joined.facts.identity.split('/');
-    const sshAccounts = await offerSshLogins({ ssh, createAccounts, nodes, leaf, directory }, note);
-    const onUserRemoved = before?.sshAccounts?.onUserRemoved;
-    if (sshAccounts !== undefined)
-      writeConfig(file, 'xylem join', { ...settings, sshAccounts: { ...sshAccounts, onUserRemoved } }, false);
+    for (const { configure } of hooks) {
+      const keys = await configure({ directory, leaf, nodes, earlier: before }, flags, note);
+      if (keys !== undefined) writeConfig(file, 'xylem join', Object.assign(settings, keys), false);
+    }
   }
   return { role, file, ops };
 }
@@ -308,7 +313,6 @@ interface EarlierConfig extends NetworkSettings {
   readonly ops?: { readonly listen?: string };
   readonly log?: object;
   readonly peer?: object;
-  readonly sshAccounts?: { readonly onUserRemoved?: string };
 }
 
 /** Rejects if the configuration from an earlier join is now invalid, because the agent would not start with it. */
@@ -424,7 +428,7 @@ function toJoinError(error: unknown, before: string): unknown {
 }
 
 /** Registers `xylem join`, which enrols leaf agents and root proxies. */
-export function addJoinCommand(program: Command, terminal: Terminal): void {
+export function addJoinCommand(program: Command, terminal: Terminal, features: readonly HostHooks[]): void {
   const command = addNetworkOptions(program.command('join'))
     .description('join this machine to a root cluster, using a join token from standard input or an ID token')
     .allowExcessArguments()
@@ -439,19 +443,17 @@ export function addJoinCommand(program: Command, terminal: Terminal): void {
       'directory for the key and configuration (default on Linux: under /var/lib/xylem or ~/.local/state/xylem)',
     )
     .option('--root <host:port>', 'override the address in the join token', append)
-    .option('--yes', 'install a service that starts at boot, without prompting')
-    .option('--ssh', "configure this machine's SSH server to accept Xylem logins, without prompting")
-    .option(
-      '--create-accounts',
-      'with --ssh, create a missing Unix account at first login, and lock it when its user leaves',
-    )
+    .option('--yes', 'install a service that starts at boot, without prompting');
+  const hooks = features.flatMap((feature) => feature.join ?? []);
+  for (const { addOptions } of hooks) addOptions(command);
+  command
     .option('--allow-upgrades', 'let administrators upgrade this agent with xylem machines upgrade')
     .option('--metered', 'minimize idle traffic, for an agent on a mobile or satellite data plan')
     .option('--no-start', 'join and write the configuration, but do not start the service')
     .option('--update-service', 'instead of joining, update and restart the systemd unit of an agent that has joined')
     .action(async (_: unknown, self: Command) => {
       assertUpdateServiceAlone(self);
-      await joinCluster(self.args, self.optsWithGlobals<JoinFlags>(), (text) => terminal.note(text));
+      await joinCluster(self.args, self.optsWithGlobals<JoinFlags>(), hooks, (text) => terminal.note(text));
     });
   withWorkloadJoinOptions(command);
 }

@@ -3,8 +3,8 @@ import { escapeUnprintable, foldCase, formatPort } from '@xylem/base';
 import type { AgentConfig } from '@xylem/agent/config';
 import { formatColumns } from '@xylem/status';
 import type { Command } from 'commander';
-import { AGENT_CONFIG_FILE, findAgentDirectory, readAgentConfig } from '../../host/installations.ts';
-import { updateSocketGrants, updateSshTrust } from '../../host/node-access.ts';
+import { AGENT_CONFIG_FILE, AGENT_DIR_OPTION, findAgentDirectory, readAgentConfig } from '../../host/installations.ts';
+import { updateSocketGrants } from '../../host/node-access.ts';
 import {
   addNodeEntry,
   assertNotDatabases,
@@ -21,11 +21,7 @@ import { JSON_OPTION, formatJsonOutput } from '../../terminal/json.ts';
 import type { JsonFlag } from '../../terminal/json.ts';
 import type { Terminal } from '../../terminal/terminal.ts';
 import { addCommandGroup } from '../options.ts';
-
-export const AGENT_DIR_OPTION = [
-  '--dir <directory>',
-  "the agent's directory (default: found under /var/lib/xylem or ~/.local/state/xylem)",
-] as const;
+import type { HostHooks } from '../../host/host-hooks.ts';
 
 interface NodesFlags extends JsonFlag {
   readonly dir?: string;
@@ -58,7 +54,12 @@ async function printNodes(directory: string, json: boolean | undefined, terminal
 }
 
 /** Validates and saves a change, then prints the resulting nodes. The running agent reloads the file by itself. */
-async function changeNodes({ added, apply }: NodeEdit, { dir, json }: NodesFlags, terminal: Terminal): Promise<void> {
+async function changeNodes(
+  { added, apply }: NodeEdit,
+  { dir, json }: NodesFlags,
+  terminal: Terminal,
+  hooks: readonly HostHooks[],
+): Promise<void> {
   const note = (text: string): void => terminal.note(text);
   const directory = findAgentDirectory(dir);
   const file = join(directory, AGENT_CONFIG_FILE);
@@ -71,8 +72,8 @@ async function changeNodes({ added, apply }: NodeEdit, { dir, json }: NodesFlags
   const databases = readDatabaseNodes(file);
   assertNotDatabases(added, databases);
   const change = { directory, leaf: config.leaf, before: before.nodes, after: after.nodes, added };
-  // Run this step first, because it contacts the root cluster and is the most likely to fail.
-  await updateSshTrust(change, note);
+  // These run first, because they may contact the root cluster and are the most likely to fail.
+  for (const { beforeNodeChange } of hooks) await beforeNodeChange?.(change, note);
   if (after.text !== before.text) editNodeList(file, apply);
   note(
     after.text === before.text
@@ -92,7 +93,7 @@ Examples:
   xylem nodes rm db                            remove a node`;
 
 /** Registers `xylem nodes`. */
-export function addNodesCommand(program: Command, terminal: Terminal): void {
+export function addNodesCommand(program: Command, terminal: Terminal, hooks: readonly HostHooks[]): void {
   const group = addCommandGroup(program, 'nodes', "list and change the nodes of this machine's agent");
   group.addHelpText('after', NODES_EXAMPLES);
   const command = (usage: string, description: string): Command =>
@@ -107,11 +108,11 @@ export function addNodesCommand(program: Command, terminal: Terminal): void {
   command('add <name[:port]=address...>', 'expose services as nodes, or add ports to existing nodes').action(
     (texts: readonly string[], flags: NodesFlags) => {
       const added = readNodes(texts, 'node');
-      return changeNodes({ added, apply: (list) => added.reduce(addNodeEntry, list) }, flags, terminal);
+      return changeNodes({ added, apply: (list) => added.reduce(addNodeEntry, list) }, flags, terminal, hooks);
     },
   );
   command('rm <name[:port]...>', 'remove nodes, or single ports of nodes').action(
     (targets: readonly string[], flags: NodesFlags) =>
-      changeNodes({ added: [], apply: (list) => targets.reduce(removeNodeEntry, list) }, flags, terminal),
+      changeNodes({ added: [], apply: (list) => targets.reduce(removeNodeEntry, list) }, flags, terminal, hooks),
   );
 }

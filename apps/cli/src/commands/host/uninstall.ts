@@ -11,6 +11,7 @@ import { CommandError, STATUS } from '../../terminal/exit.ts';
 import { JSON_OPTION, formatJsonOutput } from '../../terminal/json.ts';
 import type { JsonFlag } from '../../terminal/json.ts';
 import type { Terminal } from '../../terminal/terminal.ts';
+import type { HostHooks } from '../../host/host-hooks.ts';
 
 interface UninstallFlags extends JsonFlag {
   readonly dir?: string;
@@ -18,13 +19,13 @@ interface UninstallFlags extends JsonFlag {
   readonly account?: 'plan' | 'remove';
 }
 
-function listLeftovers({ dataDirectories, agents, hasCreatedAccounts, unmanaged }: UninstallPlan): readonly string[] {
+function listLeftovers({ dataDirectories, agents, kept, unmanaged }: UninstallPlan): readonly string[] {
   return [
     ...dataDirectories.map((directory) => `${directory}, with its keys, configuration and any audit log or database`),
     ...unmanaged.map(
       (directory) => `any running process that uses ${directory}, because it is not a ${BOOT_SERVICES.kind}`,
     ),
-    ...(hasCreatedAccounts ? ['the Unix accounts that were created at first login, and their home directories'] : []),
+    ...kept,
     ...agents.map(
       ({ site, name }) => `the agent's identity; an administrator revokes it with: xylem machines rm ${site}/${name}`,
     ),
@@ -36,8 +37,12 @@ function formatSection(heading: string, lines: readonly string[]): string {
   return lines.length === 0 ? '' : `${heading}:\n${lines.map((line) => `  ${line}\n`).join('')}`;
 }
 
-async function uninstall({ dir, yes, json }: UninstallFlags, terminal: Terminal): Promise<void> {
-  const plan = await planUninstall(dir, (text) => terminal.note(text));
+async function uninstall(
+  { dir, yes, json }: UninstallFlags,
+  terminal: Terminal,
+  features: readonly HostHooks[],
+): Promise<void> {
+  const plan = await planUninstall(dir, features, (text) => terminal.note(text));
   const steps = [...plan.accountSteps, ...plan.steps];
   const removed = steps.map(({ what }) => what);
   const kept = listLeftovers(plan);
@@ -57,14 +62,18 @@ async function uninstall({ dir, yes, json }: UninstallFlags, terminal: Terminal)
 }
 
 /** The part that `sudo xylem uninstall` runs as the invoking user. */
-async function uninstallAccount({ account }: UninstallFlags, terminal: Terminal): Promise<void> {
-  const steps = await planOwnAccount((text) => terminal.note(text));
+async function uninstallAccount(
+  { account }: UninstallFlags,
+  terminal: Terminal,
+  features: readonly HostHooks[],
+): Promise<void> {
+  const steps = await planOwnAccount(features, (text) => terminal.note(text));
   if (account === 'remove') for (const { run } of steps) await run();
   terminal.out(JSON.stringify(steps.map(({ what }) => what)));
 }
 
 /** Registers `xylem uninstall`. */
-export function addUninstallCommand(program: Command, terminal: Terminal): void {
+export function addUninstallCommand(program: Command, terminal: Terminal, features: readonly HostHooks[]): void {
   program
     .command('uninstall')
     .description("remove this machine's Xylem services, names and SSH setup; keys and data are kept")
@@ -74,5 +83,7 @@ export function addUninstallCommand(program: Command, terminal: Terminal): void 
     .addOption(
       new Option('--account <action>', 'internal: act only on this account').choices(['plan', 'remove']).hideHelp(),
     )
-    .action((flags: UninstallFlags) => (flags.account === undefined ? uninstall : uninstallAccount)(flags, terminal));
+    .action((flags: UninstallFlags) =>
+      (flags.account === undefined ? uninstall : uninstallAccount)(flags, terminal, features),
+    );
 }

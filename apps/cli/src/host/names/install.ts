@@ -6,8 +6,7 @@ import { findBootServiceManager, routeDnsSuffixes } from '@xylem/platform/servic
 import type { BootServiceManager } from '@xylem/platform/services';
 import { helperDirectory } from '../../local/names/control-connection.ts';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { SUPERVISE_COMMAND } from '../services.ts';
-import { selfCommand } from '../systemd.ts';
+import { selfCommand, SUPERVISE_COMMAND } from '../self-command.ts';
 import { DNS_ADDRESS } from './dns-server.ts';
 import { writeHostsBlock } from './hosts-file.ts';
 import { HELPER_STATE, isHelperRunning, readHelperState } from './installation.ts';

@@ -8,7 +8,9 @@ import type { ControlRequest } from '../../client/background-control.ts';
 import { nextSignal } from '../../terminal/signals.ts';
 import { readRelayedDial } from '../../client/relayed-dial.ts';
 import { disableProgress } from '../../terminal/progress.ts';
-import { NameClient } from '../names/name-client.ts';
+import type { CliFeature } from '../../client/feature.ts';
+import type { NameService } from '../../client/name-service.ts';
+import { setNameWatchers } from '../../client/name-cache.ts';
 import { startControlServer } from './control-server.ts';
 import { BackgroundMessages } from './messages.ts';
 import { watchNetworkChanges } from './network-changes.ts';
@@ -29,33 +31,38 @@ export interface BackgroundOptions extends SessionOptions {
 /** The process that `xylem up` starts. It serves names, saved forwards and other commands, for all profiles. */
 export class BackgroundClient {
   readonly #options: BackgroundOptions;
+  readonly #features: readonly CliFeature[];
   readonly #messages: BackgroundMessages;
   readonly #profiles: ServedProfiles;
   readonly #startedAt = new Date().toISOString();
   readonly #stopped = Promise.withResolvers<string>();
-  #names: NameClient | undefined;
+  #names: NameService | undefined;
   #updates = Promise.resolve();
 
   /** @param echo Receives a copy of the log. */
-  constructor(options: BackgroundOptions, echo: (text: string) => void) {
+  constructor(options: BackgroundOptions, features: readonly CliFeature[], echo: (text: string) => void) {
     this.#options = options;
+    this.#features = features;
     this.#messages = new BackgroundMessages(backgroundFile('log'), echo);
-    this.#profiles = new ServedProfiles(options, this.#messages);
+    this.#profiles = new ServedProfiles(options, this.#messages, features);
   }
 
   /** Runs until `xylem down` or a signal. The caller must then end the process. */
   async run(): Promise<void> {
     disableProgress();
+    setNameWatchers(this.#features);
     setClientTransport(new TransportSelector({ mode: 'auto', delegate: (to) => this.#profiles.transportFor(to) }));
     const control = await startControlServer((request, socket) => this.#handle(request, socket));
     process.on('uncaughtExceptionMonitor', (error) => this.#messages.log(`crashed: ${error.stack}`));
     void nextSignal().then((signal) => this.#stopped.resolve(`received ${signal}`));
-    this.#names = new NameClient({
-      note: (text) => this.#messages.report('names', text),
-      origins: this.#options.origins,
-    });
+    this.#names = this.#features
+      .find((feature) => feature.startNameService)
+      ?.startNameService?.({
+        note: (text) => this.#messages.report('names', text),
+        origins: this.#options.origins,
+      });
     await this.#update();
-    await this.#names.ready();
+    await this.#names?.ready();
     this.#messages.log(`the background client ${VERSION} is running`);
     const timer = setInterval(() => {
       if (control.isCurrent()) void this.#update();
@@ -72,7 +79,7 @@ export class BackgroundClient {
     this.#profiles.close();
     // The resets must leave before the names stop working and the process ends.
     await nextTurn();
-    this.#names.close();
+    this.#names?.close();
     await nextTurn();
   }
 
@@ -86,7 +93,7 @@ export class BackgroundClient {
     // The command learns that this process has ended when its socket closes.
     if (request.kind === 'stop') return this.#stopped.resolve('xylem down');
     await this.#update();
-    if (request.kind === 'status') return this.#names?.ready().then(() => this.#status()) ?? null;
+    if (request.kind === 'status') return this.#status();
     const session = this.#profiles.sessionAt(request.directory);
     if (session === undefined) return null;
     if (request.kind === 'dial') return session.relay(socket, request.context, readRelayedDial(request.open));
@@ -95,14 +102,15 @@ export class BackgroundClient {
     return (logins.login?.notAfterMs ?? 0) > Date.now() || logins.obtainLogin('a command', logins.login?.cert);
   }
 
-  #status(): BackgroundStatus {
+  async #status(): Promise<BackgroundStatus> {
+    await this.#names?.ready();
     return {
       pid: process.pid,
       version: VERSION,
       startedAt: this.#startedAt,
       options: [...this.#options.args],
       log: this.#messages.file,
-      names: this.#names?.status() ?? { state: 'failed', detail: 'the client is starting' },
+      names: this.#names?.status() ?? { state: 'not-installed', detail: 'this build serves no names' },
       profiles: this.#profiles.status,
       messages: this.#messages.recent,
     };

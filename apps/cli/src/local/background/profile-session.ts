@@ -5,8 +5,6 @@ import { errorMessage, formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import type { Connection, DatagramEndpoint, Endpoint } from '@xylem/connection';
 import type { ClientConfig } from '../../client/config.ts';
-import { refuseDatabaseClient } from '../../client/databases/refusal.ts';
-import type { FailedDial } from '../../client/databases/refusal.ts';
 import { LoginRefusedError } from '../../client/dial-errors.ts';
 import type { DialAttempt } from '../../client/dial-exchange.ts';
 import { Dialler } from '../../client/dialler.ts';
@@ -16,6 +14,8 @@ import type { Profile } from '../../client/profiles.ts';
 import { LoginRequiredError, identityFiles } from '../../client/root-proxy-client.ts';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
 import { SiteCache } from '../proxy/site-cache.ts';
+import { refuseClient } from '../../client/dial-hooks.ts';
+import type { DialHooks, FailedDial } from '../../client/dial-hooks.ts';
 import { LoginKeeper } from './login-keeper.ts';
 import type { LoginKeeperOptions } from './login-keeper.ts';
 
@@ -27,10 +27,12 @@ export class ProfileSession {
   readonly logins: LoginKeeper;
   /** Shows the reason for a failed connection, or a warning, to the user. */
   readonly failed: (error: unknown) => void;
+  readonly #hooks: readonly DialHooks[];
   #dialler: Dialler | undefined;
   #isClosed = false;
 
-  constructor(profile: Profile, options: Omit<LoginKeeperOptions, 'profile'>) {
+  constructor(profile: Profile, options: Omit<LoginKeeperOptions, 'profile'>, hooks: readonly DialHooks[]) {
+    this.#hooks = hooks;
     this.profile = profile;
     this.config = options.config;
     this.sites = new SiteCache(options.config);
@@ -61,7 +63,7 @@ export class ProfileSession {
   }
 
   refuse(failed: FailedDial): boolean {
-    return refuseDatabaseClient(this.config.identityDir, failed);
+    return refuseClient(this.#hooks, this.config.identityDir, failed);
   }
 
   async open(target: Target): Promise<Duplex> {
@@ -116,6 +118,7 @@ export class ProfileSession {
     if (this.#isClosed) throw new CommandError(STATUS.unavailable, `profile ${this.profile.name} is no longer in use`);
     return (this.#dialler ??= new Dialler(this.config, this.failed, {
       factorPrompt: { renew: (target, refused) => this.#obtainFactor(target, refused) },
+      hooks: this.#hooks,
     }));
   }
 

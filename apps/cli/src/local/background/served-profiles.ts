@@ -8,6 +8,7 @@ import { loadProfileConfig, loadTransportSettings } from '../../client/config.ts
 import { listProfiles, profileExists } from '../../client/profiles.ts';
 import type { Profile } from '../../client/profiles.ts';
 import { rootProxies } from '../../client/root-proxy-client.ts';
+import type { DialHooks } from '../../client/dial-hooks.ts';
 import type { BackgroundMessages } from './messages.ts';
 import { ProfileSession } from './profile-session.ts';
 import { savedListenersFile } from './saved-file.ts';
@@ -39,13 +40,15 @@ interface Served {
 export class ServedProfiles {
   readonly #options: SessionOptions;
   readonly #messages: BackgroundMessages;
+  readonly #hooks: readonly DialHooks[];
   readonly #served = new Map<string, Served>();
   /** Sessions with outdated settings, which stay until their connections close. */
   readonly #draining = new Set<ProfileSession>();
 
-  constructor(options: SessionOptions, messages: BackgroundMessages) {
+  constructor(options: SessionOptions, messages: BackgroundMessages, hooks: readonly DialHooks[]) {
     this.#options = options;
     this.#messages = messages;
+    this.#hooks = hooks;
   }
 
   get sessions(): readonly ProfileSession[] {
@@ -134,7 +137,11 @@ export class ServedProfiles {
     if (running !== undefined) this.#draining.add(running.session);
     const { waitMs, workload } = this.#options;
     const workloadProof = workload?.profile === profile.name ? workload.readProof : undefined;
-    const session = new ProfileSession(profile, { config, messages: this.#messages, waitMs, workloadProof });
+    const session = new ProfileSession(
+      profile,
+      { config, messages: this.#messages, waitMs, workloadProof },
+      this.#hooks,
+    );
     session.reloadLogin();
     return { settings, session, listeners: new SavedListeners(session), transport: new TransportSelector(transport) };
   }

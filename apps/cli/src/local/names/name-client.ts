@@ -5,8 +5,8 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { errorMessage, formatPort, udpPort } from '@xylem/base';
 import { UdpFlowTable } from '@xylem/connection';
 import type { DatagramEndpoint } from '@xylem/connection';
-import type { ProfileSession } from '../background/profile-session.ts';
 import { LOOPBACK } from '../local-port.ts';
+import type { NamedSession, NameService, NameServiceOptions, NameStatus } from '../../client/name-service.ts';
 import { readAddedNames } from './added-names.ts';
 import { parseNodeName } from './addresses.ts';
 import { INSTALL_REMEDY, connectToHelper, describeHelperError, helperDirectory } from './control-connection.ts';
@@ -27,26 +27,17 @@ const NOT_INSTALLED: NameStatus = {
   detail: `to use names in every program, ${INSTALL_REMEDY}`,
 };
 
-export interface NameStatus {
-  readonly state: 'active' | 'not-installed' | 'failed';
-  readonly detail: string;
-}
-
-export interface NameClientOptions {
-  /** Receives failures and warnings. */
-  readonly note: (text: string) => void;
-  /** Web origins that may send requests to nodes. It is read for each connection. */
-  readonly origins: readonly string[];
+export interface NameClientOptions extends NameServiceOptions {
   /** The helper's directory. Defaults to this system's. */
   readonly directory?: string;
 }
 
 /** The part of `xylem up` that registers its profiles with the name helper, and serves the connections to their names. */
-export class NameClient {
+export class NameClient implements NameService {
   readonly #options: NameClientOptions;
   readonly #timer = setInterval(() => this.#check(), CHECK_INTERVAL_MS).unref();
   readonly #flows = new UdpFlowTable();
-  #sessions: readonly ProfileSession[] = [];
+  #sessions: readonly NamedSession[] = [];
   #status = NOT_INSTALLED;
   #helper: Socket | undefined;
   #isRunning = false;
@@ -64,7 +55,7 @@ export class NameClient {
     this.#options = options;
   }
 
-  update(sessions: readonly ProfileSession[]): void {
+  update(sessions: readonly NamedSession[]): void {
     this.#sessions = sessions;
     this.#refreshedAt = 0;
     this.#updatedAt = performance.now();
@@ -75,7 +66,6 @@ export class NameClient {
     return this.#status;
   }
 
-  /** Resolves when the latest `update` has taken effect or has failed, or else after a few seconds. */
   async ready(): Promise<void> {
     this.#check();
     const isBusy = (): boolean => this.#isRunning && (!this.#isApplied || this.#refreshes > 0);
@@ -83,7 +73,6 @@ export class NameClient {
     while (isBusy() && performance.now() < deadline) await delay(READY_POLL_MS);
   }
 
-  /** Stops accepting connections. Open TCP connections belong to their sessions. */
   close(): void {
     this.#isClosed = true;
     clearInterval(this.#timer);
@@ -99,7 +88,7 @@ export class NameClient {
     for (const session of this.#sessions) void this.#refresh(session);
   }
 
-  async #refresh({ sites }: ProfileSession): Promise<void> {
+  async #refresh({ sites }: NamedSession): Promise<void> {
     this.#refreshes += 1;
     await sites.refresh();
     this.#refreshes -= 1;
@@ -193,7 +182,7 @@ function toStatus({ resolver, suffixes, failure, warnings }: HelperState): NameS
 }
 
 /** Lists each profile's names up to the limits. The helper warns an account that has reached them. */
-function toListings(sessions: readonly ProfileSession[]): Listing[] {
+function toListings(sessions: readonly NamedSession[]): Listing[] {
   const all = sessions.slice(0, MAX_SUFFIXES).map(({ profile, sites }) => {
     return { suffix: profile.suffix, added: readAddedNames(profile), listing: sites.listing };
   });

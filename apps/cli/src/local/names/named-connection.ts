@@ -5,9 +5,9 @@ import { peekEarlyData, resetSocket } from '@xylem/connection';
 import type { Connection } from '@xylem/connection';
 import { CommandError, STATUS } from '../../terminal/exit.ts';
 import { shellCommand } from '../../terminal/quoting.ts';
-import type { ProfileSession } from '../background/profile-session.ts';
 import { HIDDEN_ORIGIN, hiddenOriginError } from '../hidden-origin.ts';
 import { formatErrorResponse } from '../proxy/error-reply.ts';
+import type { NamedSession } from '../../client/name-service.ts';
 import { parseNodeName } from './addresses.ts';
 import { RequestScanner } from './request-scanner.ts';
 import type { RequestHeaders } from './request-scanner.ts';
@@ -16,7 +16,7 @@ import type { RequestHeaders } from './request-scanner.ts';
 const REQUEST_WAIT_MS = 500;
 
 export interface NameAccess {
-  readonly sessions: readonly ProfileSession[];
+  readonly sessions: readonly NamedSession[];
   /** Web origins that may send requests to nodes, in addition to the nodes of the same profile. */
   readonly origins: readonly string[];
 }

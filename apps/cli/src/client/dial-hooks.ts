@@ -1,0 +1,28 @@
+/** Where a feature takes part in the connections that a Dialler opens. */
+import type { Duplex } from 'node:stream';
+import type { Target } from '@xylem/base';
+import type { Endpoint } from '@xylem/connection';
+import type { carry } from '@xylem/wire';
+
+/** A dial that failed, and the unread socket of the program that wanted it. */
+export interface FailedDial {
+  readonly target: Target;
+  readonly error: unknown;
+  readonly socket: Duplex;
+  /** A proxy's reply of success, without which the program would not start its own protocol. */
+  readonly preamble?: Buffer | string;
+}
+
+export interface DialHooks {
+  /** Returns the endpoint for a local program's socket, if the grant is for a protocol that needs more than its bytes. */
+  readonly wrapClient?: (socket: Duplex, grant: carry.Grant | undefined) => Endpoint | undefined;
+  /** Takes the socket over and tells the program why its dial failed. Otherwise leaves it alone and returns false. */
+  readonly refuseClient?: (identityDir: string, failed: FailedDial) => boolean;
+  /** Drops what is cached for a target to which the user's approved access has ended. */
+  readonly onAccessEnded?: (identityDir: string, target: Target) => void;
+}
+
+/** Lets a feature tell the program why its dial failed, and reports whether one did. */
+export function refuseClient(hooks: readonly DialHooks[], identityDir: string, failed: FailedDial): boolean {
+  return hooks.some((hook) => hook.refuseClient?.(identityDir, failed) === true);
+}

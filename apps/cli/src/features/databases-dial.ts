@@ -1,0 +1,13 @@
+/** What every connection needs of databases, so that their clients can use TLS and are told why they are refused. */
+import type { CliFeature } from '../client/feature.ts';
+import { parseDatabaseProtocol } from '../client/databases/known-databases.ts';
+import { DatabaseClientEndpoint } from '../client/databases/client-endpoint.ts';
+import { refuseDatabaseClient } from '../client/databases/refusal.ts';
+
+export const FEATURE: CliFeature = {
+  wrapClient(socket, grant) {
+    const protocol = parseDatabaseProtocol(grant?.databaseProtocol);
+    return protocol && new DatabaseClientEndpoint(socket, protocol);
+  },
+  refuseClient: refuseDatabaseClient,
+};

@@ -1,0 +1,53 @@
+/** Where a feature takes part in setting a machine up, and in undoing that. */
+import type { AgentConfig } from '@xylem/agent/config';
+import type { Command, OptionValues } from 'commander';
+import type { NodeChange } from './node-access.ts';
+import type { NodeEntry } from './nodes.ts';
+
+type Note = (text: string) => void;
+
+export interface UninstallStep {
+  /** What the step removes, as a noun phrase. */
+  readonly what: string;
+  readonly run: () => unknown;
+}
+
+export interface JoinedAgent {
+  readonly directory: string;
+  readonly leaf: string;
+  readonly nodes: readonly NodeEntry[];
+  /** The configuration file of an earlier join, if there was one. */
+  readonly earlier: object | null;
+}
+
+export interface RemovedService {
+  readonly directory: string;
+  /** Undefined unless the service is an agent with a valid configuration. */
+  readonly config: AgentConfig | undefined;
+}
+
+export interface HostHooks {
+  /** Extends `xylem join`. */
+  readonly join?: {
+    readonly addOptions: (command: Command) => void;
+    /** Throws a CommandError for invalid options, before the join token is spent. */
+    readonly check: (flags: OptionValues) => void;
+    /** Resolves with the keys to add to the agent's configuration. */
+    readonly configure: (agent: JoinedAgent, flags: OptionValues, note: Note) => Promise<object | undefined>;
+  };
+  /** Runs before `xylem nodes` saves a change. A rejection cancels the change. */
+  readonly beforeNodeChange?: (change: NodeChange, note: Note) => Promise<void>;
+  /** Extends `xylem uninstall`. */
+  readonly uninstall?: {
+    /** Returns the directories of the services that have left something behind. They may no longer exist. */
+    readonly findServices?: () => readonly string[];
+    /** `kept` names what the steps leave in place. `isAll` is false if the user has chosen one service. */
+    readonly plan: (
+      services: readonly RemovedService[],
+      isAll: boolean,
+      note: Note,
+    ) => { readonly steps: readonly UninstallStep[]; readonly kept?: readonly string[] };
+    /** Returns the steps in the user's own account, which need no privileges. */
+    readonly planAccount?: () => readonly UninstallStep[];
+  };
+}
