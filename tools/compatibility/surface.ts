@@ -6,8 +6,8 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 
-import { CLIENT_CONFIG } from '@xylem/cli/config';
-import { STATUS } from '@xylem/cli/exit';
+import { CLIENT_CONFIG } from '@xylem/client/profiles/config';
+import { STATUS } from '@xylem/client/terminal/exit';
 import { loadFeatures } from '@xylem/cli/features';
 import { createProgram } from '@xylem/cli/program';
 import { AGENT_CONFIG } from '@xylem/agent/config';

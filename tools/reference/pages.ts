@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 
-import { CLIENT_CONFIG } from '@xylem/cli/config';
+import { CLIENT_CONFIG } from '@xylem/client/profiles/config';
 import { loadFeatures } from '@xylem/cli/features';
 import { createProgram, useFullHelp } from '@xylem/cli/program';
 import { AGENT_CONFIG } from '@xylem/agent/config';

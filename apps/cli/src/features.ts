@@ -2,7 +2,7 @@
  * The features of `xylem`. A process keeps what it loads in memory, and ssh starts `xylem` two or three times for each
  * connection, so a feature has a smaller part for each process that does not need all of it.
  */
-import type { CliFeature } from './client/feature.ts';
+import type { CliFeature } from '@xylem/client/feature';
 
 type Load = () => Promise<{ readonly FEATURE: CliFeature }>;
 

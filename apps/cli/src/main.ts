@@ -7,11 +7,11 @@
  */
 import { writeSync } from 'node:fs';
 import { VERSION } from '@xylem/service/version';
-import { clearProgress } from './terminal/progress.ts';
+import { clearProgress } from '@xylem/client/terminal/progress';
 import { SERVICES, startService, superviseService } from './host/services.ts';
-import { canRedraw } from './terminal/terminal.ts';
-import type { Terminal } from './terminal/terminal.ts';
-import { SUPERVISE_COMMAND } from './host/self-command.ts';
+import { canRedraw } from '@xylem/client/terminal/terminal';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { SUPERVISE_COMMAND } from '@xylem/client/host/self-command';
 import { CONNECT_COMMANDS, loadFeatures } from './features.ts';
 
 const CONNECTION_OPTION = /^--(?:profile|root|identity-dir|domain|timeout-ms|config|transport)(=|$)/;
@@ -35,7 +35,7 @@ async function run([command = '', ...rest]: readonly string[]): Promise<void> {
   // The background client loads its own part of the features.
   const features = command === 'up' ? [] : await loadFeatures(part);
   const { describeFailure } = await import('./commands/base-program.ts');
-  const { flushClientTraces } = await import('./client/tracing.ts');
+  const { flushClientTraces } = await import('@xylem/client/dial/tracing');
   const { addLoginHooks } = await import('./commands/login-hooks.ts');
   const terminal: Terminal = {
     out: print,

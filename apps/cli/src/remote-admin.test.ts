@@ -9,7 +9,7 @@ import { GrpcChannel } from '@xylem/grpc';
 import { freeAddress } from '@xylem/testkit';
 import { fileTlsSource } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
-import { identityFiles } from './client/root-proxy-client.ts';
+import { identityFiles } from '@xylem/client/cluster/root-proxy-client';
 import { runCommand, runXylem, startXylem } from './testing/run.ts';
 import type { CliResult } from './testing/run.ts';
 import { pollUntilTrue } from './testing/services.ts';

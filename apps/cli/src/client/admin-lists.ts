@@ -1,7 +1,7 @@
 import type { access } from '@xylem/wire/access';
 import { AdminService, fetchAllPages } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
-import type { Registry } from './admin-client.ts';
+import type { Registry } from '@xylem/client/admin/admin-client';
 
 export async function fetchUsers({ channel, deadlineMs }: Registry): Promise<readonly admin.User[]> {
   const pages = await fetchAllPages((page) => channel.unary(AdminService.listUsers, { ...page, name: '' }, deadlineMs));

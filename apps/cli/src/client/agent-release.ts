@@ -4,8 +4,8 @@ import { createReadStream } from 'node:fs';
 import { readdir, stat } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import { errorMessage } from '@xylem/base';
-import { CommandError, STATUS } from '../terminal/exit.ts';
-import { readInputFile } from '../terminal/text-file.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { readInputFile } from '@xylem/client/terminal/text-file';
 
 export interface AgentRelease {
   readonly version: string;

@@ -6,12 +6,12 @@ import { HTTP1_PROTOCOL, openMutualTls } from '@xylem/connection';
 import { encodedMethod } from '@xylem/grpc';
 import { JsonGateway, ROOT_PROXY_ROUTES } from '@xylem/grpc/json';
 import { clientTransport, readBody } from '@xylem/net';
-import { CommandError, STATUS } from '../terminal/exit.ts';
-import { parseTimeout, toAdminError } from './admin-client.ts';
-import { openAdminRoute } from './admin-route.ts';
-import type { AdminFlags } from './admin-route.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { parseTimeout, toAdminError } from '@xylem/client/admin/admin-client';
+import { openAdminRoute } from '@xylem/client/admin/admin-route';
+import type { AdminFlags } from '@xylem/client/admin/admin-route';
 import { selectAdminClient } from './local-admin.ts';
-import { withRootProxy } from './root-proxy-client.ts';
+import { withRootProxy } from '@xylem/client/cluster/root-proxy-client';
 
 export interface ApiRequest {
   readonly method: string;

@@ -1,14 +1,19 @@
 /** Connects to a root proxy as the local administrator of a server or registry. */
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { CommandError, STATUS } from '../terminal/exit.ts';
-import { defaultAdminDirectory, readLocalAddress, readServiceSetting, registryConfigFile } from './admin-route.ts';
-import type { AdminFlags } from './admin-route.ts';
-import { parseTimeout } from './admin-client.ts';
-import { loadClientConfig } from './config.ts';
-import type { ClientConfig } from './config.ts';
-import { namesProfile } from './profiles.ts';
-import { identityFiles, openIdentity } from './root-proxy-client.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import {
+  defaultAdminDirectory,
+  readLocalAddress,
+  readServiceSetting,
+  registryConfigFile,
+} from '@xylem/client/admin/admin-route';
+import type { AdminFlags } from '@xylem/client/admin/admin-route';
+import { parseTimeout } from '@xylem/client/admin/admin-client';
+import { loadClientConfig } from '@xylem/client/profiles/config';
+import type { ClientConfig } from '@xylem/client/profiles/config';
+import { namesProfile } from '@xylem/client/profiles/profiles';
+import { identityFiles, openIdentity } from '@xylem/client/cluster/root-proxy-client';
 
 const DEFAULT_DOMAIN = 'xylem.internal';
 

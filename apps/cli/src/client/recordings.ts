@@ -9,12 +9,12 @@ import type { ListedRecording } from '@xylem/recordings/view';
 import { UserService } from '@xylem/wire/admin';
 import { RecordingService } from '@xylem/wire/recording';
 import type { recording as wire } from '@xylem/wire/recording';
-import { CommandError, STATUS } from '../terminal/exit.ts';
-import { isUnimplemented } from './status-error.ts';
-import { withRegistry } from './admin-client.ts';
-import { loadClientConfig } from './config.ts';
-import type { ConnectionFlags } from './config.ts';
-import { identityFiles, withRootProxy } from './root-proxy-client.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { isUnimplemented } from '@xylem/client/cluster/status-error';
+import { withRegistry } from '@xylem/client/admin/admin-client';
+import { loadClientConfig } from '@xylem/client/profiles/config';
+import type { ConnectionFlags } from '@xylem/client/profiles/config';
+import { identityFiles, withRootProxy } from '@xylem/client/cluster/root-proxy-client';
 
 export interface RecordingPage extends Omit<wire.ListRecordingFilesResponse, 'files'> {
   /** Newest first. */

@@ -1,7 +1,7 @@
 import { decodeSiteLabels } from '@xylem/policy/labels';
 import type { SiteLabelMap } from '@xylem/policy/labels';
 import { AdminService, fetchAllPages } from '@xylem/wire/admin';
-import type { Registry } from './admin-client.ts';
+import type { Registry } from '@xylem/client/admin/admin-client';
 
 /** Fetches the trusted labels of all sites from a registry. */
 export async function fetchSiteLabels({ channel, deadlineMs }: Registry): Promise<SiteLabelMap> {

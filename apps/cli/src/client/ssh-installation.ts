@@ -13,7 +13,7 @@ import { parseJson } from '@xylem/base';
 import { makePrivateDirectory, writeKeyFile } from '@xylem/pki';
 import { CMD_UNSAFE_HOSTS, readForeignFile, withSlashes } from '@xylem/platform';
 import * as z from 'zod';
-import { configDirectory, profileAt } from './profiles.ts';
+import { configDirectory, profileAt } from '@xylem/client/profiles/profiles';
 import { STARTED_BY_XYLEM } from './ssh-program.ts';
 
 export const SSH_INSTALLATION = 'ssh-client';

@@ -5,9 +5,9 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { findOpenSshProgram, systemSshConfig } from '@xylem/platform';
-import { variable } from '../terminal/config.ts';
-import { CommandError, STATUS } from '../terminal/exit.ts';
-import { serviceEnvironment } from './config.ts';
+import { variable } from '@xylem/client/terminal/config';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { serviceEnvironment } from '@xylem/client/profiles/config';
 
 export const SSH_FAILED = 255;
 /** The user's own `Match exec` commands run during a query, and may prompt. */

@@ -6,10 +6,10 @@ import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, mock, test } from 'node:test';
 import { CertificateIssuer, createRootCa, installIssuedCertificate } from '@xylem/pki';
 import { runCommand } from '../testing/run.ts';
-import { loadClientConfig, portableFlagArguments } from './config.ts';
-import type { ConnectionFlags } from './config.ts';
-import { readDeploymentPins } from './deployment.ts';
-import { listProfiles, profileNamed } from './profiles.ts';
+import { loadClientConfig, portableFlagArguments } from '@xylem/client/profiles/config';
+import type { ConnectionFlags } from '@xylem/client/profiles/config';
+import { readDeploymentPins } from '@xylem/client/profiles/deployment';
+import { listProfiles, profileNamed } from '@xylem/client/profiles/profiles';
 import { changeProfiles, placeInStandardDirectory, updateStandardDirectory } from './standard-directory.ts';
 
 const { env } = process;

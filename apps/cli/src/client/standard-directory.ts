@@ -13,14 +13,25 @@ import { parseHostPort } from '@xylem/net';
 import { deleteIdentity, deleteInactiveKeys, hasIdentity, installIdentity } from '@xylem/pki';
 import { makePrivateDirectory, readIdentityDirectory, writeKeyFile } from '@xylem/pki';
 import { readForeignFile } from '@xylem/platform';
-import { CommandError, STATUS } from '../terminal/exit.ts';
-import { clientFile, copyClientFile, peekSettings } from './client-file.ts';
-import { chooseUnusedProfile, copyDeploymentFiles, deleteDeploymentFiles } from './deployment.ts';
-import { forgetDeployment, readDeploymentPins, recordDeployment } from './deployment.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { clientFile, copyClientFile, peekSettings } from '@xylem/client/profiles/client-file';
+import { chooseUnusedProfile, copyDeploymentFiles, deleteDeploymentFiles } from '@xylem/client/profiles/deployment';
+import { forgetDeployment, readDeploymentPins, recordDeployment } from '@xylem/client/profiles/deployment';
 import { tryLock } from './pid-lock.ts';
-import { DEFAULT_PROFILE, findCopiedProfile, hasAddress, isDefaultMoved, listProfileDirectories } from './profiles.ts';
-import { movedDefaultDirectory, profileExists, setCurrentProfile, standardDirectory } from './profiles.ts';
-import type { Profile } from './profiles.ts';
+import {
+  DEFAULT_PROFILE,
+  findCopiedProfile,
+  hasAddress,
+  isDefaultMoved,
+  listProfileDirectories,
+} from '@xylem/client/profiles/profiles';
+import {
+  movedDefaultDirectory,
+  profileExists,
+  setCurrentProfile,
+  standardDirectory,
+} from '@xylem/client/profiles/profiles';
+import type { Profile } from '@xylem/client/profiles/profiles';
 
 const LOCK_WAIT_MS = 30_000;
 const LOCK_POLL_MS = 50;

@@ -2,13 +2,13 @@
 import { VERSION } from '@xylem/service/version';
 import { Command, CommanderError } from 'commander';
 import { addTransportOption } from './transport-option.ts';
-import { checkAddressOptions } from '../terminal/address-paths.ts';
-import { CommandError, STATUS } from '../terminal/exit.ts';
-import { normalizeInput } from '../terminal/normalize-input.ts';
-import { withConnectionOptions } from './options.ts';
-import type { Terminal } from '../terminal/terminal.ts';
-import type { CliFeature } from '../client/feature.ts';
-import { setNameWatchers } from '../client/name-cache.ts';
+import { checkAddressOptions } from '@xylem/client/terminal/address-paths';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { normalizeInput } from '@xylem/client/terminal/normalize-input';
+import { withConnectionOptions } from '@xylem/client/options/common';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import type { CliFeature } from '@xylem/client/feature';
+import { setNameWatchers } from '@xylem/client/cluster/name-cache';
 
 export function createBaseProgram(terminal: Terminal): Command {
   return withConnectionOptions(new Command('xylem'))

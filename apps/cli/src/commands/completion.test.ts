@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { cacheNames } from '../client/name-cache.ts';
+import { cacheNames } from '@xylem/client/cluster/name-cache';
 import { createProgram } from './program.ts';
 import { PROFILE_COMPLETIONS, writeCompletionProfiles } from '../testing/completion-profiles.ts';
 import { FEATURES } from '../testing/run.ts';

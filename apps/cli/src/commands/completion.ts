@@ -1,7 +1,7 @@
 import { Argument } from 'commander';
 import type { Command } from 'commander';
 import { NAME_SYNTAX } from '@xylem/base';
-import type { Terminal } from '../terminal/terminal.ts';
+import type { Terminal } from '@xylem/client/terminal/terminal';
 
 export const SHELLS = ['bash', 'zsh', 'fish', 'powershell'] as const;
 export type CompletionShell = (typeof SHELLS)[number];

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
-import { formatJsonOutput } from '../terminal/json.ts';
+import { formatJsonOutput } from '@xylem/client/terminal/json';
 import { FEATURES } from '../testing/run.ts';
 import { createProgram } from './program.ts';
 

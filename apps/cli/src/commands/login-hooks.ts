@@ -1,14 +1,19 @@
 /** What all commands do about their login, before they start and after they end. */
 import type { Command } from 'commander';
 import { errorMessage } from '@xylem/base';
-import { connectToBackground, sendControlRequest } from '../client/background-control.ts';
-import { currentProfile, nameProfileInRemedies, selectProfile, standardDirectory } from '../client/profiles.ts';
+import { connectToBackground, sendControlRequest } from '@xylem/client/background/control';
+import {
+  currentProfile,
+  nameProfileInRemedies,
+  selectProfile,
+  standardDirectory,
+} from '@xylem/client/profiles/profiles';
 import { updateStandardDirectory } from '../client/standard-directory.ts';
-import { CommandError } from '../terminal/exit.ts';
-import { warnOnce } from '../terminal/warn-once.ts';
-import type { CliFeature } from '../client/feature.ts';
+import { CommandError } from '@xylem/client/terminal/exit';
+import { warnOnce } from '@xylem/client/terminal/warn-once';
+import type { CliFeature } from '@xylem/client/feature';
 import { offerLogin } from './account/login-offer.ts';
-import { connectionFlags } from './options.ts';
+import { connectionFlags } from '@xylem/client/options/common';
 
 const RELOAD_TIMEOUT_MS = 5_000;
 

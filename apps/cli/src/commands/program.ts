@@ -44,8 +44,8 @@ import { addUsersCommand } from './admin/users.ts';
 import { addWorkloadRulesCommand } from './admin/workload-rules.ts';
 import { addLegacyCommands } from './legacy/commands.ts';
 import { SERVICES } from '../host/services.ts';
-import type { Terminal } from '../terminal/terminal.ts';
-import type { CliFeature } from '../client/feature.ts';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import type { CliFeature } from '@xylem/client/feature';
 
 export { useFullHelp } from './first-screen.ts';
 

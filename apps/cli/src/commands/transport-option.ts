@@ -2,8 +2,8 @@
 import { setClientTransport, TRANSPORT_MODES, TransportSelector } from '@xylem/net';
 import { Option } from 'commander';
 import type { Command } from 'commander';
-import { loadTransportSettings } from '../client/config.ts';
-import { connectionFlags } from './options.ts';
+import { loadTransportSettings } from '@xylem/client/profiles/config';
+import { connectionFlags } from '@xylem/client/options/common';
 
 const HELP = 'connect with direct TLS, or inside a WebSocket (default: auto, which falls back to a WebSocket)';
 

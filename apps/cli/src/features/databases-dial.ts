@@ -1,6 +1,6 @@
 /** What every connection needs of databases, so that their clients can use TLS and are told why they are refused. */
-import type { CliFeature } from '../client/feature.ts';
-import { parseDatabaseProtocol } from '../client/databases/known-databases.ts';
+import type { CliFeature } from '@xylem/client/feature';
+import { parseDatabaseProtocol } from '@xylem/client/cluster/known-databases';
 import { DatabaseClientEndpoint } from '../client/databases/client-endpoint.ts';
 import { refuseDatabaseClient } from '../client/databases/refusal.ts';
 

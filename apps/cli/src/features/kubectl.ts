@@ -1,5 +1,5 @@
 /** `xylem kubeconfig`, and the commands that kubectl runs. */
-import type { CliFeature } from '../client/feature.ts';
+import type { CliFeature } from '@xylem/client/feature';
 import { addKubeconfigCommand } from '../commands/connect/kubeconfig.ts';
 import { CREDENTIAL_COMMAND } from '../local/kubernetes/kubeconfig-file.ts';
 

@@ -1,5 +1,5 @@
 /** `xylem names`, and the checks and removal of the name helper. */
-import type { CliFeature } from '../client/feature.ts';
+import type { CliFeature } from '@xylem/client/feature';
 import { addNamesCommand } from '../commands/host/names.ts';
 import { diagnoseNames } from '../commands/doctor/names.ts';
 import { hasNameHelper } from '../host/names/installation.ts';

@@ -1,6 +1,6 @@
 /** The commands that run for every SSH connection. */
 import { formatTarget } from '@xylem/base';
-import type { CliFeature } from '../client/feature.ts';
+import type { CliFeature } from '@xylem/client/feature';
 import { addSshCommands } from '../commands/connect/ssh.ts';
 import { addSshPrepareCommand } from '../commands/connect/ssh-prepare.ts';
 import { addSshLoginCommand } from '../commands/connect/ssh-login.ts';

@@ -1,5 +1,5 @@
 /** All SSH commands, and the set-up of this machine's SSH server. */
-import type { CliFeature } from '../client/feature.ts';
+import type { CliFeature } from '@xylem/client/feature';
 import { addExecCommand } from '../commands/connect/exec.ts';
 import { addSshConfigCommand } from '../commands/connect/ssh-config.ts';
 import { addSshAuthorityCommand } from '../commands/host/ssh-authority.ts';

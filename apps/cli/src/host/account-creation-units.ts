@@ -2,8 +2,8 @@ import { execFile } from 'node:child_process';
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { basename } from 'node:path';
 import { promisify } from 'node:util';
-import { systemdCommand } from '../terminal/quoting.ts';
-import { selfCommand } from './self-command.ts';
+import { systemdCommand } from '@xylem/client/terminal/quoting';
+import { selfCommand } from '@xylem/client/host/self-command';
 
 /*
  * An agent's unit has no privileges, so it cannot create or lock accounts. systemd starts a helper as root for each

@@ -6,12 +6,12 @@ import { backupFileName, decodeBackup, encryptBackup, writeBackupFile } from '@x
 import type { Backup } from '@xylem/registry/backup';
 import type { Secret } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
-import { withRegistry } from '../client/admin-client.ts';
-import type { AdminFlags, Registry } from '../client/admin-client.ts';
-import { CommandError, STATUS } from '../terminal/exit.ts';
-import { formatJsonOutput } from '../terminal/json.ts';
-import { promptSecret, canPromptSecret, readSecretInput } from '../terminal/prompt.ts';
-import type { Terminal } from '../terminal/terminal.ts';
+import { withRegistry } from '@xylem/client/admin/admin-client';
+import type { AdminFlags, Registry } from '@xylem/client/admin/admin-client';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { formatJsonOutput } from '@xylem/client/terminal/json';
+import { promptSecret, canPromptSecret, readSecretInput } from '@xylem/client/terminal/prompt';
+import type { Terminal } from '@xylem/client/terminal/terminal';
 
 export interface BackupFlags extends AdminFlags {
   readonly encrypt?: boolean;

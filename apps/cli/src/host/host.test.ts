@@ -5,11 +5,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
-import { portProblem, writeConfig } from './service-directory.ts';
-import { buildPortPrompt, readNodes, readPorts } from './nodes.ts';
+import { portProblem, writeConfig } from '@xylem/client/host/service-directory';
+import { buildPortPrompt, readNodes, readPorts } from '@xylem/client/host/nodes';
 import { reloadSshd } from './ssh-server.ts';
-import { renderHandoverSocket } from './handover-unit.ts';
-import { renderUnitFile } from './systemd.ts';
+import { renderHandoverSocket } from '@xylem/client/host/handover-unit';
+import { renderUnitFile } from '@xylem/client/host/systemd';
 
 const run = promisify(execFile);
 

@@ -1,5 +1,5 @@
 /** Reads the state of a root proxy on this machine from its files and its `ops.listen` endpoints. */
-import { CommandError, STATUS } from '../terminal/exit.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { readServiceFiles, readServiceProcess } from './service-status.ts';
 import type { LocalServiceStatus, ServiceProcessStatus } from './service-status.ts';
 

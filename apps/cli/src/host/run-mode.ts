@@ -1,5 +1,5 @@
-import { promptYesNo, canPrompt } from '../terminal/prompt.ts';
-import { SYSTEMD_SERVICES } from './boot-services.ts';
+import { promptYesNo, canPrompt } from '@xylem/client/terminal/prompt';
+import { SYSTEMD_SERVICES } from '@xylem/client/host/boot-services';
 
 /** How to run a service: as a boot service, in the foreground, or not at all. */
 export type RunMode = 'unit' | 'terminal' | 'none';

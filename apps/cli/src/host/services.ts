@@ -1,5 +1,5 @@
-import { disableProgress } from '../terminal/progress.ts';
-import { selfCommand, SUPERVISE_COMMAND } from './self-command.ts';
+import { disableProgress } from '@xylem/client/terminal/progress';
+import { selfCommand, SUPERVISE_COMMAND } from '@xylem/client/host/self-command';
 
 /** The services that `xylem <name>` runs, with their help descriptions. */
 export const SERVICES: ReadonlyMap<string, string> = new Map([

@@ -1,7 +1,7 @@
 /** The options of `xylem join` that set up this machine's SSH server. */
 import type { Command } from 'commander';
-import { CommandError, STATUS } from '../terminal/exit.ts';
-import type { JoinedAgent } from './host-hooks.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import type { JoinedAgent } from '@xylem/client/host/host-hooks';
 import { offerSshLogins } from './ssh-server.ts';
 
 interface SshJoinFlags {

@@ -3,9 +3,9 @@ import { existsSync } from 'node:fs';
 import { promisify } from 'node:util';
 import { errorMessage, foldCase } from '@xylem/base';
 import { requestSshCertificate } from '@xylem/api';
-import { promptYesNo, canPrompt } from '../terminal/prompt.ts';
+import { promptYesNo, canPrompt } from '@xylem/client/terminal/prompt';
 import { hasAccountHelper, installAccountHelper, removeAccountHelper } from './account-creation-units.ts';
-import type { NodeEntry } from './nodes.ts';
+import type { NodeEntry } from '@xylem/client/host/nodes';
 import { exemptAgentFromPenalties } from './sshd-penalties.ts';
 import { trustAuthorities } from './sshd-trust.ts';
 

@@ -7,7 +7,7 @@ import { SSHD_CONFIG, reloadSshd } from './ssh-server.ts';
 import { removePenaltyExemption } from './sshd-penalties.ts';
 import { distrustAuthorities, readTrustedAuthorities, parseTrustedNode } from './sshd-trust.ts';
 import type { TrustedAuthorities } from './sshd-trust.ts';
-import type { RemovedService, UninstallStep } from './host-hooks.ts';
+import type { RemovedService, UninstallStep } from '@xylem/client/host/host-hooks';
 
 type Note = (text: string) => void;
 

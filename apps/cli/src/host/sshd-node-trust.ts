@@ -2,11 +2,11 @@
 import { existsSync } from 'node:fs';
 import { errorMessage } from '@xylem/base';
 import { requestSshCertificate } from '@xylem/api';
-import { proxyTo } from '../client/root-proxy-client.ts';
-import { withDirectoryOwnership } from './service-directory.ts';
+import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
+import { withDirectoryOwnership } from '@xylem/client/host/service-directory';
 import { SSHD_CONFIG, findLocalSshNodes } from './ssh-server.ts';
 import { readTrustedAuthorities, trustAuthorities, parseTrustedNode } from './sshd-trust.ts';
-import type { NodeChange } from './node-access.ts';
+import type { NodeChange } from '@xylem/client/host/node-access';
 
 type Note = (text: string) => void;
 

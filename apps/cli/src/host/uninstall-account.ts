@@ -5,9 +5,9 @@ import { errorMessage, escapeUnprintable } from '@xylem/base';
 import { Autostart } from '@xylem/platform/desktop';
 import * as z from 'zod';
 import { queryBackground, stopBackground } from '../local/background/lifecycle.ts';
-import { variable } from '../terminal/config.ts';
-import { selfCommand } from './self-command.ts';
-import type { UninstallStep, HostHooks } from './host-hooks.ts';
+import { variable } from '@xylem/client/terminal/config';
+import { selfCommand } from '@xylem/client/host/self-command';
+import type { UninstallStep, HostHooks } from '@xylem/client/host/host-hooks';
 
 const ACCOUNT_TIMEOUT_MS = 60_000;
 

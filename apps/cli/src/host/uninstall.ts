@@ -1,10 +1,10 @@
 /** Plans the steps that undo the changes that Xylem has made outside its own directories. */
 import { realpathSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { BOOT_SERVICES } from './boot-services.ts';
-import { findServiceDirectories, isAgentDirectory, readAgentConfig } from './installations.ts';
+import { BOOT_SERVICES } from '@xylem/client/host/boot-services';
+import { findServiceDirectories, isAgentDirectory, readAgentConfig } from '@xylem/client/host/installations';
 import { planOwnAccount, planSudoAccount } from './uninstall-account.ts';
-import type { HostHooks, RemovedService, UninstallStep } from './host-hooks.ts';
+import type { HostHooks, RemovedService, UninstallStep } from '@xylem/client/host/host-hooks';
 
 export interface UninstallPlan {
   /** The steps in the user's account, which need no privileges. */

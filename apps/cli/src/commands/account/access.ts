@@ -2,19 +2,24 @@ import { parseDuration } from '@xylem/base';
 import { parseLabelSelector } from '@xylem/policy/labels';
 import type { AccessCommand, AccessRequestView } from '@xylem/api';
 import type { Command } from 'commander';
-import { formatOutcome, formatRequestDetails, formatRequestTable, isOpen } from '../../client/access-request-text.ts';
-import { isPending, sendAccess, sendForOne, waitForDecisions } from '../../client/access-requests.ts';
-import { loadClientConfig } from '../../client/config.ts';
-import type { ClientConfig } from '../../client/config.ts';
-import { completeNodeName } from '../../client/short-names.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { JSON_OPTION, formatJsonOutput } from '../../terminal/json.ts';
-import type { JsonFlag } from '../../terminal/json.ts';
-import { readLabelInput } from '../../terminal/label-input.ts';
-import { readTarget } from '../../terminal/parse-target.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
+import {
+  formatOutcome,
+  formatRequestDetails,
+  formatRequestTable,
+  isOpen,
+} from '@xylem/client/access/access-request-text';
+import { isPending, sendAccess, sendForOne, waitForDecisions } from '@xylem/client/access/access-requests';
+import { loadClientConfig } from '@xylem/client/profiles/config';
+import type { ClientConfig } from '@xylem/client/profiles/config';
+import { completeNodeName } from '@xylem/client/cluster/short-names';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
+import type { JsonFlag } from '@xylem/client/terminal/json';
+import { readLabelInput } from '@xylem/client/terminal/label-input';
+import { readTarget } from '@xylem/client/terminal/parse-target';
+import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addAccessReportCommand } from '../admin/access-report.ts';
-import { addClientCommand, addCommandGroup, append, connectionFlags } from '../options.ts';
+import { addClientCommand, addCommandGroup, append, connectionFlags } from '@xylem/client/options/common';
 
 interface WaitFlags extends JsonFlag {
   readonly for?: string;

@@ -6,17 +6,17 @@ import { hasIdentity, readIdentityDirectory } from '@xylem/pki';
 import type { Secret } from '@xylem/pki';
 import type { AccountRequest, AccountSummary } from '@xylem/api';
 import type { Command } from 'commander';
-import { loadClientConfig } from '../../client/config.ts';
-import { commandFor, listProfiles, profileAt, selectLogin } from '../../client/profiles.ts';
-import { proxyTo } from '../../client/root-proxy-client.ts';
-import { canPromptForCode, createMfaPrompt, verifySecondFactor } from '../../client/second-factor.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { canPromptSecret, promptSecret, readSecretInput } from '../../terminal/prompt.ts';
-import { readPublicKeys } from '../../terminal/public-keys.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { addCommandGroup, connectionFlags, PROFILE_OPTION } from '../options.ts';
-import { toRegistryRequestError } from '../../client/registry-error.ts';
-import { formatJsonOutput } from '../../terminal/json.ts';
+import { loadClientConfig } from '@xylem/client/profiles/config';
+import { commandFor, listProfiles, profileAt, selectLogin } from '@xylem/client/profiles/profiles';
+import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
+import { canPromptForCode, createMfaPrompt, verifySecondFactor } from '@xylem/client/access/second-factor';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { canPromptSecret, promptSecret, readSecretInput } from '@xylem/client/terminal/prompt';
+import { readPublicKeys } from '@xylem/client/terminal/public-keys';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { addCommandGroup, connectionFlags, PROFILE_OPTION } from '@xylem/client/options/common';
+import { toRegistryRequestError } from '@xylem/client/cluster/registry-error';
+import { formatJsonOutput } from '@xylem/client/terminal/json';
 
 interface AccountFlags {
   readonly json?: boolean;

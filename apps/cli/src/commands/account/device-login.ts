@@ -2,7 +2,7 @@ import { formatApproximateDuration } from '@xylem/status';
 import { deviceLoginProof } from '@xylem/api';
 import type { LoginProof } from '@xylem/api';
 import { describeThisDevice } from '../../client/this-device.ts';
-import { clearProgress } from '../../terminal/progress.ts';
+import { clearProgress } from '@xylem/client/terminal/progress';
 
 /**
  * Returns a login proof that prints a link and a code, and waits until the user approves the login in the web UI.

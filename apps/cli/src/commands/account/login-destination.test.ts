@@ -3,8 +3,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { writeClientFile } from '../../client/client-file.ts';
-import { currentProfile, profileNamed, setCurrentProfile, standardDirectory } from '../../client/profiles.ts';
+import { writeClientFile } from '@xylem/client/profiles/client-file';
+import { currentProfile, profileNamed, setCurrentProfile, standardDirectory } from '@xylem/client/profiles/profiles';
 import { saveLogin, selectOwnLogin } from './login-destination.ts';
 
 test('a login to the standard directory makes its profile current, unlike one with --profile', (t) => {

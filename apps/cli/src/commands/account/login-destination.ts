@@ -3,20 +3,20 @@ import { existsSync } from 'node:fs';
 import { formatCaPin } from '@xylem/api';
 import { formatHostPort } from '@xylem/net';
 import { readIdentityMetadata } from '@xylem/pki';
-import { clientFile, copyClientFile, peekSettings, writeClientFile } from '../../client/client-file.ts';
-import type { RememberedLogin } from '../../client/client-file.ts';
+import { clientFile, copyClientFile, peekSettings, writeClientFile } from '@xylem/client/profiles/client-file';
+import type { RememberedLogin } from '@xylem/client/profiles/client-file';
 import {
   chooseUnusedProfile,
   deleteDeploymentFiles,
   readDeploymentPins,
   recordDeployment,
-} from '../../client/deployment.ts';
-import { DEFAULT_PROFILE, findImplicitLogin, hasAddress } from '../../client/profiles.ts';
-import { listProfileDirectories, listProfiles, profileExists } from '../../client/profiles.ts';
-import { selectLogin, setCurrentProfile, standardDirectory } from '../../client/profiles.ts';
-import type { LoginSelection, Profile, ProfileFlags } from '../../client/profiles.ts';
+} from '@xylem/client/profiles/deployment';
+import { DEFAULT_PROFILE, findImplicitLogin, hasAddress } from '@xylem/client/profiles/profiles';
+import { listProfileDirectories, listProfiles, profileExists } from '@xylem/client/profiles/profiles';
+import { selectLogin, setCurrentProfile, standardDirectory } from '@xylem/client/profiles/profiles';
+import type { LoginSelection, Profile, ProfileFlags } from '@xylem/client/profiles/profiles';
 import { hasExternalCredentials, placeInStandardDirectory } from '../../client/standard-directory.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { isDeployment } from './login-trust.ts';
 import type { TrustedDeployment } from './login-trust.ts';
 

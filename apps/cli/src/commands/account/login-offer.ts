@@ -8,17 +8,17 @@ import { KeyFileError, readIdentityMetadata } from '@xylem/pki';
 import { terminalDevice } from '@xylem/platform';
 import { formatApproximateDuration } from '@xylem/status';
 import type { Command } from 'commander';
-import { selectAdminDirectory } from '../../client/admin-route.ts';
-import { promptInBackground } from '../../client/background-control.ts';
-import { clientFile } from '../../client/client-file.ts';
+import { selectAdminDirectory } from '@xylem/client/admin/admin-route';
+import { promptInBackground } from '@xylem/client/background/control';
+import { clientFile } from '@xylem/client/profiles/client-file';
 import { isHeld, tryLock } from '../../client/pid-lock.ts';
-import { commandFor, listProfiles, selectLogin } from '../../client/profiles.ts';
-import type { LoginSelection } from '../../client/profiles.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { canPrompt, promptUntil, promptYesNo } from '../../terminal/prompt.ts';
-import { adminFlags, connectionFlags, savedConnectionFlags } from '../options.ts';
-import { selfCommand } from '../../host/self-command.ts';
-import type { LoginUse } from '../../client/feature.ts';
+import { commandFor, listProfiles, selectLogin } from '@xylem/client/profiles/profiles';
+import type { LoginSelection } from '@xylem/client/profiles/profiles';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { canPrompt, promptUntil, promptYesNo } from '@xylem/client/terminal/prompt';
+import { adminFlags, connectionFlags, savedConnectionFlags } from '@xylem/client/options/common';
+import { selfCommand } from '@xylem/client/host/self-command';
+import type { LoginUse } from '@xylem/client/feature';
 
 type Note = (text: string) => void;
 

@@ -4,9 +4,9 @@ import { isCaPin, isSuccessorRoot } from '@xylem/api';
 import { formatHostPort } from '@xylem/net';
 import { hasIdentity, readIdentityDirectory } from '@xylem/pki';
 import type { EnrolmentAddress } from '@xylem/pki';
-import { readDeploymentPins } from '../../client/deployment.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { canPrompt, promptYesNo } from '../../terminal/prompt.ts';
+import { readDeploymentPins } from '@xylem/client/profiles/deployment';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { canPrompt, promptYesNo } from '@xylem/client/terminal/prompt';
 
 export interface TrustedDeployment {
   readonly addresses: readonly EnrolmentAddress[];

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { freeAddress } from '@xylem/testkit';
-import { STATUS } from '../../terminal/exit.ts';
+import { STATUS } from '@xylem/client/terminal/exit';
 import { runXylem } from '../../testing/run.ts';
 
 test('a first login without a method or a terminal is a usage error that names --device', async (t) => {

@@ -9,22 +9,27 @@ import type { LoginMethods, LoginProof, MfaPrompt, StoredLogin } from '@xylem/ap
 import { IdTokenError } from '@xylem/api/workloads';
 import { Option } from 'commander';
 import type { Command } from 'commander';
-import { clientFile, peekSettings, readClientFile, saveTransportMode } from '../../client/client-file.ts';
-import type { RememberedLogin } from '../../client/client-file.ts';
-import type { CachedNames } from '../../client/name-cache.ts';
-import { fetchNames, proxyTo } from '../../client/root-proxy-client.ts';
-import { CODE_FILE_HELP, createMfaPrompt } from '../../client/second-factor.ts';
-import type { ConnectionFlags } from '../../client/config.ts';
-import { readDeploymentPins, recordDeployment } from '../../client/deployment.ts';
-import { listProfiles, missingProfileError, nameProfileInRemedies, profileExists } from '../../client/profiles.ts';
-import type { LoginSelection } from '../../client/profiles.ts';
+import { clientFile, peekSettings, readClientFile, saveTransportMode } from '@xylem/client/profiles/client-file';
+import type { RememberedLogin } from '@xylem/client/profiles/client-file';
+import type { CachedNames } from '@xylem/client/cluster/name-cache';
+import { fetchNames, proxyTo } from '@xylem/client/cluster/root-proxy-client';
+import { CODE_FILE_HELP, createMfaPrompt } from '@xylem/client/access/second-factor';
+import type { ConnectionFlags } from '@xylem/client/profiles/config';
+import { readDeploymentPins, recordDeployment } from '@xylem/client/profiles/deployment';
+import {
+  listProfiles,
+  missingProfileError,
+  nameProfileInRemedies,
+  profileExists,
+} from '@xylem/client/profiles/profiles';
+import type { LoginSelection } from '@xylem/client/profiles/profiles';
 import { changeProfiles, updateStandardDirectory } from '../../client/standard-directory.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { DEFAULT_DOMAIN, PROFILE_OPTION, append, connectionFlags } from '../options.ts';
-import { withProgress } from '../../terminal/progress.ts';
-import { promptSecret, canPrompt, canPromptSecret, readSecretInput } from '../../terminal/prompt.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { githubActionsEnvironment, lacksLocalBrowser } from '../../terminal/config.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { DEFAULT_DOMAIN, PROFILE_OPTION, append, connectionFlags } from '@xylem/client/options/common';
+import { withProgress } from '@xylem/client/terminal/progress';
+import { promptSecret, canPrompt, canPromptSecret, readSecretInput } from '@xylem/client/terminal/prompt';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { githubActionsEnvironment, lacksLocalBrowser } from '@xylem/client/terminal/config';
 import { approvalInBrowser } from './device-login.ts';
 import { chooseDestination, confirmDestination, exposeLogin, saveLogin, selectOwnLogin } from './login-destination.ts';
 import { establishTrust } from './login-trust.ts';

@@ -3,10 +3,15 @@ import { formatColumns } from '@xylem/status';
 import { answerMfaChallenge } from '@xylem/api';
 import type { AccountSummary } from '@xylem/api';
 import type { Command } from 'commander';
-import { proxyTo } from '../../client/root-proxy-client.ts';
-import { CODE_FILE_HELP, RECOVERY_NOTICE, createMfaPrompt, verifySecondFactor } from '../../client/second-factor.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
+import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
+import {
+  CODE_FILE_HELP,
+  RECOVERY_NOTICE,
+  createMfaPrompt,
+  verifySecondFactor,
+} from '@xylem/client/access/second-factor';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import type { Terminal } from '@xylem/client/terminal/terminal';
 import {
   PASSWORD_FILE_HELP,
   addAccountCommand,
@@ -15,8 +20,8 @@ import {
   requestAccount,
   toAccountError,
 } from './account.ts';
-import { addCommandGroup } from '../options.ts';
-import { formatJsonOutput } from '../../terminal/json.ts';
+import { addCommandGroup } from '@xylem/client/options/common';
+import { formatJsonOutput } from '@xylem/client/terminal/json';
 
 interface MfaFlags {
   readonly json?: boolean;

@@ -1,12 +1,12 @@
 import { escapeUnprintable } from '@xylem/base';
 import { approvePasskey } from '@xylem/api';
 import type { Command } from 'commander';
-import { proxyTo } from '../../client/root-proxy-client.ts';
-import { selectLogin } from '../../client/profiles.ts';
-import { connectionFlags, PROFILE_OPTION } from '../options.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { toRegistryRequestError } from '../../client/registry-error.ts';
+import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
+import { selectLogin } from '@xylem/client/profiles/profiles';
+import { connectionFlags, PROFILE_OPTION } from '@xylem/client/options/common';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { toRegistryRequestError } from '@xylem/client/cluster/registry-error';
 
 export function addPasskeyCommands(program: Command, terminal: Terminal): void {
   program

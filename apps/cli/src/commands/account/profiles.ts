@@ -3,16 +3,16 @@ import { escapeUnprintable } from '@xylem/base';
 import { hasIdentity, KeyFileError, readIdentityMetadata } from '@xylem/pki';
 import { formatApproximateDuration, formatColumns } from '@xylem/status';
 import type { Command } from 'commander';
-import { clientFile, peekSettings } from '../../client/client-file.ts';
-import { deleteDeploymentFiles, readDeploymentPins, recordDeployment } from '../../client/deployment.ts';
-import { DEFAULT_PROFILE, findImplicitLogin, listProfiles, missingProfileError } from '../../client/profiles.ts';
-import { profileExists, profileNamed, setCurrentProfile } from '../../client/profiles.ts';
-import type { Profile } from '../../client/profiles.ts';
+import { clientFile, peekSettings } from '@xylem/client/profiles/client-file';
+import { deleteDeploymentFiles, readDeploymentPins, recordDeployment } from '@xylem/client/profiles/deployment';
+import { DEFAULT_PROFILE, findImplicitLogin, listProfiles, missingProfileError } from '@xylem/client/profiles/profiles';
+import { profileExists, profileNamed, setCurrentProfile } from '@xylem/client/profiles/profiles';
+import type { Profile } from '@xylem/client/profiles/profiles';
 import { changeProfiles, hasExternalCredentials, placeInStandardDirectory } from '../../client/standard-directory.ts';
-import { formatJsonOutput, JSON_OPTION } from '../../terminal/json.ts';
-import type { JsonFlag } from '../../terminal/json.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { addCommandGroup } from '../options.ts';
+import { formatJsonOutput, JSON_OPTION } from '@xylem/client/terminal/json';
+import type { JsonFlag } from '@xylem/client/terminal/json';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { addCommandGroup } from '@xylem/client/options/common';
 import { logOutUser } from './login.ts';
 
 interface ProfileSummary extends Profile {

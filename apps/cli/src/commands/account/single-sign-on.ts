@@ -6,8 +6,8 @@ import { bindServer } from '@xylem/net';
 import { openInBrowser } from '@xylem/platform';
 import type { LoginMethods, LoginProof } from '@xylem/api';
 import { SingleSignOnError, SingleSignOnFlow, createCliCallback } from '@xylem/api';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { clearProgress } from '../../terminal/progress.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { clearProgress } from '@xylem/client/terminal/progress';
 
 export interface SignOnOptions {
   readonly provider: NonNullable<LoginMethods['oidc']>;

@@ -9,9 +9,9 @@ import {
   idTokenLoginProof,
 } from '@xylem/api/workloads';
 import type { IdTokenSource } from '@xylem/api/workloads';
-import { githubActionsEnvironment } from '../../terminal/config.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { readSecretInput } from '../../terminal/prompt.ts';
+import { githubActionsEnvironment } from '@xylem/client/terminal/config';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { readSecretInput } from '@xylem/client/terminal/prompt';
 import { readUserName } from '../admin/users.ts';
 
 /** The options that select an ID token, for `xylem login` and `xylem join`. */

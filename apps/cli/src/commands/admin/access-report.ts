@@ -12,12 +12,12 @@ import { parseLabelSelector } from '@xylem/policy/labels';
 import { AdminService } from '@xylem/wire/admin';
 import { Option } from 'commander';
 import type { Command } from 'commander';
-import { withRegistry } from '../../client/admin-client.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { JSON_OPTION, formatJsonOutput } from '../../terminal/json.ts';
-import { readLabelInput } from '../../terminal/label-input.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { adminFlags, append, withAdminOptions } from '../options.ts';
+import { withRegistry } from '@xylem/client/admin/admin-client';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
+import { readLabelInput } from '@xylem/client/terminal/label-input';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { adminFlags, append, withAdminOptions } from '@xylem/client/options/common';
 import { formatReportTables } from './access-report-tables.ts';
 import { readUserName } from './users.ts';
 

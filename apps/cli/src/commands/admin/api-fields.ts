@@ -1,8 +1,8 @@
 /** Builds the request of `xylem api` from its arguments. */
 import { parseJson } from '@xylem/base';
 import type { ApiRequest } from '../../client/json-api.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { readInputFile } from '../../terminal/text-file.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { readInputFile } from '@xylem/client/terminal/text-file';
 
 export interface FieldFlags {
   readonly rawField?: readonly string[];

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { localRegistryAddress } from '../../client/admin-route.ts';
+import { localRegistryAddress } from '@xylem/client/admin/admin-route';
 import { SingleServer } from '../../testing/single-server.ts';
 
 const run = promisify(execFile);

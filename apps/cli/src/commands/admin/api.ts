@@ -4,10 +4,10 @@ import type { Command } from 'commander';
 import * as z from 'zod';
 import { sendApiRequest } from '../../client/json-api.ts';
 import type { ApiRequest } from '../../client/json-api.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { formatJsonOutput } from '../../terminal/json.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { adminFlags, append, withAdminOptions } from '../options.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { formatJsonOutput } from '@xylem/client/terminal/json';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { adminFlags, append, withAdminOptions } from '@xylem/client/options/common';
 import { buildApiRequest, suggestTypedField } from './api-fields.ts';
 import type { FieldFlags } from './api-fields.ts';
 

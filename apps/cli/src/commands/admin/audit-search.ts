@@ -18,11 +18,11 @@ import type { AuditLine, AuditQuery, AuditSession, SessionSource } from '@xylem/
 import { formatLabelSelector, parseLabelSelector } from '@xylem/policy/labels';
 import { Option } from 'commander';
 import type { Command } from 'commander';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { readLabelInput } from '../../terminal/label-input.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { addClientCommand, adminFlags, append } from '../options.ts';
-import { readLimitOption, readTimeOption } from '../search-options.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { readLabelInput } from '@xylem/client/terminal/label-input';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { addClientCommand, adminFlags, append } from '@xylem/client/options/common';
+import { readLimitOption, readTimeOption } from '@xylem/client/options/search';
 import { explainNoSessions, formatSessionHints, formatSessionTable } from './audit-sessions.ts';
 import { openAuditSource } from './audit-source.ts';
 

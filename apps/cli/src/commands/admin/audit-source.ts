@@ -4,12 +4,12 @@ import { mergeAuditResults, searchAudit } from '@xylem/audit';
 import type { SessionSource } from '@xylem/audit/view';
 import { errorMessage, escapeUnprintable } from '@xylem/base';
 import { AccessService } from '@xylem/wire/access';
-import { readServiceSetting, registryConfigFile } from '../../client/admin-route.ts';
-import type { AdminFlags } from '../../client/admin-route.ts';
+import { readServiceSetting, registryConfigFile } from '@xylem/client/admin/admin-route';
+import type { AdminFlags } from '@xylem/client/admin/admin-route';
 import { preferLocalAdmin } from '../../client/local-admin.ts';
-import { withRootProxy } from '../../client/root-proxy-client.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
+import { withRootProxy } from '@xylem/client/cluster/root-proxy-client';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import type { Terminal } from '@xylem/client/terminal/terminal';
 
 /** Time allowed for one page. The root proxy waits up to 10 s for other services and the bucket. */
 const PAGE_TIMEOUT_MS = 20_000;

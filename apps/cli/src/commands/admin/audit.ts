@@ -3,10 +3,10 @@ import { escapeUnprintable } from '@xylem/base';
 import { AuditError, verifyAudit, verifyAuditSegments } from '@xylem/audit';
 import type { AuditReport } from '@xylem/audit';
 import type { Command } from 'commander';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addAuditSearchCommand } from './audit-search.ts';
-import { formatJsonOutput } from '../../terminal/json.ts';
+import { formatJsonOutput } from '@xylem/client/terminal/json';
 
 interface VerifyOptions {
   readonly json?: boolean;

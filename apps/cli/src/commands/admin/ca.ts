@@ -3,10 +3,10 @@ import { formatTokenCommand } from '@xylem/pki';
 import { formatApproximateDuration, formatColumns } from '@xylem/status';
 import { AdminService, admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
-import type { Registry } from '../../client/admin-client.ts';
-import { addCommandGroup, printFromRegistry, withAdminOptions } from '../options.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { formatJsonOutput } from '../../terminal/json.ts';
+import type { Registry } from '@xylem/client/admin/admin-client';
+import { addCommandGroup, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { formatJsonOutput } from '@xylem/client/terminal/json';
 
 /** For each rotation phase, its description and the effect of the next step. */
 const PHASES: Readonly<Record<string, readonly [string, string]>> = {

@@ -3,9 +3,9 @@ import { escapeUnprintable, parseDuration } from '@xylem/base';
 import { formatLabels, parseLabels } from '@xylem/policy/labels';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
-import type { Registry } from '../../client/admin-client.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { readLabelInput } from '../../terminal/label-input.ts';
+import type { Registry } from '@xylem/client/admin/admin-client';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { readLabelInput } from '@xylem/client/terminal/label-input';
 
 export interface FleetTokenFlags {
   readonly role: string;

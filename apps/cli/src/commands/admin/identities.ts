@@ -3,15 +3,15 @@ import { formatTokenCommand } from '@xylem/pki';
 import { formatApproximateDuration, formatColumns } from '@xylem/status';
 import { AdminService } from '@xylem/wire/admin';
 import type { Command } from 'commander';
-import { hasExternalCa } from '../../client/admin-client.ts';
-import type { Registry } from '../../client/admin-client.ts';
+import { hasExternalCa } from '@xylem/client/admin/admin-client';
+import type { Registry } from '@xylem/client/admin/admin-client';
 import { fetchIdentities, fetchUser, fetchUsers } from '../../client/admin-lists.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { formatSuggestion } from '../../client/name-cache.ts';
-import { addCommandGroup, printFromRegistry, withAdminOptions } from '../options.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { JSON_OPTION, formatJsonOutput } from '../../terminal/json.ts';
-import type { JsonFlag } from '../../terminal/json.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { formatSuggestion } from '@xylem/client/cluster/name-cache';
+import { addCommandGroup, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
+import type { JsonFlag } from '@xylem/client/terminal/json';
 
 const IDENTITY = /^(?:leaf\/[a-z0-9-]{1,63}\/agent\/[a-z0-9-]{1,63}|proxy\/[a-z0-9-]{1,63})$/;
 

@@ -3,11 +3,11 @@ import { formatApproximateDuration } from '@xylem/status';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
-import { withRegistry } from '../../client/admin-client.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { adminFlags, append, withAdminOptions } from '../options.ts';
-import { formatJsonOutput } from '../../terminal/json.ts';
+import { withRegistry } from '@xylem/client/admin/admin-client';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { adminFlags, append, withAdminOptions } from '@xylem/client/options/common';
+import { formatJsonOutput } from '@xylem/client/terminal/json';
 
 interface LinkFlags {
   readonly group?: string[];

@@ -4,12 +4,12 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { createProxiedFetch, describeFetchFailure, formatHostPort, readBody } from '@xylem/net';
 import type { Command } from 'commander';
 import * as z from 'zod';
-import { withRegistry } from '../../client/admin-client.ts';
-import type { AdminFlags } from '../../client/admin-client.ts';
-import { kubernetesEnvironment } from '../../client/config.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { adminFlags, withAdminOptions } from '../options.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
+import { withRegistry } from '@xylem/client/admin/admin-client';
+import type { AdminFlags } from '@xylem/client/admin/admin-client';
+import { kubernetesEnvironment } from '@xylem/client/profiles/config';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { adminFlags, withAdminOptions } from '@xylem/client/options/common';
+import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addToken, tokenRequest } from './tokens.ts';
 
 const ROUND_MS = 5_000;

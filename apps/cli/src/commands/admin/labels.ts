@@ -14,14 +14,14 @@ import type { SiteLabels } from '@xylem/policy/labels';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
-import { withRegistry } from '../../client/admin-client.ts';
+import { withRegistry } from '@xylem/client/admin/admin-client';
 import { fetchSiteLabels } from '../../client/site-labels.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { JSON_OPTION, formatJsonOutput } from '../../terminal/json.ts';
-import type { JsonFlag } from '../../terminal/json.ts';
-import { readLabelInput } from '../../terminal/label-input.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { addCommandGroup, adminFlags, append, withAdminOptions } from '../options.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
+import type { JsonFlag } from '@xylem/client/terminal/json';
+import { readLabelInput } from '@xylem/client/terminal/label-input';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { addCommandGroup, adminFlags, append, withAdminOptions } from '@xylem/client/options/common';
 
 interface ListLabelsFlags extends JsonFlag {
   readonly label?: readonly string[];

@@ -2,12 +2,12 @@ import { escapeUnprintable } from '@xylem/base';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
-import { withRegistry } from '../../client/admin-client.ts';
-import { isUnimplemented } from '../../client/status-error.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { canPrompt, promptYesNo } from '../../terminal/prompt.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { adminFlags } from '../options.ts';
+import { withRegistry } from '@xylem/client/admin/admin-client';
+import { isUnimplemented } from '@xylem/client/cluster/status-error';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { canPrompt, promptYesNo } from '@xylem/client/terminal/prompt';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { adminFlags } from '@xylem/client/options/common';
 
 export const LAST_ADMIN_YES_HELP = 'do not ask for confirmation if no administrator would remain';
 

@@ -3,9 +3,9 @@ import { formatPolicyProblem } from '@xylem/policy';
 import { reviewPolicyText } from '@xylem/policy/review';
 import type { PolicyAccessDiff, PolicyReview } from '@xylem/policy/review';
 import { AdminService, fetchAllPages } from '@xylem/wire/admin';
-import type { Registry } from '../../client/admin-client.ts';
+import type { Registry } from '@xylem/client/admin/admin-client';
 import { fetchSiteLabels } from '../../client/site-labels.ts';
-import { formatJsonOutput } from '../../terminal/json.ts';
+import { formatJsonOutput } from '@xylem/client/terminal/json';
 
 const SIGNS: Readonly<Record<string, string>> = { gains: '+', loses: '-' };
 

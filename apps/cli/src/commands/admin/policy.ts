@@ -7,15 +7,15 @@ import { parseLabels } from '@xylem/policy/labels';
 import { expandHome } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
 import type { Command } from 'commander';
-import { withRegistry } from '../../client/admin-client.ts';
-import type { Registry } from '../../client/admin-client.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { adminFlags, append, printFromRegistry, withAdminOptions } from '../options.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { readInputFile } from '../../terminal/text-file.ts';
+import { withRegistry } from '@xylem/client/admin/admin-client';
+import type { Registry } from '@xylem/client/admin/admin-client';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { adminFlags, append, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { readInputFile } from '@xylem/client/terminal/text-file';
 import { diffPolicy } from './policy-diff.ts';
 import { readUserName } from './users.ts';
-import { formatJsonOutput } from '../../terminal/json.ts';
+import { formatJsonOutput } from '@xylem/client/terminal/json';
 
 /** Matches the header that `xylem policy get` writes, which records the version that the file is based on. */
 const HEADER = /^# xylem policy version ([0-9]{1,15})\b.*(?:\r?\n|$)/;

@@ -2,11 +2,11 @@ import { escapeUnprintable, formatGroupList } from '@xylem/base';
 import { formatColumns } from '@xylem/status';
 import { WorkloadService } from '@xylem/wire/admin';
 import type { Command } from 'commander';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { JSON_OPTION, formatJsonOutput } from '../../terminal/json.ts';
-import type { JsonFlag } from '../../terminal/json.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { addCommandGroup, append, printFromRegistry, withAdminOptions } from '../options.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
+import type { JsonFlag } from '@xylem/client/terminal/json';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { addCommandGroup, append, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
 import { formatAccountLockNotice } from './unix-accounts.ts';
 
 /** Registers `xylem service-accounts`. */

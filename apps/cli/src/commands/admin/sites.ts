@@ -4,16 +4,16 @@ import type { access } from '@xylem/wire/access';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
-import { withRegistry } from '../../client/admin-client.ts';
-import type { Registry } from '../../client/admin-client.ts';
+import { withRegistry } from '@xylem/client/admin/admin-client';
+import type { Registry } from '@xylem/client/admin/admin-client';
 import { fetchAgents } from '../../client/admin-lists.ts';
-import { formatSuggestion } from '../../client/name-cache.ts';
-import { confirmOrCancel } from '../../terminal/confirm.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { JSON_OPTION, formatJsonOutput } from '../../terminal/json.ts';
-import type { JsonFlag } from '../../terminal/json.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { addCommandGroup, adminFlags, printFromRegistry, withAdminOptions } from '../options.ts';
+import { formatSuggestion } from '@xylem/client/cluster/name-cache';
+import { confirmOrCancel } from '@xylem/client/terminal/confirm';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
+import type { JsonFlag } from '@xylem/client/terminal/json';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { addCommandGroup, adminFlags, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
 
 interface RemoveSiteFlags extends JsonFlag {
   readonly yes?: boolean;

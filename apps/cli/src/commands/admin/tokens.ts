@@ -3,17 +3,17 @@ import { formatApproximateDuration, formatColumns } from '@xylem/status';
 import { formatLabels, parseLabels } from '@xylem/policy/labels';
 import { admin, AdminService } from '@xylem/wire/admin';
 import type { Command } from 'commander';
-import { withRegistry } from '../../client/admin-client.ts';
-import type { Registry } from '../../client/admin-client.ts';
+import { withRegistry } from '@xylem/client/admin/admin-client';
+import type { Registry } from '@xylem/client/admin/admin-client';
 import { fetchTokens } from '../../client/admin-lists.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { readLabelInput } from '../../terminal/label-input.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { readLabelInput } from '@xylem/client/terminal/label-input';
 import { addFleetToken, fleetTokenRequest, formatTokenUses } from './fleet-tokens.ts';
 import type { AddedToken, FleetTokenFlags } from './fleet-tokens.ts';
 import { printRegistryToken } from '../legacy/registry-token.ts';
-import { addCommandGroup, adminFlags, append, printFromRegistry, withAdminOptions } from '../options.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { formatJsonOutput } from '../../terminal/json.ts';
+import { addCommandGroup, adminFlags, append, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { formatJsonOutput } from '@xylem/client/terminal/json';
 
 interface AddTokenOptions {
   readonly role: string;

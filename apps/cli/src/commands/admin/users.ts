@@ -4,19 +4,19 @@ import type { Secret } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
-import { withRegistry } from '../../client/admin-client.ts';
-import type { Registry } from '../../client/admin-client.ts';
-import { isUnimplemented } from '../../client/status-error.ts';
+import { withRegistry } from '@xylem/client/admin/admin-client';
+import type { Registry } from '@xylem/client/admin/admin-client';
+import { isUnimplemented } from '@xylem/client/cluster/status-error';
 import { fetchUser, fetchUsers } from '../../client/admin-lists.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { USER_LOGIN_HELP, addInvitationCommands } from './invitations.ts';
 import { LAST_ADMIN_YES_HELP, confirmUserChange } from './last-admin.ts';
 import { addScimCommand } from './scim.ts';
-import { addCommandGroup, adminFlags, append, printFromRegistry, withAdminOptions } from '../options.ts';
-import { promptSecret, canPromptSecret, readSecretInput } from '../../terminal/prompt.ts';
-import { readPublicKeys } from '../../terminal/public-keys.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { formatJsonOutput } from '../../terminal/json.ts';
+import { addCommandGroup, adminFlags, append, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
+import { promptSecret, canPromptSecret, readSecretInput } from '@xylem/client/terminal/prompt';
+import { readPublicKeys } from '@xylem/client/terminal/public-keys';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { formatJsonOutput } from '@xylem/client/terminal/json';
 import { formatAccountLockNotice } from './unix-accounts.ts';
 
 export interface AddUserOptions {

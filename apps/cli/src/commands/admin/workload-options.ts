@@ -1,7 +1,7 @@
 /** Options and output that the commands for service accounts, API keys and workload rules share. */
 import { escapeUnprintable, parseDuration } from '@xylem/base';
 import type { workload } from '@xylem/wire/admin';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 
 /** Parses a duration into seconds. Throws a CommandError if it is invalid. */
 export function readSeconds(flag: string, text: string, minSeconds = 1): number {

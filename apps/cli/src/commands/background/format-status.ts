@@ -1,7 +1,7 @@
 import { escapeUnprintable } from '@xylem/base';
 import { VERSION } from '@xylem/service/version';
 import { formatApproximateDuration } from '@xylem/status';
-import { backgroundFile } from '../../client/background-control.ts';
+import { backgroundFile } from '@xylem/client/background/control';
 import type { BackgroundState } from '../../local/background/lifecycle.ts';
 import { formatDueRemedy } from '../../local/background/status.ts';
 import type { ProfileStatus } from '../../local/background/status.ts';

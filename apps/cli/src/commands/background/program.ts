@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import type { Terminal } from '../../terminal/terminal.ts';
+import type { Terminal } from '@xylem/client/terminal/terminal';
 import { createBaseProgram, finishProgram } from '../base-program.ts';
 import { addBackgroundCommands } from './commands.ts';
 

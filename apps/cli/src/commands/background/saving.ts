@@ -1,8 +1,8 @@
 /** `--save` and `--remove` of `xylem forward` and `xylem proxy`. */
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
-import { listProfiles, missingProfileError, profileExists, selectProfile } from '../../client/profiles.ts';
-import type { Profile } from '../../client/profiles.ts';
+import { listProfiles, missingProfileError, profileExists, selectProfile } from '@xylem/client/profiles/profiles';
+import type { Profile } from '@xylem/client/profiles/profiles';
 import { queryBackground } from '../../local/background/lifecycle.ts';
 import {
   PROXY_TARGET,
@@ -11,15 +11,15 @@ import {
   writeSavedListeners,
 } from '../../local/background/saved-file.ts';
 import type { SavedListener } from '../../local/background/saved-file.ts';
-import { listenForForward } from '../../local/forward.ts';
-import { listenOnLoopback } from '../../local/local-port.ts';
-import { LocalUsers, readLocalUsers } from '../../local/local-users.ts';
-import type { LocalUsersMode } from '../../local/local-users.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import type { JsonFlag } from '../../terminal/json.ts';
-import { readTarget } from '../../terminal/parse-target.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { connectionFlags } from '../options.ts';
+import { listenForForward } from '@xylem/client/local/forward';
+import { listenOnLoopback } from '@xylem/client/local/local-port';
+import { LocalUsers, readLocalUsers } from '@xylem/client/local/local-users';
+import type { LocalUsersMode } from '@xylem/client/local/local-users';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import type { JsonFlag } from '@xylem/client/terminal/json';
+import { readTarget } from '@xylem/client/terminal/parse-target';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { connectionFlags } from '@xylem/client/options/common';
 
 export interface SavingFlags {
   readonly save?: boolean;

@@ -1,13 +1,13 @@
 import { requestDefaultSshLogins } from '@xylem/api';
 import { errorMessage } from '@xylem/base';
 import { hasIdentity } from '@xylem/pki';
-import type { ClientConfig } from '../../client/config.ts';
-import { DEFAULT_PROFILE, listProfiles, profileAt } from '../../client/profiles.ts';
-import { proxyTo } from '../../client/root-proxy-client.ts';
+import type { ClientConfig } from '@xylem/client/profiles/config';
+import { DEFAULT_PROFILE, listProfiles, profileAt } from '@xylem/client/profiles/profiles';
+import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
 import { isSshConfigInstalled } from '../../client/ssh-installation.ts';
-import { indexHosts } from '../../client/node-selection.ts';
-import type { LabelledNode } from '../../client/node-selection.ts';
-import { formatJsonOutput } from '../../terminal/json.ts';
+import { indexHosts } from '@xylem/client/cluster/node-selection';
+import type { LabelledNode } from '@xylem/client/cluster/node-selection';
+import { formatJsonOutput } from '@xylem/client/terminal/json';
 
 const SSH_PORT = 22;
 

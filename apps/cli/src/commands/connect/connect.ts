@@ -1,11 +1,11 @@
 import type { Command } from 'commander';
-import { loadClientConfig } from '../../client/config.ts';
-import { addClientCommand, connectionFlags } from '../options.ts';
-import { readTarget } from '../../terminal/parse-target.ts';
-import { StdioDuplex } from '../../terminal/stdio.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import type { CliFeature } from '../../client/feature.ts';
-import { connectTo } from '../../client/single-connection.ts';
+import { loadClientConfig } from '@xylem/client/profiles/config';
+import { addClientCommand, connectionFlags } from '@xylem/client/options/common';
+import { readTarget } from '@xylem/client/terminal/parse-target';
+import { StdioDuplex } from '@xylem/client/terminal/stdio';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import type { CliFeature } from '@xylem/client/feature';
+import { connectTo } from '@xylem/client/dial/single-connection';
 import { applyFullNames } from './full-names.ts';
 
 /** Registers `xylem connect`. */

@@ -1,9 +1,9 @@
 /** Lets a command take full names such as `db.berlin.xylem.internal`, which select their profile. */
 import type { Command } from 'commander';
-import { profileAt, selectLogin } from '../../client/profiles.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { connectionFlags } from '../options.ts';
-import { splitFullName, useTransportOf } from '../../client/full-names.ts';
+import { profileAt, selectLogin } from '@xylem/client/profiles/profiles';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { connectionFlags } from '@xylem/client/options/common';
+import { splitFullName, useTransportOf } from '@xylem/client/profiles/full-names';
 
 const OPERAND = /^(.*:)?([\w.-]+\.internal\.?)(:\d+(?:\/\w+)?)?$/i;
 

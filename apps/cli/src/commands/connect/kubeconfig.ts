@@ -4,12 +4,18 @@ import { escapeUnprintable, foldCase, isName } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { KUBERNETES_NODE, KUBERNETES_PORT } from '@xylem/policy';
 import type { Command } from 'commander';
-import { flagArguments, kubeconfigFiles, loadClientConfig, portableFlagArguments } from '../../client/config.ts';
-import type { ClientConfig } from '../../client/config.ts';
-import { formatSuggestion } from '../../client/name-cache.ts';
-import { DEFAULT_PROFILE, findCopiedProfile, hasAddress, profileExists, selectLogin } from '../../client/profiles.ts';
-import type { Profile } from '../../client/profiles.ts';
-import { fetchNames, openIdentity } from '../../client/root-proxy-client.ts';
+import { flagArguments, kubeconfigFiles, loadClientConfig, portableFlagArguments } from '@xylem/client/profiles/config';
+import type { ClientConfig } from '@xylem/client/profiles/config';
+import { formatSuggestion } from '@xylem/client/cluster/name-cache';
+import {
+  DEFAULT_PROFILE,
+  findCopiedProfile,
+  hasAddress,
+  profileExists,
+  selectLogin,
+} from '@xylem/client/profiles/profiles';
+import type { Profile } from '@xylem/client/profiles/profiles';
+import { fetchNames, openIdentity } from '@xylem/client/cluster/root-proxy-client';
 import { defaultContextName, findContextProfile, hasContext } from '../../local/kubernetes/context-profile.ts';
 import { helperEndpointFile, prepareHelperEndpoint } from '../../local/kubernetes/loopback-endpoint.ts';
 import {
@@ -24,14 +30,19 @@ import {
   putKubeconfigEntry,
   removeKubeconfigEntry,
 } from '../../local/kubernetes/kubeconfig-file.ts';
-import { LOOPBACK } from '../../local/local-port.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { formatJsonOutput, JSON_OPTION } from '../../terminal/json.ts';
-import type { JsonFlag } from '../../terminal/json.ts';
-import { shellCommand } from '../../terminal/quoting.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { addClientCommand, connectionFlags, savedConnectionFlags, withConnectionOptions } from '../options.ts';
-import { ownCommand, selfCommand } from '../../host/self-command.ts';
+import { LOOPBACK } from '@xylem/client/local/local-port';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { formatJsonOutput, JSON_OPTION } from '@xylem/client/terminal/json';
+import type { JsonFlag } from '@xylem/client/terminal/json';
+import { shellCommand } from '@xylem/client/terminal/quoting';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import {
+  addClientCommand,
+  connectionFlags,
+  savedConnectionFlags,
+  withConnectionOptions,
+} from '@xylem/client/options/common';
+import { ownCommand, selfCommand } from '@xylem/client/host/self-command';
 
 interface KubeconfigFlags extends JsonFlag {
   readonly context?: string;

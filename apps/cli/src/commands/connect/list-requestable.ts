@@ -5,7 +5,7 @@ import { parseLabels } from '@xylem/policy/labels';
 import type { LabelSelector } from '@xylem/policy/labels';
 import { formatColumns } from '@xylem/status';
 import type { access } from '@xylem/wire/access';
-import { formatNodeName, selectRequestable, suggestRequest } from '../../client/requestable-nodes.ts';
+import { formatNodeName, selectRequestable, suggestRequest } from '@xylem/client/cluster/requestable-nodes';
 
 /** Describes a node for `--json`. */
 export function describeRequestableNode(node: access.RequestableNode): object {

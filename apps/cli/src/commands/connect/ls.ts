@@ -6,11 +6,11 @@ import type { LabelSelector } from '@xylem/policy/labels';
 import type { access } from '@xylem/wire/access';
 import { Option } from 'commander';
 import type { Command } from 'commander';
-import { fetchNodes, selectRequestable } from '../../client/requestable-nodes.ts';
-import { loadClientConfig } from '../../client/config.ts';
-import { cacheNames } from '../../client/name-cache.ts';
-import { selectNodes } from '../../client/node-selection.ts';
-import type { LabelledNode } from '../../client/node-selection.ts';
+import { fetchNodes, selectRequestable } from '@xylem/client/cluster/requestable-nodes';
+import { loadClientConfig } from '@xylem/client/profiles/config';
+import { cacheNames } from '@xylem/client/cluster/name-cache';
+import { selectNodes } from '@xylem/client/cluster/node-selection';
+import type { LabelledNode } from '@xylem/client/cluster/node-selection';
 import { formatNetworkTable } from './list-networks.ts';
 import {
   createAccessEndFormatter,
@@ -18,13 +18,13 @@ import {
   formatApprovedRequests,
   formatRequestableTable,
 } from './list-requestable.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { addClientCommand, connectionFlags } from '../options.ts';
-import { readSelection, withSelectionOptions } from './selection-options.ts';
-import type { SelectionFlags } from './selection-options.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { formatJsonOutput } from '../../terminal/json.ts';
-import type { CliFeature } from '../../client/feature.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { addClientCommand, connectionFlags } from '@xylem/client/options/common';
+import { readSelection, withSelectionOptions } from '@xylem/client/options/selection';
+import type { SelectionFlags } from '@xylem/client/options/selection';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { formatJsonOutput } from '@xylem/client/terminal/json';
+import type { CliFeature } from '@xylem/client/feature';
 
 interface ListFlags extends SelectionFlags {
   readonly json?: boolean;

@@ -4,16 +4,16 @@ import { formatColumns } from '@xylem/status';
 import { sendPublishRequest } from '@xylem/api';
 import type { PublishResponse, PublishRequest } from '@xylem/api';
 import type { Command, CommandOptions } from 'commander';
-import { proxyTo } from '../../client/root-proxy-client.ts';
-import { loadClientConfig } from '../../client/config.ts';
-import type { ClientConfig } from '../../client/config.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { connectionFlags, withConnectionOptions } from '../options.ts';
-import { readTarget } from '../../terminal/parse-target.ts';
-import { JSON_OPTION, formatJsonOutput } from '../../terminal/json.ts';
-import type { JsonFlag } from '../../terminal/json.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { toRegistryRequestError } from '../../client/registry-error.ts';
+import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
+import { loadClientConfig } from '@xylem/client/profiles/config';
+import type { ClientConfig } from '@xylem/client/profiles/config';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { connectionFlags, withConnectionOptions } from '@xylem/client/options/common';
+import { readTarget } from '@xylem/client/terminal/parse-target';
+import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
+import type { JsonFlag } from '@xylem/client/terminal/json';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { toRegistryRequestError } from '@xylem/client/cluster/registry-error';
 
 /** Parses `[port|host name:]<node>.<site>:<port>`. Throws a CommandError if it is invalid. */
 function readPublication(text: string): { readonly at: string; readonly to: string } {

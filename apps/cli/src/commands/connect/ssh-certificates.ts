@@ -4,15 +4,15 @@ import { escapeUnprintable } from '@xylem/base';
 import { requestSshCertificate } from '@xylem/api';
 import { hasIdentity, makePrivateDirectory, readIdentityMetadata } from '@xylem/pki';
 import type { SshCertificateResponse } from '@xylem/api';
-import { proxyTo } from '../../client/root-proxy-client.ts';
-import type { ClientConfig } from '../../client/config.ts';
-import { toRegistryRequestError } from '../../client/registry-error.ts';
+import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
+import type { ClientConfig } from '@xylem/client/profiles/config';
+import { toRegistryRequestError } from '@xylem/client/cluster/registry-error';
 import { readCachedSshLogin, writeCachedSshLogin } from '../../client/ssh-certificate-file.ts';
 import type { CachedSshLogin } from '../../client/ssh-certificate-file.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { ApprovalRequiredError } from './request-offer.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { ApprovalRequiredError } from '@xylem/client/access/request-offer';
 import { displayName, linkKey, normalizeTarget, sshFilePath } from './ssh-files.ts';
-import { readTarget } from '../../terminal/parse-target.ts';
+import { readTarget } from '@xylem/client/terminal/parse-target';
 
 /** A certificate with less remaining validity than this is renewed before use. */
 const FRESH_MS = 90_000;

@@ -4,9 +4,9 @@ import { resolve } from 'node:path';
 import { isName, isDnsLabel } from '@xylem/base';
 import { Option } from 'commander';
 import type { Command } from 'commander';
-import { listDnsPatterns, listSiteNames, readCachedNames } from '../../client/name-cache.ts';
-import { listProfiles, profileAt, selectProfile } from '../../client/profiles.ts';
-import { fetchNames } from '../../client/root-proxy-client.ts';
+import { listDnsPatterns, listSiteNames, readCachedNames } from '@xylem/client/cluster/name-cache';
+import { listProfiles, profileAt, selectProfile } from '@xylem/client/profiles/profiles';
+import { fetchNames } from '@xylem/client/cluster/root-proxy-client';
 import { addSshInclude, removeSshInclude, userSshConfig } from '../../client/ssh-include.ts';
 import {
   addSshPatterns,
@@ -18,11 +18,11 @@ import {
 } from '../../client/ssh-installation.ts';
 import { refreshProfiles, releaseShortNames } from '../../client/ssh-names.ts';
 import { findOpenSshProblem } from '../../client/ssh-program.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { sshConfigPath, sshMatchCommand } from '../../terminal/quoting.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { addClientCommand, connectionFlags } from '../options.ts';
-import { ownCommand } from '../../host/self-command.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { sshConfigPath, sshMatchCommand } from '@xylem/client/terminal/quoting';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { addClientCommand, connectionFlags } from '@xylem/client/options/common';
+import { ownCommand } from '@xylem/client/host/self-command';
 import { formatExistenceCheck, hostFilesDirectory } from './ssh-host-files.ts';
 import type { SshSetup } from './ssh-options.ts';
 import { loadSshSetup, withConfigHome } from './ssh-setup.ts';

@@ -3,8 +3,8 @@ import { existsSync, readFileSync, statSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { canUseSymlinks, sshFileName } from '@xylem/platform';
 import { makePrivateDirectory, readIdentityDirectory, sshKeyLine, writeKeyFile } from '@xylem/pki';
-import type { ClientConfig } from '../../client/config.ts';
-import { readTarget } from '../../terminal/parse-target.ts';
+import type { ClientConfig } from '@xylem/client/profiles/config';
+import { readTarget } from '@xylem/client/terminal/parse-target';
 
 const SSH_PORT = 22;
 const HOST_KEY_KEPT_MS = 60_000;

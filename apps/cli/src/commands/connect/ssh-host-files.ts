@@ -3,10 +3,10 @@ import { hash } from 'node:crypto';
 import { readdirSync, rmSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { makePrivateDirectory, writeKeyFile } from '@xylem/pki';
-import type { ClientConfig } from '../../client/config.ts';
-import { permanentDirectory, profileAt } from '../../client/profiles.ts';
+import type { ClientConfig } from '@xylem/client/profiles/config';
+import { permanentDirectory, profileAt } from '@xylem/client/profiles/profiles';
 import { sshInstallationPath } from '../../client/ssh-installation.ts';
-import { sshMatchCommand } from '../../terminal/quoting.ts';
+import { sshMatchCommand } from '@xylem/client/terminal/quoting';
 import type { SshOption } from './ssh-options.ts';
 
 const IS_WINDOWS = process.platform === 'win32';

@@ -4,13 +4,13 @@ import { existsSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { readForeignFile, sshFileName } from '@xylem/platform';
-import type { ClientConfig } from '../../client/config.ts';
-import { identityFiles } from '../../client/root-proxy-client.ts';
+import type { ClientConfig } from '@xylem/client/profiles/config';
+import { identityFiles } from '@xylem/client/cluster/root-proxy-client';
 import { writeAccountCertificate } from '../../client/ssh-certificate-file.ts';
 import type { CachedSshLogin } from '../../client/ssh-certificate-file.ts';
 import { isOpenSshBefore } from '../../client/ssh-program.ts';
 import type { SshSettings } from '../../client/ssh-program.ts';
-import { sshConfigPath, sshProxyCommand } from '../../terminal/quoting.ts';
+import { sshConfigPath, sshProxyCommand } from '@xylem/client/terminal/quoting';
 import { knownHostName, linkKey } from './ssh-files.ts';
 
 /** The settings needed to route OpenSSH through Xylem. */

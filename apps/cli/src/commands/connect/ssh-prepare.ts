@@ -6,12 +6,12 @@ import { requestDefaultSshLogins } from '@xylem/api';
 import { errorMessage, foldCase, formatTarget, parseTarget, foldHostName, isDnsLabel } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import type { Command } from 'commander';
-import { promptInBackground } from '../../client/background-control.ts';
-import { flagArguments, loadClientConfig, loadProfileConfig } from '../../client/config.ts';
-import type { ClientConfig } from '../../client/config.ts';
-import { listProfiles, nameProfileInRemedies, profileAt, profileExists } from '../../client/profiles.ts';
-import type { Profile } from '../../client/profiles.ts';
-import { LoginRequiredError, openIdentity, proxyTo } from '../../client/root-proxy-client.ts';
+import { promptInBackground } from '@xylem/client/background/control';
+import { flagArguments, loadClientConfig, loadProfileConfig } from '@xylem/client/profiles/config';
+import type { ClientConfig } from '@xylem/client/profiles/config';
+import { listProfiles, nameProfileInRemedies, profileAt, profileExists } from '@xylem/client/profiles/profiles';
+import type { Profile } from '@xylem/client/profiles/profiles';
+import { LoginRequiredError, openIdentity, proxyTo } from '@xylem/client/cluster/root-proxy-client';
 import { rememberOtherHost } from '../../client/ssh-installation.ts';
 import { saveSshLoginName } from '../../client/ssh-login-announcement.ts';
 import {
@@ -24,11 +24,11 @@ import {
 } from '../../client/ssh-names.ts';
 import { isGeneratedConfigOff, readUserSshSettings } from '../../client/ssh-program.ts';
 import type { SshSettings } from '../../client/ssh-program.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { savedConnectionFlags, withConnectionOptions } from '../options.ts';
-import { selfCommand } from '../../host/self-command.ts';
-import { splitFullName, useTransportOf } from '../../client/full-names.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { savedConnectionFlags, withConnectionOptions } from '@xylem/client/options/common';
+import { selfCommand } from '@xylem/client/host/self-command';
+import { splitFullName, useTransportOf } from '@xylem/client/profiles/full-names';
 import { assertLoginAllowed, sshLogin } from './ssh-certificates.ts';
 import { normalizeTarget } from './ssh-files.ts';
 import {

@@ -1,7 +1,7 @@
 import { isatty } from 'node:tty';
 import { errorMessage } from '@xylem/base';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { StdioDuplex } from '../../terminal/stdio.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { StdioDuplex } from '@xylem/client/terminal/stdio';
 import { notifyConnectFailed } from './ssh-notifications.ts';
 
 /** Time for ssh to process the data that arrived before a reset, which may include the command's exit status. */

@@ -1,11 +1,11 @@
 /** The command line with which ssh starts `xylem`. */
 import { dirname, resolve } from 'node:path';
 import type { Command } from 'commander';
-import { flagArguments, loadClientConfig } from '../../client/config.ts';
-import { configDirectory } from '../../client/profiles.ts';
-import { variable } from '../../terminal/config.ts';
-import { connectionFlags } from '../options.ts';
-import { ownCommand } from '../../host/self-command.ts';
+import { flagArguments, loadClientConfig } from '@xylem/client/profiles/config';
+import { configDirectory } from '@xylem/client/profiles/profiles';
+import { variable } from '@xylem/client/terminal/config';
+import { connectionFlags } from '@xylem/client/options/common';
+import { ownCommand } from '@xylem/client/host/self-command';
 import type { SshSetup } from './ssh-options.ts';
 
 export function loadSshSetup(self: Command): SshSetup {

@@ -6,13 +6,13 @@ import { escapeUnprintable } from '@xylem/base';
 import { forwardSignal, windowsSshCommand } from '@xylem/platform';
 import { makePrivateDirectory } from '@xylem/pki';
 import type { Command } from 'commander';
-import { openIdentity } from '../../client/root-proxy-client.ts';
-import { loadProfileConfig, sshAgentSocket, sshEnvironment } from '../../client/config.ts';
-import { completeNodeName } from '../../client/short-names.ts';
+import { openIdentity } from '@xylem/client/cluster/root-proxy-client';
+import { loadProfileConfig, sshAgentSocket, sshEnvironment } from '@xylem/client/profiles/config';
+import { completeNodeName } from '@xylem/client/cluster/short-names';
 import { findPortBound } from '../../client/ssh-certificate-file.ts';
 import type { CachedSshLogin } from '../../client/ssh-certificate-file.ts';
 import { createSignerPath } from '../../local/ssh-signer.ts';
-import { profileAt, selectLogin } from '../../client/profiles.ts';
+import { profileAt, selectLogin } from '@xylem/client/profiles/profiles';
 import {
   findSshProgram,
   isOpenSshBefore,
@@ -22,10 +22,10 @@ import {
   withoutGeneratedConfig,
 } from '../../client/ssh-program.ts';
 import type { SshSettings } from '../../client/ssh-program.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { connectionFlags } from '../options.ts';
-import { canPrompt } from '../../terminal/prompt.ts';
-import { ApprovalRequiredError, offerRequest } from './request-offer.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { connectionFlags } from '@xylem/client/options/common';
+import { canPrompt } from '@xylem/client/terminal/prompt';
+import { ApprovalRequiredError, offerRequest } from '@xylem/client/access/request-offer';
 import { assertLoginAllowed, sshLogin } from './ssh-certificates.ts';
 import { displayName, hostKeyModifiedAt, normalizeTarget, sshFilePath } from './ssh-files.ts';
 import { loggedInCommand, watchSshNotification } from './ssh-notifications.ts';
@@ -39,10 +39,10 @@ import {
 } from './ssh-options.ts';
 import type { SshOption, SshSetup } from './ssh-options.ts';
 import { loadSshSetup } from './ssh-setup.ts';
-import { shellCommand, sshConfigPath, sshProxyArguments } from '../../terminal/quoting.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { ownCommand } from '../../host/self-command.ts';
-import { splitFullName, useTransportOf } from '../../client/full-names.ts';
+import { shellCommand, sshConfigPath, sshProxyArguments } from '@xylem/client/terminal/quoting';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { ownCommand } from '@xylem/client/host/self-command';
+import { splitFullName, useTransportOf } from '@xylem/client/profiles/full-names';
 
 /** Overrides the settings in the user's ssh configuration that do not suit a run on many nodes. */
 const UNATTENDED_OPTIONS = [

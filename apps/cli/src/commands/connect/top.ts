@@ -5,12 +5,12 @@ import { formatApproximateDuration, formatColumns, formatSize } from '@xylem/sta
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
 import type { Command } from 'commander';
-import { withRootProxy } from '../../client/root-proxy-client.ts';
-import { loadClientConfig } from '../../client/config.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { addClientCommand, connectionFlags } from '../options.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { formatJsonOutput } from '../../terminal/json.ts';
+import { withRootProxy } from '@xylem/client/cluster/root-proxy-client';
+import { loadClientConfig } from '@xylem/client/profiles/config';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { addClientCommand, connectionFlags } from '@xylem/client/options/common';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { formatJsonOutput } from '@xylem/client/terminal/json';
 
 const REFRESH_INTERVAL_MS = 2_000;
 /** Length of the displayed ID prefix, enough to distinguish a few thousand connections. */

@@ -5,10 +5,10 @@ import type { AgentConfig } from '@xylem/agent/config';
 import type { DatabaseEntry } from '@xylem/databases/agent/engine';
 import { formatColumns } from '@xylem/status';
 import { findCredential, readDatabaseStatus, withEngine } from '../../host/databases/check.ts';
-import { findAgentDirectory, readAgentConfig } from '../../host/installations.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { formatJsonOutput } from '../../terminal/json.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
+import { findAgentDirectory, readAgentConfig } from '@xylem/client/host/installations';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { formatJsonOutput } from '@xylem/client/terminal/json';
+import type { Terminal } from '@xylem/client/terminal/terminal';
 import type { ManageFlags } from './manage.ts';
 
 export interface AccountsFlags extends ManageFlags {

@@ -2,8 +2,8 @@
 import { statSync } from 'node:fs';
 import { delimiter, dirname, isAbsolute, join } from 'node:path';
 import type { DatabaseProtocol } from '@xylem/databases';
-import { LOOPBACK } from '../../local/local-port.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { LOOPBACK } from '@xylem/client/local/local-port';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 
 const CLIENTS = {
   postgres: { programs: ['psql'], debianPackage: 'postgresql-client' },

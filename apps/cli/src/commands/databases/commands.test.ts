@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { readAgentConfig } from '../../host/installations.ts';
+import { readAgentConfig } from '@xylem/client/host/installations';
 import { runCommand } from '../../testing/run.ts';
 import { loadFeatures } from '../../features.ts';
 import { planClientRun } from './client-program.ts';

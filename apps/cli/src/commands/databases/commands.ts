@@ -1,12 +1,12 @@
 import { Option } from 'commander';
 import type { Command } from 'commander';
-import { loadClientConfig } from '../../client/config.ts';
+import { loadClientConfig } from '@xylem/client/profiles/config';
 import { TLS_MODES } from '../../host/databases/entry.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { JSON_OPTION } from '../../terminal/json.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { addClientCommand, addCommandGroup, append, connectionFlags } from '../options.ts';
-import { AGENT_DIR_OPTION } from '../../host/installations.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { JSON_OPTION } from '@xylem/client/terminal/json';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { addClientCommand, addCommandGroup, append, connectionFlags } from '@xylem/client/options/common';
+import { AGENT_DIR_OPTION } from '@xylem/client/host/installations';
 import { listDatabaseAccounts } from './accounts.ts';
 import type { AccountsFlags } from './accounts.ts';
 import { connectToDatabase } from './connect.ts';

@@ -11,16 +11,16 @@ import { readDatabaseSettings } from '../../host/databases/entry.ts';
 import type { DatabaseSettings, EntryFlags } from '../../host/databases/entry.ts';
 import { listDatabaseNames, loadDraft, putDatabaseEntry, removeDatabaseEntry } from '../../host/databases/list-file.ts';
 import { removeUnusedFiles, storeFile } from '../../host/databases/stored-files.ts';
-import { AGENT_CONFIG_FILE, findAgentDirectory, readAgentConfig } from '../../host/installations.ts';
-import { updateSocketGrants } from '../../host/node-access.ts';
-import { readDatabaseNodes, readNodeList } from '../../host/node-list-file.ts';
-import type { NodeEntry } from '../../host/nodes.ts';
-import { editConfig, readConfigText } from '../../host/service-directory.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { formatJsonOutput } from '../../terminal/json.ts';
-import type { JsonFlag } from '../../terminal/json.ts';
-import { canPromptSecret, promptSecret, readSecretInput } from '../../terminal/prompt.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
+import { AGENT_CONFIG_FILE, findAgentDirectory, readAgentConfig } from '@xylem/client/host/installations';
+import { updateSocketGrants } from '@xylem/client/host/node-access';
+import { readDatabaseNodes, readNodeList } from '@xylem/client/host/node-list-file';
+import type { NodeEntry } from '@xylem/client/host/nodes';
+import { editConfig, readConfigText } from '@xylem/client/host/service-directory';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { formatJsonOutput } from '@xylem/client/terminal/json';
+import type { JsonFlag } from '@xylem/client/terminal/json';
+import { canPromptSecret, promptSecret, readSecretInput } from '@xylem/client/terminal/prompt';
+import type { Terminal } from '@xylem/client/terminal/terminal';
 import { nameFlagsInRemedies, readCaFile, readSecretFile } from './add-flags.ts';
 
 export interface ManageFlags extends JsonFlag {

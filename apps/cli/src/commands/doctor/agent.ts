@@ -6,11 +6,11 @@ import type { AgentConfig } from '@xylem/agent/config';
 import { parseServiceAddress } from '@xylem/service';
 import { formatApproximateDuration } from '@xylem/status';
 import type { LocalAgentStatus } from '../../host/agent-status.ts';
-import { AGENT_CONFIG_FILE } from '../../host/installations.ts';
+import { AGENT_CONFIG_FILE } from '@xylem/client/host/installations';
 import type { LocalServiceStatus } from '../../host/service-status.ts';
-import { BOOT_SERVICES } from '../../host/boot-services.ts';
-import { shellCommand } from '../../terminal/quoting.ts';
-import type { Finding } from './finding.ts';
+import { BOOT_SERVICES } from '@xylem/client/host/boot-services';
+import { shellCommand } from '@xylem/client/terminal/quoting';
+import type { Finding } from '@xylem/client/terminal/finding';
 import { describeTransport } from './transport.ts';
 
 const MEGABYTE = 1_000_000;

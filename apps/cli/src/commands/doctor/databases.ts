@@ -3,7 +3,7 @@ import { errorMessage, escapeUnprintable } from '@xylem/base';
 import type { AgentConfig } from '@xylem/agent/config';
 import type { DatabaseEntry } from '@xylem/databases/agent/engine';
 import { checkDatabase, findCredential, readDatabaseStatus } from '../../host/databases/check.ts';
-import type { Finding } from './finding.ts';
+import type { Finding } from '@xylem/client/terminal/finding';
 
 type Verdict = Omit<Finding, 'what'>;
 

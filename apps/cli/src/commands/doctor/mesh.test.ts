@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { access } from '@xylem/wire/access';
-import type { Finding } from './finding.ts';
+import type { Finding } from '@xylem/client/terminal/finding';
 import { diagnoseMesh } from './mesh.ts';
 
 /** Returns the component that is blamed when the root proxy has no registry session. */

@@ -8,11 +8,11 @@ import {
 } from '@xylem/status';
 import type { StatusMatrix } from '@xylem/status';
 import type { access } from '@xylem/wire/access';
-import { legacyControlPlaneReason } from '../../client/legacy-reasons.ts';
+import { legacyControlPlaneReason } from '@xylem/client/compat/legacy-reasons';
 import { checkClocks } from './clocks.ts';
 import { checkWebCertificate } from './web-certificate.ts';
 import { findWriteFailures } from './writes.ts';
-import type { Finding } from './finding.ts';
+import type { Finding } from '@xylem/client/terminal/finding';
 
 type Found = (finding: Finding) => void;
 

@@ -1,14 +1,14 @@
 import { lookup } from 'node:dns/promises';
-import { readCachedNames } from '../../client/name-cache.ts';
-import { listProfiles } from '../../client/profiles.ts';
-import type { Profile } from '../../client/profiles.ts';
+import { readCachedNames } from '@xylem/client/cluster/name-cache';
+import { listProfiles } from '@xylem/client/profiles/profiles';
+import type { Profile } from '@xylem/client/profiles/profiles';
 import { HOSTS_FILE } from '../../host/names/hosts-file.ts';
 import { hasNameHelper, readHelperState } from '../../host/names/installation.ts';
 import { expandNetwork } from '../../host/names/listings.ts';
 import { NAME_RANGE, PROBE_HOST, isNameAddress } from '../../local/names/addresses.ts';
 import { describeHelperError } from '../../local/names/control-connection.ts';
 import type { HelperState } from '../../local/names/protocol.ts';
-import type { Finding } from './finding.ts';
+import type { Finding } from '@xylem/client/terminal/finding';
 
 const UNLISTED_HOST = 'resolver-check.xylem-unlisted';
 

@@ -2,11 +2,11 @@ import { escapeUnprintable } from '@xylem/base';
 import { formatApproximateDuration } from '@xylem/status';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
-import { hasExternalCa } from '../../client/admin-client.ts';
-import type { Registry } from '../../client/admin-client.ts';
-import { isUnimplemented } from '../../client/status-error.ts';
+import { hasExternalCa } from '@xylem/client/admin/admin-client';
+import type { Registry } from '@xylem/client/admin/admin-client';
+import { isUnimplemented } from '@xylem/client/cluster/status-error';
 import { fetchDevices, fetchIdentities } from '../../client/admin-lists.ts';
-import type { Finding } from './finding.ts';
+import type { Finding } from '@xylem/client/terminal/finding';
 import { checkWebCertificate } from './web-certificate.ts';
 
 /**

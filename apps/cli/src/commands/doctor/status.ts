@@ -5,18 +5,18 @@ import { buildMatrix, renderMatrix } from '@xylem/status';
 import type { StatusMatrix } from '@xylem/status';
 import { AccessService } from '@xylem/wire/access';
 import type { Command } from 'commander';
-import { withRootProxy } from '../../client/root-proxy-client.ts';
-import { loadClientConfig } from '../../client/config.ts';
-import type { ClientConfig } from '../../client/config.ts';
+import { withRootProxy } from '@xylem/client/cluster/root-proxy-client';
+import { loadClientConfig } from '@xylem/client/profiles/config';
+import type { ClientConfig } from '@xylem/client/profiles/config';
 import { readAgentStatus } from '../../host/agent-status.ts';
-import { readAgentConfig } from '../../host/installations.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { JSON_OPTION, formatJsonOutput } from '../../terminal/json.ts';
-import type { JsonFlag } from '../../terminal/json.ts';
+import { readAgentConfig } from '@xylem/client/host/installations';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
+import type { JsonFlag } from '@xylem/client/terminal/json';
 import { queryBackground } from '../../local/background/lifecycle.ts';
 import { formatBackground } from '../background/format-status.ts';
 import { diagnoseAgent } from './agent.ts';
-import { formatFinding } from './finding.ts';
+import { formatFinding } from '@xylem/client/terminal/finding';
 import { readRootProxyStatus } from '../../host/root-proxy-status.ts';
 import { diagnoseRootProxy } from './root-proxy.ts';
 import { describeTransport } from './transport.ts';
@@ -25,8 +25,8 @@ import { LOCAL_DIR_OPTION, selectLocalServices } from '../host/local-services.ts
 import type { LocalServices } from '../host/local-services.ts';
 import { formatNodeTable, summarizeNodes } from '../host/nodes.ts';
 import { withFormat1Fields } from '../legacy/status-json.ts';
-import { addClientCommand, connectionFlags } from '../options.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
+import { addClientCommand, connectionFlags } from '@xylem/client/options/common';
+import type { Terminal } from '@xylem/client/terminal/terminal';
 
 const MAX_NAMED_AGENTS = 3;
 

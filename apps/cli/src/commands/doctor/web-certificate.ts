@@ -1,7 +1,7 @@
 import { escapeUnprintable } from '@xylem/base';
 import { formatApproximateDuration } from '@xylem/status';
 import type { access } from '@xylem/wire/access';
-import type { Finding } from './finding.ts';
+import type { Finding } from '@xylem/client/terminal/finding';
 
 const DAY_MS = 86_400_000;
 /**

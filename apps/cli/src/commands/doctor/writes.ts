@@ -1,7 +1,7 @@
 import { escapeUnprintable } from '@xylem/base';
 import { listUnconfirmedRevocations } from '@xylem/status/revocations';
 import type { access } from '@xylem/wire/access';
-import type { Finding } from './finding.ts';
+import type { Finding } from '@xylem/client/terminal/finding';
 
 const CONSEQUENCE = 'logins, joins, renewals and revocations fail until this is fixed';
 

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
-import { adminFlags, withAdminOptions } from '../options.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
+import { adminFlags, withAdminOptions } from '@xylem/client/options/common';
+import type { Terminal } from '@xylem/client/terminal/terminal';
 import type { BackupFlags } from '../../host/create-backup.ts';
 
 /** Registers `xylem backup`. The implementation is loaded on demand because it imports the registry. */

@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import type { Terminal } from '../../terminal/terminal.ts';
+import type { Terminal } from '@xylem/client/terminal/terminal';
 
 /**
  * Registers the hidden `xylem create-account`. systemd runs it as root, with a connection from the agent as standard

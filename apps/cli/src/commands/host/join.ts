@@ -10,35 +10,35 @@ import { KeyFileError, parseFullJoinToken, readIdentityMetadata, writeKeyFile } 
 import type { EnrolmentAddress, FullJoinToken, StoredIdentity } from '@xylem/pki';
 import { IdTokenError, joinByIdToken } from '@xylem/api/workloads';
 import type { Command } from 'commander';
-import { proxyTo } from '../../client/root-proxy-client.ts';
-import { loadTransportSettings, stateDirectory } from '../../client/config.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
+import { loadTransportSettings, stateDirectory } from '@xylem/client/profiles/config';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { joinAsFleetDevice } from '../../host/fleet-join.ts';
 import { awaitReady } from '../../host/readiness.ts';
-import { withDirectoryOwnership, loopbackAddress, writeConfig } from '../../host/service-directory.ts';
+import { withDirectoryOwnership, loopbackAddress, writeConfig } from '@xylem/client/host/service-directory';
 import {
   addNetworkOptions,
   describeReplacedNetworks,
   offersMoreThanNodes,
   readNetworkFlags,
-} from '../../host/network-flags.ts';
-import type { NetworkFlags, NetworkSettings } from '../../host/network-flags.ts';
-import { buildPortPrompt, defaultMemberName, localHostNode, readNodes, readPorts } from '../../host/nodes.ts';
-import type { NodeEntry } from '../../host/nodes.ts';
+} from '@xylem/client/host/network-flags';
+import type { NetworkFlags, NetworkSettings } from '@xylem/client/host/network-flags';
+import { buildPortPrompt, defaultMemberName, localHostNode, readNodes, readPorts } from '@xylem/client/host/nodes';
+import type { NodeEntry } from '@xylem/client/host/nodes';
 import { chooseRunMode } from '../../host/run-mode.ts';
 import type { RunMode } from '../../host/run-mode.ts';
-import { assertNotDatabases, readDatabaseNodes } from '../../host/node-list-file.ts';
-import { reviseSocketAccess } from '../../host/socket-access.ts';
-import { readSocketDropIn } from '../../host/systemd.ts';
-import { BOOT_SERVICES, SYSTEMD_SERVICES } from '../../host/boot-services.ts';
-import { append } from '../options.ts';
-import { disableProgress, withProgress } from '../../terminal/progress.ts';
-import { promptLine, promptSecret, canPrompt, canPromptSecret, readSecretInput } from '../../terminal/prompt.ts';
-import { shellCommand } from '../../terminal/quoting.ts';
+import { assertNotDatabases, readDatabaseNodes } from '@xylem/client/host/node-list-file';
+import { reviseSocketAccess } from '@xylem/client/host/socket-access';
+import { readSocketDropIn } from '@xylem/client/host/systemd';
+import { BOOT_SERVICES, SYSTEMD_SERVICES } from '@xylem/client/host/boot-services';
+import { append } from '@xylem/client/options/common';
+import { disableProgress, withProgress } from '@xylem/client/terminal/progress';
+import { promptLine, promptSecret, canPrompt, canPromptSecret, readSecretInput } from '@xylem/client/terminal/prompt';
+import { shellCommand } from '@xylem/client/terminal/quoting';
 import { startService } from '../../host/services.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { readInputFile } from '../../terminal/text-file.ts';
-import type { HostHooks } from '../../host/host-hooks.ts';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { readInputFile } from '@xylem/client/terminal/text-file';
+import type { HostHooks } from '@xylem/client/host/host-hooks';
 import { AGENT_DESCRIPTION, assertUpdateServiceAlone, updateAgentServices } from './update-service.ts';
 import { readIdTokenJoin, withWorkloadJoinOptions } from './workload-join.ts';
 import type { IdTokenJoin, WorkloadJoinFlags } from './workload-join.ts';

@@ -1,15 +1,15 @@
 import { errorMessage, foldHostName } from '@xylem/base';
 import { isSystemAdministrator } from '@xylem/platform';
 import type { Command } from 'commander';
-import { listProfiles } from '../../client/profiles.ts';
-import { ADMINISTRATOR_REQUIRED } from '../../host/boot-services.ts';
+import { listProfiles } from '@xylem/client/profiles/profiles';
+import { ADMINISTRATOR_REQUIRED } from '@xylem/client/host/boot-services';
 import { readAddedNames, writeAddedNames } from '../../local/names/added-names.ts';
 import { parseNodeName } from '../../local/names/addresses.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { JSON_OPTION, formatJsonOutput } from '../../terminal/json.ts';
-import type { JsonFlag } from '../../terminal/json.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { addCommandGroup } from '../options.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
+import type { JsonFlag } from '@xylem/client/terminal/json';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { addCommandGroup } from '@xylem/client/options/common';
 
 async function asAdministrator<Result>(verb: string, action: () => Promise<Result>): Promise<Result> {
   if (!isSystemAdministrator())

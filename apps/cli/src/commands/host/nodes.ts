@@ -3,8 +3,13 @@ import { escapeUnprintable, foldCase, formatPort } from '@xylem/base';
 import type { AgentConfig } from '@xylem/agent/config';
 import { formatColumns } from '@xylem/status';
 import type { Command } from 'commander';
-import { AGENT_CONFIG_FILE, AGENT_DIR_OPTION, findAgentDirectory, readAgentConfig } from '../../host/installations.ts';
-import { updateSocketGrants } from '../../host/node-access.ts';
+import {
+  AGENT_CONFIG_FILE,
+  AGENT_DIR_OPTION,
+  findAgentDirectory,
+  readAgentConfig,
+} from '@xylem/client/host/installations';
+import { updateSocketGrants } from '@xylem/client/host/node-access';
 import {
   addNodeEntry,
   assertNotDatabases,
@@ -12,16 +17,16 @@ import {
   readDatabaseNodes,
   readNodeList,
   removeNodeEntry,
-} from '../../host/node-list-file.ts';
-import type { NodeListText } from '../../host/node-list-file.ts';
-import { readNodes } from '../../host/nodes.ts';
-import type { NodeEntry } from '../../host/nodes.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { JSON_OPTION, formatJsonOutput } from '../../terminal/json.ts';
-import type { JsonFlag } from '../../terminal/json.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { addCommandGroup } from '../options.ts';
-import type { HostHooks } from '../../host/host-hooks.ts';
+} from '@xylem/client/host/node-list-file';
+import type { NodeListText } from '@xylem/client/host/node-list-file';
+import { readNodes } from '@xylem/client/host/nodes';
+import type { NodeEntry } from '@xylem/client/host/nodes';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
+import type { JsonFlag } from '@xylem/client/terminal/json';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { addCommandGroup } from '@xylem/client/options/common';
+import type { HostHooks } from '@xylem/client/host/host-hooks';
 
 interface NodesFlags extends JsonFlag {
   readonly dir?: string;

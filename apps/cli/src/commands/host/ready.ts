@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
-import { opsEnvironment } from '../../client/config.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { opsEnvironment } from '@xylem/client/profiles/config';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { awaitReady } from '../../host/readiness.ts';
 
 /** How long `xylem ready` waits. */

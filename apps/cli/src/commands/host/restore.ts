@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
-import { append } from '../options.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
+import { append } from '@xylem/client/options/common';
+import type { Terminal } from '@xylem/client/terminal/terminal';
 import type { RestoreFlags } from '../../host/restore-command.ts';
 
 /** Registers `xylem restore`. The implementation is loaded on demand because it imports the registry. */

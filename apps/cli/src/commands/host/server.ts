@@ -1,7 +1,7 @@
 import { Option } from 'commander';
 import type { Command } from 'commander';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { append } from '../options.ts';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { append } from '@xylem/client/options/common';
 import type { ServerFlags } from './run-server.ts';
 
 /** Registers `xylem server`. The implementation is loaded on demand because it imports the registry and root proxy. */

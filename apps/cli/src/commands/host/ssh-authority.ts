@@ -1,9 +1,9 @@
 import type { Command } from 'commander';
-import { loadClientConfig } from '../../client/config.ts';
-import { addClientCommand, connectionFlags } from '../options.ts';
-import { JSON_OPTION, formatJsonOutput } from '../../terminal/json.ts';
-import type { JsonFlag } from '../../terminal/json.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
+import { loadClientConfig } from '@xylem/client/profiles/config';
+import { addClientCommand, connectionFlags } from '@xylem/client/options/common';
+import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
+import type { JsonFlag } from '@xylem/client/terminal/json';
+import type { Terminal } from '@xylem/client/terminal/terminal';
 import { fetchSshAuthorities } from '../connect/ssh-certificates.ts';
 
 const AUTHORITY_HINT = `# On NODE, run: sshd -T | grep trustedusercakeys

@@ -1,8 +1,8 @@
 /** `xylem join --update-service`, which gives an agent that has already joined the systemd units of this release. */
 import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
-import { findSystemdObstacle, findUnitDirectories, isAgentUnit, startUnit, unitName } from '../../host/systemd.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { findSystemdObstacle, findUnitDirectories, isAgentUnit, startUnit, unitName } from '@xylem/client/host/systemd';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 
 export const AGENT_DESCRIPTION = 'Xylem leaf agent';
 

@@ -3,8 +3,8 @@ import { isName } from '@xylem/base';
 import { isCaPin } from '@xylem/api';
 import type { WorkloadAgent } from '@xylem/api/workloads';
 import type { Command } from 'commander';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { DEFAULT_DOMAIN } from '../options.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { DEFAULT_DOMAIN } from '@xylem/client/options/common';
 import { AUDIENCE_OPTION, chooseAudience, findIdTokenSource } from '../account/workload-login.ts';
 import type { IdTokenFlags } from '../account/workload-login.ts';
 

@@ -1,11 +1,11 @@
 import { VERSION } from '@xylem/service/version';
 import { CommanderError, Option } from 'commander';
 import type { Command } from 'commander';
-import { withRegistry } from '../../client/admin-client.ts';
+import { withRegistry } from '@xylem/client/admin/admin-client';
 import { parseIdentityArgument } from '../admin/identities.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { adminFlags, append, withAdminOptions } from '../options.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { adminFlags, append, withAdminOptions } from '@xylem/client/options/common';
+import type { Terminal } from '@xylem/client/terminal/terminal';
 import { explainUnlock } from './identities.ts';
 import { joinService, skipRegistryJoin } from './join.ts';
 import type { LegacyJoinFlags } from './join.ts';

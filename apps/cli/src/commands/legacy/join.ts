@@ -6,12 +6,12 @@ import { EnrolmentError, joinByToken } from '@xylem/api';
 import { KeyFileError, parseFullJoinToken, parseJoinToken, readIdentityMetadata } from '@xylem/pki';
 import type { EnrolmentAddress, StoredIdentity } from '@xylem/pki';
 import { deriveHostLabel } from '@xylem/platform';
-import { proxyTo } from '../../client/root-proxy-client.ts';
-import { SYSTEM_STATE } from '../../client/config.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { defaultMemberName } from '../../host/nodes.ts';
-import { DEFAULT_DOMAIN } from '../options.ts';
-import { readSecretInput } from '../../terminal/prompt.ts';
+import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
+import { SYSTEM_STATE } from '@xylem/client/profiles/config';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { defaultMemberName } from '@xylem/client/host/nodes';
+import { DEFAULT_DOMAIN } from '@xylem/client/options/common';
+import { readSecretInput } from '@xylem/client/terminal/prompt';
 
 /** Flags of `agent join`, `root-proxy join` and `registry join`. */
 export interface LegacyJoinFlags {

@@ -1,5 +1,5 @@
-import type { Terminal } from '../../terminal/terminal.ts';
-import { formatJsonOutput } from '../../terminal/json.ts';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { formatJsonOutput } from '@xylem/client/terminal/json';
 
 /**
  * Implements `tokens add --role registry`. It prints a placeholder token, so that scripts that pass it to `registry

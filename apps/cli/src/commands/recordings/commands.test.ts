@@ -8,7 +8,7 @@ import type { FileTlsSource } from '@xylem/pki';
 import { createRecordingId, Recorder, StatementWriter } from '@xylem/recordings';
 import { TunnelService } from '@xylem/wire';
 import { generateIdentity, identityToRecipient } from 'age-encryption';
-import { identityFiles } from '../../client/root-proxy-client.ts';
+import { identityFiles } from '@xylem/client/cluster/root-proxy-client';
 import { runXylem } from '../../testing/run.ts';
 import { PASSWORD, SingleServer } from '../../testing/single-server.ts';
 

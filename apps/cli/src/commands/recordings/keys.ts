@@ -3,9 +3,9 @@ import { pemToDer } from '@xylem/pki';
 import { isAgeIdentity } from '@xylem/recordings';
 import type { Command } from 'commander';
 import type { RecordingKeys } from '../../client/recordings.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { readInputFile } from '../../terminal/text-file.ts';
-import { append } from '../options.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { readInputFile } from '@xylem/client/terminal/text-file';
+import { append } from '@xylem/client/options/common';
 
 export interface KeyOptions {
   readonly identity?: readonly string[];

@@ -18,12 +18,12 @@ import { Option } from 'commander';
 import type { Command } from 'commander';
 import { RecordingsClient } from '../../client/recordings.ts';
 import type { RecordingKeys, RecordingPage } from '../../client/recordings.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { formatJsonOutput, JSON_OPTION } from '../../terminal/json.ts';
-import type { JsonFlag } from '../../terminal/json.ts';
-import type { Terminal } from '../../terminal/terminal.ts';
-import { addClientCommand, connectionFlags } from '../options.ts';
-import { readLimitOption, readTimeOption } from '../search-options.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { formatJsonOutput, JSON_OPTION } from '@xylem/client/terminal/json';
+import type { JsonFlag } from '@xylem/client/terminal/json';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { addClientCommand, connectionFlags } from '@xylem/client/options/common';
+import { readLimitOption, readTimeOption } from '@xylem/client/options/search';
 import { readKeys, withKeyOptions } from './keys.ts';
 import type { KeyOptions } from './keys.ts';
 

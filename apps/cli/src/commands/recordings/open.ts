@@ -6,8 +6,8 @@ import { isDatabaseSession, listActivities, listStatements } from '@xylem/record
 import type { RecordingStatus } from '@xylem/recordings/view';
 import type { Command } from 'commander';
 import { RecordingsClient } from '../../client/recordings.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { connectionFlags } from '../options.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { connectionFlags } from '@xylem/client/options/common';
 import { readKeys } from './keys.ts';
 import type { KeyOptions } from './keys.ts';
 import { formatStart } from './list.ts';

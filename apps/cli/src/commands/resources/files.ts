@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { errorMessage } from '@xylem/base';
 import { TextFileError, expandHome } from '@xylem/pki';
 import type { resources } from '@xylem/wire/admin';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { readInputFile } from '../../terminal/text-file.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { readInputFile } from '@xylem/client/terminal/text-file';
 
 /** Leaves room for the rest of a request, which may have 16 MiB. */
 const MAX_BYTES = 15_000_000;

@@ -2,8 +2,8 @@
 import { foldCase, isName } from '@xylem/base';
 import type { DatabaseProtocol } from '@xylem/databases';
 import { parseLabels } from '@xylem/policy/labels';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { readLabelInput } from '../../terminal/label-input.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { readLabelInput } from '@xylem/client/terminal/label-input';
 
 export const TLS_MODES = ['verify-full', 'verify-ca', 'require', 'off'] as const;
 

@@ -3,10 +3,10 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { errorMessage, foldCase } from '@xylem/base';
 import type { AgentConfig } from '@xylem/agent/config';
-import { formatSuggestion } from '../../client/name-cache.ts';
-import { YamlText } from '../../local/yaml/yaml-text.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { AGENT_CONFIG_FILE } from '../installations.ts';
+import { formatSuggestion } from '@xylem/client/cluster/name-cache';
+import { YamlText } from '@xylem/client/yaml/yaml-text';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { AGENT_CONFIG_FILE } from '@xylem/client/host/installations';
 import type { DatabaseSettings } from './entry.ts';
 import { storeFile } from './stored-files.ts';
 

@@ -19,8 +19,8 @@ import {
 import { join } from 'node:path';
 import { writeKeyFile } from '@xylem/pki';
 import { MAX_CONFIG_BYTES } from '@xylem/service';
-import { AGENT_CONFIG_FILE } from '../installations.ts';
-import { readConfigText } from '../service-directory.ts';
+import { AGENT_CONFIG_FILE } from '@xylem/client/host/installations';
+import { readConfigText } from '@xylem/client/host/service-directory';
 
 const STORED_FILE = /^database-(.+)-[0-9a-f]{8}\.(?:password|secret|pem|yaml)$/;
 

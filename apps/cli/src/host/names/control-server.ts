@@ -6,7 +6,7 @@ import { createServer } from 'node:net';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { PreAuthLimiter, errorMessage } from '@xylem/base';
-import { LOOPBACK } from '../../local/local-port.ts';
+import { LOOPBACK } from '@xylem/client/local/local-port';
 import { helperEndpoint } from '../../local/names/control-connection.ts';
 import { CLIENT_MESSAGE, HELPER_TIMEOUT_MS, readMessages, sendMessage } from '../../local/names/protocol.ts';
 import type { ClientMessage } from '../../local/names/protocol.ts';

@@ -1,7 +1,7 @@
 /** Inspects this machine's name helper. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { SYSTEM_STATE } from '../../client/config.ts';
+import { SYSTEM_STATE } from '@xylem/client/profiles/config';
 import { connectToHelper, helperDirectory } from '../../local/names/control-connection.ts';
 import type { HelperState } from '../../local/names/protocol.ts';
 import { GUARD_UNIT, unitFile } from './units.ts';

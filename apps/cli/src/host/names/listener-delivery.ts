@@ -3,7 +3,7 @@ import type { Server, Socket } from 'node:net';
 import { errorMessage } from '@xylem/base';
 import { Connection, SocketEndpoint, resetSocket } from '@xylem/connection';
 import { setLoopbackAlias } from '@xylem/platform/services';
-import { LOOPBACK } from '../../local/local-port.ts';
+import { LOOPBACK } from '@xylem/client/local/local-port';
 import { parseNodeName } from '../../local/names/addresses.ts';
 import { HELPER_TIMEOUT_MS, sendMessage } from '../../local/names/protocol.ts';
 import { listenForStreams } from '../../local/names/redirect-listeners.ts';

@@ -16,7 +16,7 @@ import { Connection, SocketEndpoint } from '@xylem/connection';
 import { connectToHelper, helperEndpoint } from '../../local/names/control-connection.ts';
 import { NameClient } from '../../local/names/name-client.ts';
 import { MAX_LISTED_NAMES, sendMessage } from '../../local/names/protocol.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { AddressTable } from './address-table.ts';
 import { startControlServer } from './control-server.ts';
 import { startDnsServer } from './dns-server.ts';

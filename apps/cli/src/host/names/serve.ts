@@ -4,7 +4,7 @@ import { errorMessage } from '@xylem/base';
 import { LoopbackPeers, serviceStopSignals } from '@xylem/platform';
 import { setLoopbackAlias } from '@xylem/platform/services';
 import { helperDirectory } from '../../local/names/control-connection.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { AddressTable } from './address-table.ts';
 import { startControlServer } from './control-server.ts';
 import type { IdentifyPeer } from './control-server.ts';

@@ -1,8 +1,8 @@
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { searchPath } from '../../client/config.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { searchPath } from '@xylem/client/profiles/config';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 
 const PACKAGES = { nft: 'nftables', ip: 'iproute2', resolvectl: 'systemd-resolved', systemctl: 'systemd' } as const;
 const OPTIONS = { timeout: 30_000, maxBuffer: 2 ** 24 } as const;

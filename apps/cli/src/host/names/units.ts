@@ -1,6 +1,6 @@
 /** The systemd units of the name helper. Their names contain a dot, which those of `xylem join --dir` cannot. */
-import { systemdCommand } from '../../terminal/quoting.ts';
-import { UNITS } from '../systemd.ts';
+import { systemdCommand } from '@xylem/client/terminal/quoting';
+import { UNITS } from '@xylem/client/host/systemd';
 import { GUARD_ARGUMENTS } from './link.ts';
 
 export const HELPER_UNIT = 'xylem.names.service';

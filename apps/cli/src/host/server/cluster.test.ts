@@ -8,8 +8,8 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { readIdentityDirectory } from '@xylem/pki';
 import { freeAddress } from '@xylem/testkit';
 import { AdminService, admin } from '@xylem/wire/admin';
-import { withRegistry } from '../../client/admin-client.ts';
-import type { Registry } from '../../client/admin-client.ts';
+import { withRegistry } from '@xylem/client/admin/admin-client';
+import type { Registry } from '@xylem/client/admin/admin-client';
 import { loadServer, serverAdminFlags, startCluster } from './cluster.ts';
 import { prepareFiles, serverFiles } from './files.ts';
 

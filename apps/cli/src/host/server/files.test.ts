@@ -3,7 +3,7 @@ import { mkdtempSync, readFileSync, rmSync, statSync, symlinkSync, writeFileSync
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { writeConfig } from '../service-directory.ts';
+import { writeConfig } from '@xylem/client/host/service-directory';
 import { prepareFiles, serverFiles } from './files.ts';
 
 test('a flag changes only its own value in a linked configuration file, and a rewrite keeps a backup', async (t) => {

@@ -6,11 +6,17 @@ import { errorMessage, parsePort, isUdp } from '@xylem/base';
 import { removeByteOrderMarks } from '@xylem/base/yaml-characters';
 import { reachableHost } from '@xylem/service';
 import { parseDocument } from 'yaml';
-import { checkAddressPath } from '../../terminal/address-paths.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { YamlText } from '../../local/yaml/yaml-text.ts';
-import { editConfig, loopbackAddress, createServiceDirectory, portProblem, writeConfig } from '../service-directory.ts';
-import { readInputFile } from '../../terminal/text-file.ts';
+import { checkAddressPath } from '@xylem/client/terminal/address-paths';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { YamlText } from '@xylem/client/yaml/yaml-text';
+import {
+  editConfig,
+  loopbackAddress,
+  createServiceDirectory,
+  portProblem,
+  writeConfig,
+} from '@xylem/client/host/service-directory';
+import { readInputFile } from '@xylem/client/terminal/text-file';
 
 /**
  * Paths in the data directory of `xylem server`. The layout matches that of a standalone registry and root proxy, so

@@ -1,10 +1,10 @@
 /** Lets the user log in or verify a second factor in the web UI, on behalf of the background client. */
 import { EnrolmentError, answerMfaChallenge, deviceLoginProof, startMfaChallenge } from '@xylem/api';
 import type { MfaPrompt } from '@xylem/api';
-import type { ClientConfig } from '../../client/config.ts';
-import { commandFor } from '../../client/profiles.ts';
-import { proxyTo } from '../../client/root-proxy-client.ts';
-import { awaitApproval } from '../../client/second-factor.ts';
+import type { ClientConfig } from '@xylem/client/profiles/config';
+import { commandFor } from '@xylem/client/profiles/profiles';
+import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
+import { awaitApproval } from '@xylem/client/access/second-factor';
 import { describeThisDevice } from '../../client/this-device.ts';
 import type { PromptOffer } from './pending-prompt.ts';
 import { readStoredLogin, renewLogin } from './stored-login.ts';

@@ -12,10 +12,10 @@ import {
   readControlEndpoint,
   readControlMessage,
   writeControlMessage,
-} from '../../client/background-control.ts';
-import type { ControlRequest } from '../../client/background-control.ts';
-import { listenOnUnixSocket } from '../local-port.ts';
-import { listenOnNamedPipe } from '../named-pipe.ts';
+} from '@xylem/client/background/control';
+import type { ControlRequest } from '@xylem/client/background/control';
+import { listenOnUnixSocket } from '@xylem/client/local/local-port';
+import { listenOnNamedPipe } from '@xylem/client/local/named-pipe';
 
 const REQUEST_MS = 10_000;
 

@@ -9,8 +9,8 @@ import {
   connectToBackground,
   readControlEndpoint,
   sendControlRequest,
-} from '../../client/background-control.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
+} from '@xylem/client/background/control';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { backgroundStatusSchema } from './status.ts';
 import type { BackgroundStatus } from './status.ts';
 

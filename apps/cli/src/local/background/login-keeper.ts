@@ -1,8 +1,8 @@
 import { readMfaProof } from '@xylem/api';
 import type { LoginProof } from '@xylem/api';
 import { errorMessage } from '@xylem/base';
-import type { ClientConfig } from '../../client/config.ts';
-import { commandFor } from '../../client/profiles.ts';
+import type { ClientConfig } from '@xylem/client/profiles/config';
+import { commandFor } from '@xylem/client/profiles/profiles';
 import { logInFromBrowser, verifyFromBrowser } from './browser-answers.ts';
 import type { BackgroundMessages } from './messages.ts';
 import { PendingPrompt } from './pending-prompt.ts';

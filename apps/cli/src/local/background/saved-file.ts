@@ -4,10 +4,10 @@ import { join } from 'node:path';
 import { isUdp, parseJson, parseTarget } from '@xylem/base';
 import { writeKeyFile } from '@xylem/pki';
 import * as z from 'zod';
-import type { Profile } from '../../client/profiles.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { readInputFile } from '../../terminal/text-file.ts';
-import { LOOPBACK } from '../local-port.ts';
+import type { Profile } from '@xylem/client/profiles/profiles';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { readInputFile } from '@xylem/client/terminal/text-file';
+import { LOOPBACK } from '@xylem/client/local/local-port';
 
 export const PROXY_TARGET = 'proxy';
 

@@ -1,9 +1,9 @@
 import { errorMessage } from '@xylem/base';
-import { readTarget } from '../../terminal/parse-target.ts';
-import { readSecretInput } from '../../terminal/prompt.ts';
-import { forwardConnection, listenForForward } from '../forward.ts';
-import type { LocalListener } from '../local-port.ts';
-import { LocalUsers } from '../local-users.ts';
+import { readTarget } from '@xylem/client/terminal/parse-target';
+import { readSecretInput } from '@xylem/client/terminal/prompt';
+import { forwardConnection, listenForForward } from '@xylem/client/local/forward';
+import type { LocalListener } from '@xylem/client/local/local-port';
+import { LocalUsers } from '@xylem/client/local/local-users';
 import { listenAsProxy } from '../proxy/listener.ts';
 import type { ProfileSession } from './profile-session.ts';
 import { PROXY_TARGET, formatSavedAddress, readSavedListeners } from './saved-file.ts';

@@ -2,8 +2,8 @@ import { authenticate } from '@xylem/api';
 import type { LoginProof } from '@xylem/api';
 import { readHostPort } from '@xylem/net';
 import { KeyFileError, hasIdentity, readIdentityDirectory } from '@xylem/pki';
-import type { ClientConfig } from '../../client/config.ts';
-import { proxyTo } from '../../client/root-proxy-client.ts';
+import type { ClientConfig } from '@xylem/client/profiles/config';
+import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
 import { changeProfiles } from '../../client/standard-directory.ts';
 
 export interface StoredLoginFacts {

@@ -11,12 +11,12 @@ import { createServer } from 'node:tls';
 import type { TLSSocket } from 'node:tls';
 import { errorMessage } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import type { ClientConfig } from '../../client/config.ts';
-import { Dialler } from '../../client/dialler.ts';
-import { nameProfileInRemedies } from '../../client/profiles.ts';
-import { identityFiles } from '../../client/root-proxy-client.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { LOOPBACK } from '../local-port.ts';
+import type { ClientConfig } from '@xylem/client/profiles/config';
+import { Dialler } from '@xylem/client/dial/dialler';
+import { nameProfileInRemedies } from '@xylem/client/profiles/profiles';
+import { identityFiles } from '@xylem/client/cluster/root-proxy-client';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { LOOPBACK } from '@xylem/client/local/local-port';
 import {
   helperEndpointFile,
   isForOtherDeployment,

@@ -1,9 +1,9 @@
 /** How kubectl contexts are divided among profiles. */
 import { readForeignFile } from '@xylem/platform';
 import * as z from 'zod';
-import { DEFAULT_PROFILE, selectProfile } from '../../client/profiles.ts';
-import type { Profile } from '../../client/profiles.ts';
-import { YamlText } from '../yaml/yaml-text.ts';
+import { DEFAULT_PROFILE, selectProfile } from '@xylem/client/profiles/profiles';
+import type { Profile } from '@xylem/client/profiles/profiles';
+import { YamlText } from '@xylem/client/yaml/yaml-text';
 import { CREDENTIAL_COMMAND } from './kubeconfig-file.ts';
 
 const pluginUser = z.object({ name: z.string(), user: z.object({ exec: z.object({ args: z.array(z.string()) }) }) });

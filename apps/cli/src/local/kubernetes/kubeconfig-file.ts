@@ -5,8 +5,8 @@ import { dirname } from 'node:path';
 import { errorMessage } from '@xylem/base';
 import { ForeignFileError, editForeignFile, readForeignFile } from '@xylem/platform';
 import * as z from 'zod';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { YamlText } from '../yaml/yaml-text.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { YamlText } from '@xylem/client/yaml/yaml-text';
 
 /** The hidden command that kubectl runs. It also identifies the entries that Xylem wrote. */
 export const CREDENTIAL_COMMAND = 'kubernetes-credential';

@@ -8,9 +8,9 @@ import { connect } from 'node:tls';
 import { replaceFile } from '@xylem/platform';
 import { createLoopbackCertificate, hasIdentity } from '@xylem/pki';
 import * as z from 'zod';
-import { readDeploymentPins } from '../../client/deployment.ts';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
-import { LOOPBACK } from '../local-port.ts';
+import { readDeploymentPins } from '@xylem/client/profiles/deployment';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { LOOPBACK } from '@xylem/client/local/local-port';
 
 const endpointSchema = z.object({
   port: z.int().min(1).max(65_535),

@@ -3,7 +3,7 @@ import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseTarget } from '@xylem/base';
 import { writeCertificateFile } from '@xylem/pki';
-import type { Profile } from '../../client/profiles.ts';
+import type { Profile } from '@xylem/client/profiles/profiles';
 
 const FILE = 'added-names';
 

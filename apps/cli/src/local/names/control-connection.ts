@@ -6,8 +6,8 @@ import type { Socket } from 'node:net';
 import { dirname, join } from 'node:path';
 import { systemStateDirectory } from '@xylem/platform';
 import * as z from 'zod';
-import { variable } from '../../terminal/config.ts';
-import { LOOPBACK } from '../local-port.ts';
+import { variable } from '@xylem/client/terminal/config';
+import { LOOPBACK } from '@xylem/client/local/local-port';
 import { HELPER_MESSAGE, HELPER_TIMEOUT_MS, readMessages, sendMessage } from './protocol.ts';
 import type { HelperMessage } from './protocol.ts';
 

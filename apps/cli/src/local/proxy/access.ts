@@ -1,8 +1,8 @@
 import { createHash, timingSafeEqual } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import type { Secret } from '@xylem/pki';
-import { HIDDEN_ORIGIN } from '../hidden-origin.ts';
-import type { LocalUsers } from '../local-users.ts';
+import { HIDDEN_ORIGIN } from '@xylem/client/local/hidden-origin';
+import type { LocalUsers } from '@xylem/client/local/local-users';
 import type { SiteCache } from './site-cache.ts';
 
 /** Access control settings of the local proxy. */

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
-import { CommandError, OverloadError, STATUS } from '../../terminal/exit.ts';
+import { CommandError, OverloadError, STATUS } from '@xylem/client/terminal/exit';
 import { httpProxy } from './http.ts';
 
 for (const [status, error] of [

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
-import { listenOnLoopback } from '../local-port.ts';
-import type { LocalListener } from '../local-port.ts';
+import { listenOnLoopback } from '@xylem/client/local/local-port';
+import type { LocalListener } from '@xylem/client/local/local-port';
 import { httpProxy } from './http.ts';
 import type { LocalProxyDeps } from './shared.ts';
 import { SOCKS_VERSION, serveSocks } from './socks.ts';

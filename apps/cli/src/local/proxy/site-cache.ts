@@ -1,9 +1,9 @@
 import type { Target } from '@xylem/base';
-import { findDatabaseProtocol } from '../../client/databases/known-databases.ts';
-import { fetchNames } from '../../client/root-proxy-client.ts';
-import type { ClientConfig } from '../../client/config.ts';
-import { listNetworkPorts, listSiteNames, readCachedNames } from '../../client/name-cache.ts';
-import type { CachedNames } from '../../client/name-cache.ts';
+import { findDatabaseProtocol } from '@xylem/client/cluster/known-databases';
+import { fetchNames } from '@xylem/client/cluster/root-proxy-client';
+import type { ClientConfig } from '@xylem/client/profiles/config';
+import { listNetworkPorts, listSiteNames, readCachedNames } from '@xylem/client/cluster/name-cache';
+import type { CachedNames } from '@xylem/client/cluster/name-cache';
 
 /** Minimum interval between refreshes from the root cluster. */
 const FRESH_MS = 10_000;

@@ -1,6 +1,6 @@
 import { parseTarget, escapeUnprintable } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import { CommandError, STATUS } from '../../terminal/exit.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { SiteCache } from './site-cache.ts';
 
 /**

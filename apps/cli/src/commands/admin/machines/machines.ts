@@ -1,13 +1,13 @@
 /** `xylem machines`, which gathers what `sites`, `devices`, `agents`, `labels` and `identities` do for a machine. */
 import { formatLabels, parseLabels } from '@xylem/policy/labels';
 import type { Command } from 'commander';
-import { withRegistry } from '../../../client/admin-client.ts';
+import { withRegistry } from '@xylem/client/admin/admin-client';
 import { fetchAgents } from '../../../client/admin-lists.ts';
-import { CommandError, STATUS } from '../../../terminal/exit.ts';
-import { JSON_OPTION } from '../../../terminal/json.ts';
-import { readLabelInput } from '../../../terminal/label-input.ts';
-import type { Terminal } from '../../../terminal/terminal.ts';
-import { addCommandGroup, adminFlags, append, withAdminOptions } from '../../options.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { JSON_OPTION } from '@xylem/client/terminal/json';
+import { readLabelInput } from '@xylem/client/terminal/label-input';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { addCommandGroup, adminFlags, append, withAdminOptions } from '@xylem/client/options/common';
 import { LABEL_OPTION, addUpgradeCommand } from '../agents.ts';
 import { addDecisionCommands } from '../devices.ts';
 import { parseLabelKeys, parseLabelTarget, updateLabels } from '../labels.ts';

@@ -1,7 +1,7 @@
 import { escapeUnprintable, foldCase, isName } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
-import { formatSuggestion } from '../../../client/name-cache.ts';
-import { CommandError, STATUS } from '../../../terminal/exit.ts';
+import { formatSuggestion } from '@xylem/client/cluster/name-cache';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { formatAgentName } from '../agents.ts';
 
 export interface MachineName {

@@ -1,0 +1,80 @@
+/** Sends access requests to a registry, and waits for the decisions on them. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { EnrolmentError, sendAccessCommand, supportsWideRequests } from '@xylem/api';
+import type { AccessCommand, AccessRequestList, AccessRequestView } from '@xylem/api';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import type { ClientConfig } from '../profiles/config.ts';
+import { toRegistryRequestError } from '../cluster/registry-error.ts';
+import { proxyTo } from '../cluster/root-proxy-client.ts';
+
+type Login = Pick<ClientConfig, 'identityDir'>;
+
+const POLL_INTERVAL_MS = 2_000;
+
+/** Rejects with a CommandError. */
+export async function sendAccess({ identityDir }: Login, command: AccessCommand): Promise<AccessRequestList> {
+  try {
+    return await sendAccessCommand(identityDir, command, proxyTo);
+  } catch (error) {
+    const code = error instanceof EnrolmentError ? error.code : '';
+    if (code === 'unknown')
+      throw new CommandError(STATUS.protocol, 'the registry does not support access requests; upgrade it');
+    if (code === 'invalid' && !isKnownToRelease03(command) && (await isRelease03(identityDir))) {
+      const problem = 'the registry supports only requests for a single node, and no extensions';
+      throw new CommandError(STATUS.protocol, `${problem}; upgrade it, or request each node separately`);
+    }
+    throw toRegistryRequestError(error);
+  }
+}
+
+function isKnownToRelease03(command: AccessCommand): boolean {
+  return command.action === 'request' ? command.target !== undefined : command.action !== 'extend';
+}
+
+function isRelease03(identityDir: string): Promise<boolean> {
+  return supportsWideRequests(identityDir, proxyTo).then(
+    (isSupported) => !isSupported,
+    () => false,
+  );
+}
+
+/** Sends a command that concerns one request, and returns that request. */
+export async function sendForOne(login: Login, command: AccessCommand): Promise<AccessRequestView> {
+  const [request] = (await sendAccess(login, command)).requests;
+  if (request === undefined) throw new CommandError(STATUS.protocol, 'the registry returned no access request');
+  return request;
+}
+
+/**
+ * Returns the requests once none is pending or the timeout has passed.
+ *
+ * @param onDecided Called for each request as soon as it is no longer pending.
+ */
+export async function waitForDecisions(
+  login: Login,
+  requests: readonly AccessRequestView[],
+  timeoutMs: number,
+  onDecided: (request: AccessRequestView) => void,
+): Promise<readonly AccessRequestView[]> {
+  const deadline = performance.now() + timeoutMs;
+  const refresh = async (request: AccessRequestView): Promise<AccessRequestView> => {
+    if (!isPending(request)) return request;
+    const latest = await sendForOne(login, { action: 'show', id: request.id }).catch((error: unknown) => {
+      // The request is stored, so the wait survives a registry restart or a network failure.
+      if (error instanceof CommandError && error.status === STATUS.unavailable) return request;
+      throw error;
+    });
+    if (!isPending(latest)) onDecided(latest);
+    return latest;
+  };
+  let latest = requests;
+  while (latest.some(isPending) && performance.now() < deadline) {
+    await sleep(Math.min(POLL_INTERVAL_MS, Math.max(0, deadline - performance.now())));
+    latest = await Promise.all(latest.map(refresh));
+  }
+  return latest;
+}
+
+export function isPending({ status }: AccessRequestView): boolean {
+  return status === 'pending';
+}

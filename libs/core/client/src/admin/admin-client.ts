@@ -1,0 +1,113 @@
+import { StatusError, GrpcChannel } from '@xylem/grpc';
+import { clientTransport, ConnectError } from '@xylem/net';
+import { MAX_ANSWER_BYTES } from '@xylem/wire';
+import { AdminService } from '@xylem/wire/admin';
+import { localRegistryAddress, openAdminRoute } from './admin-route.ts';
+import type { AdminFlags, AdminRoute } from './admin-route.ts';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import { withProgress } from '../terminal/progress.ts';
+import { legacyDenialReason } from '../compat/legacy-reasons.ts';
+import { refusedLoginRemedy } from '../cluster/root-proxy-client.ts';
+import { fromGrpcError, isUnimplemented } from '../cluster/status-error.ts';
+
+export type { AdminFlags };
+
+/** An administrator's connection to a registry, and the deadline for each call. */
+export interface Registry {
+  readonly channel: GrpcChannel;
+  readonly deadlineMs: number;
+}
+
+type RouteKind = Pick<AdminRoute, 'adminDir' | 'isRelayed'>;
+
+const DEFAULT_TIMEOUT_MS = 10_000;
+
+/** gRPC status codes. */
+const PERMISSION_DENIED = 7;
+const UNIMPLEMENTED = 12;
+
+/** Connects to a registry as an administrator, calls `run`, and closes the connection. Rejects with a CommandError. */
+export async function withRegistry<T>(
+  flags: AdminFlags,
+  run: (registry: Registry) => Promise<T>,
+  maxMessageBytes = MAX_ANSWER_BYTES,
+): Promise<T> {
+  const deadlineMs = parseTimeout(flags);
+  const route = openAdminRoute(flags);
+  const { address, proxy, tls, serverName } = route;
+  const channel = new GrpcChannel({
+    address,
+    proxy,
+    transport: route.isRelayed ? clientTransport() : undefined,
+    tls,
+    serverName,
+    timeoutMs: deadlineMs,
+    maxMessageBytes,
+  });
+  try {
+    await withProgress('connecting to a registry', channel.connect());
+    return await withProgress('waiting for a registry', run({ channel, deadlineMs }));
+  } catch (error) {
+    throw toAdminError(error, route);
+  } finally {
+    channel.close();
+    tls.close();
+  }
+}
+
+/** Reports whether the registry uses an external CA (`tls.*`). Such a registry has no record of issued certificates. */
+export async function hasExternalCa({ channel, deadlineMs }: Registry): Promise<boolean> {
+  try {
+    await channel.unary(AdminService.getAuthority, {}, deadlineMs);
+    return false;
+  } catch (error) {
+    if (isUnimplemented(error)) return true;
+    throw error;
+  }
+}
+
+export function parseTimeout({ timeoutMs }: AdminFlags): number {
+  if (timeoutMs === undefined) return DEFAULT_TIMEOUT_MS;
+  const parsed = Number(timeoutMs);
+  if (Number.isInteger(parsed) && parsed > 0 && parsed <= 600_000) return parsed;
+  const quoted = JSON.stringify(timeoutMs);
+  throw new CommandError(STATUS.usage, `invalid --timeout-ms ${quoted}; use a whole number from 1 to 600000`);
+}
+
+export function toAdminError(error: unknown, route: RouteKind): unknown {
+  if (error instanceof ConnectError)
+    return new CommandError(STATUS.unavailable, `${error.message}; ${connectRemedy(error, route)}`, { cause: error });
+  if (!(error instanceof StatusError)) return error;
+  switch (error.code) {
+    case UNIMPLEMENTED:
+      return fromGrpcError(
+        'the registry',
+        error,
+        'the address may belong to a root proxy, an older version, or a registry that uses an external CA (tls.*)',
+      );
+    case PERMISSION_DENIED:
+      return fromGrpcError('the registry', error, denialRemedy(error, route));
+    default:
+      return fromGrpcError('the registry', error);
+  }
+}
+
+function connectRemedy({ stage, reason }: ConnectError, { adminDir, isRelayed }: RouteKind): string {
+  if (reason === 'packet-size') return 'then run this command again';
+  if (isRelayed) {
+    return stage === 'tls'
+      ? 'the registry may be down, or too old to accept administration commands from a logged-in user; try xylem doctor, or run this command on the server'
+      : 'try: xylem doctor';
+  }
+  // A registry closes new connections when it is out of file descriptors.
+  if (reason === 'server-closed') return "see the registry's log, or xylem doctor, for the cause";
+  return adminDir === undefined || localRegistryAddress(adminDir) === undefined
+    ? 'set the registry address with --registry (default port 7100)'
+    : 'check that xylem server or the registry is running on this machine';
+}
+
+function denialRemedy({ reason, detail }: StatusError, { adminDir }: RouteKind): string {
+  if (adminDir !== undefined) return `credentials were read from ${adminDir}`;
+  const code = reason ?? legacyDenialReason(detail);
+  return code === 'revoked' || code === 'deactivated' ? refusedLoginRemedy(code) : 'xylem whoami shows your login';
+}

@@ -1,0 +1,121 @@
+/**
+ * How commands talk to the background client of `xylem up`. Each message is one line of JSON on a Unix socket or a
+ * named pipe:
+ *
+ *   command   the command's secret       both secrets are in a file that only this account can read, because
+ *   client    the client's secret        another account can create the pipe while no client runs
+ *   command   a ControlRequest
+ *   client    its response; after that of `dial`, the socket is a lane
+ */
+import { createHash, timingSafeEqual } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { connect } from 'node:net';
+import type { Socket } from 'node:net';
+import { join } from 'node:path';
+import { parseJson } from '@xylem/base';
+import * as z from 'zod';
+import { configDirectory } from '../profiles/profiles.ts';
+
+/** How long a command that can work alone waits for a background client that is stopped or busy. */
+const GREETING_MS = 1_000;
+const MAX_MESSAGE_CHARACTERS = 1_048_576;
+/** The longest that a connection may wait for a login or a second factor. */
+export const MAX_WAIT_MS = 600_000;
+
+const endpointSchema = z.object({
+  path: z.string(),
+  pid: z.int().positive(),
+  commandSecret: z.string(),
+  clientSecret: z.string(),
+});
+export type ControlEndpoint = z.output<typeof endpointSchema>;
+
+export const controlRequestSchema = z.discriminatedUnion('kind', [
+  /** Reads the profiles again and returns the status. */
+  z.object({ kind: z.literal('status') }),
+  z.object({ kind: z.literal('stop') }),
+  /** Asks the user for a login or a second factor, and returns whether it was given. */
+  z.object({ kind: z.literal('login'), directory: z.string() }),
+  z.object({ kind: z.literal('factor'), directory: z.string(), target: z.string(), refused: z.string().optional() }),
+  /** `open` is a xylem.carry.v1.Open in base64. `context` stands for the command's settings and login. */
+  z.object({ kind: z.literal('dial'), directory: z.string(), context: z.string(), open: z.base64() }),
+]);
+export type ControlRequest = z.output<typeof controlRequestSchema>;
+
+/** Returns the path of one of the background client's own files. */
+export function backgroundFile(name: 'endpoint.json' | 'control.sock' | 'log', base = configDirectory()): string {
+  return join(base, 'background', name);
+}
+
+/** Returns where the background client listens. The file outlives a client that was killed. */
+export function readControlEndpoint(base?: string): ControlEndpoint | undefined {
+  try {
+    return endpointSchema.safeParse(parseJson(readFileSync(backgroundFile('endpoint.json', base), 'utf8'))).data;
+  } catch {
+    return undefined;
+  }
+}
+
+export function writeControlMessage(socket: Socket, message: unknown): void {
+  socket.write(`${JSON.stringify(message)}\n`);
+}
+
+/** Resolves with the next message, or with undefined if none arrives in time. The two ends take turns to send. */
+export function readControlMessage(socket: Socket, timeoutMs: number): Promise<unknown> {
+  return new Promise((resolve) => {
+    let text = '';
+    const finish = (): void => {
+      clearTimeout(timer);
+      socket.pause().off('data', read).off('end', finish).off('close', finish);
+      resolve(text.endsWith('\n') ? parseJson(Buffer.from(text, 'latin1').toString()) : undefined);
+    };
+    const read = (chunk: Buffer): void => {
+      text += chunk.toString('latin1');
+      if (text.endsWith('\n') || text.length > MAX_MESSAGE_CHARACTERS) finish();
+    };
+    const timer = setTimeout(finish, socket.destroyed ? 0 : timeoutMs);
+    socket.on('data', read).on('end', finish).on('close', finish).resume();
+  });
+}
+
+export function isSameSecret(presented: unknown, secret: string): boolean {
+  const hash = (text: string): Buffer => createHash('sha256').update(text).digest();
+  return typeof presented === 'string' && timingSafeEqual(hash(presented), hash(secret));
+}
+
+/** Connects to the background client. `unresponsive` means that it accepted the connection and stayed silent. */
+export async function connectToBackground(
+  timeoutMs = GREETING_MS,
+  endpoint = readControlEndpoint(),
+): Promise<Socket | 'absent' | 'unresponsive'> {
+  if (endpoint === undefined) return 'absent';
+  const socket = connect({ path: endpoint.path }).on('error', () => undefined);
+  writeControlMessage(socket, endpoint.commandSecret);
+  const greeting = await readControlMessage(socket, timeoutMs);
+  if (isSameSecret(greeting, endpoint.clientSecret)) return socket;
+  const isSilent = greeting === undefined && socket.readable;
+  socket.destroy();
+  return isSilent ? 'unresponsive' : 'absent';
+}
+
+/** Sends a request, and closes the socket after the response. Resolves with undefined if there is none in time. */
+export function sendControlRequest(socket: Socket, request: ControlRequest, timeoutMs: number): Promise<unknown> {
+  writeControlMessage(socket, request);
+  return readControlMessage(socket, timeoutMs).finally(() => socket.destroy());
+}
+
+/**
+ * Has the background client ask the user for a login or a second factor. Resolves with whether the user gave it, or
+ * with undefined if no background client serves the directory.
+ */
+export async function promptInBackground(
+  request: Extract<ControlRequest, { kind: 'login' | 'factor' }>,
+  onWaiting: () => void,
+): Promise<boolean | undefined> {
+  const socket = await connectToBackground();
+  if (typeof socket === 'string') return undefined;
+  const timer = setTimeout(onWaiting, GREETING_MS);
+  const answer = await sendControlRequest(socket, request, MAX_WAIT_MS + GREETING_MS);
+  clearTimeout(timer);
+  return typeof answer === 'boolean' ? answer : undefined;
+}

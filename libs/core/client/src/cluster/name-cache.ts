@@ -1,0 +1,185 @@
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import {
+  isName,
+  escapeUnprintable,
+  formatTarget,
+  matchesNetworkPattern,
+  parseNetworkPattern,
+  parsePortRange,
+} from '@xylem/base';
+import type { Target } from '@xylem/base';
+import type { access } from '@xylem/wire/access';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import { listDatabases, rememberDatabases } from './known-databases.ts';
+import { listProfiles } from '../profiles/profiles.ts';
+
+/** Holds one `<node>.<site>` per line. Shell completion reads this file. */
+const NODES_FILE = 'nodes';
+/** Holds one `<site> <pattern> <port range>...` per line. */
+const NETWORKS_FILE = 'networks';
+/** Holds one host:port per line. */
+const ROOT_PROXIES_FILE = 'root-proxies';
+const MAX_SUGGESTIONS = 3;
+
+/** A subnet or DNS suffix that a site offers to the user. */
+export interface CachedNetwork {
+  readonly leaf: string;
+  readonly pattern: string;
+  readonly ports: readonly string[];
+}
+
+/** Node names, networks and root proxy addresses from the root cluster, cached in the identity directory. */
+export interface CachedNames {
+  /** Node names, as `<node>.<site>`. */
+  readonly nodes: readonly string[];
+  /** Ports of each node. Empty if the names were read from the cache. */
+  readonly ports: ReadonlyMap<string, readonly number[]>;
+  readonly networks: readonly CachedNetwork[];
+  /** Root proxy addresses, as host:port. */
+  readonly rootProxies: readonly string[];
+}
+
+export interface NameWatcher {
+  /** Receives a login's sites, including those on request, and its DNS patterns, whenever its names are cached. */
+  readonly onNamesCached?: (directory: string, sites: readonly string[], dnsPatterns: readonly string[]) => void;
+}
+
+let watchers: readonly NameWatcher[] = [];
+
+/** Sets the watchers for the whole process, because nearly every command updates the cache along the way. */
+export function setNameWatchers(list: readonly NameWatcher[]): void {
+  watchers = list;
+}
+
+export function readCachedNames(directory: string): CachedNames {
+  const [nodes, rootProxies] = [NODES_FILE, ROOT_PROXIES_FILE].map((file) => linesOf(join(directory, file)));
+  const networks = linesOf(join(directory, NETWORKS_FILE)).map((line) => {
+    const [leaf = '', pattern = '', ...ports] = line.split(' ');
+    return { leaf, pattern, ports };
+  });
+  return { nodes: nodes ?? [], ports: new Map(), networks, rootProxies: rootProxies ?? [] };
+}
+
+/** Caches the names in a ListNodes response, which must cover all leaf clusters. */
+export function cacheNames(directory: string, response: access.ListNodesResponse): CachedNames {
+  const { leaves, absent, rootProxies, requestable } = response;
+  const ports = new Map(
+    [...leaves, ...absent].flatMap(({ leaf, nodes: own }) =>
+      // Validate the names, because they are later used in shells and in ssh_config.
+      own
+        .filter(({ name }) => isName(name) && isName(leaf))
+        .map((node) => [`${node.name}.${leaf}`, node.ports] as const),
+    ),
+  );
+  const nodes = [...ports.keys()];
+  const networks = leaves
+    .flatMap(({ leaf, networks: list }) => (list?.entries ?? []).map((entry) => ({ ...entry, leaf })))
+    .filter(
+      (entry) => isName(entry.leaf) && parseNetworkPattern(entry.pattern).ok && entry.ports.every(parsePortRange),
+    );
+  const names = { nodes, ports, networks, rootProxies: rootProxies.map(escapeUnprintable) };
+  rememberDatabases(directory, listDatabases(response));
+  try {
+    writeFileSync(join(directory, NODES_FILE), nodes.map((name) => `${name}\n`).join(''), { mode: 0o600 });
+    const lines = networks.map((entry) => `${[entry.leaf, entry.pattern, ...entry.ports].join(' ')}\n`);
+    if (lines.length === 0) rmSync(join(directory, NETWORKS_FILE), { force: true });
+    else writeFileSync(join(directory, NETWORKS_FILE), lines.join(''), { mode: 0o600 });
+    writeFileSync(join(directory, ROOT_PROXIES_FILE), names.rootProxies.map((at) => `${at}\n`).join(''), {
+      mode: 0o600,
+    });
+    const onRequest = (requestable?.nodes ?? []).map(({ leaf }) => leaf).filter(isName);
+    for (const { onNamesCached } of watchers)
+      onNamesCached?.(directory, [...listSiteNames(names), ...onRequest], listDnsPatterns(names));
+  } catch {
+    // A directory that is managed by another tool may be read-only. The cache is optional.
+  }
+  return names;
+}
+
+/** Returns the sorted names of the sites at which the user may dial a node or a network. */
+export function listSiteNames({ nodes, networks }: CachedNames): readonly string[] {
+  const sites = [...nodes.map((name) => name.slice(name.indexOf('.') + 1)), ...networks.map(({ leaf }) => leaf)];
+  return [...new Set(sites)].sort();
+}
+
+/** Returns the DNS names and suffixes that sites offer, each followed by its site, such as `*.monitoring.berlin`. */
+export function listDnsPatterns({ networks }: CachedNames): readonly string[] {
+  return networks.flatMap(({ leaf, pattern }) => (pattern.includes('/') ? [] : `${pattern}.${leaf}`));
+}
+
+/** Returns the port ranges, such as `8000-8100`, of the networks that contain the target's host. */
+export function listNetworkPorts({ networks }: CachedNames, { leaf, node }: Omit<Target, 'port'>): readonly string[] {
+  return networks.flatMap((entry) =>
+    entry.leaf === leaf && matchesNetworkPattern(entry.pattern, node) ? entry.ports : [],
+  );
+}
+
+/** Reports whether a network contains the target's host. Throws a CommandError if none of them offers its port. */
+export function isInOfferedNetwork(names: CachedNames, target: Target): boolean {
+  const listed = listNetworkPorts(names, target);
+  const ranges = listed.flatMap((text) => parsePortRange(text) ?? []);
+  if (ranges.length === 0) return false;
+  if (ranges.some(({ from, to }) => from <= target.port && target.port <= to)) return true;
+  const problem = target.port === 0 ? 'needs a port' : 'is not available';
+  throw new CommandError(
+    STATUS.noHost,
+    `${formatTarget(target)} ${problem}; its network offers you ${listed.join(', ')}`,
+  );
+}
+
+function linesOf(file: string): readonly string[] {
+  try {
+    return readFileSync(file, 'utf8').split('\n').filter(Boolean);
+  } catch {
+    return [];
+  }
+}
+
+/** Returns the known names that are closest to a mistyped one, including ties. */
+export function closestNames(name: string, known: readonly string[]): readonly string[] {
+  const steps = new Map(known.map((other) => [other, distance(name, other)]));
+  const least = Math.min(...steps.values());
+  if (least > Math.max(2, Math.floor(name.length / 4))) return [];
+  return known.filter((other) => steps.get(other) === least).slice(0, MAX_SUGGESTIONS);
+}
+
+/** Returns a suffix for an unknown-name error: the closest known names, or else the command that lists them all. */
+export function formatSuggestion(name: string, known: readonly string[], list: string): string {
+  const offered = known.includes(name) ? [] : closestNames(name, known);
+  return offered.length === 0 ? `; see: ${list}` : `; did you mean ${offered.map(escapeUnprintable).join(' or ')}?`;
+}
+
+/** Like `formatSuggestion`, but also recognizes a node's DNS name, and a profile's name after the site. */
+export function formatNodeSuggestion(name: string, known: readonly string[]): string {
+  for (const { name: profile, suffix } of listProfiles()) {
+    const ending = [`.${suffix}`, `.${profile}`].find((each) => name.endsWith(each));
+    const short = ending === undefined ? '' : name.slice(0, -ending.length);
+    if (!short.includes('.') || known.some((node) => node.endsWith(ending ?? ''))) continue;
+    return `; for profile ${profile}, write ${short} with --profile ${profile}, or ${short}.${suffix} in other programs`;
+  }
+  return formatSuggestion(name, known, 'xylem ls');
+}
+
+/** Returns the edit distance between two strings, counting a transposition as one edit (optimal string alignment). */
+function distance(a: string, b: string): number {
+  let [before, last]: readonly number[][] = [[], Array.from({ length: b.length + 1 }, (_, index) => index)];
+  for (let row = 1; row <= a.length; row += 1) {
+    const next = [row];
+    for (let column = 1; column <= b.length; column += 1) {
+      const at = (line: readonly number[] | undefined, index: number): number => line?.[index] ?? Infinity;
+      const change = a[row - 1] === b[column - 1] ? 0 : 1;
+      const isSwapped = a[row - 1] === b[column - 2] && a[row - 2] === b[column - 1];
+      next.push(
+        Math.min(
+          at(last, column) + 1,
+          at(next, column - 1) + 1,
+          at(last, column - 1) + change,
+          isSwapped ? at(before, column - 2) + 1 : Infinity,
+        ),
+      );
+    }
+    [before, last] = [last, next];
+  }
+  return last?.[b.length] ?? Infinity;
+}

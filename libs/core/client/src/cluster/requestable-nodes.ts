@@ -1,0 +1,60 @@
+/** The nodes that the user can reach only through an access request. */
+import { isName } from '@xylem/base';
+import { formatAccessDuration } from '@xylem/policy';
+import { formatLabelSelector, matchesLabelSelector, parseLabels } from '@xylem/policy/labels';
+import type { LabelSelector } from '@xylem/policy/labels';
+import { AccessService } from '@xylem/wire/access';
+import type { access } from '@xylem/wire/access';
+import { shellCommand } from '../terminal/quoting.ts';
+import type { ClientConfig } from '../profiles/config.ts';
+import { listDatabases, rememberDatabases } from './known-databases.ts';
+import { withRootProxy } from './root-proxy-client.ts';
+
+const SUGGESTED_DURATION_MS = 3_600_000;
+const MAX_NAMED = 5;
+
+/**
+ * Lists the user's nodes, and those that the user can request. Older root proxies omit the latter.
+ *
+ * @param leaf The site to list, or an empty string for all sites.
+ */
+export async function fetchNodes(config: ClientConfig, leaf: string): Promise<access.ListNodesResponse> {
+  const response = await withRootProxy(config, (root) =>
+    root.unary(AccessService.listNodes, { leaf, includeRequestable: true }, config.timeoutMs),
+  );
+  rememberDatabases(config.identityDir, listDatabases(response));
+  return response;
+}
+
+/** Returns the requestable nodes whose trusted labels match, in natural order. */
+export function selectRequestable(
+  { requestable }: access.ListNodesResponse,
+  selector: LabelSelector = [],
+): readonly access.RequestableNode[] {
+  return (requestable?.nodes ?? [])
+    .filter(({ name, leaf }) => isName(name) && isName(leaf))
+    .map(({ extendedLabels, ...node }) => ({ ...node, labels: [...node.labels, ...(extendedLabels?.pairs ?? [])] }))
+    .filter(({ labels }) => matchesLabelSelector(selector, parseLabels(labels)))
+    .toSorted((a, b) => formatNodeName(a).localeCompare(formatNodeName(b), 'en', { numeric: true }));
+}
+
+export function formatNodeName({ name, leaf }: Pick<access.RequestableNode, 'name' | 'leaf'>): string {
+  return `${name}.${leaf}`;
+}
+
+export function suggestDuration(maxDurationMs: number): string {
+  return formatAccessDuration(Math.min(SUGGESTED_DURATION_MS, maxDurationMs));
+}
+
+/**
+ * Returns a command that requests the nodes: by the labels that selected them, by name if they are few, and otherwise
+ * with placeholders.
+ */
+export function suggestRequest(nodes: readonly access.RequestableNode[], selector: LabelSelector): string {
+  const duration = suggestDuration(nodes.reduce((ms, node) => Math.min(ms, Number(node.maxDurationMs)), Infinity));
+  const hasLabels = selector.length > 0 && selector.every(({ isNegated }) => isNegated !== true);
+  const named =
+    nodes.length <= MAX_NAMED ? nodes.map(formatNodeName).join(' ') : '(NODE... | --label K=V | --rule NAME)';
+  const scope = hasLabels ? shellCommand(['--label', formatLabelSelector(selector)]) : named;
+  return `xylem access request ${scope} --for ${duration} --reason "..."`;
+}

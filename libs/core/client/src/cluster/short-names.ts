@@ -1,0 +1,51 @@
+import { foldCase, isName } from '@xylem/base';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import type { ClientConfig } from '../profiles/config.ts';
+import { cacheNames, formatSuggestion } from './name-cache.ts';
+import { fetchNodes, formatNodeName, selectRequestable } from './requestable-nodes.ts';
+
+const MAX_LISTED = 5;
+
+/**
+ * Completes a node name without a site, such as `web`, if exactly one of the user's sites has that node. Any other text
+ * is returned unchanged. The lookup includes offline sites and bypasses the cache, so that an outage cannot change
+ * which node the name resolves to. Nodes that the user can request count only if no other matches, unless `among`
+ * is `all`.
+ *
+ * @param port If no node has the name, a site of that name stands for its only node with this port.
+ */
+export async function completeNodeName(
+  config: ClientConfig,
+  host: string,
+  among: 'reachable-first' | 'all' = 'reachable-first',
+  port?: number,
+): Promise<string> {
+  const name = foldCase(host);
+  if (!isName(name)) return host;
+  const response = await fetchNodes(config, '');
+  const { nodes, ports } = cacheNames(config.identityDir, response);
+  const isMatch = (node: string): boolean => node.startsWith(`${name}.`);
+  const isReachable = among === 'reachable-first' && nodes.some(isMatch);
+  const candidates = isReachable ? nodes : [...new Set([...nodes, ...selectRequestable(response).map(formatNodeName)])];
+  const offered = [...ports, ...selectRequestable(response).map((node) => [formatNodeName(node), node.ports] as const)];
+  const inSite =
+    port === undefined || candidates.some(isMatch) ? [] : offered.filter(([node]) => node.endsWith(`.${name}`));
+  const withPort = inSite.flatMap(([node, own]) => (own.includes(port ?? 0) ? node : []));
+  if (inSite.length > 0 && withPort.length === 0)
+    throw new CommandError(STATUS.usage, `site ${name} offers you no node with port ${port}; see: xylem ls ${name}`);
+  const matches = [...new Set([...candidates.filter(isMatch), ...withPort])].toSorted();
+  if (matches.length > 1) {
+    const more = matches.length > MAX_LISTED ? ` and ${matches.length - MAX_LISTED} more` : '';
+    const choices = `${matches.slice(0, MAX_LISTED).join(', ')}${more}`;
+    const problem =
+      inSite.length === 0 ? `the node name ${name} is ambiguous` : `site ${name} has several nodes with port ${port}`;
+    throw new CommandError(STATUS.usage, `${problem}; use one of ${choices}`);
+  }
+  if (matches[0] !== undefined) return matches[0];
+  const suggestion = formatSuggestion(
+    name,
+    [...new Set(candidates.map((node) => node.split('.')[0] ?? ''))],
+    'xylem ls',
+  );
+  throw new CommandError(STATUS.usage, `none of your sites has a node named ${name}${suggestion}`);
+}

@@ -1,0 +1,189 @@
+import { formatTarget } from '@xylem/base';
+import { IdleLanePool, outcomeFromWire, openLane } from '@xylem/connection';
+import type { Lane } from '@xylem/connection';
+import { Preconnector, clientTransport } from '@xylem/net';
+import type { TlsDialOptions } from '@xylem/net';
+import { parseIdentity } from '@xylem/pki';
+import type { FileTlsSource } from '@xylem/pki';
+import { toRootProxyError, proxyTo, rootProxies } from '../cluster/root-proxy-client.ts';
+import type { ClientConfig } from '../profiles/config.ts';
+import type { Exchange } from './dial-exchange.ts';
+import { ClientSealedLanes } from './sealed-lanes.ts';
+import { withProgress } from '../terminal/progress.ts';
+import { ShortestPaths } from './shortest-paths.ts';
+
+/**
+ * How long a resume attempt waits for an unresponsive root proxy. The wait is short because the load balancer may still
+ * route to the root proxy that failed.
+ */
+const SILENT_MS = 200;
+/** The same wait if no root proxy has gone silent lately. After a restart, all clients' handshakes are slow. */
+const BUSY_SILENT_MS = 1_000;
+const MAX_SILENT_MS = 2_000;
+const FROZEN_MEMORY_MS = 60_000;
+/** Interval of the liveness check. A root proxy sends a heartbeat every 5 s. */
+const LIVENESS_INTERVAL_MS = 6_000;
+const MAX_MISSED_HEARTBEATS = 2;
+/** A suspended command keeps its relayed connection for five minutes, as it does at a root proxy by default. */
+const MAX_MISSED_COMMAND_HEARTBEATS = 50;
+
+/** Where a lane leads. */
+interface LaneEntry {
+  readonly proxy: string;
+  readonly address: string;
+  /** The address again if it was chosen as a shortest path, and otherwise undefined. */
+  readonly path: string | undefined;
+}
+
+/** Opens and pools a client's lanes, and fails those that go silent. */
+export class ClientLanes {
+  readonly sealed: ClientSealedLanes;
+  readonly paths: ShortestPaths;
+  readonly preconnector = new Preconnector();
+  readonly #config: ClientConfig;
+  readonly #tls: FileTlsSource;
+  readonly #idle = new Map<LaneEntry['path'], IdleLanePool>();
+  readonly #entries = new WeakMap<Lane, LaneEntry>();
+  readonly #lanes = new Set<Lane>();
+  /** The lanes of the commands whose connections this process relays. */
+  readonly #commandLanes = new Set<Lane>();
+  readonly #looks = setInterval(() => this.#closeSilent(), LIVENESS_INTERVAL_MS).unref();
+  /** How long it took to open the last lane. */
+  #latestOpenMs = 0;
+  /** When a root proxy last missed its heartbeats. */
+  #silenceSeenAt = -Infinity;
+  #isClosed = false;
+
+  constructor(config: ClientConfig, tls: FileTlsSource) {
+    this.#config = config;
+    this.#tls = tls;
+    this.paths = new ShortestPaths(config, tls);
+    this.sealed = new ClientSealedLanes({
+      domain: config.domain,
+      tls,
+      poolKey: (target) => `${formatTarget(target)} ${this.paths.find(target.leaf)}`,
+      // Each address is tried again, because the load balancer may pick an unresponsive root proxy more than once.
+      dialOptions: (control) =>
+        this.#dialOptions(this.#entries.get(control)?.address, [...rootProxies(config), ...rootProxies(config)]),
+      release: (lane) => this.put(lane),
+    });
+  }
+
+  get commandCount(): number {
+    return this.#commandLanes.size;
+  }
+
+  /** Returns the name of the root proxy at the other end of a lane. */
+  entryOf(lane: Lane): string {
+    return this.#entries.get(lane)?.proxy ?? '';
+  }
+
+  /** Returns an idle or new lane to a root proxy, on the shortest known path to the site. Rejects with a CommandError. */
+  async take(leaf: string, isResume = false): Promise<Lane> {
+    const path = this.paths.find(leaf);
+    const idle = this.#idle.get(path)?.take();
+    if (idle !== undefined) return idle;
+    return isResume
+      ? this.#open(path, this.#resumeSilentMs())
+      : withProgress('connecting to a root proxy', this.#open(path));
+  }
+
+  /** Returns an unsealed lane to its pool. */
+  put(lane: Lane): void {
+    if (this.#isClosed) return lane.close();
+    const path = this.#entries.get(lane)?.path;
+    const pool = this.#idle.get(path) ?? new IdleLanePool();
+    this.#idle.set(path, pool);
+    pool.put(lane);
+  }
+
+  freeAfterwards(lane: Lane): void {
+    const isSealed = this.sealed.agentOf(lane) !== undefined;
+    void lane.done().then(() => (isSealed ? this.sealed.put(lane) : this.put(lane)));
+  }
+
+  /** Returns the lane of a dial that did not connect to its pool, if it is still usable. */
+  releaseRefused({ lane, answer, sealedTo }: Exchange): void {
+    if (answer?.$case !== 'outcome') lane.close();
+    else if (sealedTo === undefined) this.put(lane);
+    else if (outcomeFromWire(answer.value.code) === 'tunnel-lost') lane.close();
+    else this.sealed.put(lane);
+  }
+
+  /** Subjects a lane to the liveness check until it closes. */
+  watch(lane: Lane, towards: 'node' | 'command' = 'node'): Lane {
+    const lanes = towards === 'node' ? this.#lanes : this.#commandLanes;
+    lanes.add(lane);
+    void lane.closed.then(() => lanes.delete(lane));
+    return lane;
+  }
+
+  failAll(cause: string): void {
+    for (const lane of [...this.#lanes]) lane.fail('tunnel-lost', cause);
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    for (const lane of this.#commandLanes) lane.fail('tunnel-lost', 'the background client has stopped');
+    clearInterval(this.#looks);
+    for (const pool of this.#idle.values()) pool.close();
+    this.sealed.close();
+    this.paths.close();
+  }
+
+  #dialOptions(first: string | undefined, others: readonly string[]): TlsDialOptions {
+    const { root, timeoutMs } = this.#config;
+    const address = first === undefined ? others : [first, ...others];
+    return {
+      address,
+      proxy: proxyTo(root[0] ?? ''),
+      transport: clientTransport(),
+      timeoutMs,
+      preconnector: this.preconnector,
+    };
+  }
+
+  /** If handshakes are slow because the root proxies are busy, a second one in parallel would only add to the load. */
+  #resumeSilentMs(): number {
+    const mayBeFrozen = performance.now() - this.#silenceSeenAt < FROZEN_MEMORY_MS;
+    return Math.min(MAX_SILENT_MS, Math.max(mayBeFrozen ? SILENT_MS : BUSY_SILENT_MS, 2 * this.#latestOpenMs));
+  }
+
+  async #open(path: string | undefined, silentMs?: number): Promise<Lane> {
+    const startedAt = performance.now();
+    const { domain } = this.#config;
+    let address = '';
+    const onConnected = (answered: string): void => void (address ||= answered);
+    const options = { ...this.#dialOptions(path, rootProxies(this.#config)), silentMs, onConnected };
+    const { lane, peer } = await openLane({ ...options, tls: this.#tls, serverName: domain }).catch(
+      (error: unknown) => {
+        throw toRootProxyError(error);
+      },
+    );
+    this.#latestOpenMs = performance.now() - startedAt;
+    if (path !== undefined && address !== path) this.paths.forget(path);
+    // Send a heartbeat immediately, so that the root proxy knows to expect heartbeats on this lane.
+    lane.beat();
+    const identity = parseIdentity(peer.uris, domain);
+    const proxy = identity.kind === 'proxy' ? identity.proxy : '';
+    this.#entries.set(lane, { proxy, address, path: address === path ? path : undefined });
+    return this.watch(lane);
+  }
+
+  /**
+   * Fails lanes that have missed their heartbeats. A frozen or partitioned root proxy does not close its connections.
+   */
+  #closeSilent(): void {
+    for (const lane of this.#lanes) {
+      const isSilent = lane.countSilence() >= MAX_MISSED_HEARTBEATS;
+      if (isSilent) this.#silenceSeenAt = performance.now();
+      if (isSilent) lane.fail('tunnel-lost', 'the root proxy stopped responding');
+      else lane.beat();
+    }
+    for (const lane of this.#commandLanes) {
+      if (lane.countSilence() < MAX_MISSED_COMMAND_HEARTBEATS) lane.beat();
+      else lane.fail('timeout', 'the client stopped responding');
+    }
+    this.sealed.checkLiveness();
+  }
+}

@@ -1,0 +1,199 @@
+import { errorMessage, formatTarget } from '@xylem/base';
+import type { Target } from '@xylem/base';
+import {
+  Connection,
+  outcomeFromWire,
+  parseResumeResponse,
+  ResumableEndpoint,
+  STANDBY_CONNECTION,
+  WrongSealedPeerError,
+} from '@xylem/connection';
+import type { Lane, ResumePath, ResumeRequest, ResumeResult } from '@xylem/connection';
+import type { FileTlsSource } from '@xylem/pki';
+import { createSignedDialRequest, unsignedDial } from '@xylem/pki/statements';
+import { readMfaProof } from '@xylem/api';
+import type { SignedDialFields } from '@xylem/pki/statements';
+import type { carry } from '@xylem/wire';
+import { assertLoggedIn } from '../cluster/root-proxy-client.ts';
+import type { ClientConfig } from '../profiles/config.ts';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import { parseDatabaseProtocol, rememberDatabases } from '../cluster/known-databases.ts';
+import { RouteLostError, resetToError } from './dial-errors.ts';
+import { RESUME_MS, isConnected, isDeniedFor, isRouteAtFault, sendOpen } from './dial-exchange.ts';
+import type { DialAttempt, Exchange } from './dial-exchange.ts';
+import type { DowngradeGuard } from './downgrade-guard.ts';
+import { SealedLaneLostError } from './sealed-lanes.ts';
+import type { ClientLanes } from './client-lanes.ts';
+
+/**
+ * Whether dials request a sealed lane by default. If false, a dial requests one only after the policy has rejected an
+ * unsealed attempt.
+ */
+const SEALS_BY_DEFAULT: boolean = true;
+
+interface DialRequestsDeps {
+  readonly config: ClientConfig;
+  readonly tls: FileTlsSource;
+  readonly lanes: ClientLanes;
+  readonly downgrades: DowngradeGuard;
+  /** Whether a sealed lane may serve more than one connection. */
+  readonly reusesLanes: boolean;
+}
+
+/** Sends the requests that open and resume connections, each signed for a root proxy or on a sealed lane. */
+export class DialRequests {
+  readonly #config: ClientConfig;
+  readonly #tls: FileTlsSource;
+  readonly #lanes: ClientLanes;
+  readonly #downgrades: DowngradeGuard;
+  readonly #reusesLanes: boolean;
+  /** The latest token of the agent at the other end of each sealed lane. */
+  readonly #earlyDataTokens = new WeakMap<Lane, string | undefined>();
+
+  constructor({ config, tls, lanes, downgrades, reusesLanes }: DialRequestsDeps) {
+    this.#config = config;
+    this.#tls = tls;
+    this.#lanes = lanes;
+    this.#downgrades = downgrades;
+    this.#reusesLanes = reusesLanes;
+  }
+
+  /**
+   * Requests a new connection. SSH traffic is already encrypted end to end, so an SSH connection uses a sealed lane
+   * only if the policy requires one.
+   */
+  async exchange(dial: DialAttempt): Promise<Exchange> {
+    assertLoggedIn(this.#tls, this.#config.identityDir);
+    if (!SEALS_BY_DEFAULT || dial.wantsHostKey === true) {
+      const plain = await this.#request(dial);
+      if (!isDeniedFor(plain.answer, 'seal-required')) return plain;
+      this.#lanes.put(plain.lane);
+    }
+    const warm = this.#lanes.sealed.take(dial.target);
+    const exchange = await (warm === undefined ? this.#requestSealed(dial) : this.#sendSealed(warm, dial));
+    if (exchange.sealedTo !== undefined || !isConnected(exchange)) return exchange;
+    const grant = exchange.answer?.$case === 'outcome' ? exchange.answer.value.grant : undefined;
+    const protocol = parseDatabaseProtocol(grant?.databaseProtocol);
+    if (protocol !== undefined) rememberDatabases(this.#config.identityDir, [{ ...dial.target, protocol }]);
+    await this.#downgrades.allow(dial.target).catch((error: unknown) => {
+      exchange.lane.reset('cancelled', 'the client refused a connection without end-to-end encryption');
+      throw error;
+    });
+    return exchange;
+  }
+
+  /**
+   * Resumes a sealed connection. Falls back to an unsealed lane only if the new route does not support sealed lanes and
+   * the policy allows unsealed connections.
+   */
+  async #resumeSealed(dial: DialAttempt, agent: string): Promise<Exchange> {
+    // This signed request only selects the agent. It omits the connection ID, so that a root proxy cannot use the
+    // request to hijack the connection.
+    const route = { connection: Buffer.alloc(16), agent, attempt: 0, receivedBytes: 0n };
+    const exchange = await this.#requestSealed(dial, route);
+    const outcome = exchange.answer?.$case === 'outcome' ? outcomeFromWire(exchange.answer.value.code) : undefined;
+    if (exchange.sealedTo !== undefined || (outcome !== 'refused' && outcome !== 'connected')) return exchange;
+    if (outcome === 'refused') this.#lanes.put(exchange.lane);
+    else exchange.lane.close();
+    await this.#downgrades.allow(dial.target).catch((error: unknown) => {
+      // Retry the dial, because another root proxy may support sealed lanes.
+      throw new RouteLostError(STATUS.unavailable, errorMessage(error));
+    });
+    return this.#request(dial);
+  }
+
+  /**
+   * Requests a new sealed lane and sends the dial on it. If the request is not granted, returns the root proxy's
+   * response.
+   */
+  async #requestSealed(dial: DialAttempt, resume?: carry.Resume): Promise<Exchange> {
+    const grant = await this.#request({ ...dial, resume, seal: { reusable: this.#reusesLanes } });
+    if (grant.answer?.$case !== 'outcome' || !isConnected(grant) || grant.answer.value.sealed !== true) return grant;
+    const entry = this.#lanes.entryOf(grant.lane);
+    const lane = await this.#lanes.sealed.open(grant.lane, entry, dial.target).catch((error: unknown) => {
+      if (error instanceof SealedLaneLostError) throw resetToError(error.reason, error.message);
+      if (error instanceof WrongSealedPeerError)
+        throw new CommandError(
+          STATUS.failed,
+          `${error.message}; no data was sent; report root proxy ${entry} to your administrator`,
+        );
+      throw new RouteLostError(
+        STATUS.unavailable,
+        `cannot open an end-to-end encrypted connection: ${errorMessage(error)}`,
+      );
+    });
+    this.#earlyDataTokens.set(lane, grant.answer.value.earlyDataToken);
+    return this.#sendSealed(lane, dial);
+  }
+
+  /** Sends a signed dial to a root proxy. */
+  async #request(dial: DialAttempt): Promise<Exchange> {
+    const { target, resume } = dial;
+    const lane = await this.#lanes.take(target.leaf, resume !== undefined);
+    const credentials = this.#sign(lane, target, resume);
+    if (dial.seal !== undefined) this.#lanes.preconnector.start();
+    const exchange = await sendOpen(lane, dial, credentials);
+    // The configured address may lead to a root proxy that is in better health.
+    if (isRouteAtFault(exchange)) this.#lanes.paths.forget(this.#lanes.paths.find(target.leaf));
+    return exchange;
+  }
+
+  /** Sends a dial to the agent. The lane's TLS session identifies the user, so the dial needs only a nonce. */
+  async #sendSealed(lane: Lane, dial: DialAttempt): Promise<Exchange> {
+    const credentials = {
+      signature: unsignedDial('', dial.target.port),
+      mfaProof: readMfaProof(this.#config.identityDir),
+    };
+    const sealedTo = this.#lanes.sealed.agentOf(lane) ?? '';
+    const exchange = await sendOpen(lane, dial, credentials, this.#earlyDataTokens.get(lane));
+    if (exchange.answer?.$case === 'outcome' && dial.resume === undefined)
+      this.#earlyDataTokens.set(lane, exchange.answer.value.earlyDataToken);
+    return { ...exchange, sealedTo };
+  }
+
+  /** Returns the way to ask the agent, through any root proxy, to resume a connection that lost its lane. */
+  resumePath(target: Target, { signature }: carry.UserRequest, agent: string, isSealed: boolean): ResumePath {
+    const ask = async (connection: Buffer, { attempt, receivedBytes }: ResumeRequest): Promise<ResumeResult> => {
+      let isLoggedIn = false;
+      try {
+        assertLoggedIn(this.#tls, this.#config.identityDir);
+        isLoggedIn = true;
+        const resume = { connection, agent, attempt, receivedBytes: BigInt(receivedBytes) };
+        const dial = { target, traceparent: '', timeoutMs: RESUME_MS, resume };
+        const { lane, answer } = await (isSealed ? this.#resumeSealed(dial, agent) : this.#request(dial));
+        const resumed = parseResumeResponse(lane, answer);
+        if (resumed.kind === 'connected') this.#lanes.freeAfterwards(lane);
+        else lane.close();
+        return resumed;
+      } catch (error) {
+        const detail = errorMessage(error);
+        const isOver = error instanceof CommandError && error.status === STATUS.denied;
+        return isOver
+          ? { kind: 'over', reason: 'denied', detail, needsLogin: !isLoggedIn }
+          : { kind: 'retryable', detail };
+      }
+    };
+    const connection = signature?.nonce ?? Buffer.alloc(0);
+    return {
+      connection,
+      route: `${target.leaf}/${agent}`,
+      group: `${formatTarget(target)} ${isSealed}`,
+      resume: (request) => ask(connection, request),
+      openStandby: async (channel) => {
+        const opened = await ask(STANDBY_CONNECTION, { attempt: 1, receivedBytes: 0 });
+        if (opened.kind !== 'connected') return opened;
+        void new Connection(channel, new ResumableEndpoint(opened.lane));
+        return undefined;
+      },
+    };
+  }
+
+  /** Signs a dial request for the root proxy at the other end of `lane`. */
+  #sign(lane: Lane, target: Target, resumes?: SignedDialFields['resumes']): carry.UserRequest {
+    const entry = this.#lanes.entryOf(lane);
+    const asked = createSignedDialRequest(this.#tls.current(), this.#config.domain, entry, { ...target, resumes });
+    if (typeof asked !== 'string') return { ...asked, mfaProof: readMfaProof(this.#config.identityDir) };
+    this.#lanes.put(lane);
+    throw new CommandError(STATUS.denied, `${asked}; log in: xylem login`);
+  }
+}

@@ -1,0 +1,282 @@
+import { execFile } from 'node:child_process';
+import {
+  chmodSync,
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  readdirSync,
+  rmSync,
+  rmdirSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
+import { basename, dirname } from 'node:path';
+import { promisify } from 'node:util';
+import { SYSTEM_STATE } from '../profiles/config.ts';
+import { CommandError, STATUS } from '../terminal/exit.ts';
+import { systemdCommand } from '../terminal/quoting.ts';
+import { handoverSocketName, renderHandoverSettings, renderHandoverSocket } from './handover-unit.ts';
+import { selfCommand } from './self-command.ts';
+
+/** A systemd service that runs `xylem`. */
+export interface Unit {
+  /** Arguments for `xylem`. */
+  readonly args: readonly string[];
+  readonly description: string;
+  /** State directory under /var/lib/xylem. Its base name determines the unit name. */
+  readonly directory: string;
+  /** Whether the service is an agent, which runs downloaded builds and hands its connections over when it restarts. */
+  readonly isAgent?: boolean;
+  /** Whether the service listens on a port below 1024. */
+  readonly needsLowPort?: boolean;
+  /**
+   * The configuration files that the service reads at startup, used to decide whether it needs a restart. If omitted, a
+   * running service is always restarted.
+   */
+  readonly configFiles?: readonly string[];
+  /** The drop-in that gives access to Unix sockets. An empty string removes it, and undefined leaves it unchanged. */
+  readonly socketDropIn?: string | undefined;
+}
+
+export const UNITS = '/etc/systemd/system';
+const OTHERS_MAY_ENTER = 0o001;
+const OTHERS_MAY_READ = 0o004;
+const FIRST_FREE_PORT = 1_024;
+/** Long enough for systemctl to wait for a service to drain and start. */
+const SYSTEMCTL_TIMEOUT_MS = 60_000;
+const run = promisify(execFile);
+
+/** Returns the reason why a systemd service cannot be installed, or undefined if it can. */
+export function findSystemdObstacle(directory: string): string | undefined {
+  if (!existsSync('/run/systemd/system')) return 'this machine does not run systemd';
+  if (process.getuid?.() !== 0) return 'installing a service requires root (use sudo)';
+  if (dirname(directory) !== SYSTEM_STATE) return `a service's directory must be in ${SYSTEM_STATE}`;
+  // The directory name is used in the unit name and in the user name `xylem-<name>`, which is limited to 31 characters.
+  if (!/^[\w-]{1,25}$/.test(basename(directory)))
+    return `${JSON.stringify(basename(directory))} cannot name a systemd service; use a --dir name of at most 25 letters, digits, underscores or hyphens`;
+  const hidden = selfCommand().find((path) => !isOpenToAll(path));
+  return hidden === undefined ? undefined : `other users cannot read ${hidden}; install xylem to /usr/local/bin`;
+}
+
+export function unitName(directory: string): string {
+  return `xylem-${basename(directory)}.service`;
+}
+
+/** Reports whether a unit is installed for this state directory. */
+export function hasUnit(directory: string): boolean {
+  return dirname(directory) === SYSTEM_STATE && existsSync(unitPath(directory));
+}
+
+/** Reports whether the installed unit runs an agent. It does not read the directory, which the service can write. */
+export function isAgentUnit(directory: string): boolean {
+  return /^ExecStart=.* "?leaf-agent"? "?--config\b/m.test(readFileSync(unitPath(directory), 'utf8'));
+}
+
+function unitPath(directory: string): string {
+  return `${UNITS}/${unitName(directory)}`;
+}
+
+function handoverSocketPath(directory: string): string {
+  return `${UNITS}/${handoverSocketName(directory)}`;
+}
+
+/** Returns the command that shows the unit's log. */
+export function logCommand(directory: string): string {
+  return `journalctl -u ${unitName(directory)}`;
+}
+
+/**
+ * Writes, enables and starts the unit. A running service is restarted if its unit, configuration or executable has
+ * changed. Rejects with a CommandError.
+ */
+export async function startUnit(unit: Unit): Promise<void> {
+  const { directory, configFiles } = unit;
+  const name = unitName(directory);
+  const isChanged = await installUnit(unit);
+  try {
+    await systemctl('enable', '--quiet', name);
+    const mayBeCurrent = !isChanged && configFiles !== undefined;
+    const isCurrent = mayBeCurrent && (await startedAfter(name, [unitPath(directory), ...selfCommand()]));
+    await systemctl(isCurrent ? 'start' : 'restart', name);
+  } catch (error) {
+    throw unitError(directory, 'started', error);
+  }
+}
+
+/** Writes the unit without starting it, and resolves with whether its file changed. Rejects with a CommandError. */
+export async function installUnit(unit: Unit): Promise<boolean> {
+  const { directory, configFiles, socketDropIn } = unit;
+  const path = unitPath(directory);
+  try {
+    // The service's user must be able to traverse the parent of its state directory.
+    chmodSync(SYSTEM_STATE, 0o755);
+    // Record the configuration file versions in the unit file, so that the unit file changes whenever a configuration
+    // file does, even if the new file has an older modification time.
+    const versions = configFiles ? `\n# Configuration files: ${configFiles.map(fileVersion).join(' ')}\n` : '';
+    const text = `${renderUnitFile(unit, selfCommand())}${versions}`;
+    const isChanged = !existsSync(path) || readFileSync(path, 'utf8') !== text;
+    if (isChanged) writeFileSync(path, text, { mode: 0o644 });
+    if (unit.isAgent === true)
+      writeFileSync(handoverSocketPath(directory), renderHandoverSocket(directory), { mode: 0o644 });
+    if (socketDropIn !== undefined) writeDropIn(socketDropInPath(directory), socketDropIn);
+    await systemctl('daemon-reload');
+    return isChanged;
+  } catch (error) {
+    throw unitError(directory, 'installed', error);
+  }
+}
+
+/** Returns the state directories of the units that `installUnit` has written. The directories may no longer exist. */
+export function findUnitDirectories(): readonly string[] {
+  return (existsSync(UNITS) ? readdirSync(UNITS, { withFileTypes: true }) : []).flatMap((entry) => {
+    const [, name] = /^xylem-([\w-]+)\.service$/.exec(entry.name) ?? [];
+    if (name === undefined || !entry.isFile()) return [];
+    const directory = `${SYSTEM_STATE}/${name}`;
+    return readFileSync(unitPath(directory), 'utf8').includes(`\nStateDirectory=xylem/${name}\n`) ? [directory] : [];
+  });
+}
+
+/**
+ * Removes the unit and stops its service. Preserves drop-ins written by an administrator. Rejects with a CommandError.
+ */
+export async function removeUnit(directory: string): Promise<void> {
+  const name = unitName(directory);
+  try {
+    await systemctl('disable', '--quiet', name);
+    rmSync(unitPath(directory));
+    rmSync(handoverSocketPath(directory), { force: true });
+    rmSync(socketDropInPath(directory), { force: true });
+    const dropIns = dirname(socketDropInPath(directory));
+    if (existsSync(dropIns) && readdirSync(dropIns).length === 0) rmdirSync(dropIns);
+    // Stopping an agent may end the SSH session that runs this command, so the files are removed first.
+    await systemctl('stop', name);
+    await systemctl('daemon-reload');
+  } catch (error) {
+    throw unitError(directory, 'removed', error);
+  }
+}
+
+/** Returns the drop-in that gives the unit access to Unix sockets, or an empty string if there is none. */
+export function readSocketDropIn(directory: string): string {
+  const path = socketDropInPath(directory);
+  return existsSync(path) ? readFileSync(path, 'utf8') : '';
+}
+
+/**
+ * Replaces the drop-in for Unix socket access. The change takes effect at the service's next start. Rejects with a
+ * CommandError.
+ */
+export async function replaceSocketDropIn(directory: string, text: string): Promise<void> {
+  try {
+    writeDropIn(socketDropInPath(directory), text);
+    await systemctl('daemon-reload');
+  } catch (error) {
+    throw unitError(directory, 'updated', error);
+  }
+}
+
+function socketDropInPath(directory: string): string {
+  return `${unitPath(directory)}.d/sockets.conf`;
+}
+
+function unitError(directory: string, action: string, cause: unknown): CommandError {
+  const reason = cause instanceof Error ? (cause.message.trim().split('\n').at(-1) ?? '') : String(cause);
+  const message = `${unitName(directory)} cannot be ${action}: ${reason}; see: ${logCommand(directory)}`;
+  return new CommandError(STATUS.failed, message, { cause });
+}
+
+async function systemctl(...args: readonly string[]): Promise<string> {
+  return (await run('systemctl', args, { timeout: SYSTEMCTL_TIMEOUT_MS })).stdout;
+}
+
+/** Reports whether the service last started after all the files were modified. */
+async function startedAfter(name: string, files: readonly string[]): Promise<boolean> {
+  const startedUs = Number(await systemctl('show', '--value', '--property=ExecMainStartTimestampMonotonic', name));
+  // process.hrtime reads the same monotonic clock as systemd.
+  const startedAtMs = Date.now() - (Number(process.hrtime.bigint()) / 1e6 - startedUs / 1e3);
+  return files.every((file) => statSync(file).mtimeMs < startedAtMs);
+}
+
+/** Identifies the current version of a file without revealing anything about its content. */
+function fileVersion(file: string): string {
+  const { ino, size, mtimeMs } = statSync(file);
+  return `${ino}-${size}-${mtimeMs}`;
+}
+
+function writeDropIn(path: string, text: string): void {
+  if (text === '') return rmSync(path, { force: true });
+  mkdirSync(dirname(path), { recursive: true });
+  writeFileSync(path, text, { mode: 0o644 });
+}
+
+export function isLowPort(port: number): boolean {
+  return port < FIRST_FREE_PORT;
+}
+
+/** Renders the unit file. The service runs as a dynamic user, to which systemd assigns the state directory. */
+export function renderUnitFile(
+  { args, description, directory, isAgent = false, needsLowPort = false }: Unit,
+  command: readonly string[],
+): string {
+  const capabilities = needsLowPort ? 'CAP_NET_BIND_SERVICE' : '';
+  const handover = isAgent ? renderHandoverSettings(directory) : { unit: '', service: '' };
+  const upgrades = isAgent
+    ? `# Remote upgrades run from the state directory, which systemd 257 mounts noexec.\nExecPaths=${directory}\n`
+    : '';
+  return `[Unit]
+Description=${description}
+Wants=network-online.target
+After=network-online.target
+${handover.unit}
+[Service]
+Type=exec
+ExecStart=${systemdCommand([...command, ...args])}
+DynamicUser=yes
+User=xylem-${basename(directory)}
+StateDirectory=xylem/${basename(directory)}
+StateDirectoryMode=0700
+WorkingDirectory=${directory}
+UMask=0077
+Environment=NODE_ENV=production HOME=${directory}
+Restart=always
+RestartSec=2
+# Exit status 2 means invalid configuration, which a restart does not fix.
+RestartPreventExitStatus=2
+TimeoutStopSec=45
+LimitNOFILE=65536
+LimitCORE=0
+${upgrades}${handover.service}
+# The service needs only the network and its own directory.
+CapabilityBoundingSet=${capabilities}
+AmbientCapabilities=${capabilities}
+ProtectHome=yes
+PrivateDevices=yes
+PrivateUsers=${needsLowPort ? 'no' : 'yes'}
+ProtectClock=yes
+ProtectControlGroups=yes
+ProtectHostname=yes
+ProtectKernelLogs=yes
+ProtectKernelModules=yes
+ProtectKernelTunables=yes
+ProtectProc=invisible
+RestrictAddressFamilies=AF_INET AF_INET6 AF_UNIX AF_NETLINK
+RestrictNamespaces=yes
+RestrictRealtime=yes
+LockPersonality=yes
+SystemCallArchitectures=native
+SystemCallFilter=@system-service
+SystemCallFilter=~@privileged
+SystemCallErrorNumber=EPERM
+
+[Install]
+WantedBy=multi-user.target
+`;
+}
+
+function isOpenToAll(path: string): boolean {
+  if (!existsSync(path) || (statSync(path).mode & OTHERS_MAY_READ) === 0) return false;
+  for (let directory = dirname(path); ; directory = dirname(directory)) {
+    if ((statSync(directory).mode & OTHERS_MAY_ENTER) === 0 || directory === '/home') return false;
+    if (directory === dirname(directory)) return true;
+  }
+}
