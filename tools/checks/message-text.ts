@@ -12,7 +12,7 @@ const TEXT_MATCHERS: ReadonlyMap<string, string> = new Map([
   ['apps/registry/src/users/user-state-record.ts', 'earlier releases'],
   ['apps/web/src/session.ts', 'earlier releases'],
   ['libs/core/policy/src/rules/denial.ts', 'earlier releases'],
-  ['apps/cli/src/host/sshd-config.ts', 'OpenSSH'],
+  ['libs/features/ssh/src/cli/sshd/config.ts', 'OpenSSH'],
   ['apps/registry/src/backup/encryption.ts', 'age'],
   ['apps/registry/src/ca/acme/order.ts', "Let's Encrypt"],
   ['apps/registry/src/store/store-remedy.ts', 'Node and OpenSSL'],

@@ -17,20 +17,20 @@ interface Parts {
 
 /** In the order of their commands in the help, and of their findings in `xylem doctor`. */
 const FEATURES: readonly Parts[] = [
-  { all: () => import('./features/kubectl.ts') },
+  { all: () => import('@xylem/kubectl/cli') },
   {
-    all: () => import('./features/databases.ts'),
-    connect: () => import('./features/databases-dial.ts'),
-    background: () => import('./features/databases-dial.ts'),
+    all: () => import('@xylem/databases/cli'),
+    connect: () => import('@xylem/databases/cli/dial'),
+    background: () => import('@xylem/databases/cli/dial'),
   },
-  { all: () => import('./features/recordings.ts') },
+  { all: () => import('@xylem/recordings/cli') },
   {
-    all: () => import('./features/ssh.ts'),
-    connect: () => import('./features/ssh-connect.ts'),
+    all: () => import('@xylem/ssh/cli'),
+    connect: () => import('@xylem/ssh/cli/connect'),
     connectCommands: ['ssh', 'scp', 'ssh-prepare', 'ssh-login'],
-    background: () => import('./features/ssh-background.ts'),
+    background: () => import('@xylem/ssh/cli/background'),
   },
-  { all: () => import('./features/names.ts'), background: () => import('./features/names-background.ts') },
+  { all: () => import('@xylem/names/cli'), background: () => import('@xylem/names/client') },
 ];
 
 /** The commands that need only the `connect` parts. */

@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { portProblem, writeConfig } from '@xylem/client/host/service-directory';
 import { buildPortPrompt, readNodes, readPorts } from '@xylem/client/host/nodes';
-import { reloadSshd } from './ssh-server.ts';
+import { reloadSshd } from '@xylem/ssh/cli/sshd/server';
 import { renderHandoverSocket } from '@xylem/client/host/handover-unit';
 import { renderUnitFile } from '@xylem/client/host/systemd';
 

@@ -110,7 +110,7 @@ public class Query {
 
 /** A client of the helper that names another account's listener as its own. */
 const CLAIM_PORT = `
-import { connectToHelper } from '/opt/xylem/apps/cli/src/local/names/control-connection.ts';
+import { connectToHelper } from '/opt/xylem/libs/features/names/src/protocol/control-connection.ts';
 const { socket, messages } = await connectToHelper('/run/xylem-names');
 const fallback = Number(process.argv[2].split(':')[1]);
 for (const message of [{ type: 'listeners', fallback, ports: [] }, { type: 'publish', listings: [] }])

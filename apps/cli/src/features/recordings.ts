@@ -1,5 +1,0 @@
-/** `xylem recordings`. */
-import type { CliFeature } from '@xylem/client/feature';
-import { addRecordingsCommand } from '../commands/recordings/commands.ts';
-
-export const FEATURE: CliFeature = { addCommands: addRecordingsCommand, listedAfter: { access: ['recordings'] } };

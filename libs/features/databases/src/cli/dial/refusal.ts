@@ -1,0 +1,34 @@
+import type { Duplex } from 'node:stream';
+import { errorMessage } from '@xylem/base';
+import { encodeRefusal } from '../../refusals.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { nameProfileInRemedies } from '@xylem/client/profiles/profiles';
+import type { FailedDial } from '@xylem/client/dial/dial-hooks';
+import { findDatabaseProtocol } from '@xylem/client/cluster/known-databases';
+import { NEGOTIATION_TIMEOUT_MS, negotiatePostgres, readBytes } from './negotiation.ts';
+
+/**
+ * If the target is a database, takes the socket over and sends the cause in the database's protocol, so that a program
+ * can show it. Otherwise returns false.
+ */
+export function refuseDatabaseClient(identityDir: string, { target, error, socket, preamble }: FailedDial): boolean {
+  const protocol = findDatabaseProtocol(identityDir, target);
+  if (protocol === undefined) return false;
+  const reason = error instanceof CommandError && error.status === STATUS.denied ? 'denied' : 'unavailable';
+  const refusal = encodeRefusal(protocol, reason, nameProfileInRemedies(errorMessage(error), identityDir));
+  const deadline = setTimeout(() => socket.destroy(), NEGOTIATION_TIMEOUT_MS).unref();
+  socket.on('error', () => undefined).once('close', () => clearTimeout(deadline));
+  if (preamble !== undefined) socket.write(preamble);
+  // Unread input would turn the close into a reset, which can overtake the refusal.
+  const send = (stream: Duplex): void => void stream.end(refusal).resume();
+  if (protocol === 'mysql') send(socket);
+  else awaitPostgresStartup(socket).then(send, () => socket.destroy());
+  return true;
+}
+
+/** libpq does not show an error that arrives in place of the answer to its request for TLS. */
+async function awaitPostgresStartup(socket: Duplex): Promise<Duplex> {
+  const stream = await negotiatePostgres(socket);
+  await readBytes(stream, 1);
+  return stream;
+}

@@ -1,0 +1,17 @@
+/** `xylem names`, and the checks and removal of the name helper. */
+import type { CliFeature } from '@xylem/client/feature';
+import { addNamesCommand } from './commands.ts';
+import { diagnoseNames } from './doctor.ts';
+import { hasNameHelper } from '../helper/installation.ts';
+
+const REMOVAL = {
+  what: 'the name helper',
+  run: async () => (await import('../helper/install.ts')).removeNameHelper(),
+};
+
+export const FEATURE: CliFeature = {
+  addCommands: addNamesCommand,
+  listedAfter: { profiles: ['names'] },
+  diagnoseClient: diagnoseNames,
+  uninstall: { plan: (_services, isAll) => ({ steps: isAll && hasNameHelper() ? [REMOVAL] : [] }) },
+};

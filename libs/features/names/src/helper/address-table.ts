@@ -1,0 +1,116 @@
+import { createHash } from 'node:crypto';
+import { appendFileSync, existsSync, readFileSync } from 'node:fs';
+import { isNameAddress } from '../protocol/addresses.ts';
+import { writeStateFile } from './state-file.ts';
+
+export const MAX_ADDRESSES_PER_OWNER = 8_192;
+/** An address is kept at least this long after its last use, because programs cache addresses beyond their TTL. */
+export const ADDRESS_RETENTION_MS = 86_400_000;
+/** The time of the last use is recorded with this precision. */
+const TOUCH_INTERVAL_MS = 3_600_000;
+/** Addresses that end in .0 or .255 are left out. */
+const RANGE_SIZE = 256 * 254;
+const MAX_ENTRIES = 60_000;
+
+interface Entry {
+  readonly address: string;
+  readonly host: string;
+  readonly usedAt: number;
+  readonly owner: string;
+}
+
+/**
+ * Gives each name a stable address. An assignment is appended to a file before anyone learns of it. The first choice is
+ * a hash of the name, so that a cached address is unlikely to belong to another name even if that file is lost.
+ */
+export class AddressTable {
+  readonly #file: string;
+  readonly #now: () => number;
+  /** All three are ordered by last use. */
+  readonly #byHost = new Map<string, Entry>();
+  readonly #byAddress = new Map<string, Entry>();
+  readonly #byOwner = new Map<string, Set<Entry>>();
+  #appended = 0;
+
+  constructor(file: string, now: () => number = Date.now) {
+    this.#file = file;
+    this.#now = now;
+    for (const line of existsSync(file) ? readFileSync(file, 'utf8').split('\n') : []) {
+      const [address = '', host = '', usedAt, owner] = line.split('\t');
+      if (!isNameAddress(address) || owner === undefined) continue;
+      this.#makeRoom(host, owner);
+      this.#put({ address, host, usedAt: Number(usedAt), owner });
+    }
+    this.#compact();
+  }
+
+  /** Returns the name's address. A new one counts against `owner`; returns undefined if the owner has too many. */
+  assign(host: string, owner: string): string | undefined {
+    const known = this.#byHost.get(host);
+    if (known !== undefined) return this.#touch(known).address;
+    if (!this.#makeRoom(host, owner)) return undefined;
+    for (let index = createHash('sha256').update(host).digest().readUInt32BE(); ; index += 1) {
+      const address = `127.88.${Math.floor((index % RANGE_SIZE) / 254)}.${(index % 254) + 1}`;
+      if (!this.#byAddress.has(address)) return this.#record({ address, host, usedAt: this.#now(), owner }).address;
+    }
+  }
+
+  /** Returns the name that has this address, which counts as a use. */
+  hostAt(address: string): string | undefined {
+    const entry = this.#byAddress.get(address);
+    return entry === undefined ? undefined : this.#touch(entry).host;
+  }
+
+  #makeRoom(host: string, owner: string): boolean {
+    const owned = this.#byOwner.get(owner) ?? new Set();
+    const isAtLimit = owned.size >= MAX_ADDRESSES_PER_OWNER;
+    if (this.#byHost.has(host) || (!isAtLimit && this.#byHost.size < MAX_ENTRIES)) return true;
+    const [oldest] = isAtLimit ? owned : this.#byHost.values();
+    if (oldest === undefined || this.#now() - oldest.usedAt < ADDRESS_RETENTION_MS + TOUCH_INTERVAL_MS) return false;
+    this.#remove(oldest);
+    return true;
+  }
+
+  #touch(entry: Entry): Entry {
+    if (this.#now() - entry.usedAt < TOUCH_INTERVAL_MS) return entry;
+    const used = { ...entry, usedAt: this.#now() };
+    try {
+      this.#record(used);
+    } catch {
+      // On a full disk, the names that already have an address keep working.
+      this.#put(used);
+    }
+    return used;
+  }
+
+  #record(entry: Entry): Entry {
+    if (this.#appended > MAX_ENTRIES) this.#compact();
+    appendFileSync(this.#file, formatEntry(entry));
+    this.#appended += 1;
+    this.#put(entry);
+    return entry;
+  }
+
+  #put(entry: Entry): void {
+    for (const old of [this.#byHost.get(entry.host), this.#byAddress.get(entry.address)]) if (old) this.#remove(old);
+    this.#byHost.set(entry.host, entry);
+    this.#byAddress.set(entry.address, entry);
+    this.#byOwner.set(entry.owner, (this.#byOwner.get(entry.owner) ?? new Set<Entry>()).add(entry));
+  }
+
+  #remove(entry: Entry): void {
+    this.#byHost.delete(entry.host);
+    this.#byAddress.delete(entry.address);
+    this.#byOwner.get(entry.owner)?.delete(entry);
+  }
+
+  #compact(): void {
+    writeStateFile(this.#file, [...this.#byHost.values()].map(formatEntry).join(''));
+    this.#appended = 0;
+  }
+}
+
+/** The line break comes first, so that an entry never continues one that was written only in part. */
+function formatEntry({ address, host, usedAt, owner }: Entry): string {
+  return `\n${address}\t${host}\t${usedAt}\t${owner}`;
+}

@@ -1,0 +1,5 @@
+/** `xylem recordings`. */
+import type { CliFeature } from '@xylem/client/feature';
+import { addRecordingsCommand } from './commands.ts';
+
+export const FEATURE: CliFeature = { addCommands: addRecordingsCommand, listedAfter: { access: ['recordings'] } };

@@ -1,0 +1,228 @@
+/** `xylem recordings ls` and `search`. */
+import { AUDIT_TIME_FORMS, formatCsvCells } from '@xylem/audit/view';
+import {
+  escapeUnprintable,
+  foldCase,
+  normalizeUserName,
+  truncateToSeconds,
+  USER_NAME_RULE,
+  foldHostName,
+} from '@xylem/base';
+import { extractVisibleText, formatEvent, NO_PARTIAL_LINE, TextQuery } from '../index.ts';
+import type { OpenedRecording } from '../index.ts';
+import { formatPlaybackTime, mergeMatchingLines } from '../view.ts';
+import type { ListedRecording, MatchingLine } from '../view.ts';
+import { formatColumns, formatSize } from '@xylem/status';
+import type { recording as wire } from '@xylem/wire/recording';
+import { Option } from 'commander';
+import type { Command } from 'commander';
+import { RecordingsClient } from './source.ts';
+import type { RecordingKeys, RecordingPage } from './source.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { formatJsonOutput, JSON_OPTION } from '@xylem/client/terminal/json';
+import type { JsonFlag } from '@xylem/client/terminal/json';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { addClientCommand, connectionFlags } from '@xylem/client/options/common';
+import { readLimitOption, readTimeOption } from '@xylem/client/options/search';
+import { readKeys, withKeyOptions } from './keys.ts';
+import type { KeyOptions } from './keys.ts';
+
+interface ListOptions extends JsonFlag, KeyOptions {
+  readonly user?: string;
+  readonly node?: string;
+  readonly site?: string;
+  readonly since?: string;
+  readonly until?: string;
+  readonly limit?: string;
+  readonly csv?: boolean;
+}
+
+interface Found extends ListedRecording {
+  readonly lines?: readonly MatchingLine[];
+}
+
+interface Results {
+  readonly found: Found[];
+  /** Why recordings may be absent. */
+  readonly gaps: Set<string>;
+  /** The number of encrypted recordings that no key opens. */
+  locked: number;
+}
+
+const DEFAULT_LIMIT = 100;
+const CSV_HEADER = 'id,started,user,node,account,seconds,bytes,state,encrypted,matches';
+const MAX_TEXT = 200;
+const EVENTS_PER_BLOCK = 4_096;
+
+export function addListCommands(recordings: Command, terminal: Terminal): void {
+  withFilters(addClientCommand(recordings, 'ls', 'list recordings, newest first')).action(
+    (options: ListOptions, self: Command) => list('', options, self, terminal),
+  );
+  withKeyOptions(
+    withFilters(
+      addClientCommand(
+        recordings,
+        'search <text...>',
+        'find recordings by their output, commands, paths and statements',
+      ),
+    ),
+  ).action((words: readonly string[], options: ListOptions, self: Command) => {
+    const text = words.join(' ').trim();
+    if (text === '' || text.length > MAX_TEXT)
+      throw new CommandError(STATUS.usage, `the text has ${text.length} characters; search for 1 to ${MAX_TEXT}`);
+    return list(text, options, self, terminal);
+  });
+}
+
+function withFilters(command: Command): Command {
+  return command
+    .option('--user <name>', 'only the sessions of this user')
+    .option('--node <node>', 'only the sessions on this node, such as web or web.berlin')
+    .option('--site <name>', 'only the sessions at this site')
+    .option('--since <time>', `only sessions that started at or after this time: ${AUDIT_TIME_FORMS}`)
+    .option('--until <time>', 'only sessions that started before this time')
+    .option('--limit <number>', `maximum number of recordings, or 0 for all (default: ${DEFAULT_LIMIT})`)
+    .option(...JSON_OPTION)
+    .addOption(new Option('--csv', 'print as CSV that is safe to open in a spreadsheet').conflicts('json'));
+}
+
+async function list(text: string, options: ListOptions, self: Command, terminal: Terminal): Promise<void> {
+  const [filter, limit, keys] = [
+    readFilter(options),
+    readLimitOption(options.limit, DEFAULT_LIMIT),
+    await readKeys(options),
+  ];
+  const results: Results = { found: [], gaps: new Set(), locked: 0 };
+  await RecordingsClient.connect(connectionFlags(self), async (client) => {
+    for await (const page of client.pages(filter, text)) {
+      for (const { detail } of page.silent) results.gaps.add(detail);
+      for (const listed of page.recordings) {
+        const lines = text === '' ? undefined : await search(listed, page, { client, text, keys, results });
+        if (lines?.length !== 0 && results.found.push({ ...listed, ...(lines && { lines }) }) > limit) return;
+      }
+    }
+  });
+  const { found, gaps, locked } = results;
+  const shown = found.slice(0, limit);
+  if (options.json === true) terminal.out(formatJsonOutput(shown.map(toJson)));
+  else terminal.out(options.csv === true ? formatCsv(shown) : formatTable(shown));
+  if (found.length > limit) terminal.note(`showing the newest ${limit} recordings; use --limit 0 to show all\n`);
+  if (found.length === 0 && options.json !== true) terminal.note('no matching recordings\n');
+  const remedy = keys.identities.length === 0 ? 'add --identity FILE' : 'no key in --identity decrypts them';
+  if (locked > 0)
+    terminal.note(
+      `xylem: ${locked} encrypted ${locked === 1 ? 'recording was' : 'recordings were'} not searched; ${remedy}\n`,
+    );
+  if (gaps.size > 0)
+    throw new CommandError(STATUS.temporary, `recordings may be missing: ${escapeUnprintable([...gaps].join('; '))}`);
+  if (text !== '' && found.length === 0) throw new CommandError(locked > 0 ? STATUS.denied : STATUS.failed, '');
+}
+
+interface Search {
+  readonly client: RecordingsClient;
+  readonly text: string;
+  readonly keys: RecordingKeys;
+  readonly results: Results;
+}
+
+/** Root proxies have searched what they can read. The rest is downloaded and searched here. */
+async function search(
+  listed: ListedRecording,
+  page: RecordingPage,
+  { client, text, keys, results }: Search,
+): Promise<readonly MatchingLine[]> {
+  const remote = page.matches
+    .filter(({ id }) => listed.files.some((file) => file.id === id))
+    .flatMap(({ lines }) => lines);
+  if (!listed.isEncrypted) return mergeMatchingLines(remote);
+  const opened = keys.identities.length === 0 ? undefined : await client.open(listed, page, keys);
+  if (opened === undefined || opened.encryptedSegments > 0) results.locked += 1;
+  if (opened !== undefined && !['verified', 'running'].includes(opened.verdict.status))
+    results.gaps.add(`recording ${listed.id} is ${opened.verdict.status}`);
+  return mergeMatchingLines(opened === undefined ? remote : await searchEvents(opened, new TextQuery(text)));
+}
+
+async function searchEvents({ events }: OpenedRecording, query: TextQuery): Promise<readonly MatchingLine[]> {
+  const lines: MatchingLine[] = [];
+  let partial = NO_PARTIAL_LINE;
+  for (let start = 0; start < events.length; start += EVENTS_PER_BLOCK) {
+    const block = events.slice(start, start + EVENTS_PER_BLOCK).map((event) => formatEvent(...event));
+    const visible = await extractVisibleText(
+      Buffer.from(block.join('')),
+      partial,
+      start + EVENTS_PER_BLOCK >= events.length,
+    );
+    lines.push(...query.find(visible.text, 3));
+    ({ partial } = visible);
+  }
+  return lines;
+}
+
+/** Returns a time such as `2026-03-01T12:00:00Z`. */
+export function formatStart(startedAtMs: number): string {
+  const date = new Date(startedAtMs);
+  return Number.isNaN(date.getTime()) ? 'unknown' : truncateToSeconds(date.toISOString());
+}
+
+function toJson({ startedAtMs, durationMs, files, ...rest }: Found): object {
+  const parts = files.map(({ id, proxy, isArchived, bytes }) => ({ id, proxy, isArchived, bytes }));
+  return { ...rest, startedAt: formatStart(startedAtMs), durationMs: Math.round(durationMs), files: parts };
+}
+
+function formatCsv(found: readonly Found[]): string {
+  const rows = found.map(
+    ({ id, startedAtMs, user, login, address, durationMs, bytes, state, isEncrypted, lines = [] }) => {
+      const matches = lines.map(({ seconds, text }) => `${formatPlaybackTime(seconds)} ${text}`).join(' | ');
+      const cells = [
+        id,
+        formatStart(startedAtMs),
+        user,
+        address,
+        login,
+        Math.round(durationMs / 1_000),
+        bytes,
+        state,
+        isEncrypted,
+        matches,
+      ];
+      return formatCsvCells(cells.map(String));
+    },
+  );
+  return [CSV_HEADER, ...rows, ''].join('\r\n');
+}
+
+function formatTable(found: readonly Found[]): string {
+  if (found.length === 0) return '';
+  const rows = found.map(({ id, startedAtMs, user, login, address, durationMs, bytes, state, isEncrypted }) =>
+    [
+      id,
+      formatStart(startedAtMs),
+      user,
+      address.replace(/:22$/, ''),
+      login,
+      formatPlaybackTime(durationMs / 1_000),
+      formatSize(bytes),
+      [...(state === 'ended' ? [] : [state]), ...(isEncrypted ? ['encrypted'] : [])].join(', '),
+    ].map(escapeUnprintable),
+  );
+  const lines = formatColumns([['ID', 'STARTED', 'USER', 'NODE', 'ACCOUNT', 'LENGTH', 'SIZE', 'NOTES'], ...rows]);
+  const matchesOf = (row: number): readonly string[] =>
+    (found[row - 1]?.lines ?? []).map(
+      ({ seconds, text }) => `    ${formatPlaybackTime(seconds)}  ${escapeUnprintable(text)}`,
+    );
+  return `${lines.flatMap((line, row) => [line, ...matchesOf(row)]).join('\n')}\n`;
+}
+
+function readFilter({ user: name, node = '', site = '', since, until }: ListOptions): Partial<wire.RecordingFilter> {
+  const nowMs = Date.now();
+  const [sinceMs, untilMs] = [readTimeOption('--since', since, nowMs), readTimeOption('--until', until, nowMs)];
+  if (untilMs !== 0 && sinceMs >= untilMs)
+    throw new CommandError(
+      STATUS.usage,
+      `--since ${since} is not before --until ${until}; swap them or widen the period (--until is exclusive, so for one day give the next day)`,
+    );
+  const user = name === undefined ? '' : normalizeUserName(name.replace(/^user\//, ''));
+  if (user === undefined)
+    throw new CommandError(STATUS.usage, `invalid --user ${JSON.stringify(name)}; ${USER_NAME_RULE}`);
+  return { user, node: foldHostName(node), leaf: foldCase(site), sinceMs, untilMs };
+}

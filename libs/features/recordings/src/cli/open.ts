@@ -1,0 +1,85 @@
+/** What the commands that read one recording share: fetching it, and reporting its verdict. */
+import { escapeUnprintable } from '@xylem/base';
+import { RECORDING_ID } from '../index.ts';
+import type { OpenedRecording } from '../index.ts';
+import { isDatabaseSession, listActivities, listStatements } from '../view.ts';
+import type { RecordingStatus } from '../view.ts';
+import type { Command } from 'commander';
+import { RecordingsClient } from './source.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { connectionFlags } from '@xylem/client/options/common';
+import { readKeys } from './keys.ts';
+import type { KeyOptions } from './keys.ts';
+import { formatStart } from './list.ts';
+
+const EXIT_STATUS: Readonly<Record<RecordingStatus, number>> = {
+  verified: STATUS.ok,
+  unsigned: STATUS.ok,
+  running: STATUS.temporary,
+  incomplete: STATUS.temporary,
+  unfinished: STATUS.protocol,
+  damaged: STATUS.protocol,
+};
+
+export async function fetchRecording(id: string, options: KeyOptions, self: Command): Promise<OpenedRecording> {
+  if (!RECORDING_ID.test(id))
+    throw new CommandError(
+      STATUS.usage,
+      `invalid recording ID ${escapeUnprintable(JSON.stringify(id))}; copy one from xylem recordings ls, or from the RECORDING column of xylem audit --sessions`,
+    );
+  const keys = await readKeys(options);
+  return RecordingsClient.connect(connectionFlags(self), async (client) => {
+    for await (const page of client.pages({ id })) {
+      // The root proxy is not trusted to have applied the filter.
+      const listed = page.recordings.find((each) => each.id === id);
+      if (listed !== undefined) return client.open(listed, page, keys);
+      const causes = escapeUnprintable(page.silent.map(({ detail }) => detail).join('; '));
+      if (causes !== '') throw new CommandError(STATUS.temporary, `recording ${id} was not found, but ${causes}`);
+    }
+    const causes = "it may have been deleted, be another user's, or be on a root proxy that is down";
+    const unstarted = 'A session whose login failed, or that ran nothing, has none; see: xylem audit --session SESSION';
+    throw new CommandError(STATUS.noHost, `recording ${id} was not found; ${causes}. ${unstarted}`);
+  });
+}
+
+/** Returns the lines that state the verdict. */
+export function formatVerdict({ verdict: { status, summary, problems } }: OpenedRecording): string {
+  const lines = [`${status}: ${summary}`, ...problems.map(({ detail }) => `  - ${detail}`)];
+  return `${lines.map(escapeUnprintable).join('\n')}\n`;
+}
+
+export function describeSession({ user, login, address, startedAtMs }: OpenedRecording): string {
+  return escapeUnprintable(
+    `${user} as ${login} on ${address.replace(/:22$/, '')}, started ${formatStart(startedAtMs)}`,
+  );
+}
+
+export function recordingToJson({ events, startedAtMs, verdict, ...rest }: OpenedRecording): object {
+  return {
+    ...rest,
+    startedAt: formatStart(startedAtMs),
+    ...verdict,
+    activities: listActivities(events),
+    ...(isDatabaseSession(events) && { statements: listStatements(events) }),
+  };
+}
+
+/** Whether the keys open nothing that could be shown. */
+export function isLocked({ encryptedSegments, events }: OpenedRecording): boolean {
+  return encryptedSegments > 0 && !events.some(([, code]) => code === 'o' || code === 'x-activity');
+}
+
+/** Throws the CommandError that gives the command its exit status, unless the recording is whole and readable. */
+export function assertWhole(recording: OpenedRecording, { identity }: KeyOptions): void {
+  const status = EXIT_STATUS[recording.verdict.status];
+  if (recording.encryptedSegments > 0) {
+    const what = `${isLocked(recording) ? '' : 'part of '}recording ${recording.id} is encrypted`;
+    const remedy = "a private key of one of the policy's recordings.recipients at the time of the session";
+    const problem =
+      identity === undefined
+        ? `${what}; add --identity FILE with ${remedy}`
+        : `${what}, and no key in --identity decrypts it; give ${remedy}`;
+    throw new CommandError(status === STATUS.protocol ? status : STATUS.denied, problem);
+  }
+  if (status !== STATUS.ok) throw new CommandError(status, '');
+}

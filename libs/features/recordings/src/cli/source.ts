@@ -1,0 +1,104 @@
+/** Fetches recordings through a root proxy, and verifies them here with the root CAs that a registry names. */
+import { readFileSync } from 'node:fs';
+import { errorMessage } from '@xylem/base';
+import type { GrpcChannel } from '@xylem/grpc';
+import { openRecording, readWholeFile } from '../index.ts';
+import type { DeploymentTrust, OpenedRecording } from '../index.ts';
+import { groupRecordingFiles } from '../view.ts';
+import type { ListedRecording } from '../view.ts';
+import { UserService } from '@xylem/wire/admin';
+import { RecordingService } from '@xylem/wire/recording';
+import type { recording as wire } from '@xylem/wire/recording';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { isUnimplemented } from '@xylem/client/cluster/status-error';
+import { withRegistry } from '@xylem/client/admin/admin-client';
+import { loadClientConfig } from '@xylem/client/profiles/config';
+import type { ConnectionFlags } from '@xylem/client/profiles/config';
+import { identityFiles, withRootProxy } from '@xylem/client/cluster/root-proxy-client';
+
+export interface RecordingPage extends Omit<wire.ListRecordingFilesResponse, 'files'> {
+  /** Newest first. */
+  readonly recordings: readonly ListedRecording[];
+}
+
+export interface RecordingKeys {
+  /** Private age keys. */
+  readonly identities: readonly string[];
+  /** Root CAs to trust besides those of the deployment, as PEM. */
+  readonly extraTrust: string;
+}
+
+/** The root proxy waits up to 10 s for the bucket's list, and then 12 s for a search. */
+const CALL_MS = 30_000;
+/** A recording is verified in memory. */
+const MAX_RECORDING_BYTES = 1_073_741_824;
+
+export class RecordingsClient {
+  readonly #root: GrpcChannel;
+  readonly #flags: ConnectionFlags;
+  #trust: Promise<DeploymentTrust> | undefined;
+
+  private constructor(root: GrpcChannel, flags: ConnectionFlags) {
+    this.#root = root;
+    this.#flags = flags;
+  }
+
+  /** Rejects with a CommandError. */
+  static connect<T>(flags: ConnectionFlags, run: (client: RecordingsClient) => Promise<T>): Promise<T> {
+    return withRootProxy(loadClientConfig(flags), (root) =>
+      run(new RecordingsClient(root, flags)).catch((cause: unknown) => {
+        if (!isUnimplemented(cause)) throw cause;
+        const problem = 'the root proxy is too old to serve recordings to the CLI; upgrade it, or use the web UI';
+        throw new CommandError(STATUS.failed, problem, { cause });
+      }),
+    );
+  }
+
+  /** The root proxies also search each page for `text`, unless it is empty. */
+  async *pages(selection: Partial<wire.RecordingFilter>, text = ''): AsyncGenerator<RecordingPage> {
+    const filter = { id: '', user: '', node: '', leaf: '', sinceMs: 0, untilMs: 0, pageToken: '', ...selection };
+    for (;;) {
+      const { files, ...page } = await this.#root.unary(RecordingService.listRecordingFiles, { filter, text }, CALL_MS);
+      yield { ...page, recordings: groupRecordingFiles(files) };
+      if (page.nextPageToken === '') return;
+      if (filter.pageToken !== '' && page.nextPageToken >= filter.pageToken)
+        throw new CommandError(STATUS.protocol, 'the root proxy repeats a page of recordings; try another with --root');
+      filter.pageToken = page.nextPageToken;
+    }
+  }
+
+  async open(listed: ListedRecording, page: RecordingPage, keys: RecordingKeys): Promise<OpenedRecording> {
+    if (listed.bytes > MAX_RECORDING_BYTES)
+      throw new CommandError(
+        STATUS.failed,
+        "the recording is larger than 1 GiB; read its files in the root proxies' recordings.dir",
+      );
+    const read = (file: ListedRecording['files'][number]): Promise<Buffer | string> =>
+      readWholeFile(file, async (proxy, offset) => {
+        const request = { id: file.id, proxy, offset };
+        return (await this.#root.unary(RecordingService.readRecordingFile, request, CALL_MS)).data;
+      });
+    const fetchTrust = async (): Promise<DeploymentTrust> => {
+      const known = await (this.#trust ??= this.#fetchTrust());
+      return { ...known, trust: `${known.trust}\n${keys.extraTrust}` };
+    };
+    return openRecording(listed, { ...page, read, fetchTrust }, keys.identities);
+  }
+
+  /** The root proxy only relays this connection. It can block it, which the verdict then says. */
+  async #fetchTrust(): Promise<DeploymentTrust> {
+    const { domain, identityDir } = loadClientConfig(this.#flags);
+    try {
+      const { roots, distrustedRoots, rootProxies } = await withRegistry(
+        { ...this.#flags, prefersLogin: true },
+        ({ channel, deadlineMs }) => channel.unary(UserService.getRecordingTrust, {}, deadlineMs),
+      );
+      return { domain, trust: roots, distrusted: distrustedRoots, rootProxies };
+    } catch (error) {
+      // A registry with an external CA keeps no roots.
+      const hasNone = error instanceof Error && isUnimplemented(error.cause);
+      const trust = readFileSync(identityFiles(identityDir).ca, 'utf8');
+      return { domain, trust, rootProxies: [], ...(!hasNone && { problem: errorMessage(error) }) };
+    }
+  }
+}

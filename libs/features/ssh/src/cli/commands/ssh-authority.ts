@@ -1,0 +1,30 @@
+import type { Command } from 'commander';
+import { loadClientConfig } from '@xylem/client/profiles/config';
+import { addClientCommand, connectionFlags } from '@xylem/client/options/common';
+import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
+import type { JsonFlag } from '@xylem/client/terminal/json';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { fetchSshAuthorities } from '../openssh/certificates.ts';
+
+const AUTHORITY_HINT = `# On NODE, run: sshd -T | grep trustedusercakeys
+# If that names a file, append the output below to it: sshd uses only one such file.
+# If it says none, save the output as /etc/ssh/xylem_authority, add the line
+#   TrustedUserCAKeys /etc/ssh/xylem_authority
+# at the top of /etc/ssh/sshd_config, and reload the SSH server.
+`;
+
+/** Registers `xylem ssh-authority`. */
+export function addSshAuthorityCommand(program: Command, terminal: Terminal): void {
+  addClientCommand(
+    program,
+    'ssh-authority <node.site[:port]>',
+    "print the CA public keys that a node's SSH server must trust to accept Xylem logins",
+  )
+    .option(...JSON_OPTION)
+    .action(async (node: string, { json }: JsonFlag, self: Command) => {
+      const lines = await fetchSshAuthorities(loadClientConfig(connectionFlags(self)), node);
+      if (json === true) return terminal.out(formatJsonOutput({ node, keys: lines }));
+      terminal.note(AUTHORITY_HINT.replace('NODE', node));
+      terminal.out(lines.map((line) => `${line}\n`).join(''));
+    });
+}

@@ -1,0 +1,333 @@
+import { spawn } from 'node:child_process';
+import { renameSync, writeFileSync } from 'node:fs';
+import { constants, userInfo } from 'node:os';
+import { basename, dirname, isAbsolute, join } from 'node:path';
+import { escapeUnprintable } from '@xylem/base';
+import { forwardSignal, windowsSshCommand } from '@xylem/platform';
+import { makePrivateDirectory } from '@xylem/pki';
+import type { Command } from 'commander';
+import { openIdentity } from '@xylem/client/cluster/root-proxy-client';
+import { loadProfileConfig, sshAgentSocket, sshEnvironment } from '@xylem/client/profiles/config';
+import { completeNodeName } from '@xylem/client/cluster/short-names';
+import { findPortBound } from '../openssh/certificate-file.ts';
+import type { CachedSshLogin } from '../openssh/certificate-file.ts';
+import { createSignerPath } from '../openssh/signer.ts';
+import { profileAt, selectLogin } from '@xylem/client/profiles/profiles';
+import {
+  findSshProgram,
+  isOpenSshBefore,
+  querySshSettings,
+  readUserSshSettings,
+  SSH_FAILED,
+  withoutGeneratedConfig,
+} from '../openssh/program.ts';
+import type { SshSettings } from '../openssh/program.ts';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { connectionFlags } from '@xylem/client/options/common';
+import { canPrompt } from '@xylem/client/terminal/prompt';
+import { ApprovalRequiredError, offerRequest } from '@xylem/client/access/request-offer';
+import { assertLoginAllowed, sshLogin } from '../openssh/certificates.ts';
+import { displayName, hostKeyModifiedAt, normalizeTarget, sshFilePath } from '../openssh/node-files.ts';
+import { loggedInCommand, watchSshNotification } from '../openssh/notifications.ts';
+import {
+  certificateFirstOptions,
+  certificateOptions,
+  controlOptions,
+  hostKeyOptions,
+  routeOptions,
+  userOption,
+} from '../openssh/options.ts';
+import type { SshOption, SshSetup } from '../openssh/options.ts';
+import { loadSshSetup } from '../openssh/setup.ts';
+import { shellCommand, sshConfigPath, sshProxyArguments } from '@xylem/client/terminal/quoting';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { ownCommand } from '@xylem/client/host/self-command';
+import { splitFullName, useTransportOf } from '@xylem/client/profiles/full-names';
+
+/** Overrides the settings in the user's ssh configuration that do not suit a run on many nodes. */
+const UNATTENDED_OPTIONS = [
+  ['BatchMode', 'yes'],
+  ['ClearAllForwardings', 'yes'],
+  ['ForwardAgent', 'no'],
+  ['ControlPath', 'none'],
+] as const;
+
+/** Returns the login for a host name, and the name without its profile's suffix. A full name selects its profile. */
+function selectSetup(self: Command, host: string): { readonly setup: SshSetup; readonly name: string } {
+  const full = splitFullName(host);
+  if (full === undefined) return { setup: loadSshSetup(self), name: host };
+  const { name, profile } = full;
+  if (profileAt(selectLogin(connectionFlags(self)).identityDir)?.name === profile.name)
+    return { setup: loadSshSetup(self), name };
+  useTransportOf(profile);
+  return { setup: { config: loadProfileConfig(profile), xylem: [...ownCommand(), `--profile=${profile.name}`] }, name };
+}
+
+/**
+ * Runs the system's ssh and resolves with its exit status. Rejects with a CommandError if the policy does not allow the
+ * login name.
+ */
+async function runSsh(self: Command, args: readonly string[], note: (text: string) => void): Promise<number> {
+  const asked = resolveDestination(args);
+  if (typeof asked === 'number') return asked;
+  const { port, hasLocalCommand } = asked;
+  const { setup, name: typed } = selectSetup(self, asked.host);
+  const host = await completeNodeName(setup.config, typed, 'reachable-first', Number(port));
+  const target = normalizeTarget(`${host}:${port}`);
+  const { login, as, loginOptions } = await resolveLoginOrRequest(setup, target, asked, note);
+  // Another program may expect the socket at a path that it gave literally.
+  const hasLiteralControlPath = args.some((arg) => /^(?:-o *)?ControlPath[ =][^%]*$/i.test(arg));
+  const options = [
+    ...loginOptions,
+    ...hostKeyOptions(asked.settings),
+    ...(login === undefined || login.portBound !== undefined
+      ? []
+      : certificateFirstOptions(setup.config, target, asked.settings)),
+    ...(hasLiteralControlPath ? [] : controlOptions(setup.config, target, asked.settings('controlpath'))),
+    ...(host === typed ? [] : [['HostName', host]]),
+    // ssh runs LocalCommand after successful authentication.
+    ...(hasLocalCommand
+      ? []
+      : [
+          ['PermitLocalCommand', 'yes'],
+          ['LocalCommand', loggedInCommand()],
+        ]),
+  ];
+  const isLoggedIn = watchSshNotification('logged-in');
+  const isFailureReported = watchSshNotification('connect-failed');
+  const before = hostKeyModifiedAt(setup.config, target);
+  const status = await runProgram('ssh', [...options.flatMap(([name, value]) => ['-o', `${name}=${value}`]), ...args]);
+  // The node was reached but authentication failed, or the user cancelled the password prompt.
+  if (
+    status !== 0 &&
+    !hasLocalCommand &&
+    !isLoggedIn() &&
+    !isFailureReported() &&
+    login !== undefined &&
+    hostKeyModifiedAt(setup.config, target) !== before
+  ) {
+    note(formatLoginRejected(target, as, login));
+  }
+  return status;
+}
+
+interface ResolvedLogin {
+  readonly login: CachedSshLogin | undefined;
+  /** The account to log in as. */
+  readonly as: string;
+  readonly loginOptions: readonly SshOption[];
+}
+
+/** Like `resolveLogin`, but in a terminal it offers to request a login that needs an approval, and waits for that. */
+async function resolveLoginOrRequest(
+  setup: SshSetup,
+  target: string,
+  destination: Destination,
+  note: (text: string) => void,
+): Promise<ResolvedLogin> {
+  try {
+    return await resolveLogin(setup, target, destination, note);
+  } catch (error) {
+    if (!(error instanceof ApprovalRequiredError) || destination.isBatchMode || !canPrompt()) throw error;
+    await offerRequest(setup.config, error, note);
+    return resolveLogin(setup, target, destination, note);
+  }
+}
+
+/** Obtains a certificate and chooses the account. Rejects with a CommandError if the policy does not allow the login. */
+async function resolveLogin(
+  setup: SshSetup,
+  target: string,
+  { user, agent, settings }: Pick<Destination, 'user' | 'agent' | 'settings'>,
+  note: (text: string) => void,
+): Promise<ResolvedLogin> {
+  openIdentity(setup.config).close();
+  const login = await sshLogin(setup.config, target, note, user);
+  const as = user ?? login?.logins[0] ?? userInfo().username;
+  if (login !== undefined) await assertLoginAllowed(setup.config, login, target, as);
+  // A server that trusts only the node's CA accepts a port-bound account through the ProxyCommand's signer.
+  const signer =
+    process.platform !== 'win32' && findPortBound(login, as) !== undefined && !isOpenSshBefore(8, 9)
+      ? createSignerPath()
+      : undefined;
+  const signerFlags =
+    signer === undefined ? [] : ['--signer', signer, ...(agent === undefined ? [] : ['--own-agent', agent])];
+  const loginOptions = [
+    userOption(as),
+    ...(login === undefined ? [] : certificateOptions(setup.config, target, login, as, settings)),
+    ...(signer === undefined
+      ? []
+      : ([
+          ['IdentityAgent', sshConfigPath(dirname(signer), basename(signer))],
+          ['IdentitiesOnly', 'no'],
+          // The login must name the plain host key, which is what the agent attests.
+          ['HostKeyAlgorithms', '-*-cert-v01@openssh.com'],
+        ] as const)),
+    ...routeOptions(setup, target, login && sshProxyArguments(['--login', as, ...signerFlags])),
+  ];
+  return { login, as, loginOptions };
+}
+
+/**
+ * Returns an ssh command line that never prompts, to which the caller appends the remote command. Rejects like
+ * `resolveLogin`.
+ */
+export async function prepareUnattendedSsh(
+  setup: SshSetup,
+  { host, port, user }: { readonly host: string; readonly port: number; readonly user: string | undefined },
+  note: (text: string) => void,
+): Promise<readonly [program: string, ...args: string[]]> {
+  const { loginOptions } = await resolveLogin(
+    setup,
+    normalizeTarget(`${host}:${port}`),
+    { user, agent: sshAgentSocket(), settings: readUserSshSettings() },
+    note,
+  );
+  const noRemoteCommand = isOpenSshBefore(7, 6) ? [] : [['RemoteCommand', 'none'] as const];
+  const options = [
+    ...loginOptions,
+    ...hostKeyOptions(readUserSshSettings(host)),
+    ...UNATTENDED_OPTIONS,
+    ...noRemoteCommand,
+  ].flatMap(([name, value]) => ['-o', `${name}=${value}`]);
+  return [findSshProgram('ssh'), ...options, '-T', '-p', String(port), '--', host];
+}
+
+function formatLoginRejected(target: string, as: string, login: CachedSshLogin): string {
+  const node = displayName(target);
+  if (findPortBound(login, as) !== undefined)
+    return `xylem: ${node} rejected the login as ${escapeUnprintable(as)}, which the policy allows on only this port of the node. Unless the cause is shown above, check that the account exists, and that the SSH server trusts the CA keys that xylem ssh-authority ${target} prints\n`;
+  const other = login.logins.find((name) => name !== as);
+  const choice = other === undefined ? '' : `. You may also log in as ${other}: xylem ssh ${other}@${node}`;
+  return `xylem: ${node} rejected the login as ${escapeUnprintable(as)}. Unless the cause is shown above, check that the account exists and that the SSH server was reloaded after xylem join --ssh; without --ssh, xylem ssh-authority ${node} prints the CA keys that the server must trust${choice}\n`;
+}
+
+/** Runs the system's scp with `xylem ssh` as its transport, and resolves with its exit status. */
+async function runScp(self: Command, args: readonly string[]): Promise<number> {
+  // Without a colon, scp would silently copy to a local file named after the node.
+  if (args.length > 1 && !args.some((arg) => arg.includes(':'))) {
+    throw new CommandError(
+      STATUS.usage,
+      'no remote path given; add a colon after the node name: xylem scp report.pdf web.berlin:',
+    );
+  }
+  // A short name among the arguments needs the selected profile. `xylem ssh` finds the profile of each full name.
+  const hosts = args.flatMap((arg) => /^(?:[^/:]*@)?([^/:@]+):/.exec(arg)?.[1] ?? []);
+  const { config, xylem } = selectSetup(
+    self,
+    hosts.find((host) => splitFullName(host) === undefined) ?? hosts[0] ?? '',
+  ).setup;
+  openIdentity(config).close();
+  // On Windows, scp copies a quoted -S value to the start of a command line, so the value can include arguments.
+  if (process.platform === 'win32') return runProgram('scp', ['-S', windowsSshCommand([...xylem, 'ssh']), ...args]);
+  // Elsewhere, scp -S takes a program without arguments, so write a wrapper script.
+  const program = sshFilePath(config, 'ssh');
+  makePrivateDirectory(join(config.identityDir, 'ssh'));
+  writeFileSync(`${program}.${process.pid}`, `#!/bin/sh\nexec ${shellCommand(xylem)} ssh "$@"\n`, {
+    mode: 0o700,
+  });
+  renameSync(`${program}.${process.pid}`, program);
+  return runProgram('scp', ['-S', program, ...args]);
+}
+
+/** Runs a program and resolves with its exit status, or with 128 plus the signal number if it was killed. */
+async function runProgram(program: 'ssh' | 'scp', args: readonly string[]): Promise<number> {
+  const child = spawn(findSshProgram(program), args, {
+    stdio: 'inherit',
+    env: withoutGeneratedConfig(sshEnvironment()),
+  });
+  // On SIGTERM, ssh restores the terminal settings and exits without a message.
+  const hasConnectFailed = watchSshNotification('connect-failed', () => child.kill('SIGTERM'));
+  // The terminal also sends these signals to the child, which handles them.
+  for (const signal of ['SIGINT', 'SIGQUIT'] as const) process.on(signal, () => undefined);
+  for (const signal of ['SIGTERM', 'SIGHUP'] as const) process.on(signal, () => forwardSignal(child, signal));
+  return new Promise<number>((resolve, reject) => {
+    child.once('error', reject);
+    child.once('exit', (code, signal) => {
+      resolve(hasConnectFailed() ? SSH_FAILED : (code ?? 128 + (signal === null ? 0 : constants.signals[signal])));
+    });
+  });
+}
+
+interface Destination {
+  readonly host: string;
+  readonly port: string;
+  /** Login name, or undefined if none was specified. */
+  readonly user: string | undefined;
+  /** Whether the user's ssh configuration sets a LocalCommand to run after logging in. */
+  readonly hasLocalCommand: boolean;
+  /** Whether the user has told ssh never to prompt. */
+  readonly isBatchMode: boolean;
+  /** The socket of the SSH agent that ssh would use. */
+  readonly agent: string | undefined;
+  readonly settings: SshSettings;
+}
+
+/** Resolves the destination with `ssh -G`. Returns ssh's exit status if it rejects the arguments. */
+function resolveDestination(args: readonly string[]): Destination | number {
+  const settings = querySshSettings(args, 'inherit');
+  if (typeof settings === 'number') return settings;
+  const valueOf = (keyword: string): string => settings(keyword) ?? '';
+  const host = valueOf('hostname');
+  const [, name, port] = /^([^:]+):(\d+)$/.exec(host) ?? [];
+  if (name !== undefined) {
+    throw new CommandError(
+      STATUS.usage,
+      `ssh takes the port as an option: xylem ssh -p ${port} ${escapeUnprintable(name)}`,
+    );
+  }
+  const agent = valueOf('identityagent');
+  return {
+    agent: isAbsolute(agent) ? agent : agent === 'none' ? undefined : sshAgentSocket(),
+    host,
+    port: valueOf('port'),
+    user: settings('user'),
+    settings,
+    isBatchMode: valueOf('batchmode') === 'yes',
+    hasLocalCommand: valueOf('permitlocalcommand') === 'yes',
+  };
+}
+
+/** Registers `xylem ssh` and `xylem scp`. */
+export function addSshCommands(program: Command, terminal: Terminal): void {
+  const note = (text: string): void => terminal.note(text);
+  program
+    .command('ssh')
+    .usage('[ssh options] [user@]<node.site> [command]')
+    .description('open an SSH session to a node')
+    .addHelpText('after', SSH_EXAMPLES)
+    .argument('<[user@]node.site...>')
+    .allowUnknownOption()
+    .passThroughOptions()
+    .action(async (args: readonly string[], _: unknown, self: Command) => {
+      process.exitCode = await runSsh(self, args, note);
+    });
+  program
+    .command('scp')
+    .usage('[scp options] <source...> <destination>')
+    .description('copy files to or from a node')
+    .addHelpText('after', SCP_EXAMPLES)
+    .argument('<file...>')
+    .allowUnknownOption()
+    .passThroughOptions()
+    .action(async (args: readonly string[], _: unknown, self: Command) => {
+      process.exitCode = await runScp(self, args);
+    });
+}
+
+const SSH_EXAMPLES = `
+Runs the system's ssh with a short-lived certificate. Options after "ssh" are passed to ssh; put xylem options before it.
+
+Examples:
+  xylem ssh web.berlin                   open a shell on node "web" at site "berlin"
+  xylem ssh web                          the same, if no other site has a node "web"
+  xylem ssh prod-web-1                   open a shell on the only SSH node of site "prod-web-1"
+  xylem ssh root@web.berlin uptime       run a command as root
+  xylem --timeout 30s ssh -v web.berlin  pass --timeout to xylem and -v to ssh`;
+
+const SCP_EXAMPLES = `
+Runs the system's scp. Options after "scp" are passed to scp; put xylem options before it.
+
+Examples:
+  xylem scp report.pdf web.berlin:       upload a file to your home directory
+  xylem scp -r web.berlin:/var/log .     download a directory`;

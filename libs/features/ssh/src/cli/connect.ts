@@ -1,0 +1,25 @@
+/** The commands that run for every SSH connection. */
+import { formatTarget } from '@xylem/base';
+import type { CliFeature } from '@xylem/client/feature';
+import { addSshCommands } from './commands/ssh.ts';
+import { addSshPrepareCommand } from './commands/ssh-prepare.ts';
+import { addSshLoginCommand } from './compat/ssh-login.ts';
+import { addSshConnectOptions, runSshConnect } from './commands/connect.ts';
+import { forgetSshLogin } from './openssh/certificate-file.ts';
+import { addSshPatterns } from './openssh/installation.ts';
+
+const CONNECTING: ReadonlySet<string> = new Set(['exec', 'scp', 'ssh', 'ssh-login']);
+
+export const FEATURE = {
+  addCommands: (program, terminal) => {
+    for (const add of [addSshCommands, addSshPrepareCommand, addSshLoginCommand]) add(program, terminal);
+  },
+  loginUse(command) {
+    if (command.name() === 'connect') return command.getOptionValue('ssh') === true ? 'for-program' : undefined;
+    if (command.name() === 'ssh-config') return command.args.length > 0 ? 'none' : undefined;
+    return CONNECTING.has(command.name()) ? 'connects' : undefined;
+  },
+  connectMode: { name: 'ssh', addOptions: addSshConnectOptions, run: runSshConnect },
+  onAccessEnded: (identityDir, target) => forgetSshLogin(identityDir, formatTarget(target)),
+  onNamesCached: addSshPatterns,
+} satisfies CliFeature;

@@ -1,0 +1,59 @@
+/** The ssh_config files that `xylem ssh-prepare` writes for one connection, and the lines that make ssh read them. */
+import { hash } from 'node:crypto';
+import { readdirSync, rmSync, statSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { makePrivateDirectory, writeKeyFile } from '@xylem/pki';
+import type { ClientConfig } from '@xylem/client/profiles/config';
+import { permanentDirectory, profileAt } from '@xylem/client/profiles/profiles';
+import { sshInstallationPath } from './installation.ts';
+import { sshMatchCommand } from '@xylem/client/terminal/quoting';
+import type { SshOption } from './options.ts';
+
+const IS_WINDOWS = process.platform === 'win32';
+/** ssh parses every file for every connection, and needs each only just after it was written. */
+const KEPT_MS = 60_000;
+
+/** Ends the connection, so that ssh neither looks the name up in DNS nor reuses a shared connection. */
+export const REFUSAL: readonly SshOption[] = [
+  ['ProxyCommand', IS_WINDOWS ? 'cmd.exe /c exit 1' : 'false'],
+  ['ControlPath', 'none'],
+];
+
+/** @param config The login of a printed configuration, or undefined for the installed one. */
+export function hostFilesDirectory(config: ClientConfig | undefined): string {
+  if (config === undefined) return sshInstallationPath('hosts');
+  const profile = profileAt(config.identityDir);
+  return resolve(profile === undefined ? config.identityDir : permanentDirectory(profile), 'ssh', 'hosts');
+}
+
+/** Returns the start of a `Match exec` command that fails silently if one of the files has been removed. */
+export function formatExistenceCheck(files: readonly string[]): string {
+  if (IS_WINDOWS) return '';
+  const paths = files.filter((file) => file.startsWith('/'));
+  return `${paths.map((file) => `test -e ${sshMatchCommand([file])} && `).join('')}exec `;
+}
+
+function write(directory: string, host: string, name: string, criteria: string, options: readonly SshOption[]): void {
+  makePrivateDirectory(directory);
+  const lines = options.map(([keyword, value]) => `  ${keyword} ${value}\n`);
+  const file = join(directory, `${name}-${hash('sha256', host).slice(0, 24)}.conf`);
+  writeKeyFile(file, `Match host ${host}${criteria}\n${lines.join('')}`);
+}
+
+/** Sets the port that applies without `-p`. Its file sorts before those of `writeHostOptions`. */
+export function writeDefaultPort(directory: string, host: string, port: string): void {
+  write(directory, host, 'default', '', [['Port', port]]);
+}
+
+/** Sets options for one port of a valid host name. ssh has no criterion for the port, so a shell compares it. */
+export function writeHostOptions(directory: string, host: string, port: string, options: readonly SshOption[]): void {
+  const isPort = IS_WINDOWS ? `if %p==${port} (exit 0) else exit 1` : `test %p = ${port}`;
+  write(directory, host, `port-${port}`, ` exec "${isPort}"`, options);
+}
+
+export function removeOldHostFiles(directory: string): void {
+  for (const file of readdirSync(directory).map((name) => join(directory, name))) {
+    const modifiedAtMs = statSync(file, { throwIfNoEntry: false })?.mtimeMs ?? Infinity;
+    if (modifiedAtMs < Date.now() - KEPT_MS) rmSync(file, { force: true });
+  }
+}

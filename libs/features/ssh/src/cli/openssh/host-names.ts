@@ -1,0 +1,82 @@
+/** Decides which deployment, if any, a host name given to ssh belongs to. */
+import { readdirSync, rmSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { formatTarget } from '@xylem/base';
+import type { Target } from '@xylem/base';
+import { createKeyFile, makePrivateDirectory } from '@xylem/pki';
+import { readForeignFile } from '@xylem/platform';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { loadProfileConfig } from '@xylem/client/profiles/config';
+import { cacheNames, listNetworkPorts, readCachedNames } from '@xylem/client/cluster/name-cache';
+import { listProfiles, profileNamed, selectLogin } from '@xylem/client/profiles/profiles';
+import type { Profile } from '@xylem/client/profiles/profiles';
+import { fetchNodes, formatNodeName, selectRequestable } from '@xylem/client/cluster/requestable-nodes';
+import { sshInstallationPath } from './installation.ts';
+import { useTransportOf } from '@xylem/client/profiles/full-names';
+
+export const SSH_LOOKUP_TIMEOUT_MS = 5_000;
+const BINDINGS = 'short-names';
+
+/** Reports whether the cached names include a target without a port, as a node or in a network. */
+export function isCachedHost(identityDir: string, target: Target): boolean {
+  const names = readCachedNames(identityDir);
+  return names.nodes.includes(formatTarget(target)) || listNetworkPorts(names, target).length > 0;
+}
+
+export function findCachedProfiles(target: Target): readonly Profile[] {
+  return listProfiles().filter(({ name }) => isCachedHost(selectLogin({ profile: name }).identityDir, target));
+}
+
+/** Updates the cached names of the deployments that answer in time, and returns their requestable nodes by profile. */
+export async function refreshProfiles(): Promise<ReadonlyMap<string, readonly string[]>> {
+  const requestable = new Map<string, readonly string[]>();
+  const refreshes = listProfiles().map(async (profile) => {
+    const config = { ...loadProfileConfig(profile), timeoutMs: SSH_LOOKUP_TIMEOUT_MS };
+    useTransportOf(profile);
+    const response = await fetchNodes(config, '');
+    cacheNames(config.identityDir, response);
+    requestable.set(profile.name, selectRequestable(response).map(formatNodeName));
+  });
+  await Promise.race([Promise.allSettled(refreshes), sleep(SSH_LOOKUP_TIMEOUT_MS, undefined, { ref: false })]);
+  return requestable;
+}
+
+/** Asks every deployment for a host, which may need an approval. The cache stands in for one that does not answer. */
+export async function lookUpProfiles(target: Target): Promise<readonly Profile[]> {
+  const requestable = await refreshProfiles();
+  const cached = findCachedProfiles(target).map(({ name }) => name);
+  return listProfiles().filter(
+    ({ name }) => cached.includes(name) || requestable.get(name)?.includes(formatTarget(target)) === true,
+  );
+}
+
+/** Returns the profile with which a valid short name was first used. It may have been removed since. */
+export function findBoundProfile(name: string): Profile | undefined {
+  const file = sshInstallationPath(BINDINGS, name);
+  const text = readForeignFile(file);
+  return text === undefined ? undefined : profileNamed(text, `profile name in ${file}`);
+}
+
+/** Binds a short name to the only profile that has it. Throws a CommandError if there are several. */
+export function bindShortName(name: string, profiles: readonly Profile[]): Profile | undefined {
+  const [only, second] = profiles;
+  if (only === undefined) return undefined;
+  if (second !== undefined) {
+    const choices = profiles.map(({ suffix }) => `${name}.${suffix}`).join(' or ');
+    throw new CommandError(STATUS.usage, `${name} exists in ${profiles.length} profiles; use ${choices}`);
+  }
+  makePrivateDirectory(sshInstallationPath(BINDINGS));
+  createKeyFile(sshInstallationPath(BINDINGS, name), `${only.name}\n`);
+  return findBoundProfile(name);
+}
+
+/** Frees the short names of removed profiles, and returns them. */
+export function releaseShortNames(): readonly string[] {
+  makePrivateDirectory(sshInstallationPath(BINDINGS));
+  const kept = new Set(listProfiles().map(({ name }) => `${name}\n`));
+  const names = readdirSync(sshInstallationPath(BINDINGS)).filter(
+    (name) => !kept.has(readForeignFile(sshInstallationPath(BINDINGS, name)) ?? ''),
+  );
+  for (const name of names) rmSync(sshInstallationPath(BINDINGS, name), { force: true });
+  return names;
+}
