@@ -8,7 +8,7 @@ import {
   selectProfile,
   standardDirectory,
 } from '@xylem/client/profiles/profiles';
-import { updateStandardDirectory } from '../client/standard-directory.ts';
+import { updateStandardDirectory } from '../login/standard-directory.ts';
 import { CommandError } from '@xylem/client/terminal/exit';
 import { warnOnce } from '@xylem/client/terminal/warn-once';
 import type { CliFeature } from '@xylem/client/feature';

@@ -42,7 +42,7 @@ import { addTopCommands } from './connect/top.ts';
 import { addUninstallCommand } from './host/uninstall.ts';
 import { addUsersCommand } from './admin/users.ts';
 import { addWorkloadRulesCommand } from './admin/workload-rules.ts';
-import { addLegacyCommands } from './legacy/commands.ts';
+import { addLegacyCommands } from './compat/commands.ts';
 import { SERVICES } from '../host/services.ts';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import type { CliFeature } from '@xylem/client/feature';

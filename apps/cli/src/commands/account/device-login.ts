@@ -1,7 +1,7 @@
 import { formatApproximateDuration } from '@xylem/status';
 import { deviceLoginProof } from '@xylem/api';
 import type { LoginProof } from '@xylem/api';
-import { describeThisDevice } from '../../client/this-device.ts';
+import { describeThisDevice } from '../../login/this-device.ts';
 import { clearProgress } from '@xylem/client/terminal/progress';
 
 /**

@@ -11,7 +11,7 @@ import type { Command } from 'commander';
 import { selectAdminDirectory } from '@xylem/client/admin/admin-route';
 import { promptInBackground } from '@xylem/client/background/control';
 import { clientFile } from '@xylem/client/profiles/client-file';
-import { isHeld, tryLock } from '../../client/pid-lock.ts';
+import { isHeld, tryLock } from '../../login/pid-lock.ts';
 import { commandFor, listProfiles, selectLogin } from '@xylem/client/profiles/profiles';
 import type { LoginSelection } from '@xylem/client/profiles/profiles';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';

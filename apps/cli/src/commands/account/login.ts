@@ -23,7 +23,7 @@ import {
   profileExists,
 } from '@xylem/client/profiles/profiles';
 import type { LoginSelection } from '@xylem/client/profiles/profiles';
-import { changeProfiles, updateStandardDirectory } from '../../client/standard-directory.ts';
+import { changeProfiles, updateStandardDirectory } from '../../login/standard-directory.ts';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { DEFAULT_DOMAIN, PROFILE_OPTION, append, connectionFlags } from '@xylem/client/options/common';
 import { withProgress } from '@xylem/client/terminal/progress';

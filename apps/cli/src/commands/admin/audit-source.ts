@@ -6,7 +6,7 @@ import { errorMessage, escapeUnprintable } from '@xylem/base';
 import { AccessService } from '@xylem/wire/access';
 import { readServiceSetting, registryConfigFile } from '@xylem/client/admin/admin-route';
 import type { AdminFlags } from '@xylem/client/admin/admin-route';
-import { preferLocalAdmin } from '../../client/local-admin.ts';
+import { preferLocalAdmin } from '../../admin/local-admin.ts';
 import { withRootProxy } from '@xylem/client/cluster/root-proxy-client';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { Terminal } from '@xylem/client/terminal/terminal';

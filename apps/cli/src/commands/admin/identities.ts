@@ -5,7 +5,7 @@ import { AdminService } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { hasExternalCa } from '@xylem/client/admin/admin-client';
 import type { Registry } from '@xylem/client/admin/admin-client';
-import { fetchIdentities, fetchUser, fetchUsers } from '../../client/admin-lists.ts';
+import { fetchIdentities, fetchUser, fetchUsers } from '../../admin/admin-lists.ts';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { formatSuggestion } from '@xylem/client/cluster/name-cache';
 import { addCommandGroup, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';

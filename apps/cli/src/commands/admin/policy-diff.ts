@@ -4,7 +4,7 @@ import { reviewPolicyText } from '@xylem/policy/review';
 import type { PolicyAccessDiff, PolicyReview } from '@xylem/policy/review';
 import { AdminService, fetchAllPages } from '@xylem/wire/admin';
 import type { Registry } from '@xylem/client/admin/admin-client';
-import { fetchSiteLabels } from '../../client/site-labels.ts';
+import { fetchSiteLabels } from '../../admin/site-labels.ts';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
 
 const SIGNS: Readonly<Record<string, string>> = { gains: '+', loses: '-' };

@@ -6,7 +6,7 @@ import type { admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import type { Registry } from '@xylem/client/admin/admin-client';
-import { fetchAgents } from '../../client/admin-lists.ts';
+import { fetchAgents } from '../../admin/admin-lists.ts';
 import { formatSuggestion } from '@xylem/client/cluster/name-cache';
 import { confirmOrCancel } from '@xylem/client/terminal/confirm';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';

@@ -7,7 +7,7 @@ import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import type { Registry } from '@xylem/client/admin/admin-client';
 import { isUnimplemented } from '@xylem/client/cluster/status-error';
-import { fetchUser, fetchUsers } from '../../client/admin-lists.ts';
+import { fetchUser, fetchUsers } from '../../admin/admin-lists.ts';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { USER_LOGIN_HELP, addInvitationCommands } from './invitations.ts';
 import { LAST_ADMIN_YES_HELP, confirmUserChange } from './last-admin.ts';

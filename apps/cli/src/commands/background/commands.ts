@@ -8,8 +8,8 @@ import { MAX_WAIT_MS } from '@xylem/client/background/control';
 import { loadClientConfig } from '@xylem/client/profiles/config';
 import { listProfiles } from '@xylem/client/profiles/profiles';
 import { preferLinkInPath } from '@xylem/client/host/boot-services';
-import type { BackgroundOptions } from '../../local/background/background-client.ts';
-import { queryBackground, startBackground, stopBackground } from '../../local/background/lifecycle.ts';
+import type { BackgroundOptions } from '../../background/background-client.ts';
+import { queryBackground, startBackground, stopBackground } from '../../background/lifecycle.ts';
 import { variable } from '@xylem/client/terminal/config';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
@@ -94,7 +94,7 @@ async function up(flags: UpFlags, self: Command, terminal: Terminal): Promise<vo
 }
 
 async function runInForeground(options: BackgroundOptions, terminal: Terminal): Promise<never> {
-  const { BackgroundClient } = await import('../../local/background/background-client.ts');
+  const { BackgroundClient } = await import('../../background/background-client.ts');
   const features = await loadFeatures('background');
   // The command that started this process stops reading when it exits.
   process.stderr.on('error', () => undefined);

@@ -2,9 +2,9 @@ import { escapeUnprintable } from '@xylem/base';
 import { VERSION } from '@xylem/service/version';
 import { formatApproximateDuration } from '@xylem/status';
 import { backgroundFile } from '@xylem/client/background/control';
-import type { BackgroundState } from '../../local/background/lifecycle.ts';
-import { formatDueRemedy } from '../../local/background/status.ts';
-import type { ProfileStatus } from '../../local/background/status.ts';
+import type { BackgroundState } from '../../background/lifecycle.ts';
+import { formatDueRemedy } from '../../background/status.ts';
+import type { ProfileStatus } from '../../background/status.ts';
 
 /** Older messages are only in the log and in the JSON output. */
 const RECENT_MS = 3_600_000;

@@ -3,14 +3,14 @@ import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { listProfiles, missingProfileError, profileExists, selectProfile } from '@xylem/client/profiles/profiles';
 import type { Profile } from '@xylem/client/profiles/profiles';
-import { queryBackground } from '../../local/background/lifecycle.ts';
+import { queryBackground } from '../../background/lifecycle.ts';
 import {
   PROXY_TARGET,
   formatSavedAddress,
   readSavedListeners,
   writeSavedListeners,
-} from '../../local/background/saved-file.ts';
-import type { SavedListener } from '../../local/background/saved-file.ts';
+} from '../../background/saved-file.ts';
+import type { SavedListener } from '../../background/saved-file.ts';
 import { listenForForward } from '@xylem/client/local/forward';
 import { listenOnLoopback } from '@xylem/client/local/local-port';
 import { LocalUsers, readLocalUsers } from '@xylem/client/local/local-users';

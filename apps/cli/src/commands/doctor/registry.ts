@@ -5,7 +5,7 @@ import type { admin } from '@xylem/wire/admin';
 import { hasExternalCa } from '@xylem/client/admin/admin-client';
 import type { Registry } from '@xylem/client/admin/admin-client';
 import { isUnimplemented } from '@xylem/client/cluster/status-error';
-import { fetchDevices, fetchIdentities } from '../../client/admin-lists.ts';
+import { fetchDevices, fetchIdentities } from '../../admin/admin-lists.ts';
 import type { Finding } from '@xylem/client/terminal/finding';
 import { checkWebCertificate } from './web-certificate.ts';
 

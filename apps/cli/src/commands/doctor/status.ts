@@ -13,7 +13,7 @@ import { readAgentConfig } from '@xylem/client/host/installations';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
-import { queryBackground } from '../../local/background/lifecycle.ts';
+import { queryBackground } from '../../background/lifecycle.ts';
 import { formatBackground } from '../background/format-status.ts';
 import { diagnoseAgent } from './agent.ts';
 import { formatFinding } from '@xylem/client/terminal/finding';
@@ -24,7 +24,7 @@ import { findWriteFailures } from './writes.ts';
 import { LOCAL_DIR_OPTION, selectLocalServices } from '../host/local-services.ts';
 import type { LocalServices } from '../host/local-services.ts';
 import { formatNodeTable, summarizeNodes } from '../host/nodes.ts';
-import { withFormat1Fields } from '../legacy/status-json.ts';
+import { withFormat1Fields } from '../compat/status-json.ts';
 import { addClientCommand, connectionFlags } from '@xylem/client/options/common';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 

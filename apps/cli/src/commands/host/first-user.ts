@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { isUserName, readSecret, Secret, writeKeyFile } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
 import type { Registry } from '@xylem/client/admin/admin-client';
-import { hasUsers } from '../../client/admin-lists.ts';
+import { hasUsers } from '../../admin/admin-lists.ts';
 import { addUser, readUserName } from '../admin/users.ts';
 import { setPolicy } from '../admin/policy.ts';
 import { invokingUserName } from '@xylem/client/profiles/config';

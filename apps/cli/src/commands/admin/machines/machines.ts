@@ -2,7 +2,7 @@
 import { formatLabels, parseLabels } from '@xylem/policy/labels';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
-import { fetchAgents } from '../../../client/admin-lists.ts';
+import { fetchAgents } from '../../../admin/admin-lists.ts';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { JSON_OPTION } from '@xylem/client/terminal/json';
 import { readLabelInput } from '@xylem/client/terminal/label-input';

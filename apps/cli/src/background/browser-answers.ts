@@ -5,7 +5,7 @@ import type { ClientConfig } from '@xylem/client/profiles/config';
 import { commandFor } from '@xylem/client/profiles/profiles';
 import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
 import { awaitApproval } from '@xylem/client/access/second-factor';
-import { describeThisDevice } from '../../client/this-device.ts';
+import { describeThisDevice } from '../login/this-device.ts';
 import type { PromptOffer } from './pending-prompt.ts';
 import { readStoredLogin, renewLogin } from './stored-login.ts';
 

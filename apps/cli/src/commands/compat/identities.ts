@@ -1,5 +1,5 @@
 import type { Registry } from '@xylem/client/admin/admin-client';
-import { fetchIdentities } from '../../client/admin-lists.ts';
+import { fetchIdentities } from '../../admin/admin-lists.ts';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 
 /**

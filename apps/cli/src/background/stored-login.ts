@@ -4,7 +4,7 @@ import { readHostPort } from '@xylem/net';
 import { KeyFileError, hasIdentity, readIdentityDirectory } from '@xylem/pki';
 import type { ClientConfig } from '@xylem/client/profiles/config';
 import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
-import { changeProfiles } from '../../client/standard-directory.ts';
+import { changeProfiles } from '../login/standard-directory.ts';
 
 export interface StoredLoginFacts {
   readonly user: string;
