@@ -2,8 +2,9 @@
  * The registry is the control plane of a Xylem cluster. It runs the CA, stores users and the access policy, handles
  * enrolment and login, and tracks which root proxy holds each leaf cluster's tunnel. Replicas share one store.
  *
- * Each feature has a directory, whose `operations.ts` declares its part of the API. `api` enforces the declarations, and
- * `server` holds the transports. `layers` in package.json gives the order of imports.
+ * Each area has a directory, whose `operations.ts` declares its part of the API, and `features.ts` adds the operations of
+ * protocols. `api` enforces the declarations, and `server` holds the transports. `layers` in package.json gives the order
+ * of imports.
  */
 import { openAudit } from '@xylem/audit';
 import type { AuditLog, AuditSettings } from '@xylem/audit';

@@ -27,7 +27,7 @@ import type { RegistrySettings } from './config.ts';
 import { openFleet } from './fleet/open-fleet.ts';
 import { GrantIssuer } from './grants/grant-issuer.ts';
 import { LeafPolicySigner } from './grants/leaf-policies.ts';
-import { SshCertificateIssuer } from './grants/ssh-certificates.ts';
+import { UserStandings } from './grants/user-standings.ts';
 import { LabelStore } from './labels/label-store.ts';
 import { DeviceLoginService } from './login/device-logins.ts';
 import { openLogins } from './login/logins.ts';
@@ -167,7 +167,7 @@ async function openFeatures(
     now: () => Date.now(),
   };
   const browserKeys = new BrowserKeys({ keyring, domain, page: root });
-  const ssh = new SshCertificateIssuer({ keyring, policy: activePolicy, audit, users: access.directory });
+  const standings = new UserStandings({ mirror, activePolicy, directory: access.directory, callers });
   const logins = openLogins({ ...shared, browserKeys });
   await logins.oidc?.checkCredential();
   const fleet = openFleet(shared);
@@ -194,13 +194,12 @@ async function openFeatures(
     findUserState: (user) => access.directory.get(user).state,
     leafPolicies: new LeafPolicySigner({ signer, policy: activePolicy, mirror }),
     browserKeys,
-    ssh,
     published: (at) => access.publications.at(at),
     mfaSessions: logins.mfa.sessions,
     ready: (waitMs) => activePolicy.waitUntilLoaded(waitMs),
     onProblem: (detail) => telemetry.log.error(EVENT.statementFailed, { detail }),
   });
-  const own = { ssh, logins, fleet, identities, appPins, broadcaster, grants };
+  const own = { standings, logins, fleet, identities, appPins, broadcaster, grants };
   return {
     ...shared,
     ...own,

@@ -12,7 +12,7 @@ import type { CaRotation } from '../ca/rotation.ts';
 import type { RegistrySettings } from '../config.ts';
 import type { FleetServices } from '../fleet/open-fleet.ts';
 import type { GrantIssuer } from '../grants/grant-issuer.ts';
-import type { SshCertificateIssuer } from '../grants/ssh-certificates.ts';
+import type { UserStandings } from '../grants/user-standings.ts';
 import type { RegistryMaintenance } from '../health/maintenance.ts';
 import type { LabelStore } from '../labels/label-store.ts';
 import type { DeviceLoginService } from '../login/device-logins.ts';
@@ -54,7 +54,7 @@ export interface RegistryServices {
   readonly resources: ResourceReconciler;
   readonly appPins: AppPinStore;
   readonly grants: GrantIssuer;
-  readonly ssh: SshCertificateIssuer;
+  readonly standings: UserStandings;
   readonly logins: LoginService;
   readonly deviceLogins: DeviceLoginService;
   readonly workloadLogins: WorkloadLoginService;

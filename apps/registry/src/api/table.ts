@@ -2,6 +2,7 @@ import { GET_ACCESS_REPORT } from '../access-report/operations.ts';
 import { ACCESS_REQUEST_OPERATIONS } from '../access-requests/operations.ts';
 import { BACKUP } from '../backup/operations.ts';
 import { CA_OPERATIONS } from '../ca/operations.ts';
+import { FEATURE_OPERATIONS } from '../features.ts';
 import { JOIN_FLEET } from '../fleet/join-operations.ts';
 import { FLEET_OPERATIONS } from '../fleet/operations.ts';
 import { SIGN_UPGRADE_ORDER } from '../fleet/upgrade-operations.ts';
@@ -54,4 +55,5 @@ export const OPERATIONS: readonly Operation[] = [
   ...USER_OPERATIONS,
   ...WORKLOAD_LOGIN_OPERATIONS,
   ...WORKLOAD_OPERATIONS,
+  ...FEATURE_OPERATIONS,
 ];

@@ -2,14 +2,12 @@ import { RegistryRequestError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
 import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
 import type { IdentityRecord } from '@xylem/pki';
-import { AdminService, UserService, admin } from '@xylem/wire/admin';
-import { RegistryService } from '@xylem/wire/registry';
+import { AdminService, admin } from '@xylem/wire/admin';
 import type { Operation } from '../api/services.ts';
 import { readPage } from '../api/paging.ts';
 import { isRemovedEphemeralDevice } from '../fleet/sweeper.ts';
 import { isUnlisted } from './identities.ts';
 import { getUserState, isRevokedPredecessor } from '../users/identity-state.ts';
-import { readRecordingTrust } from './recording-trust.ts';
 import { isCompromised } from './retired-roots.ts';
 import type { LaggingService, LeftBehind } from './rotation-refusal.ts';
 
@@ -44,18 +42,6 @@ export const CA_OPERATIONS: readonly Operation[] = [
       if (identity.startsWith('user/')) await access.users.withdraw(identity.slice('user/'.length), actor);
       return {};
     },
-  }),
-  operation(UserService.getRecordingTrust, {
-    caller: 'user',
-    viaRootProxy: 'never',
-    needsBuiltInCa: true,
-    handle: (_request, { store }) => readRecordingTrust(store),
-  }),
-  operation(RegistryService.getRecordingTrust, {
-    caller: 'root-proxy',
-    viaRootProxy: 'never',
-    needsBuiltInCa: true,
-    handle: (_request, { store }) => readRecordingTrust(store),
   }),
   operation(AdminService.getAuthority, {
     route: 'GET /v1/ca',

@@ -72,6 +72,17 @@ export class CaRotation {
     return this.#describe({ trust, retired: await this.retiredRoots.list() });
   }
 
+  /** Lists the current and the retired roots, for whoever verifies signatures from the past. */
+  async listEveryRoot(): Promise<Record<'trusted' | 'compromised', readonly { pem: string }[]>> {
+    // The trust record is read first, so that a root that is being retired is in at least one of the two.
+    const { record: trust } = await this.#deps.store.read(TRUST_KEY, decodeTrust);
+    const retired = await this.retiredRoots.list();
+    return {
+      trusted: [...(trust?.roots ?? []), ...retired.filter((root) => !isCompromised(root))],
+      compromised: retired.filter(isCompromised),
+    };
+  }
+
   /** Moves one phase forward or back. Unless `force` is set, rejects if any identity would be left behind. */
   async step(direction: Direction, force: boolean, actor: string): Promise<RotationResult> {
     const read = await this.#read();

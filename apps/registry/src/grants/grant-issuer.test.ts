@@ -22,9 +22,6 @@ async function opened(changes: Partial<GrantIssuerDeps> = {}) {
     findUserState: () => undefined,
     leafPolicies: { get: () => ({ statement: 'signed', validMs: 1 }) },
     ready: async () => true,
-    ssh: {
-      answer: () => ({ certificate: '', logins: [], notAfterMs: 0, authorities: [], portAuthorities: [], denial: '' }),
-    },
     published: () => undefined,
     mfaSessions: { peek: () => 0, read: async () => 0 },
     browserKeys: { assertion: async (user, app) => `${user} at ${app}` },

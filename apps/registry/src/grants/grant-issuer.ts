@@ -1,8 +1,7 @@
-import { createPublicKey } from 'node:crypto';
-import type { KeyObject } from 'node:crypto';
 import { status as Status } from '@grpc/grpc-js';
-import { errorMessage, isName, isTargetHost, formatTarget, RateQuota } from '@xylem/base';
+import { errorMessage, isName, formatTarget, RateQuota } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
+import { parsePublicKey } from '@xylem/operations/request-body';
 import { MAX_SESSION_LIFETIME_MS } from '@xylem/pki/statements';
 import { publicationLoginId } from '@xylem/api';
 import type { AccessToken, StatementSigner, StatementVerifier, VerifiedStatement } from '@xylem/pki/statements';
@@ -12,7 +11,6 @@ import { readsRuleRequirements } from '@xylem/policy';
 import type { MfaSessionStore } from '../mfa/mfa-sessions.ts';
 import type { UserState } from '../users/user-state-record.ts';
 import type { PublicationService } from '../publish/publications.ts';
-import type { SshCertificateIssuer } from './ssh-certificates.ts';
 import type { BrowserKeys } from '../ca/browser-keys.ts';
 import type { LeafPolicySigner } from './leaf-policies.ts';
 
@@ -27,7 +25,6 @@ export interface GrantIssuerDeps {
   readonly browserKeys: Pick<BrowserKeys, 'assertion'>;
   /** Looks up the publication at a public port or host name. */
   readonly published: PublicationService['at'];
-  readonly ssh: Pick<SshCertificateIssuer, 'answer'>;
   /** Waits up to `waitMs` for the store's records to load. Nothing is signed until they have. */
   readonly ready: (waitMs: number) => Promise<boolean>;
   /** Called when a leaf policy cannot be signed, which blocks all dials to that leaf cluster. */
@@ -135,23 +132,11 @@ export class GrantIssuer {
     return { mfaProof: signer.mfa({ user, login, key: keyFingerprint(publicKey), verifiedAtMs }) };
   }
 
-  /** Issues an SSH user certificate. Rejects with the same errors as `session`. */
-  async sshCertificate(
-    { accessToken, target, key: der }: wire.GetSshCertificateRequest,
-    proxy: string,
-  ): Promise<wire.GetSshCertificateResponse> {
+  /** Returns whose access token a root proxy holds. Rejects with the same errors as `session`. */
+  async identifyUser(accessToken: string, proxy: string): Promise<string> {
     this.#checkRateLimit(this.#sessions, proxy);
-    const key = parsePublicKey(der);
-    if (key === undefined || target === undefined || !isName(target.leaf) || !isTargetHost(target.node)) {
-      throw new StatusError(
-        Status.INVALID_ARGUMENT,
-        'invalid request: a node, a site and a P-256 or Ed25519 key are required',
-      );
-    }
     await this.#assertReady();
-    const { user } = (await this.#verifyAccessToken(accessToken)).content;
-    const { certificate, logins, denial } = this.#deps.ssh.answer({ ...target, user, key, isForRootProxy: true });
-    return { certificate, logins: [...logins], denial };
+    return (await this.#verifyAccessToken(accessToken)).content.user;
   }
 
   /** Signs a session for anonymous clients of a published service. */
@@ -183,16 +168,6 @@ export class GrantIssuer {
   async #assertReady(): Promise<void> {
     if (await this.#deps.ready(READY_WAIT_MS)) return;
     throw new StatusError(Status.FAILED_PRECONDITION, 'the registry has not loaded the policy yet; try again');
-  }
-}
-
-function parsePublicKey(der: Uint8Array): KeyObject | undefined {
-  try {
-    const key = createPublicKey({ key: Buffer.from(der), format: 'der', type: 'spki' });
-    const { asymmetricKeyType: type, asymmetricKeyDetails: details } = key;
-    return type === 'ed25519' || details?.namedCurve === 'prime256v1' ? key : undefined;
-  } catch {
-    return undefined;
   }
 }
 

@@ -25,10 +25,8 @@ import {
 } from '@xylem/operations/request-body';
 import { isUserName } from '@xylem/pki';
 import { UserService, selectPage } from '@xylem/wire/admin';
-import { RegistryService } from '@xylem/wire/registry';
-import type { registry } from '@xylem/wire/registry';
 import * as z from 'zod';
-import type { CallContext, EnrolmentContext, Operation } from '../api/services.ts';
+import type { EnrolmentContext, Operation } from '../api/services.ts';
 import { completeLogin } from './complete-login.ts';
 import type { LoginService } from './logins.ts';
 
@@ -132,12 +130,6 @@ export const LOGIN_OPERATIONS: readonly Operation[] = [
       },
     },
   ),
-  operation(RegistryService.logInBySsh, {
-    caller: 'root-proxy',
-    viaRootProxy: 'never',
-    needsBuiltInCa: true,
-    handle: logInBySsh,
-  }),
   // A login that is no longer valid may log out too.
   enrolmentOperation(
     { path: LOGOUT_PATH, body: logoutBody },
@@ -200,26 +192,6 @@ async function logOut(body: z.output<typeof logoutBody>, context: EnrolmentConte
   if (identity.kind !== 'user') throw new RegistryRequestError('invalid', 'only users can log out');
   await logins.end(identity.user, issuedAtMs, notAfterMs, address);
   return {};
-}
-
-/** Tells a root proxy whose SSH key this is. With a signature, it also logs the user in. */
-async function logInBySsh(
-  { signed, signature, address, ...request }: registry.LogInBySshRequest,
-  { access, logins }: CallContext,
-): Promise<registry.LogInBySshResponse> {
-  const key = Buffer.from(request.key).toString('base64');
-  const user = access.activePolicy.userOfSshKey(key);
-  if (user === undefined || signature.length === 0) return { user: user ?? '', accessToken: '' };
-  const proof = { signed: Buffer.from(signed), signature: Buffer.from(signature) };
-  try {
-    return { user, accessToken: (await logins.withSshKey(user, key, proof, address)).token.reveal() };
-  } catch (error) {
-    if (!(error instanceof RegistryRequestError) || error.code === 'mfa-missing' || error.code === 'unavailable')
-      throw error;
-    // An older root proxy ignores the challenge, but still rejects the login because the token is missing.
-    if (error.challenge !== undefined) return { user, accessToken: '', mfaChallenge: JSON.stringify(error.challenge) };
-    throw new RegistryRequestError('denied', error.message);
-  }
 }
 
 function describeOidc({ oidc }: LoginService, isRelayed: boolean): object {

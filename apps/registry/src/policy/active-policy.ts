@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { RegistryRequestError } from '@xylem/operations/errors';
+import { parseAddressLabel } from '@xylem/base';
 import { POLICY_KEY, USERS_PREFIX } from '@xylem/pki';
 import {
   encodeAppsWithOptions,
@@ -14,11 +15,12 @@ import {
   mayAudit,
   allowedDatabaseRoles,
   allowedSshLogins,
+  listAccountHolders,
   listLoginExpiries,
   listPortBoundLogins,
   needsTicket,
 } from '@xylem/policy';
-import type { GrantedRole, PolicyDecision, PolicyQuery, RequestableRule, Policy, Rule } from '@xylem/policy';
+import type { GrantedRole, PolicyDecision, PolicyQuery, RequestableRule, Policy, Rule, Subject } from '@xylem/policy';
 import { ACCESS_REQUESTS_PREFIX, decodeAccessRequest } from '../access-requests/access-request-record.ts';
 import type { AccessRequestRecord } from '../access-requests/access-request-record.ts';
 import { APPLY_PROGRESS_KEY } from '../resources/resource-records.ts';
@@ -252,6 +254,15 @@ export class ActivePolicy {
     const isCluster = question.isCluster ?? findIsCluster(this.#mirror, question);
     const isDatabase = question.isDatabase ?? this.isDatabase(question);
     return { ...question, groups, isListedNode, isCluster, isDatabase, nowMs: this.#hooks.now() };
+  }
+
+  /** Returns a function that lists to whom the policy may give an account of the machine. */
+  findAccountHolders({ leaf, node }: Pick<PolicyQuery, 'leaf' | 'node'>): (login: string) => readonly Subject[] {
+    const { policy, groups } = this.#rules;
+    const site = findSiteFacts(this.#mirror, { leaf, node });
+    const isListedNode = parseAddressLabel(node) === undefined || site.nodes.includes(node);
+    const machine = { leaf, node, isListedNode, nowMs: Date.now() };
+    return (login) => listAccountHolders(policy, groups, machine, site, login);
   }
 
   isDatabase(target: Pick<PolicyQuery, 'leaf' | 'node'>): boolean {

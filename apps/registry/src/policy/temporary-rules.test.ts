@@ -10,12 +10,12 @@ import {
   readPolicy,
   withoutExtendedNames,
 } from '@xylem/policy';
+import { SshCertificateIssuer } from '@xylem/ssh/registry';
 import { openRegistryStore } from '../store/registry-store.ts';
 import { embedded } from '../testing/world.ts';
 import { ActivePolicy } from './active-policy.ts';
 import { PasswordHasher } from '../users/passwords.ts';
 import { PolicyStore } from './policies.ts';
-import { SshCertificateIssuer } from '../grants/ssh-certificates.ts';
 import { listApprovals } from './temporary-rules.ts';
 import { UserStore } from '../users/users.ts';
 
@@ -65,10 +65,9 @@ test('an SSH certificate expires with the temporary rule that grants one of its 
   await new PolicyStore({ store, audit, now: Date.now }).set(yaml, 0, 'user/admin@r1');
   await policy.until(({ version }) => version === 1);
   const issuer = new SshCertificateIssuer({
-    keyring: { secrets: [randomBytes(32)] },
-    policy,
+    caService: { keyring: { secrets: [randomBytes(32)] } },
+    access: { activePolicy: policy, directory: { findId: () => undefined } },
     audit,
-    users: { findId: () => undefined },
   });
   const { publicKey: key } = generateKeyPairSync('ed25519');
   const { logins, notAfterMs } = issuer.answer({ ...TARGET, key });

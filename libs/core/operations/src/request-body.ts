@@ -1,5 +1,8 @@
 /** Validates the JSON bodies of the enrolment API, and holds the fields that several of its routes share. */
+import { createPublicKey } from 'node:crypto';
+import type { KeyObject } from 'node:crypto';
 import { findJsonExcess, isName, parseJson } from '@xylem/base';
+import type { parseTarget, Target } from '@xylem/base';
 import * as z from 'zod';
 import { RegistryRequestError } from './errors.ts';
 
@@ -32,6 +35,22 @@ export function parseRequestJson(text: string): unknown {
   const excess = findJsonExcess(text);
   if (excess !== undefined) throw new RegistryRequestError('invalid', `the body ${excess}`);
   return parseJson(text);
+}
+
+export function readTarget(parsed: ReturnType<typeof parseTarget>): Target {
+  if (parsed.ok) return parsed.target;
+  throw new RegistryRequestError('invalid', 'invalid target', 'write <node>.<site>:<port>');
+}
+
+/** Returns undefined unless the bytes are a P-256 or Ed25519 key in SPKI format. */
+export function parsePublicKey(der: Uint8Array): KeyObject | undefined {
+  try {
+    const key = createPublicKey({ key: Buffer.from(der), format: 'der', type: 'spki' });
+    const { asymmetricKeyType: type, asymmetricKeyDetails: details } = key;
+    return type === 'ed25519' || details?.namedCurve === 'prime256v1' ? key : undefined;
+  } catch {
+    return undefined;
+  }
 }
 
 export function bodyTooLarge(maxBytes: number): RegistryRequestError {

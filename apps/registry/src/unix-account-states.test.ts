@@ -5,12 +5,12 @@ import { SSH_ACCOUNTS_PATH, SSH_PATH } from '@xylem/api';
 import { POLICY_KEY, revocationKey, signRequest, TRUST_KEY, userKey } from '@xylem/pki';
 import { createCsr, generatePrivateKey, verifyAccountStates, verifySshCertificate } from '@xylem/pki';
 import { AdminService, WorkloadService } from '@xylem/wire/admin';
-import { makeToken } from '../testing/enrolment.ts';
-import { openResourceBench } from '../testing/resource-bench.ts';
-import { openRestoreBench } from '../testing/restore-bench.ts';
-import { connectScim } from '../testing/scim-bench.ts';
-import { changeRecords, eventually } from '../testing/user-bench.ts';
-import { embedded, STORES } from '../testing/world.ts';
+import { makeToken } from './testing/enrolment.ts';
+import { openResourceBench } from './testing/resource-bench.ts';
+import { openRestoreBench } from './testing/restore-bench.ts';
+import { connectScim } from './testing/scim-bench.ts';
+import { changeRecords, eventually } from './testing/user-bench.ts';
+import { embedded, STORES } from './testing/world.ts';
 
 const RULE = '{ name: all, allow: [everyone], sites: [berlin], nodes: [web] }';
 

@@ -1,7 +1,6 @@
 import type { KeyObject } from 'node:crypto';
 import { formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import type { AuditLog } from '@xylem/audit';
 import { CLOCK_TOLERANCE_MS } from '@xylem/pki/statements';
 import {
   parseHostBoundLogin,
@@ -12,13 +11,10 @@ import {
 } from '@xylem/pki';
 import type { SshCertificateResponse } from '@xylem/api';
 import { formatDenial } from '@xylem/policy';
-import type { ActivePolicy } from '../policy/active-policy.ts';
-import type { Keyring } from '../ca/keyring.ts';
-import type { UserDirectory } from '../users/user-directory.ts';
+import type { LoginPolicy, SshServices, UserTarget } from './services.ts';
 
 /** A request for a certificate that lets a user log in to one node with the given key. */
-export interface SshCertificateIssueRequest extends Target {
-  readonly user: string;
+interface SshCertificateIssueRequest extends UserTarget {
   readonly key: KeyObject;
   /** The requested login name. No certificate is issued unless the policy allows it. */
   readonly login?: string | undefined;
@@ -28,7 +24,7 @@ export interface SshCertificateIssueRequest extends Target {
   readonly agent?: string;
 }
 
-export interface SshCertificateIssueResult {
+interface SshCertificateIssueResult {
   /** The certificate, or an empty string if the request was denied. */
   readonly certificate: string;
   readonly logins: readonly string[];
@@ -45,17 +41,13 @@ export interface SshCertificateIssueResult {
 /** Certificate lifetime. An SSH session must start within it, but may last longer. */
 const LIFETIME_MS = 5 * 60_000;
 
-export interface SshCertificateIssuerDeps {
-  readonly keyring: Pick<Keyring, 'secrets'>;
-  readonly policy: ActivePolicy;
-  readonly audit: AuditLog;
-  readonly users: Pick<UserDirectory, 'findId'>;
+interface IssuerDeps extends Pick<SshServices, 'audit'> {
+  readonly keyring: SshServices['caService']['keyring'];
+  readonly policy: LoginPolicy;
+  readonly users: SshServices['access']['directory'];
 }
 
-function formatLoginDenial(
-  policy: SshCertificateIssuerDeps['policy'],
-  question: Pick<SshCertificateIssueRequest, 'user' | 'leaf' | 'node' | 'port'>,
-): string {
+function formatLoginDenial(policy: LoginPolicy, question: UserTarget): string {
   const decision = policy.decide(question);
   if (!decision.allowed || !policy.isDatabase(question)) return formatDenial(decision, question);
   const name = `${question.node}.${question.leaf}`;
@@ -64,10 +56,10 @@ function formatLoginDenial(
 
 /** Issues SSH user certificates for the login names that the policy allows. */
 export class SshCertificateIssuer {
-  readonly #deps: SshCertificateIssuerDeps;
+  readonly #deps: IssuerDeps;
 
-  constructor(deps: SshCertificateIssuerDeps) {
-    this.#deps = deps;
+  constructor({ caService, access, audit }: Pick<SshServices, 'caService' | 'access' | 'audit'>) {
+    this.#deps = { keyring: caService.keyring, policy: access.activePolicy, users: access.directory, audit };
   }
 
   /** Returns the lines for the `TrustedUserCAKeys` file of the node, or of one port. There are two during a CA rotation. */
@@ -158,7 +150,7 @@ export class SshCertificateIssuer {
    *
    * @param hostKey The key that an agent has attested for this port.
    */
-  signLogin(question: Target & { readonly user: string }, hostKey: Buffer, data: Buffer): Buffer | string {
+  signLogin(question: UserTarget, hostKey: Buffer, data: Buffer): Buffer | string {
     const { policy, keyring } = this.#deps;
     const request = parseHostBoundLogin(data);
     if (request === undefined)
@@ -176,7 +168,7 @@ export class SshCertificateIssuer {
   }
 
   /** Audits a refusal, and returns its cause. */
-  #refuse({ user, ...target }: Target & { readonly user: string }, cause: string): string {
+  #refuse({ user, ...target }: UserTarget, cause: string): string {
     const entry = { actor: `user/${user}`, subject: formatTarget(target), details: { cause } };
     this.#deps.audit.record({ ...entry, kind: 'user.ssh-refused', outcome: 'denied' });
     return cause;

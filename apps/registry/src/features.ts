@@ -1,0 +1,6 @@
+/** The features that the registry serves. No other file of the registry imports one. */
+import { RECORDING_OPERATIONS } from '@xylem/recordings/registry';
+import { SSH_OPERATIONS } from '@xylem/ssh/registry';
+import type { Operation } from './api/services.ts';
+
+export const FEATURE_OPERATIONS: readonly Operation[] = [...RECORDING_OPERATIONS, ...SSH_OPERATIONS];

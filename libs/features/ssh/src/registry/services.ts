@@ -1,0 +1,50 @@
+/** What SSH uses of the registry. */
+import type { AuditLog } from '@xylem/audit';
+import type { Target } from '@xylem/base';
+import type { ProofServices } from '@xylem/operations/proofs';
+import type { AccountState } from '@xylem/pki';
+import type { PolicyDecision, RequestableRule, Subject } from '@xylem/policy';
+
+export type UserTarget = Target & { readonly user: string };
+
+/** The active policy, and the users' login names and keys. */
+export interface LoginPolicy {
+  readonly rules: { readonly userLogins: ReadonlyMap<string, readonly string[]> };
+  decide(question: UserTarget): PolicyDecision;
+  isDatabase(target: Target): boolean;
+  needsTicket(question: UserTarget): boolean;
+  loginsFor(question: UserTarget): readonly string[];
+  portBoundLoginsFor(question: UserTarget): readonly string[];
+  findFirstLoginExpiry(question: UserTarget): number;
+  findRequestableLogin(question: UserTarget, account: string | undefined): RequestableRule | undefined;
+  findAccountHolders(machine: Omit<Target, 'port'>): (login: string) => readonly Subject[];
+  userOfSshKey(key: string): string | undefined;
+}
+
+export interface SshServices extends ProofServices {
+  readonly root: string;
+  readonly audit: AuditLog;
+  /** The SSH CAs derive from `secrets`. There are two during a CA rotation, the active one first. */
+  readonly caService: ProofServices['caService'] & {
+    readonly keyring: { readonly secrets: readonly [Buffer, ...Buffer[]] };
+  };
+  readonly access: {
+    readonly activePolicy: LoginPolicy;
+    readonly directory: { findId(user: string): string | undefined };
+  };
+  readonly standings: {
+    requireCurrent(): Promise<void>;
+    describe(user: string): Omit<AccountState, 'login' | 'user' | 'isShared'> | undefined;
+    isDeactivated(user: string): boolean;
+    predatesDeparture(other: string, user: string): boolean;
+  };
+  readonly grants: { identifyUser(accessToken: string, proxy: string): Promise<string> };
+  readonly logins: {
+    withSshKey(
+      user: string,
+      key: string,
+      proof: { readonly signed: Buffer; readonly signature: Buffer },
+      address: string,
+    ): Promise<{ readonly token: { reveal(): string } }>;
+  };
+}
