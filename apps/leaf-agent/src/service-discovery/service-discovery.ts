@@ -1,6 +1,6 @@
 /** Merges discovered services with the agent's configured nodes, and watches for changes. Load it on demand. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { errorMessage } from '@xylem/base';
+import { errorMessage, nextBackoffMs } from '@xylem/base';
 import { EVENT } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import { KubernetesApiClient } from '@xylem/agent/kubernetes/api-client';
@@ -32,7 +32,7 @@ interface DiscoverySource {
   readonly follow: (onChange: CandidateListener) => Promise<void>;
 }
 
-const RETRY_MS = { first: 500, longest: 15_000 } as const;
+const RETRY = { minMs: 500, maxMs: 15_000 } as const;
 /** Changes within this time are offered together, because each offer goes to every root proxy. */
 const BATCH_MS = 100;
 const MAX_SEEN = 65_536;
@@ -95,11 +95,11 @@ export class ServiceDiscovery {
 
   async #run({ name, remedy, keepsServices, follow }: DiscoverySource): Promise<void> {
     const { signal } = this.#stopped;
-    let retryMs: number = RETRY_MS.first;
+    let retryMs: number = RETRY.minMs;
     let failure: string | undefined;
     const onChange: CandidateListener = (candidates) => {
       if (failure !== undefined) this.#options.log.info(EVENT.serviceDiscoveryRecovered, { source: name });
-      [failure, retryMs] = [undefined, RETRY_MS.first];
+      [failure, retryMs] = [undefined, RETRY.minMs];
       this.#silent.delete(name);
       this.#update(name, candidates);
     };
@@ -115,7 +115,7 @@ export class ServiceDiscovery {
         this.#update(name, []);
       });
       await delay(retryMs, undefined, { signal }).catch(() => undefined);
-      retryMs = Math.min(2 * retryMs, RETRY_MS.longest);
+      retryMs = nextBackoffMs(retryMs, RETRY);
     }
   }
 

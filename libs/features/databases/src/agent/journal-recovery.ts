@@ -1,10 +1,10 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { errorMessage } from '@xylem/base';
+import { errorMessage, nextBackoffMs } from '@xylem/base';
 import { Journal, recoverRecording } from '@xylem/recordings';
 import type { AgentRecordingsDeps } from '@xylem/recordings/agent';
 import { RecordingUplink } from '@xylem/recordings/agent';
 
-const RETRY_MS = { first: 250, longest: 30_000 } as const;
+const RETRY = { minMs: 250, maxMs: 30_000 } as const;
 
 /** Delivers what is in the journal after a restart, or after a recorder has given up, for as long as that takes. */
 export class JournalRecovery {
@@ -28,14 +28,14 @@ export class JournalRecovery {
     const { tunnels, own, onProblem } = this.#deps;
     const uplink = new RecordingUplink(tunnels, '');
     let isReported = false;
-    for (let waitMs: number = RETRY_MS.first; !this.#isClosed; waitMs = Math.min(2 * waitMs, RETRY_MS.longest)) {
+    for (let waitMs: number = RETRY.minMs; !this.#isClosed; waitMs = nextBackoffMs(waitMs, RETRY)) {
       try {
         await recoverRecording(this.journal, id, own, (batch) => uplink.store(batch));
         break;
       } catch (error) {
-        if (!isReported && waitMs === RETRY_MS.longest)
+        if (!isReported && waitMs === RETRY.maxMs)
           onProblem(`the end of recording ${id} is waiting in the journal: ${errorMessage(error)}`);
-        isReported = waitMs === RETRY_MS.longest;
+        isReported = waitMs === RETRY.maxMs;
         await delay(waitMs, undefined, { ref: false });
       }
     }

@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { errorMessage, isUserName } from '@xylem/base';
+import { errorMessage, isUserName, nextBackoffMs } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import type { DatabaseEngine, PersonalAccount, ProvisionedAccount } from '../index.ts';
 import { evaluateGrant } from '@xylem/policy';
@@ -60,7 +60,7 @@ const MAX_REPORTED_PROBLEMS = 20;
 const REMOVAL_RETRIES = 120;
 const UNUSED_MS = 3_600_000;
 const SWEEP_INTERVAL_MS = 300_000;
-const RETRY_MS = { first: 1_000, longest: 30_000 } as const;
+const RETRY = { minMs: 1_000, maxMs: 30_000 } as const;
 /** Time allowed for a policy that another agent has to reach this one. */
 const POLICY_DELAY_MS = 5_000;
 /** Signing times are rounded down to this. */
@@ -83,7 +83,7 @@ export class AccountSweeper {
   #timer: NodeJS.Timeout | undefined;
   /** When the next sweep is due, in Unix milliseconds. */
   #dueAtMs = 0;
-  #retryMs: number = RETRY_MS.first;
+  #retryMs: number = RETRY.minMs;
   #problem: string | undefined;
   #isStopped = false;
   #isNodeRemoved = false;
@@ -112,7 +112,7 @@ export class AccountSweeper {
     this.#isNodeRemoved = true;
     await this.sweep();
     for (let left = REMOVAL_RETRIES; left > 0 && this.#problem !== undefined && !this.#isStopped; left -= 1)
-      await delay(RETRY_MS.longest, undefined, { ref: false });
+      await delay(RETRY.maxMs, undefined, { ref: false });
   }
 
   /** Resolves when the account is not being disabled. */
@@ -156,7 +156,7 @@ export class AccountSweeper {
     if (problem !== undefined && problem !== this.#problem) onProblem(problem);
     this.#problem = problem;
     const waitMs = Math.min(this.#dueAtMs - policy.currentTimeMs(), problem === undefined ? Infinity : this.#retryMs);
-    this.#retryMs = problem === undefined ? RETRY_MS.first : Math.min(2 * this.#retryMs, RETRY_MS.longest);
+    this.#retryMs = problem === undefined ? RETRY.minMs : nextBackoffMs(this.#retryMs, RETRY);
     this.#timer = setTimeout(() => void this.sweep(), Math.max(1, waitMs)).unref();
   }
 

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import { MAX_ACCOUNTS_PER_REQUEST } from '@xylem/api';
 import type { AuditLog } from '@xylem/audit';
-import { errorMessage } from '@xylem/base';
+import { backoffMs, errorMessage } from '@xylem/base';
 import { listSshAuthorities, verifyAccountStates } from '@xylem/pki';
 import type { SignedAccountStates } from '@xylem/pki';
 import { METERED_CHECK_INTERVAL_MS } from '@xylem/agent/trust/account-states';
@@ -90,7 +90,7 @@ export class AccountWatcher {
     this.#problem = problem;
     this.#failures = problem === '' ? 0 : this.#failures + 1;
     if (problem !== '') this.#checkedRevocations = undefined;
-    const retryMs = Math.min(FIRST_RETRY_MS * 2 ** (this.#failures - 1), CHECK_INTERVAL_MS);
+    const retryMs = backoffMs(this.#failures - 1, { minMs: FIRST_RETRY_MS, maxMs: CHECK_INTERVAL_MS });
     const spreadMs = (problem === '' ? this.#intervalMs : retryMs) * (1 - Math.random() / 4);
     this.#timer = setTimeout(() => void this.check(), spreadMs).unref();
   }
