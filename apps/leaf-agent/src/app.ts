@@ -182,7 +182,7 @@ async function acceptUpgrades(
     identityDirectory: config.identity.dir,
     verifier: agent.verifier,
     log,
-    connections: () => agent.connections,
+    tunnels: () => agent.openTunnels,
     isServing: () => agent.hasPolicy && readinessProblems(agent.status()).length === 0,
     report: (status) => agent.reportUpgrade(status),
   });
@@ -207,7 +207,7 @@ function createAuditReporter(
   return new AuditReporter({
     local,
     queueFile: join(identity.dir, 'audit-queue.json'),
-    tunnels: () => agent().connections,
+    tunnels: () => agent().openTunnels,
     onProblem: (detail) => log.warn(EVENT.auditUndelivered, { detail }),
   });
 }

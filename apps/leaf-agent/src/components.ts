@@ -104,7 +104,7 @@ export function createAgent(
   const recordingsFinished = (): Promise<unknown> => Promise.all(features.map(async (each) => each.finished?.()));
   const shared = { isRemoved, recordingsFinished };
   const handover = socket && AgentHandover.open({ ...own, ...shared, deployment, socket, tables, policy, telemetry });
-  const tunnels = (): DiscoveryAgent['connections'] => discovery.connections;
+  const tunnels = (): DiscoveryAgent['openTunnels'] => discovery.openTunnels;
   const features = startFeatures(overrides, services, {
     config,
     nodes,

@@ -14,8 +14,8 @@ import { RenewalService, tunnel as wire } from '@xylem/wire';
 import type { enrolment } from '@xylem/wire';
 import { VERSION } from '@xylem/service/version';
 import { CAPABILITIES } from '@xylem/policy';
-import { DiscoveryRecorder } from '../telemetry/recorder.ts';
-import type { DiscoveryDialDetails } from '../telemetry/recorder.ts';
+import { DiscoveryObserver } from '../telemetry/discovery-observer.ts';
+import type { DiscoveryDialDetails } from '../telemetry/discovery-observer.ts';
 import { AdaptiveKeepalive } from '../tunnel/adaptive-keepalive.ts';
 import { AgentTunnel } from '../tunnel/agent-tunnel.ts';
 import type { DiscoveryMessage, TunnelCloseInfo } from '../tunnel/agent-tunnel.ts';
@@ -90,7 +90,7 @@ export class DiscoveryAgent implements AgentHost {
   upgrades: UpgradeHandler | undefined;
   readonly #deps: DiscoveryAgentDeps;
   readonly #config: LeafConfig;
-  readonly #recorder: DiscoveryRecorder;
+  readonly #observer: DiscoveryObserver;
   readonly #reporter: PoolReporter;
   readonly #keepalive: AdaptiveKeepalive;
   readonly #dials = new Map<DialId, AbortController>();
@@ -108,7 +108,7 @@ export class DiscoveryAgent implements AgentHost {
     deps.policy.onUpdate(() => this.#refreshAddresses());
     const discovery = new GreedyDiscovery(config, SYSTEM_RANDOM, SYSTEM_CLOCK.now());
     this.runner = new AgentRunner(discovery, new DialFence(), SYSTEM_CLOCK, this);
-    this.#recorder = new DiscoveryRecorder(deps.telemetry, deps.audit, this.status(), deps.root);
+    this.#observer = new DiscoveryObserver(deps.telemetry, deps.audit, this.status(), deps.root);
     this.#keepalive = new AdaptiveKeepalive({
       createChannel: () => createRootChannel(deps, '', PROBE_CONNECT_MS),
       onProbed: (result) => deps.telemetry.log.info(EVENT.keepaliveProbed, result),
@@ -218,8 +218,7 @@ export class DiscoveryAgent implements AgentHost {
     return this.#deps.policy.current() !== undefined;
   }
 
-  /** The connections of the open tunnels. */
-  get connections(): readonly AttachedTunnel[] {
+  get openTunnels(): readonly AttachedTunnel[] {
     return [...this.#tunnels.values()].map(({ attached }) => attached);
   }
 
@@ -234,12 +233,12 @@ export class DiscoveryAgent implements AgentHost {
 
   settled(status: LeafStatus): void {
     this.#deps.dialDeps.lanes.hasTunnelLimit = status.tunnelLimit !== undefined;
-    this.#recorder.changed(status);
+    this.#observer.changed(status);
     this.#reporter.touch();
   }
 
   perform(effect: LeafEffect): void {
-    this.#recorder.effect(effect);
+    this.#observer.effect(effect);
     switch (effect.type) {
       case 'dial':
         return void this.#dial(effect);
@@ -301,7 +300,7 @@ export class DiscoveryAgent implements AgentHost {
   ): void {
     if (result.kind === 'failed') {
       const event: LeafEvent = { type: 'dialFailed', dial, reason: result.reason, retryAfterMs: result.retryAfterMs };
-      this.#recorder.dialFailed(event, details, result);
+      this.#observer.dialFailed(event, details, result);
       return this.runner.feed(event);
     }
     const { attached } = result;
@@ -312,7 +311,7 @@ export class DiscoveryAgent implements AgentHost {
     this.#tunnels.set(id, tunnel);
     if (this.#deps.metered === true) this.#keepalive.tunnelOpened(tunnel);
     const event: LeafEvent = { type: 'tunnelEstablished', dial, tunnel: id, proxy, incarnation, via };
-    this.#recorder.established(event, details);
+    this.#observer.established(event, details);
     tunnel.report(buildPoolReport(this.status()));
     // The status may have changed since the hello was sent.
     if (this.upgrades !== undefined) tunnel.reportUpgrade(this.upgrades.status);
@@ -361,7 +360,7 @@ export class DiscoveryAgent implements AgentHost {
     if (message.$case === 'discoveryRequest') return this.#gossip(tunnel, message.value);
     const event = this.#toEvent(tunnel, message);
     if (typeof event === 'string') return this.rejected(tunnel, event);
-    this.#recorder.event(event);
+    this.#observer.event(event);
     this.runner.feed(event);
   }
 
@@ -373,22 +372,22 @@ export class DiscoveryAgent implements AgentHost {
   async #gossip(tunnel: AgentTunnel, request: wire.DiscoveryRequest, isRepeat = false): Promise<void> {
     const { statements } = this.#deps;
     const { id } = tunnel;
-    const backoff = tunnel.backoffs.gossip;
-    if (backoff.ignores(performance.now())) return this.#recorder.metrics.gossipRefused.add('ignored');
+    const backoff = tunnel.gossipBackoff;
+    if (backoff.ignores(performance.now())) return this.#observer.metrics.gossipRefused.add('ignored');
     const reading = await verifyGossip(statements, request);
     // The tunnel may have closed during verification.
     if (!this.#tunnels.has(id)) return;
     if (reading.kind === 'malformed') return isRepeat ? undefined : this.#refuseGossip(tunnel, reading.detail);
     const event: LeafEvent = { type: 'gossipReceived', tunnel: id, snapshot: reading.snapshot };
     backoff.accepted();
-    this.#recorder.gossip(event);
+    this.#observer.gossip(event);
     this.runner.feed(event);
   }
 
   /** Records forged or outdated gossip, and ignores the tunnel's gossip for a backoff period. */
   #refuseGossip(tunnel: AgentTunnel, detail: string): void {
-    tunnel.backoffs.gossip.refused(performance.now());
-    this.#recorder.gossipRefused(tunnel.id, detail);
+    tunnel.gossipBackoff.refused(performance.now());
+    this.#observer.gossipRefused(tunnel.id, detail);
   }
 
   policyReceived(tunnel: AgentTunnel, message: PolicyMessage): Promise<void> {
@@ -427,7 +426,7 @@ export class DiscoveryAgent implements AgentHost {
     const detail = policy.refusal(peer);
     if (detail === undefined) return;
     const { leaf, agent } = this.#config;
-    this.#recorder.revoked(tunnel.id, `leaf/${leaf}/agent/${agent}`, detail, policy.findDistrustedIssuer(peer));
+    this.#observer.revoked(tunnel.id, `leaf/${leaf}/agent/${agent}`, detail, policy.findDistrustedIssuer(peer));
     tunnel.closeRevoked(detail);
   }
 
@@ -458,11 +457,11 @@ export class DiscoveryAgent implements AgentHost {
   }
 
   pinged(roundTripMs: number): void {
-    this.#recorder.metrics.pinged(roundTripMs);
+    this.#observer.metrics.pinged(roundTripMs);
   }
 
   silent(tunnel: AgentTunnel, silentMs: number): void {
-    this.#recorder.metrics.livenessLosses.add();
+    this.#observer.metrics.livenessLosses.add();
     this.#deps.telemetry.log.warn(EVENT.peerSilent, {
       tunnel: tunnel.id,
       proxy: tunnel.attached.proxy,
@@ -475,7 +474,7 @@ export class DiscoveryAgent implements AgentHost {
     this.#tunnels.delete(tunnel.id);
     this.#keepalive.tunnelClosed(tunnel);
     const event: LeafEvent = { type: 'tunnelClosed', tunnel: tunnel.id, ...end };
-    this.#recorder.event(event);
+    this.#observer.event(event);
     this.runner.feed(event);
     this.#resolveIfDrained();
   }

@@ -54,12 +54,12 @@ export async function parkConnections(
 function parkConnection(
   { grants }: ConnectionTables,
   parker: SocketParker,
-  { id, node, record, carried, isSsh }: OpenConnection,
+  { id, node, observer, carried, isSsh }: OpenConnection,
   resumable: ResumableSnapshot,
 ): ParkedConnection | undefined {
   const grant = grants.snapshot(id);
   if (grant === undefined) return undefined;
-  const open = { isSsh: isSsh(), grant, identity: record.identify(carried) };
+  const open = { isSsh: isSsh(), grant, identity: observer.identify(carried) };
   if (node instanceof GrantOnlyEndpoint) return { resumable, unwritten: [], open };
   if (!(node instanceof NodeEndpoint)) return undefined;
   if (node.isFinished) return { resumable, unwritten: [], open };
@@ -97,8 +97,8 @@ export function restoreConnection(
   }
   const { id, owner } = snapshot;
   const user = resumable.restore(snapshot);
-  const record = telemetry.restore(open.identity);
-  const holder = connections.start({ id, owner, user, node, record, isKnownSsh: open.isSsh, endsInAgent: false });
+  const observer = telemetry.restore(open.identity);
+  const holder = connections.start({ id, owner, user, node, observer, isKnownSsh: open.isSsh, endsInAgent: false });
   grants.restore(id, open.grant, holder);
   if (user.isReset) return false;
   for (const piece of unwritten) node.write([piece], piece.length);

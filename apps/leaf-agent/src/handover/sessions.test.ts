@@ -41,9 +41,9 @@ async function setUp(t: TestContext, recordingsFinished = () => Promise.resolve(
   await bench.sign({ rules: [] });
   assert.ok(await handover.admitsDials());
   const endpoint = (): SocketEndpoint => new SocketEndpoint(duplexPair()[0]);
-  const record = tables.telemetry.restore({ fields: {}, upBytes: 0, downBytes: 0 });
+  const observer = tables.telemetry.restore({ fields: {}, upBytes: 0, downBytes: 0 });
   const ends = { user: resumable.begin('c', 'alice', endpoint()), node: endpoint() };
-  const { carried } = connections.start({ id: 'c', owner: 'alice', ...ends, record, endsInAgent: true });
+  const { carried } = connections.start({ id: 'c', owner: 'alice', ...ends, observer, endsInAgent: true });
   return { handover, carried };
 }
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { startTelemetry } from '@xylem/service';
-import { OutageLogger } from './recorder.ts';
+import { OutageLogger } from './discovery-observer.ts';
 
 test('logs an outage with a remedy on the 1st, 10th and 100th failure, and logs recovery at every log level', async () => {
   const lines: string[] = [];

@@ -72,11 +72,11 @@ const GOODBYE_REASON: Readonly<Record<LeafCloseReason, carry.Reason>> = {
 export class AgentTunnel implements PingHost {
   readonly id: TunnelId;
   readonly attached: AttachedTunnel;
-  readonly connections: TunnelDialHandler;
   readonly pings: PingRunner;
-  /** Backoff timers that limit the CPU time spent verifying invalid statements from this root proxy. */
-  readonly backoffs = { gossip: new VerificationBackoff() };
+  /** Limits the CPU time spent verifying invalid gossip from this root proxy. */
+  readonly gossipBackoff = new VerificationBackoff();
   readonly #agent: TunnelOwner;
+  readonly #dials: TunnelDialHandler;
   readonly #gossip = new GossipRepeater((request) => void this.#agent.gossipRepeated(this, request));
   readonly #recordingsFinished: DialHandlerDeps['recordingsFinished'];
   readonly #lanes: SpareLanePool;
@@ -98,10 +98,10 @@ export class AgentTunnel implements PingHost {
   constructor(id: TunnelId, attached: AttachedTunnel, dialDeps: DialHandlerDeps, agent: TunnelOwner) {
     this.id = id;
     this.attached = attached;
-    this.connections = new TunnelDialHandler(dialDeps, this);
+    this.#dials = new TunnelDialHandler(dialDeps, this);
     this.#lanes = dialDeps.lanes;
     this.#recordingsFinished = dialDeps.recordingsFinished;
-    this.#lanes.tunnelOpened(attached.proxy, id, this.connections);
+    this.#lanes.tunnelOpened(attached.proxy, id, this.#dials);
     this.#agent = agent;
     const { pingIntervalMs, deadAfterMs } = attached;
     const liveness = new Liveness({ intervalMs: pingIntervalMs, deadAfterMs }, SYSTEM_RANDOM, SYSTEM_CLOCK.now());
@@ -164,18 +164,18 @@ export class AgentTunnel implements PingHost {
   async #drain(reason: LeafCloseReason, deadline: Instant): Promise<void> {
     const leftMs = Math.max(0, Math.round(deadline - performance.now()));
     this.#send({ $case: 'drain', value: { deadlineMs: leftMs } });
-    this.connections.retireSealedLanes();
+    this.#dials.retireSealedLanes();
     const late = Promise.withResolvers<void>();
     const timer = setTimeout(late.resolve, leftMs);
     await Promise.race([this.#proxyCaughtUp(), late.promise, this.#over.promise]);
     // The PONG arrives on the control stream, but dials sent before the drain may still be in flight on lanes.
     await Promise.race([this.#lanes.opened(this.attached.proxy), late.promise, this.#over.promise]);
     await Promise.race([delay(LAST_DIALS_MS), late.promise, this.#over.promise]);
-    await Promise.race([this.connections.drained(), late.promise, this.#over.promise]);
+    await Promise.race([this.#dials.drained(), late.promise, this.#over.promise]);
     clearTimeout(timer);
     if (reason === 'leaving' && !this.#ended) {
       // The recordings of the last sessions need a tunnel too.
-      this.connections.abortAll('shutdown', `the leaf agent closed the tunnel: ${reason}`);
+      this.#dials.abortAll('shutdown', `the leaf agent closed the tunnel: ${reason}`);
       await Promise.race([withDeadline(this.#recordingsFinished(), LAST_SEGMENTS_MS), this.#over.promise]);
     }
     if (this.#ended) return;
@@ -193,7 +193,7 @@ export class AgentTunnel implements PingHost {
 
   #leave(reason: LeafCloseReason): void {
     const isLeaving = reason === 'leaving';
-    this.connections.abortAll(isLeaving ? 'shutdown' : 'tunnel-lost', `the leaf agent closed the tunnel: ${reason}`);
+    this.#dials.abortAll(isLeaving ? 'shutdown' : 'tunnel-lost', `the leaf agent closed the tunnel: ${reason}`);
     this.#goodbye = { graceful: true, reason };
     this.#send({ $case: 'goodbye', value: { reason: GOODBYE_REASON[reason], detail: reason } });
     this.attached.stream.end();
@@ -204,7 +204,7 @@ export class AgentTunnel implements PingHost {
   closeForHandover(): void {
     if (this.#ended) return;
     const reason = 'the leaf agent is restarting';
-    this.connections.abandon(reason);
+    this.#dials.abandon(reason);
     this.#goodbye ??= { graceful: true, reason };
     this.#send({ $case: 'goodbye', value: { reason: Reason.REASON_SHUTDOWN, detail: reason } });
     this.attached.stream.end();
@@ -213,7 +213,7 @@ export class AgentTunnel implements PingHost {
   /** Closes the tunnel without draining, because the root proxy's certificate was revoked. */
   closeRevoked(detail: string): void {
     if (this.#ended) return;
-    this.connections.abortAll('tunnel-lost', `the root proxy is untrusted: ${detail}`);
+    this.#dials.abortAll('tunnel-lost', `the root proxy is untrusted: ${detail}`);
     const end = (this.#goodbye ??= { graceful: true, reason: `revoked: ${detail}` });
     this.#send({ $case: 'goodbye', value: { reason: Reason.REASON_DENIED, detail: 'your certificate was revoked' } });
     this.attached.stream.end();
@@ -300,7 +300,7 @@ export class AgentTunnel implements PingHost {
     this.#gossip.stop();
     this.pings.stop();
     this.#arrivals?.stop();
-    this.connections.abortAll('tunnel-lost', 'the tunnel to the root proxy was lost');
+    this.#dials.abortAll('tunnel-lost', 'the tunnel to the root proxy was lost');
     this.#lanes.tunnelClosed(this.attached.proxy, this.id);
     this.attached.channel.close();
     this.#agent.ended(this, end);

@@ -131,17 +131,17 @@ export class TunnelDialHandler {
     if (!CONNECTION_ID.test(request.connection)) {
       return this.#refuse(lane, nodeDialFailure('invalid', 'the dial has a missing or invalid connection ID'));
     }
-    const record = this.#observe(open, onSealedOutcome);
+    const observer = this.#observe(open, onSealedOutcome);
     const abort = new AbortController();
     this.#dialling.add(abort);
     this.#tunnel.pings.setUsed(true);
     lane.onClosed = () => abort.abort();
-    const result = this.#check(request) ?? (await this.#connect(request, record, abort.signal));
+    const result = this.#check(request) ?? (await this.#connect(request, observer, abort.signal));
     lane.onClosed = undefined;
     this.#dialling.delete(abort);
     if (result.kind === 'resumed') {
       const grant = grantToWire(result.issued);
-      record.outcome('connected', 'resumed', grant);
+      observer.outcome('connected', 'resumed', grant);
       this.#answer(lane, 'connected', {
         grant: hideHostNodes(grant, result.issued),
         receivedBytes: BigInt(result.receivedBytes),
@@ -152,11 +152,11 @@ export class TunnelDialHandler {
     }
     if (abort.signal.aborted) {
       if (result.kind === 'connected') result.side.reset('cancelled', '');
-      record.outcome('cancelled', 'the dial was cancelled before it completed');
+      observer.outcome('cancelled', 'the dial was cancelled before it completed');
       // Unlike a close, a reset tells the user's end that its early data was not delivered.
       lane.reset('tunnel-lost', 'the leaf agent has closed this tunnel');
     } else if (result.kind === 'failed') {
-      record.outcome(result.outcome, result.detail);
+      observer.outcome(result.outcome, result.detail);
       this.#refuse(lane, result);
     } else if (result.kind === 'sealed') {
       this.#seal(lane, open, result);
@@ -164,10 +164,10 @@ export class TunnelDialHandler {
     } else if (this.#deps.resumable.has(result.id)) {
       const detail = 'replayed dial: its nonce was already used';
       result.side.reset('cancelled', '');
-      record.outcome('denied', detail);
+      observer.outcome('denied', detail);
       this.#refuse(lane, nodeDialFailure('denied', detail));
     } else {
-      this.#carry(lane, open, result, record);
+      this.#carry(lane, open, result, observer);
       return true;
     }
     this.#settle();
@@ -204,14 +204,14 @@ export class TunnelDialHandler {
   }
 
   #observe(open: carry.Open, onSealedOutcome: SealedDialListener | undefined): DialObserver {
-    const record = this.#deps.telemetry.start(open, this.#proxy, onSealedOutcome !== undefined);
-    if (onSealedOutcome === undefined) return record;
+    const observer = this.#deps.telemetry.start(open, this.#proxy, onSealedOutcome !== undefined);
+    if (onSealedOutcome === undefined) return observer;
     return {
-      ...record,
+      ...observer,
       outcome: (outcome, detail, grant) => {
-        const traceparent = open.traceparent || record.traceparent;
+        const traceparent = open.traceparent || observer.traceparent;
         onSealedOutcome(outcome === 'cancelled' ? 'tunnel-lost' : outcome, { detail, traceparent, grant });
-        record.outcome(outcome, detail, grant);
+        observer.outcome(outcome, detail, grant);
       },
     };
   }
@@ -273,7 +273,11 @@ export class TunnelDialHandler {
   }
 
   /** Authorizes the dial and connects. The agent's own nodes and networks come first, so no policy can grant others. */
-  async #connect(request: DialRequest, record: DialObserver, signal: AbortSignal): Promise<DialSuccess | DialFailure> {
+  async #connect(
+    request: DialRequest,
+    observer: DialObserver,
+    signal: AbortSignal,
+  ): Promise<DialSuccess | DialFailure> {
     const { open, purpose, node, port } = request;
     const { userRequest, resume } = open;
     const { nodes, networks, issuer, grants, protocols, resolve, admitsDials } = this.#deps;
@@ -291,7 +295,7 @@ export class TunnelDialHandler {
     const id = idOf(resume?.connection ?? userRequest?.signature?.nonce);
     const issued = await issuer.issue({ ...request, target, resumed: resume && grants.get(id), signal });
     if (issued.kind === 'failed') return issued;
-    record.judged(issued.kind === 'granted' ? issued.requester : issued);
+    observer.judged(issued.kind === 'granted' ? issued.requester : issued);
     if (issued.kind === 'refused') {
       const isTransient = issued.cause === 'full' || issued.cause === 'no-policy';
       return { ...nodeDialFailure(isTransient ? 'overloaded' : 'denied', issued.detail), reason: issued.reason };
@@ -338,7 +342,7 @@ export class TunnelDialHandler {
     lane: Lane,
     { userRequest }: carry.Open,
     connected: Extract<DialSuccess, { kind: 'connected' }>,
-    record: DialObserver,
+    observer: DialObserver,
   ): void {
     const { side: node, id, issued, endsInAgent, recording } = connected;
     const grant = { ...grantToWire(issued), ...(recording !== undefined && { recording }) };
@@ -347,14 +351,14 @@ export class TunnelDialHandler {
       grant: hideHostNodes(grant, issued),
       earlyDataToken: this.#earlyDataToken(connected),
     });
-    record.outcome('connected', '', grant);
+    observer.outcome('connected', '', grant);
     const { resumable, grants, connections } = this.#deps;
     const { owner } = issued.requester;
     const isStandby = node instanceof AgentStandbyChannel;
     const user = isStandby ? new ResumableEndpoint(lane) : resumable.begin(id, owner, lane);
     this.#occupy(lane);
     const isKnownSsh = issued.request.port === SSH_PORT || userRequest?.wantsHostKey === true;
-    grants.hold(id, issued, connections.start({ id, owner, user, node, isKnownSsh, endsInAgent, record }));
+    grants.hold(id, issued, connections.start({ id, owner, user, node, isKnownSsh, endsInAgent, observer }));
     if (node instanceof NodeEndpoint) connections.deliverEarlyData(id, lane, node);
   }
 

@@ -17,7 +17,7 @@ export interface ConnectionParts {
   readonly isKnownSsh: boolean;
   /** Whether the connection's protocol ends in the agent, as kubectl's does. */
   readonly endsInAgent: boolean;
-  readonly record: ConnectionObserver;
+  readonly observer: ConnectionObserver;
 }
 
 export interface OpenConnection extends ConnectionParts, GrantHolder {
@@ -47,11 +47,11 @@ export class OpenConnections implements Iterable<OpenConnection> {
 
   /** Starts forwarding. The caller must give the result a grant at once, which is released when the connection ends. */
   start(parts: ConnectionParts): OpenConnection {
-    const { id, user, node, record } = parts;
+    const { id, user, node, observer } = parts;
     if (node instanceof NodeEndpoint) node.onSsh = () => this.#grants.foundSshServer(id);
     const carried = new Connection(user, node);
     carried.owner = parts.owner;
-    record.opened(carried);
+    observer.opened(carried);
     let interruption: { readonly detail: string; readonly timer: NodeJS.Timeout } | undefined;
     const open: OpenConnection = {
       ...parts,
@@ -71,7 +71,7 @@ export class OpenConnections implements Iterable<OpenConnection> {
       if (!this.#open.delete(open)) return;
       this.#grants.release(id);
       this.#resumable.finish(id);
-      record.closed(
+      observer.closed(
         carried,
         interruption ? { ...end, kind: 'reset', reason: 'denied', detail: interruption.detail } : end,
       );

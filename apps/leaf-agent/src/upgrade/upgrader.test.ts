@@ -38,7 +38,7 @@ function startUpgrader(t: TestContext, served: Buffer = FILE) {
     isTrial: false,
     verifier: new StatementVerifier({ domain: DOMAIN, trust: () => root.pem }),
     log: { info() {}, warn() {} },
-    connections: () => [{ proxy: 'p1', channel: { unary: unary as GrpcChannel['unary'] } }],
+    tunnels: () => [{ proxy: 'p1', channel: { unary: unary as GrpcChannel['unary'] } }],
     isServing: () => true,
     report: (status) => status.phase !== 'downloading' && settled.resolve(status),
     restart() {},

@@ -24,8 +24,7 @@ export interface UpgraderDeps {
   readonly isTrial: boolean;
   readonly verifier: Pick<StatementVerifier, 'upgradeOrder'>;
   readonly log: Pick<Telemetry['log'], 'info' | 'warn'>;
-  /** Returns the connections of the open tunnels. */
-  readonly connections: () => readonly { readonly proxy: string; readonly channel: Pick<GrpcChannel, 'unary'> }[];
+  readonly tunnels: () => readonly { readonly proxy: string; readonly channel: Pick<GrpcChannel, 'unary'> }[];
   /** Reports whether the agent has a tunnel and a verified policy, which it needs to serve users. */
   readonly isServing: () => boolean;
   readonly report: (status: tunnel.UpgradeStatus) => void;
@@ -146,7 +145,7 @@ export class AgentUpgrader {
   }
 
   #sources(): ReleaseSource[] {
-    return this.#deps.connections().map(({ proxy, channel }) => ({
+    return this.#deps.tunnels().map(({ proxy, channel }) => ({
       proxy,
       read: (request) => channel.unary(ReleaseFileService.read, request, READ_MS),
     }));

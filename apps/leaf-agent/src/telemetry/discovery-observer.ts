@@ -53,7 +53,7 @@ interface KnownTunnel {
 }
 
 /** Records discovery events, effects and pool changes as logs, metrics and audit events. */
-export class DiscoveryRecorder {
+export class DiscoveryObserver {
   readonly metrics: DiscoveryMetrics;
   readonly #telemetry: Telemetry;
   readonly #audit: Pick<AuditLog, 'record'>;
