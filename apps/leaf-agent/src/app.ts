@@ -6,6 +6,7 @@
  * `features.ts` lists the protocols that the agent understands.
  */
 import { join } from 'node:path';
+import type { AgentConfig } from '@xylem/agent/config';
 import { errorMessage } from '@xylem/base';
 import { openAudit } from '@xylem/audit';
 import type { AuditLog } from '@xylem/audit';
@@ -19,7 +20,6 @@ import { VERSION } from '@xylem/service/version';
 import { AuditReporter } from './audit/reporter.ts';
 import { createAgent } from './components.ts';
 import type { ComponentOverrides } from './components.ts';
-import type { AgentConfig } from '@xylem/agent/config';
 import { openAgentCredentials } from './credentials.ts';
 import type { DiscoveryAgent } from './discovery/agent.ts';
 import { resolveFleetIdentity } from './fleet-identity.ts';

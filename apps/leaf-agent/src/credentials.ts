@@ -1,10 +1,10 @@
+import { selectIdTokenSource } from '@xylem/agent/config';
+import type { AgentConfig } from '@xylem/agent/config';
 import { openCredentials, openFileCredentials } from '@xylem/api';
 import type { ServiceCredentials } from '@xylem/api';
 import { openWorkloadCredentials } from '@xylem/api/workloads';
 import { credentialHooks, observeFileCredentials } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
-import { selectIdTokenSource } from '@xylem/agent/config';
-import type { AgentConfig } from '@xylem/agent/config';
 import { listRegistries } from './outbound.ts';
 import type { OutboundRoute } from './outbound.ts';
 

@@ -1,5 +1,6 @@
 /** Obtains and checks the identity of an agent that joins with a fleet token. See docs/operate/fleet-tokens.md. */
 import { existsSync, realpathSync, rmSync } from 'node:fs';
+import type { AgentConfig } from '@xylem/agent/config';
 import { errorMessage } from '@xylem/base';
 import { deriveHostLabel } from '@xylem/platform';
 import { EVENT } from '@xylem/service';
@@ -24,7 +25,6 @@ import {
   readSecret,
 } from '@xylem/pki';
 import type { EnrolmentAddress, JoinToken } from '@xylem/pki';
-import type { AgentConfig } from '@xylem/agent/config';
 
 export interface FleetIdentityDeps {
   /** Returns the enrolment addresses. It is called only if the agent has to contact a registry. */

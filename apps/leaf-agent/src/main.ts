@@ -1,13 +1,13 @@
 #!/usr/bin/env node
 import { watchFile } from 'node:fs';
 import { isSea } from 'node:sea';
+import { loadAgentConfig, loadSupervisorConfig } from '@xylem/agent/config';
+import type { AgentConfig, SupervisorConfig } from '@xylem/agent/config';
 import { isCredentialProblem } from '@xylem/api';
 import { reclaimWhenQuiet } from '@xylem/connection';
 import { runService } from '@xylem/service';
 import type { ConfigResult, RunningService } from '@xylem/service';
 import type { RunningAgent } from './app.ts';
-import { loadAgentConfig, loadSupervisorConfig } from '@xylem/agent/config';
-import type { AgentConfig, SupervisorConfig } from '@xylem/agent/config';
 import { ParkedMarker } from './handover/parked-marker.ts';
 import { HANDOVER_SIGNAL, HANDOVER_VARIABLE, announceHandover, findHandoverSocket } from './handover/socket.ts';
 import type { EndedRun } from './upgrade/suspension.ts';

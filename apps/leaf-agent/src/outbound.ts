@@ -1,5 +1,6 @@
 /** How the agent connects to root proxies and registries: the addresses, the transport and the HTTP proxy. */
 import { basename } from 'node:path';
+import type { AgentConfig } from '@xylem/agent/config';
 import { errorMessage } from '@xylem/base';
 import { CredentialError } from '@xylem/api';
 import { readSecret } from '@xylem/pki';
@@ -7,7 +8,6 @@ import type { EnrolmentAddress } from '@xylem/pki';
 import { HttpProxy, parseHostPort, TransportSelector } from '@xylem/net';
 import { httpProxyFor, EVENT, METRIC } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
-import type { AgentConfig } from '@xylem/agent/config';
 
 export type OutboundRoute = Pick<EnrolmentAddress, 'via' | 'transport'>;
 

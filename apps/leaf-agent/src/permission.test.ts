@@ -4,6 +4,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, afterEach, before, beforeEach, describe, test } from 'node:test';
+import { buildSessionProof, SigningRegistry } from '@xylem/agent/testing/registry';
 import { createSignedDialRequest, unsignedDial } from '@xylem/pki/statements';
 import type { SessionStatement } from '@xylem/pki/statements';
 import { CertificateIssuer, createRootCa, loginRevocationName } from '@xylem/pki';
@@ -12,7 +13,6 @@ import { carry } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
 import { startTestAgent, startTestNode } from './testing/agent.ts';
 import type { TestAgent, TestNode } from './testing/agent.ts';
-import { buildSessionProof, SigningRegistry } from '@xylem/agent/testing/registry';
 import { makeIdentity, onlyProxy, proxyInfo, withinTestTimeout, startScriptedRoot } from './testing/root.ts';
 import type { Answer, PendingDial, ScriptedRoot, ScriptedTunnel, TestIdentity } from './testing/root.ts';
 

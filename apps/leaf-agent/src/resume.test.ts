@@ -4,6 +4,7 @@ import type { Socket } from 'node:net';
 import { duplexPair } from 'node:stream';
 import type { Duplex } from 'node:stream';
 import { after, afterEach, before, beforeEach, describe, test } from 'node:test';
+import { buildSessionProof } from '@xylem/agent/testing/registry';
 import {
   Connection,
   parseResumeResponse,
@@ -18,7 +19,6 @@ import type { SignedDialFields } from '@xylem/pki/statements';
 import { carry } from '@xylem/wire';
 import { startTestAgent, startTestNode } from './testing/agent.ts';
 import type { TestAgent, TestNode } from './testing/agent.ts';
-import { buildSessionProof } from '@xylem/agent/testing/registry';
 import { makeIdentity, withinTestTimeout, startScriptedRoot } from './testing/root.ts';
 import type { ScriptedRoot, ScriptedTunnel, TestIdentity } from './testing/root.ts';
 

@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
+import { SigningRegistry } from '@xylem/agent/testing/registry';
 import { CertificateIssuer, createRootCa, installIdentity, readIdentityDirectory } from '@xylem/pki';
 import { carry } from '@xylem/wire';
 import { startTestAgent, startTestNode } from './testing/agent.ts';
-import { SigningRegistry } from '@xylem/agent/testing/registry';
 import { DOMAIN, makeIdentity, startScriptedRoot } from './testing/root.ts';
 
 test('a policy from a new root is accepted once the agent trusts that root', { timeout: 20_000 }, async (t) => {

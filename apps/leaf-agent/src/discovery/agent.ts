@@ -1,3 +1,8 @@
+import type { OfferedNetwork } from '@xylem/agent/networks/schema';
+import { MAX_NETWORK_LIST_BYTES } from '@xylem/agent/networks/schema';
+import { describeHost } from '@xylem/agent/nodes/host-info';
+import type { ListedNode } from '@xylem/agent/nodes/list';
+import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
 import { withDeadline } from '@xylem/net';
 import type { HttpProxy, TransportSelector } from '@xylem/net';
 import { AgentRunner, DialFence, GreedyDiscovery } from '@xylem/discovery';
@@ -21,16 +26,11 @@ import { AgentTunnel } from '../tunnel/agent-tunnel.ts';
 import type { DiscoveryMessage, TunnelCloseInfo } from '../tunnel/agent-tunnel.ts';
 import { attach, createRootChannel } from '../tunnel/attach.ts';
 import type { AttachedTunnel, AttachResult, AttachScheduler } from '../tunnel/attach.ts';
-import type { OfferedNetwork } from '@xylem/agent/networks/schema';
-import type { ListedNode } from '@xylem/agent/nodes/list';
 import type { DialHandlerDeps } from '../tunnel/dial-handler.ts';
 import { verifyGossip } from '../trust/gossip-admission.ts';
-import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
 import { PolicyReceiver } from '../trust/policy-receiver.ts';
 import type { PolicyMessage } from '../trust/policy-receiver.ts';
 import { PROTOCOL_VERSIONS } from '../version.ts';
-import { MAX_NETWORK_LIST_BYTES } from '@xylem/agent/networks/schema';
-import { describeHost } from '@xylem/agent/nodes/host-info';
 import { PoolReporter, buildPoolReport } from './pool-report.ts';
 
 export interface DiscoveryAgentDeps {

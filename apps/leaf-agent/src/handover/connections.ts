@@ -1,9 +1,9 @@
 /** Turns the agent's connections into parked sockets and their state, and back. */
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
+import { GrantOnlyEndpoint, NodeEndpoint } from '@xylem/agent/nodes/endpoints';
 import { AgentStandbyChannel, SocketEndpoint } from '@xylem/connection';
 import type { Endpoint, ResumableSnapshot } from '@xylem/connection';
 import type { ParkedSocket, SocketParker } from '@xylem/net/node-internals';
-import { GrantOnlyEndpoint, NodeEndpoint } from '@xylem/agent/nodes/endpoints';
 import type { DialHandlerDeps } from '../tunnel/dial-handler.ts';
 import type { OpenConnection } from '../tunnel/open-connections.ts';
 import type { HandoverState, ParkedConnection } from './state.ts';

@@ -5,6 +5,8 @@
  * connect therefore never touches the connections, and one that does judges them by a policy of its own time.
  */
 import { setTimeout as delay } from 'node:timers/promises';
+import type { DialReplayCache } from '@xylem/agent/trust/dial-admission';
+import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
 import { errorMessage } from '@xylem/base';
 import { RESUME_TIMEOUT_MS } from '@xylem/connection';
 import { withDeadline } from '@xylem/net';
@@ -12,8 +14,6 @@ import { SocketParker, collectParked } from '@xylem/net/node-internals';
 import type { Parked } from '@xylem/net/node-internals';
 import { EVENT, METRIC } from '@xylem/service';
 import type { CounterBy, Telemetry } from '@xylem/service';
-import type { DialReplayCache } from '@xylem/agent/trust/dial-admission';
-import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
 import { LAST_SEGMENTS_MS } from '../tunnel/agent-tunnel.ts';
 import { detachConnections, finishClosing, parkConnections, restoreConnection } from './connections.ts';
 import type { ConnectionTables } from './connections.ts';

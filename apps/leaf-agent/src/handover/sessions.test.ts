@@ -9,12 +9,12 @@ import { duplexPair } from 'node:stream';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
+import { GrantBench } from '@xylem/agent/testing/grants';
+import { DialReplayCache } from '@xylem/agent/trust/dial-admission';
 import { ResumableConnections, SocketEndpoint } from '@xylem/connection';
 import { bindWithoutAccepting } from '@xylem/net/node-internals';
 import { startTelemetry } from '@xylem/service';
 import { DialTelemetry } from '../telemetry/dial-telemetry.ts';
-import { GrantBench } from '@xylem/agent/testing/grants';
-import { DialReplayCache } from '@xylem/agent/trust/dial-admission';
 import { OpenConnections } from '../tunnel/open-connections.ts';
 import { AgentHandover } from './handover.ts';
 

@@ -9,12 +9,12 @@
  * A reader ignores fields that it does not know. A change that an earlier build must not ignore, such as a new condition
  * of a grant, needs a new version.
  */
+import type { GrantSnapshot } from '@xylem/agent/grants/open-grants';
+import type { ReplayCacheSnapshot } from '@xylem/agent/trust/dial-admission';
 import { RESET_REASONS } from '@xylem/connection';
 import type { ResumableSnapshot } from '@xylem/connection';
 import * as z from 'zod';
-import type { GrantSnapshot } from '@xylem/agent/grants/open-grants';
 import type { ConnectionIdentity } from '../telemetry/dial-telemetry.ts';
-import type { ReplayCacheSnapshot } from '@xylem/agent/trust/dial-admission';
 import type { EarlyDataSnapshot } from '../tunnel/early-data.ts';
 
 export const STATE_VERSION = 1;

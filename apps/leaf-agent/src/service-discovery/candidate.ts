@@ -1,5 +1,6 @@
 /** Turns a Kubernetes Service or Docker container that has opted in into a node. */
 import { hash } from 'node:crypto';
+import type { ListedNode } from '@xylem/agent/nodes/list';
 import {
   MAX_PORTS_PER_NODE,
   foldCase,
@@ -12,7 +13,6 @@ import {
 import type { PortRange } from '@xylem/base';
 import { formatHostPort } from '@xylem/net';
 import { KUBERNETES_NODE } from '@xylem/policy';
-import type { ListedNode } from '@xylem/agent/nodes/list';
 
 /** A service that has opted in: its node, or the reason why it cannot be offered. */
 export type ServiceCandidate = {

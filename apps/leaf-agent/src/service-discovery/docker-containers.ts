@@ -3,15 +3,15 @@ import { existsSync } from 'node:fs';
 import { get } from 'node:http';
 import type { IncomingMessage } from 'node:http';
 import { setTimeout as delay } from 'node:timers/promises';
+import type { ServiceDiscoverySettings } from '@xylem/agent/config-keys/discover';
+import { readJsonLines, readJsonResponse } from '@xylem/agent/kubernetes/json-response';
+import type { ListedNode } from '@xylem/agent/nodes/list';
 import { formatPort, udpPort } from '@xylem/base';
 import { formatHostPort } from '@xylem/net';
 import { parseNamedPipe } from '@xylem/platform';
 import * as z from 'zod';
-import { readJsonLines, readJsonResponse } from '@xylem/agent/kubernetes/json-response';
-import type { ListedNode } from '@xylem/agent/nodes/list';
 import { buildDiscoveredNode, readOptIn, readPortList } from './candidate.ts';
 import type { CandidateListener, ServiceCandidate } from './candidate.ts';
-import type { ServiceDiscoverySettings } from '@xylem/agent/config-keys/discover';
 
 const PREFIX = 'xylem.';
 const REQUEST_TIMEOUT_MS = 30_000;

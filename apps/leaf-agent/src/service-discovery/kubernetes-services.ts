@@ -1,10 +1,10 @@
 /** Follows the Kubernetes Services that have the annotation or label `xylem/expose: "true"`. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { formatPort, udpPort } from '@xylem/base';
-import * as z from 'zod';
 import { KubernetesApiError } from '@xylem/agent/kubernetes/api-client';
 import type { KubernetesApiClient } from '@xylem/agent/kubernetes/api-client';
 import type { ListedNode } from '@xylem/agent/nodes/list';
+import { formatPort, udpPort } from '@xylem/base';
+import * as z from 'zod';
 import { buildDiscoveredNode, readOptIn, readPortList } from './candidate.ts';
 import type { CandidateListener, ServiceCandidate } from './candidate.ts';
 

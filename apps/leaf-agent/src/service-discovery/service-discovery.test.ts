@@ -5,8 +5,8 @@ import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { GrantBench } from '@xylem/agent/testing/grants';
 import { serviceDiscoverySchema } from '@xylem/agent/config-keys/discover';
+import { GrantBench } from '@xylem/agent/testing/grants';
 import { ServiceDiscovery } from './service-discovery.ts';
 
 const WIKI = {

@@ -1,17 +1,17 @@
 /** Merges discovered services with the agent's configured nodes, and watches for changes. Load it on demand. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { errorMessage, nextBackoffMs } from '@xylem/base';
-import { EVENT } from '@xylem/service';
-import type { Telemetry } from '@xylem/service';
+import type { ServiceDiscoverySettings } from '@xylem/agent/config-keys/discover';
+import { checkListLimits } from '@xylem/agent/config-keys/nodes';
 import { KubernetesApiClient } from '@xylem/agent/kubernetes/api-client';
 import { MAX_NETWORK_LIST_BYTES } from '@xylem/agent/networks/schema';
 import type { ListedNode } from '@xylem/agent/nodes/list';
-import { checkListLimits } from '@xylem/agent/config-keys/nodes';
+import { errorMessage, nextBackoffMs } from '@xylem/base';
+import { EVENT } from '@xylem/service';
+import type { Telemetry } from '@xylem/service';
 import { excludeOpsPort } from './candidate.ts';
 import type { CandidateListener, ServiceCandidate } from './candidate.ts';
 import { followDockerContainers } from './docker-containers.ts';
 import { followKubernetesServices } from './kubernetes-services.ts';
-import type { ServiceDiscoverySettings } from '@xylem/agent/config-keys/discover';
 
 export interface ServiceDiscoveryOptions {
   readonly settings: ServiceDiscoverySettings;

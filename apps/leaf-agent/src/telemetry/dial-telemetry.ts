@@ -1,3 +1,5 @@
+import { DIAL_DENIAL_CAUSES } from '@xylem/agent/trust/dial-admission';
+import type { DialDenialCause, DialRefusal, DialRequester } from '@xylem/agent/trust/dial-admission';
 import { describeGrant } from '@xylem/audit';
 import type { AuditLog } from '@xylem/audit';
 import { ATTRIBUTE, EVENT, METRIC, SPAN } from '@xylem/service';
@@ -6,8 +8,6 @@ import { DIAL_OUTCOMES, RESET_REASONS, USER_ERROR_OUTCOMES, isStandbyRequest } f
 import type { Connection, ConnectionResult, DialOutcome } from '@xylem/connection';
 import { formatTarget, portNumber, formatPort } from '@xylem/base';
 import type { carry } from '@xylem/wire';
-import { DIAL_DENIAL_CAUSES } from '@xylem/agent/trust/dial-admission';
-import type { DialDenialCause, DialRefusal, DialRequester } from '@xylem/agent/trust/dial-admission';
 
 /** What the logs say about a connection, for the agent's next process. */
 export interface ConnectionIdentity {

@@ -1,9 +1,9 @@
 import { createServer } from 'node:net';
 import type { Server, Socket } from 'node:net';
-import { start } from '../app.ts';
-import type { AgentOverrides, RunningAgent } from '../app.ts';
 import type { AgentConfig } from '@xylem/agent/config';
 import { serviceDiscoverySchema } from '@xylem/agent/config-keys/discover';
+import { start } from '../app.ts';
+import type { AgentOverrides, RunningAgent } from '../app.ts';
 import { DOMAIN, Mailbox } from './root.ts';
 import type { TestIdentity } from './root.ts';
 

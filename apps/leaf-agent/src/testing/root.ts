@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { duplexPair } from 'node:stream';
 import type { Duplex } from 'node:stream';
+import { buildSessionProof, SigningRegistry } from '@xylem/agent/testing/registry';
 import { LaneServer } from '@xylem/testkit';
 import { Connection, ResumableEndpoint, SocketEndpoint } from '@xylem/connection';
 import type { Lane } from '@xylem/connection';
@@ -11,7 +12,6 @@ import type { MessageStream } from '@xylem/grpc';
 import { CertificateIssuer, createRootCa, installIssuedCertificate, memoryTlsSource } from '@xylem/pki';
 import { TunnelService, carry } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
-import { buildSessionProof, SigningRegistry } from '@xylem/agent/testing/registry';
 
 /** A scriptable fake root proxy that implements only the tunnel protocol. */
 export interface ScriptedRoot {

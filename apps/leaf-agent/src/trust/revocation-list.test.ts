@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { StatementSigner, createStatementPatch } from '@xylem/pki/statements';
 import { GrantBench, createAuthority } from '@xylem/agent/testing/grants';
 import { SigningRegistry } from '@xylem/agent/testing/registry';
+import { StatementSigner, createStatementPatch } from '@xylem/pki/statements';
 import { PolicyReceiver } from './policy-receiver.ts';
 
 const DIAL = { node: 'web', port: 80 };

@@ -1,3 +1,4 @@
+import { systemResolver } from '@xylem/agent/dns/resolve';
 import { ConnectError } from '@xylem/net';
 import type { HttpProxy, TransportSelector } from '@xylem/net';
 import type { DialFailure } from '@xylem/discovery';
@@ -10,7 +11,6 @@ import { parseIdentity } from '@xylem/pki';
 import type { TlsSource } from '@xylem/pki';
 import { carry, TunnelService } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
-import { systemResolver } from '@xylem/agent/dns/resolve';
 import { PROTOCOL_VERSIONS } from '../version.ts';
 
 export type AgentControlStream = MessageStream<tunnel.AttachRequest, tunnel.AttachResponse>;

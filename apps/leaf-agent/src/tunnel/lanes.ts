@@ -1,5 +1,6 @@
 import { EventEmitter, once } from 'node:events';
 import { setImmediate as yieldToEventLoop, setTimeout as pause } from 'node:timers/promises';
+import { systemResolver } from '@xylem/agent/dns/resolve';
 import { LANE_PROTOCOL, TICKET_TTL_MS, TlsServer, acceptSealedLane, outcomeToWire, openLane } from '@xylem/connection';
 import type { Lane, StreamPeer } from '@xylem/connection';
 import type { HttpProxy, TransportSelector } from '@xylem/net';
@@ -7,7 +8,6 @@ import { Preconnector, checkDescriptorReserve } from '@xylem/net';
 import { parseIdentity } from '@xylem/pki';
 import type { TlsSource } from '@xylem/pki';
 import type { carry } from '@xylem/wire';
-import { systemResolver } from '@xylem/agent/dns/resolve';
 
 /** Serves the dials of one tunnel. */
 interface Dials {

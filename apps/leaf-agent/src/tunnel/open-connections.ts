@@ -1,7 +1,7 @@
-import { Connection, SSH_EARLY_DATA_TOKEN, isSshIdentification } from '@xylem/connection';
-import type { Endpoint, Lane, ResumableConnections, ResumableEndpoint } from '@xylem/connection';
 import type { GrantHolder, OpenGrants } from '@xylem/agent/grants/open-grants';
 import { InterruptibleEndpoint, NodeEndpoint } from '@xylem/agent/nodes/endpoints';
+import { Connection, SSH_EARLY_DATA_TOKEN, isSshIdentification } from '@xylem/connection';
+import type { Endpoint, Lane, ResumableConnections, ResumableEndpoint } from '@xylem/connection';
 import type { ConnectionObserver } from '../telemetry/dial-telemetry.ts';
 import { EarlyDataLedger } from './early-data.ts';
 

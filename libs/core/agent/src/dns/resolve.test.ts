@@ -5,8 +5,8 @@ import { readFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { parseResolvConf } from './config.ts';
 import { connectNode } from '../nodes/connect.ts';
+import { parseResolvConf } from './config.ts';
 import { expandSearchDomains } from './dns-search.ts';
 import { lookUpHostsFile, createResolver } from './resolve.ts';
 

@@ -5,8 +5,8 @@ import { HostIndex, isLoopbackLabel } from '@xylem/policy';
 import type { GrantRequest } from '@xylem/policy';
 import type { ServiceAddress } from '@xylem/service';
 import { tunnel } from '@xylem/wire';
-import { listMachineAddresses } from './host-info.ts';
 import type { Resolver } from '../dns/resolve.ts';
+import { listMachineAddresses } from './host-info.ts';
 
 type Nodes = ReadonlyMap<string, ReadonlyMap<number, ServiceAddress>>;
 

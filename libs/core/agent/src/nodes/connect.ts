@@ -1,3 +1,6 @@
+import { setMaxListeners } from 'node:events';
+import { connect, isIP, isIPv6, BlockList, isIPv4 } from 'node:net';
+import type { Socket, SocketConnectOpts } from 'node:net';
 import type { DatagramEndpoint, DialOutcome } from '@xylem/connection';
 import { containsSubnet, parseSubnet } from '@xylem/base';
 import {
@@ -10,12 +13,9 @@ import {
   raceConnections,
 } from '@xylem/net';
 import type { ProxiedAddresses } from '@xylem/net';
-import { setMaxListeners } from 'node:events';
-import { connect, isIP, isIPv6, BlockList, isIPv4 } from 'node:net';
-import type { Socket, SocketConnectOpts } from 'node:net';
-import type { NodeAddress } from './list.ts';
 import { systemResolver } from '../dns/resolve.ts';
 import type { Resolver } from '../dns/resolve.ts';
+import type { NodeAddress } from './list.ts';
 import { connectUdpNode } from './udp-node.ts';
 
 export interface NodeDialFailure {

@@ -6,8 +6,8 @@ import { formatLabels, encodeReportedLabels } from '@xylem/policy/labels';
 import type { Labels } from '@xylem/policy/labels';
 import { KUBERNETES_NODE } from '@xylem/policy';
 import { tunnel } from '@xylem/wire';
-import { AddressBook } from './address-book.ts';
 import type { Resolver } from '../dns/resolve.ts';
+import { AddressBook } from './address-book.ts';
 
 export const DATABASE_PORTS = { postgres: 5432, mysql: 3306 } as const;
 

@@ -4,9 +4,9 @@ import { Socket, createServer } from 'node:net';
 import type { Server, TcpNetConnectOpts } from 'node:net';
 import { after, before, beforeEach, describe, test } from 'node:test';
 import { configProblems } from '../testing/config.ts';
+import { createResolver } from '../dns/resolve.ts';
 import { connectNode, resolveChecked } from './connect.ts';
 import type { NodeConnectResult } from './connect.ts';
-import { createResolver } from '../dns/resolve.ts';
 
 /** Checks that a malicious name server cannot direct the agent to a forbidden address (A17). */
 

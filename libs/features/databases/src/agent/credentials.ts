@@ -3,10 +3,10 @@ import { execFile } from 'node:child_process';
 import type { ExecFileException } from 'node:child_process';
 import { createHmac, scrypt } from 'node:crypto';
 import { promisify } from 'node:util';
-import { assert, errorMessage } from '@xylem/base';
-import { DatabaseError } from '../index.ts';
-import { readSecret } from '@xylem/pki';
 import type { DatabaseEntry } from '@xylem/agent/nodes/list';
+import { assert, errorMessage } from '@xylem/base';
+import { readSecret } from '@xylem/pki';
+import { DatabaseError } from '../index.ts';
 
 const COMMAND_TIMEOUT_MS = 10_000;
 /** Well below the lifetime of a cloud provider's token. */

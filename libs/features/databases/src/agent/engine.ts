@@ -1,13 +1,13 @@
 /** Turns an entry of `databases` into an engine. Only the engine of the entry's protocol is loaded. */
 import { readFile } from 'node:fs/promises';
-import { assert, errorMessage } from '@xylem/base';
-import { DatabaseError, WAKE_TIMEOUT_MS } from '../index.ts';
-import type { DatabaseEngine, DatabaseServer } from '../index.ts';
-import { trustedCas } from '@xylem/net';
-import { parseServiceAddress } from '@xylem/service';
+import type { Resolver } from '@xylem/agent/dns/resolve';
 import { connectNode } from '@xylem/agent/nodes/connect';
 import type { DatabaseEntry } from '@xylem/agent/nodes/list';
-import type { Resolver } from '@xylem/agent/dns/resolve';
+import { assert, errorMessage } from '@xylem/base';
+import { trustedCas } from '@xylem/net';
+import { parseServiceAddress } from '@xylem/service';
+import { DatabaseError, WAKE_TIMEOUT_MS } from '../index.ts';
+import type { DatabaseEngine, DatabaseServer } from '../index.ts';
 import { DatabaseCredentials } from './credentials.ts';
 
 export { MIN_SECRET_CHARACTERS } from './credentials.ts';

@@ -1,13 +1,13 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { errorMessage } from '@xylem/base';
-import { withDeadline } from '@xylem/net';
+import type { AgentFeature } from '@xylem/agent/feature';
 import { nodeDialFailure } from '@xylem/agent/nodes/connect';
 import type { NodeDialFailure } from '@xylem/agent/nodes/connect';
 import type { NodeList } from '@xylem/agent/nodes/list';
-import type { AgentFeature } from '@xylem/agent/feature';
 import type { NodeProtocol, OpenedNode } from '@xylem/agent/protocols/protocol';
+import { errorMessage } from '@xylem/base';
+import { withDeadline } from '@xylem/net';
 import type { JournalRecovery } from './journal-recovery.ts';
 import type { ServedDatabase, ServedDatabaseDeps } from './served-database.ts';
 import type { DatabaseDial } from './session.ts';

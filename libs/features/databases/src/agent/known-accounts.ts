@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { PersonalAccount, ProvisionedAccount } from '../index.ts';
-import { isDatabaseRule } from '@xylem/policy';
 import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
+import { isDatabaseRule } from '@xylem/policy';
+import type { PersonalAccount, ProvisionedAccount } from '../index.ts';
 
 /** Another agent may have enabled an account and then stopped for good. */
 const IDLE_LISTING_MS = 86_400_000;

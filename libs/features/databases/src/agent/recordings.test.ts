@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { createStatementLog } from '../statements/log.ts';
 import { listStatements } from '@xylem/recordings/view';
+import { createStatementLog } from '../statements/log.ts';
 import { DatabaseRecordings } from './recordings.ts';
 
 function start() {

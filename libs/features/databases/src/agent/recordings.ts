@@ -3,10 +3,10 @@
  * query of an application without a pool. Connections therefore share one once their user has opened many.
  */
 import { BoundedMap } from '@xylem/base';
-import type { StatementDestination } from '../statements/log.ts';
 import { createRecordingId, StatementWriter } from '@xylem/recordings';
 import type { Recorder, RecordingHeader } from '@xylem/recordings';
 import type { AgentRecordings } from '@xylem/recordings/agent';
+import type { StatementDestination } from '../statements/log.ts';
 import type { JournalRecovery } from './journal-recovery.ts';
 
 /** A user gets this many separate recordings at once, and one more for each `SHARING_MS`. */

@@ -1,16 +1,16 @@
 /** Decides, records and audits one client's login to a database. */
-import type { AuditLog } from '@xylem/audit';
-import { errorMessage, escapeUnprintable, formatTarget, normalizeUserName } from '@xylem/base';
-import { DatabaseError } from '../index.ts';
-import type { AdmittedLogin, DatabaseProtocol, DatabaseSession, PersonalAccount, StatementLog } from '../index.ts';
-import { createStatementLog } from '../statements/log.ts';
-import { evaluateGrant, findDatabaseAccess, findPrivilegeExpiry, recordsParameters } from '@xylem/policy';
-import type { Grant } from '@xylem/policy';
 import type { IssuedGrant } from '@xylem/agent/grants/issuer';
 import type { OpenGrants } from '@xylem/agent/grants/open-grants';
 import { describeSession } from '@xylem/agent/grants/session';
 import type { GrantedDial } from '@xylem/agent/protocols/protocol';
 import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
+import type { AuditLog } from '@xylem/audit';
+import { errorMessage, escapeUnprintable, formatTarget, normalizeUserName } from '@xylem/base';
+import { evaluateGrant, findDatabaseAccess, findPrivilegeExpiry, recordsParameters } from '@xylem/policy';
+import type { Grant } from '@xylem/policy';
+import { DatabaseError } from '../index.ts';
+import type { AdmittedLogin, DatabaseProtocol, DatabaseSession, PersonalAccount, StatementLog } from '../index.ts';
+import { createStatementLog } from '../statements/log.ts';
 import { findAccountExpiry } from './account-expiry.ts';
 import type { DatabaseRecordings, RecordedConnection } from './recordings.ts';
 

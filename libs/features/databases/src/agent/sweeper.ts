@@ -1,11 +1,11 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { errorMessage, isUserName, nextBackoffMs } from '@xylem/base';
-import type { Target } from '@xylem/base';
-import type { DatabaseEngine, PersonalAccount, ProvisionedAccount } from '../index.ts';
-import { evaluateGrant } from '@xylem/policy';
-import type { Policy, TargetAlias } from '@xylem/policy';
 import { METERED_CHECK_INTERVAL_MS } from '@xylem/agent/trust/account-states';
 import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
+import { errorMessage, isUserName, nextBackoffMs } from '@xylem/base';
+import type { Target } from '@xylem/base';
+import { evaluateGrant } from '@xylem/policy';
+import type { Policy, TargetAlias } from '@xylem/policy';
+import type { DatabaseEngine, PersonalAccount, ProvisionedAccount } from '../index.ts';
 import { findAccountExpiry } from './account-expiry.ts';
 import { KnownAccounts } from './known-accounts.ts';
 import type { UserState, UserStates } from './user-states.ts';

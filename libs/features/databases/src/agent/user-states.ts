@@ -1,11 +1,11 @@
 /** What the registry says about users. The signed policy has no user IDs, and its revocations expire. */
+import type { AskRegistry } from '@xylem/agent/trust/account-states';
 import { MAX_ACCOUNTS_PER_REQUEST } from '@xylem/api';
 import { BoundedMap, errorMessage } from '@xylem/base';
-import { DatabaseError } from '../index.ts';
 import { withDeadline } from '@xylem/net';
 import { readAccountStates } from '@xylem/pki';
 import type { AccountState } from '@xylem/pki';
-import type { AskRegistry } from '@xylem/agent/trust/account-states';
+import { DatabaseError } from '../index.ts';
 
 export interface UserState extends Pick<AccountState, 'status' | 'userId' | 'revokedBeforeMs'> {
   /** When the registry answered, by its own clock. */

@@ -8,12 +8,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { duplexPair } from 'node:stream';
 import { after, test } from 'node:test';
+import { configProblems } from '@xylem/agent/testing/config';
+import { GrantBench } from '@xylem/agent/testing/grants';
 import { Connection, SocketEndpoint } from '@xylem/connection';
 import type { AuditEntry } from '@xylem/audit';
 import { createLoopbackCertificate } from '@xylem/pki';
 import { KUBERNETES_NODE } from '@xylem/policy';
-import { configProblems } from '@xylem/agent/testing/config';
-import { GrantBench } from '@xylem/agent/testing/grants';
 import { KubectlGateway } from './gateway.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'xylem-kubectl-'));

@@ -5,6 +5,15 @@
 import { createServer } from 'node:http';
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
+import type { IssuedGrant } from '@xylem/agent/grants/issuer';
+import { describeSession } from '@xylem/agent/grants/session';
+import { KubernetesApiClient } from '@xylem/agent/kubernetes/api-client';
+import type { KubernetesApiOptions } from '@xylem/agent/kubernetes/api-client';
+import { getServerPath, mayLeaveServerPath } from '@xylem/agent/kubernetes/server-path';
+import { connectNode, nodeDialFailure } from '@xylem/agent/nodes/connect';
+import type { NodeDialFailure } from '@xylem/agent/nodes/connect';
+import { createStreamPair } from '@xylem/agent/nodes/stream-pair';
+import type { OpenedNode } from '@xylem/agent/protocols/protocol';
 import { errorMessage } from '@xylem/base';
 import { SocketEndpoint } from '@xylem/connection';
 import {
@@ -19,15 +28,6 @@ import {
 import type { HttpExchange, UpstreamRoute } from '@xylem/http-proxy';
 import { evaluateGrant, findPrivilegeExpiry, isKubernetesSystemName } from '@xylem/policy';
 import type { Grant } from '@xylem/policy';
-import type { IssuedGrant } from '@xylem/agent/grants/issuer';
-import { describeSession } from '@xylem/agent/grants/session';
-import { KubernetesApiClient } from '@xylem/agent/kubernetes/api-client';
-import type { KubernetesApiOptions } from '@xylem/agent/kubernetes/api-client';
-import { getServerPath, mayLeaveServerPath } from '@xylem/agent/kubernetes/server-path';
-import { connectNode, nodeDialFailure } from '@xylem/agent/nodes/connect';
-import type { NodeDialFailure } from '@xylem/agent/nodes/connect';
-import { createStreamPair } from '@xylem/agent/nodes/stream-pair';
-import type { OpenedNode } from '@xylem/agent/protocols/protocol';
 import { RefusedRequestError, viewExchange } from './exchange.ts';
 import { buildImpersonatedHeaders, requestsImpersonation } from './impersonation.ts';
 import type { KubernetesIdentity } from './impersonation.ts';

@@ -1,7 +1,7 @@
 import type { AgentContext } from '@xylem/agent/feature';
+import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
 import { Recorder } from '../index.ts';
 import type { Journal, RecordingHeader } from '../index.ts';
-import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
 import { RecordingUplink } from './uplink.ts';
 
 export interface AgentRecordingsDeps extends Pick<AgentContext, 'tunnels' | 'own'> {

@@ -2,9 +2,9 @@
 import type { OpenTunnel } from '@xylem/agent/feature';
 import { BoundedMap, errorMessage } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
+import { TunnelService } from '@xylem/wire';
 import { MAX_BATCH_BYTES, SegmentsRefusedError } from '../index.ts';
 import type { SegmentBatch } from '../index.ts';
-import { TunnelService } from '@xylem/wire';
 
 /** How long a root proxy may take once the segments have arrived. */
 const STORE_MS = 5_000;

@@ -1,13 +1,13 @@
 import { existsSync, readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
-import { errorMessage } from '@xylem/base';
-import { peek } from '@xylem/net';
-import { writeCertificateFile, sshKeyLine } from '@xylem/pki';
+import type { Resolver } from '@xylem/agent/dns/resolve';
 import { connectNode, nodeDialFailure } from '@xylem/agent/nodes/connect';
 import type { NodeDialFailure } from '@xylem/agent/nodes/connect';
 import type { NodeAddress } from '@xylem/agent/nodes/list';
-import type { Resolver } from '@xylem/agent/dns/resolve';
+import { errorMessage } from '@xylem/base';
+import { peek } from '@xylem/net';
+import { writeCertificateFile, sshKeyLine } from '@xylem/pki';
 import { probeHostKey, SSHD_REFUSAL, SshRefusedError } from './ssh-probe.ts';
 
 /** Result of looking up a node's SSH host key. */

@@ -1,16 +1,16 @@
 /** Applies record rules to the requests of kubectl. Load it on demand. */
 import type { Duplex } from 'node:stream';
+import type { IssuedGrant } from '@xylem/agent/grants/issuer';
+import { describeSession } from '@xylem/agent/grants/session';
+import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
 import type { AuditLog } from '@xylem/audit';
 import { errorMessage, formatTarget } from '@xylem/base';
 import type { HttpExchange, UpstreamRoute } from '@xylem/http-proxy';
 import { findChannelDenial } from '@xylem/policy';
 import type { RecordedChannel } from '@xylem/policy';
 import { createRecordingId } from '@xylem/recordings';
-import type { IssuedGrant } from '@xylem/agent/grants/issuer';
-import { describeSession } from '@xylem/agent/grants/session';
 import { AgentRecordings } from '@xylem/recordings/agent';
 import type { AgentRecordingsDeps, RelayRefusal } from '@xylem/recordings/agent';
-import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
 import { RefusedRequestError, viewExchange } from '../exchange.ts';
 import { classifyRequest, isObservableSwitch, restrictProtocols } from './request.ts';
 import type { SessionRequest } from './request.ts';

@@ -1,8 +1,8 @@
 import type { Duplex } from 'node:stream';
+import { createStreamPair } from '@xylem/agent/nodes/stream-pair';
 import { errorMessage } from '@xylem/base';
 import { writeChunk } from '@xylem/http-proxy';
 import type { SessionRecording } from '@xylem/recordings';
-import { createStreamPair } from '@xylem/agent/nodes/stream-pair';
 import { FrameInput, InputEndedError } from './frames.ts';
 import type { Frame, Framing } from './frames.ts';
 import type { SessionRequest } from './request.ts';

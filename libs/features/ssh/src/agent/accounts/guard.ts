@@ -1,5 +1,8 @@
 import { readFile } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { SshAccountSettings } from '@xylem/agent/config-keys/ssh-accounts';
+import { nodeDialFailure } from '@xylem/agent/nodes/connect';
+import type { NodeDialFailure } from '@xylem/agent/nodes/connect';
 import { errorMessage } from '@xylem/base';
 import type { ServiceAddress } from '@xylem/service';
 import type { AuditLog } from '@xylem/audit';
@@ -8,9 +11,6 @@ import { HELPER_TIMEOUT_MS, requestAccountCreation } from './account-requests.ts
 import { isLocked } from './marker.ts';
 import type { CreatedAccount } from './marker.ts';
 import type { AccountWatcher } from './watcher.ts';
-import { nodeDialFailure } from '@xylem/agent/nodes/connect';
-import type { NodeDialFailure } from '@xylem/agent/nodes/connect';
-import type { SshAccountSettings } from '@xylem/agent/config-keys/ssh-accounts';
 import { createUnixAccount, hasUnixEntry } from './unix-accounts.ts';
 import type { AccountCreationRequest } from './unix-accounts.ts';
 

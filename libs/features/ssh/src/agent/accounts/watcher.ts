@@ -1,11 +1,11 @@
 import { readFile } from 'node:fs/promises';
+import { METERED_CHECK_INTERVAL_MS } from '@xylem/agent/trust/account-states';
+import type { AskRegistry } from '@xylem/agent/trust/account-states';
 import { MAX_ACCOUNTS_PER_REQUEST } from '@xylem/api';
 import type { AuditLog } from '@xylem/audit';
 import { backoffMs, errorMessage } from '@xylem/base';
 import { listSshAuthorities, verifyAccountStates } from '@xylem/pki';
 import type { SignedAccountStates } from '@xylem/pki';
-import { METERED_CHECK_INTERVAL_MS } from '@xylem/agent/trust/account-states';
-import type { AskRegistry } from '@xylem/agent/trust/account-states';
 import type { AccountChange, AccountUpdate } from './lock.ts';
 import type { CreatedAccount } from './marker.ts';
 import { planAccountChange, UNTRUSTED_STATES } from './plan.ts';

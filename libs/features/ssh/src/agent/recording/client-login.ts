@@ -2,6 +2,7 @@ import { verify } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { errorMessage } from '@xylem/base';
 import { isCertificateForKey, sshKeyLine, sshPublicKey } from '@xylem/pki';
+import type { AuthContext, Connection, KeyboardAuthContext, PublicKeyAuthContext } from 'ssh2';
 import {
   answerForSsh2,
   AUTH_METHODS,
@@ -11,7 +12,6 @@ import {
   SshMessageReader,
 } from '../../index.ts';
 import type { LoginDialogue, RelayedLogin, SshTransport } from '../../index.ts';
-import type { AuthContext, Connection, KeyboardAuthContext, PublicKeyAuthContext } from 'ssh2';
 
 export type AgentLogin = RelayedLogin & { readonly end: () => void };
 

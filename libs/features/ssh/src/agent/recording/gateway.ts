@@ -1,7 +1,7 @@
-import { errorMessage } from '@xylem/base';
 import { nodeDialFailure } from '@xylem/agent/nodes/connect';
 import type { NodeDialFailure } from '@xylem/agent/nodes/connect';
 import type { OpenedNode } from '@xylem/agent/protocols/protocol';
+import { errorMessage } from '@xylem/base';
 import type { RecordingSshServer, RecordingSshServerDeps, RelayedDial } from './server.ts';
 
 /** Serves the SSH dials that terminate in the agent. The server and ssh2 are loaded by the first of them. */

@@ -1,8 +1,8 @@
+import type { IssuedGrant } from '@xylem/agent/grants/issuer';
+import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
 import { evaluatePolicy, findChannelDenial, findMfaRequirement, findRestrictingRule } from '@xylem/policy';
 import type { Policy, PolicyQuery } from '@xylem/policy';
 import type { ForwardGate } from '../../index.ts';
-import type { IssuedGrant } from '@xylem/agent/grants/issuer';
-import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
 
 /** Decides the channels of a connection by the agent's latest signed policy. */
 export function createPolicyGate(

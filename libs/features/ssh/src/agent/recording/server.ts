@@ -2,6 +2,13 @@
 import { generateKeyPairSync } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import type { Socket } from 'node:net';
+import type { IssuedGrant } from '@xylem/agent/grants/issuer';
+import { describeSession } from '@xylem/agent/grants/session';
+import { aliasToWire } from '@xylem/agent/grants/wire';
+import type { connectNode } from '@xylem/agent/nodes/connect';
+import { createStreamPair } from '@xylem/agent/nodes/stream-pair';
+import type { OpenedNode } from '@xylem/agent/protocols/protocol';
+import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
 import { EnrolmentError } from '@xylem/api';
 import { withDetails } from '@xylem/audit';
 import type { AuditLog } from '@xylem/audit';
@@ -9,6 +16,10 @@ import { BoundedMap, errorMessage, escapeUnprintable, formatTarget } from '@xyle
 import { SocketEndpoint } from '@xylem/connection';
 import { isCertificateForKey, sshPublicKey } from '@xylem/pki';
 import { createRecordingId, RECORDING_NOTICE } from '@xylem/recordings';
+import type { carry } from '@xylem/wire';
+import ssh2 from 'ssh2';
+import { AgentRecordings } from '@xylem/recordings/agent';
+import type { AgentRecordingsDeps, RelayRefusal } from '@xylem/recordings/agent';
 import {
   explainOversizedPackets,
   ForwardAuthorizer,
@@ -22,18 +33,7 @@ import {
   SshTransport,
 } from '../../index.ts';
 import type { LoginDialogue } from '../../index.ts';
-import type { carry } from '@xylem/wire';
-import ssh2 from 'ssh2';
-import type { IssuedGrant } from '@xylem/agent/grants/issuer';
-import { describeSession } from '@xylem/agent/grants/session';
-import { aliasToWire } from '@xylem/agent/grants/wire';
-import type { connectNode } from '@xylem/agent/nodes/connect';
 import type { SshAccountGuard } from '../accounts/guard.ts';
-import { createStreamPair } from '@xylem/agent/nodes/stream-pair';
-import type { OpenedNode } from '@xylem/agent/protocols/protocol';
-import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
-import { AgentRecordings } from '@xylem/recordings/agent';
-import type { AgentRecordingsDeps, RelayRefusal } from '@xylem/recordings/agent';
 import { LoginCertificates } from './certificates.ts';
 import type { LoginCertificate, LoginCertificatesDeps } from './certificates.ts';
 import { isCertificateRefused } from './certificate-trial.ts';
