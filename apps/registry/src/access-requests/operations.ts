@@ -1,49 +1,15 @@
-import { ACCESS_REQUESTS_PATH, accessCommandSchema } from '@xylem/api';
+import { accessCommandSchema } from '@xylem/api';
 import type { AccessCommand, AccessRequestList, AccessRequestView, AccessSummary } from '@xylem/api';
 import { RegistryRequestError } from '@xylem/operations/errors';
-import { enrolmentOperation, operation } from '@xylem/operations/operation';
-import { authenticateSignature, authenticateToken } from '@xylem/operations/proofs';
-import type { SignedLogin, TokenLogin } from '@xylem/operations/proofs';
-import { accessTokenField, parseBody, parseRequestJson, signedBody } from '@xylem/operations/request-body';
+import { operation } from '@xylem/operations/operation';
+import { parseBody } from '@xylem/operations/request-body';
 import { UserService, descendingKey, selectPage } from '@xylem/wire/admin';
 import type { user as wire } from '@xylem/wire/admin';
-import * as z from 'zod';
-import type { CallContext, EnrolmentContext, Operation, RegistryServices } from '../api/services.ts';
-import { ADMIN_PREFIX } from '../ca/own-identity.ts';
+import type { CallContext, Operation, RegistryServices } from '../api/services.ts';
 import { describeRequest, describeRequestableRules, listRequestableNodes, summarizeOwnAccess } from './request-view.ts';
-
-/** The web UI sends a command with the user's access token. The CLI signs it with the login's key. */
-const commandBody = z.union([
-  z.strictObject({ accessToken: accessTokenField, command: accessCommandSchema }),
-  signedBody(z.string()),
-]);
-
-/** Holds a signed request for the largest number of nodes. */
-const MAX_COMMAND_BYTES = 32 * 1_024;
 
 /** Requests for temporary access, and the decisions on them. */
 export const ACCESS_REQUEST_OPERATIONS: readonly Operation[] = [
-  enrolmentOperation(
-    { path: ACCESS_REQUESTS_PATH, body: commandBody, maxBodyBytes: MAX_COMMAND_BYTES },
-    {
-      caller: 'user',
-      viaRootProxy: 'any-login',
-      except: {
-        what: 'approve a request',
-        when: (body) => 'command' in body && body.command.action === 'approve',
-        viaRootProxy: 'recent-login',
-      },
-      proof: identifyRequester,
-      handle: async (body, context, { user }) => {
-        const command =
-          'command' in body ? body.command : parseBody(accessCommandSchema, parseRequestJson(body.request));
-        await context.access.activePolicy.catchUp();
-        if (user.startsWith(ADMIN_PREFIX))
-          throw new RegistryRequestError('denied', 'a local administrator has no access requests', 'run: xylem login');
-        return runCommand(context, user, command);
-      },
-    },
-  ),
   operation(UserService.listAccessRequests, {
     route: 'GET /v1/requests',
     caller: 'user',
@@ -112,17 +78,6 @@ export const ACCESS_REQUEST_OPERATIONS: readonly Operation[] = [
   }),
 ];
 
-async function identifyRequester(
-  body: z.output<typeof commandBody>,
-  context: EnrolmentContext,
-): Promise<SignedLogin | TokenLogin> {
-  if (!('command' in body)) return authenticateSignature(body, context);
-  const login = await authenticateToken(body, context);
-  if (login.token.content.by !== 'ssh-key') return login;
-  const message = 'you cannot manage access requests when logged in with an SSH key';
-  throw new RegistryRequestError('denied', message, 'run: xylem login');
-}
-
 /** Runs a command that concerns one request. */
 async function runForOne(command: AccessCommand, context: CallContext): Promise<wire.GetAccessRequestResponse> {
   const [request] = await runForCaller(command, context);
@@ -130,8 +85,7 @@ async function runForOne(command: AccessCommand, context: CallContext): Promise<
 }
 
 async function runForCaller(command: AccessCommand, context: CallContext): Promise<wire.AccessRequest[]> {
-  await context.access.activePolicy.catchUp();
-  const result = await runCommand(context, context.callerName, parseBody(accessCommandSchema, command));
+  const result = await runAccessCommand(context, context.callerName, parseBody(accessCommandSchema, command));
   return 'requests' in result ? result.requests.map(toWire) : [];
 }
 
@@ -146,11 +100,12 @@ function toWire(view: AccessRequestView): wire.AccessRequest {
   };
 }
 
-async function runCommand(
+export async function runAccessCommand(
   { access: { requests, activePolicy }, inventory }: RegistryServices,
   user: string,
   command: AccessCommand,
 ): Promise<AccessRequestList | AccessSummary> {
+  await activePolicy.catchUp();
   switch (command.action) {
     case 'list':
       return requests.list(user);

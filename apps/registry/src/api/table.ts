@@ -26,6 +26,7 @@ import { USER_OPERATIONS } from '../users/operations.ts';
 import { WORKLOAD_LOGIN_OPERATIONS } from '../workloads/login-operations.ts';
 import { WORKLOAD_OPERATIONS } from '../workloads/operations.ts';
 import type { Operation } from './services.ts';
+import { USER_ROUTES } from './user-routes.ts';
 
 /** Every operation that a registry serves. docs/reference/permissions.md is generated from it. */
 export const OPERATIONS: readonly Operation[] = [
@@ -53,6 +54,7 @@ export const OPERATIONS: readonly Operation[] = [
   ...RESOURCE_OPERATIONS,
   ...ACCOUNT_OPERATIONS,
   ...USER_OPERATIONS,
+  ...USER_ROUTES,
   ...WORKLOAD_LOGIN_OPERATIONS,
   ...WORKLOAD_OPERATIONS,
   ...FEATURE_OPERATIONS,

@@ -2,7 +2,6 @@ import type { AuthenticationResponseJSON } from '@simplewebauthn/server';
 import {
   ID_TOKEN_LOGIN_PATH,
   LOGIN_PATH,
-  LOGINS_PATH,
   LOGOUT_PATH,
   PASSKEY_PATH,
   SIGN_ON_FINISH_PATH,
@@ -13,7 +12,7 @@ import {
 import { normalizeUserName } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { enrolmentOperation, operation } from '@xylem/operations/operation';
-import { authenticateToken, checkSignature, verifySignature } from '@xylem/operations/proofs';
+import { checkSignature, verifySignature } from '@xylem/operations/proofs';
 import {
   ID_TOKEN_LIMITS,
   accessTokenField,
@@ -49,8 +48,6 @@ const idTokenBody = z.strictObject({
   ...common,
 });
 const passkeyBody = z.strictObject({ response: webAuthnField<AuthenticationResponseJSON>(), ...common });
-/** `end` is the `issuedAtMs` of the login to revoke. */
-const loginsBody = z.strictObject({ accessToken: accessTokenField, end: z.int().optional() });
 /** Browsers have no private key, so the access token alone authorizes a logout. */
 const logoutBody = z.union([signedBody(z.literal('')), z.strictObject({ accessToken: accessTokenField })]);
 
@@ -135,18 +132,6 @@ export const LOGIN_OPERATIONS: readonly Operation[] = [
     { path: LOGOUT_PATH, body: logoutBody },
     { caller: 'anyone', viaRootProxy: 'any-login', handle: logOut },
   ),
-  enrolmentOperation(
-    { path: LOGINS_PATH, body: loginsBody },
-    {
-      caller: 'user',
-      viaRootProxy: 'any-login',
-      proof: authenticateToken,
-      handle: async ({ end }, { logins, address }, { user, issuedAtMs }) => {
-        if (end !== undefined) await endLogin(logins, user, end, address);
-        return { current: issuedAtMs, logins: await logins.listLogins(user) };
-      },
-    },
-  ),
   operation(UserService.listLogins, {
     route: 'GET /v1/me/logins',
     caller: 'user',
@@ -174,7 +159,13 @@ export const LOGIN_OPERATIONS: readonly Operation[] = [
   }),
 ];
 
-async function endLogin(logins: LoginService, user: string, issuedAtMs: number, address: string): Promise<boolean> {
+/** Resolves with whether the user had such a login. */
+export async function endLogin(
+  logins: LoginService,
+  user: string,
+  issuedAtMs: number,
+  address: string,
+): Promise<boolean> {
   const login = (await logins.listLogins(user)).find((each) => each.issuedAtMs === issuedAtMs);
   if (login !== undefined) await logins.end(user, issuedAtMs, login.notAfterMs, address);
   return login !== undefined;

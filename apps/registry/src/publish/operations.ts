@@ -1,24 +1,12 @@
-import { PUBLISH_PATH, publishRequestSchema } from '@xylem/api';
-import { enrolmentOperation, operation } from '@xylem/operations/operation';
-import { authenticateSignature } from '@xylem/operations/proofs';
-import { parseBody, parseRequestJson, signedBody } from '@xylem/operations/request-body';
+import { publishRequestSchema } from '@xylem/api';
+import { operation } from '@xylem/operations/operation';
+import { parseBody } from '@xylem/operations/request-body';
 import { UserService, selectPage } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
-import * as z from 'zod';
 import type { Operation } from '../api/services.ts';
 
 /** Published ports and host names, and the certificates of web apps. */
 export const PUBLISH_OPERATIONS: readonly Operation[] = [
-  enrolmentOperation(
-    { path: PUBLISH_PATH, body: signedBody(z.string().max(1_000)) },
-    {
-      caller: 'user',
-      viaRootProxy: 'never',
-      proof: authenticateSignature,
-      handle: ({ request }, { access }, { user, issuedAtMs }) =>
-        access.publications.answer(user, issuedAtMs, parseBody(publishRequestSchema, parseRequestJson(request))),
-    },
-  ),
   operation(UserService.listPublications, {
     route: 'GET /v1/publications',
     caller: 'user',

@@ -1,22 +1,22 @@
 /**
  * The account API, through which users read their own account and change its credentials, and the invitation API.
  *
- * To add a kind of credential, add its actions to `changeSchema` and `applyChange`, and its state to `describeAccount`.
+ * To add a kind of credential, add its actions to `changeSchema` and to `changeCredential` or `changeFactor`, and its
+ * state to `describeAccount`.
  * `authorizeChange` guards every action.
  */
 import type { RegistrationResponseJSON } from '@simplewebauthn/server';
-import { ACCOUNT_PATH, INVITATION_PATH } from '@xylem/api';
+import { INVITATION_PATH } from '@xylem/api';
 import type { AccountSummary } from '@xylem/api';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { enrolmentOperation, operation } from '@xylem/operations/operation';
-import { authenticateToken } from '@xylem/operations/proofs';
 import type { PresentedToken } from '@xylem/operations/proofs';
-import { accessTokenField, PASSKEY_LIMITS, webAuthnField } from '@xylem/operations/request-body';
+import { PASSKEY_LIMITS, webAuthnField } from '@xylem/operations/request-body';
 import type { AccessToken } from '@xylem/pki/statements';
 import { UserService } from '@xylem/wire/admin';
 import type { user as wire } from '@xylem/wire/admin';
 import * as z from 'zod';
-import type { CallContext, Operation, RegistryServices } from '../api/services.ts';
+import type { CallContext, EnrolmentContext, Operation, RegistryServices } from '../api/services.ts';
 import { getServiceAccountId } from '../workloads/workload-records.ts';
 import { isRecentLogin } from './login-times.ts';
 import { checkMayChangeCredentials } from './own-credentials.ts';
@@ -39,18 +39,12 @@ const changeSchema = z.discriminatedUnion('action', [
   z.strictObject({ action: z.literal('remove-totp') }),
   z.strictObject({ action: z.literal('new-recovery-codes') }),
 ]);
-/** The actions that change a second factor. They require a recent second-factor verification. */
-const FACTOR_ACTIONS: Partial<Record<AccountChange['action'], 'totp' | 'passkey'>> = {
-  'add-passkey': 'passkey',
-  'remove-passkey': 'passkey',
-  'add-totp': 'totp',
-  'remove-totp': 'totp',
-  'new-recovery-codes': 'totp',
-};
 type AccountChange = z.output<typeof changeSchema>;
+type CredentialChange = Extract<AccountChange, { action: 'set-password' | 'add-ssh-key' | 'remove-ssh-key' }>;
+type ChangingLogin = Pick<PresentedToken, 'issuedAtMs'> & { readonly content: Pick<AccessToken, 'by'> };
 
-const accountBody = z.strictObject({
-  accessToken: accessTokenField,
+/** A change to the caller's account. Without one, the account is only read. */
+export const accountRequestSchema = z.strictObject({
   currentPassword: password.optional(),
   change: changeSchema.optional(),
 });
@@ -59,28 +53,6 @@ const invitationBody = z
   .refine((body) => body.password === undefined || body.passkey === undefined);
 
 export const ACCOUNT_OPERATIONS: readonly Operation[] = [
-  enrolmentOperation(
-    { path: ACCOUNT_PATH, body: accountBody, ...PASSKEY_LIMITS },
-    {
-      caller: 'user',
-      viaRootProxy: 'any-login',
-      proof: authenticateToken,
-      handle: async ({ currentPassword, change }, context, { user, token }) => {
-        const { logins, address } = context;
-        const record = await logins.readAccount(user, token.issuedAtMs);
-        let result: ChangeResult = { record };
-        if (change !== undefined) {
-          const factor = FACTOR_ACTIONS[change.action];
-          if (factor !== undefined) await logins.mfa.authorizeFactorChange(user, token.text, factor);
-          await authorizeChange(context, { record, address }, token, change.action, currentPassword);
-          result = await applyChange(context, { record, address }, change, token);
-        }
-        const { record: changed, ...secrets } = result;
-        const passkeys = { pendingCode: await logins.passkeys.pendingCode(user), question: logins.passkeys.question() };
-        return { ...(await describeAccount(context, changed)), ...secrets, ...passkeys };
-      },
-    },
-  ),
   // A request without a credential only verifies the link, so that opening the link does not use it up.
   enrolmentOperation(
     { path: INVITATION_PATH, body: invitationBody, ...PASSKEY_LIMITS },
@@ -117,8 +89,7 @@ export const ACCOUNT_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'never',
     needsBuiltInCa: true,
     handle: async (request, context) => {
-      const owner = await authorizeCaller(context, 'set-password', request.currentPassword);
-      await context.access.ownCredentials.setPassword(owner, request.password);
+      await changeForCaller(context, { action: 'set-password', password: request.password }, request.currentPassword);
       return {};
     },
   }),
@@ -128,40 +99,43 @@ export const ACCOUNT_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'never',
     creates: true,
     needsBuiltInCa: true,
-    handle: async ({ key, currentPassword }, context) => {
-      const owner = await authorizeCaller(context, 'add-ssh-key', currentPassword);
-      return accountToWire(context, await context.access.ownCredentials.addSshKeys(owner, key));
-    },
+    handle: async ({ key, currentPassword }, context) =>
+      accountToWire(context, await changeForCaller(context, { action: 'add-ssh-key', key }, currentPassword)),
   }),
   operation(UserService.removeSshKey, {
     route: 'DELETE /v1/me/ssh-keys/{fingerprint}',
     caller: 'user',
     viaRootProxy: 'never',
     needsBuiltInCa: true,
-    handle: async ({ fingerprint }, context) => {
-      const owner = await authorizeCaller(context, 'remove-ssh-key', '');
-      return accountToWire(context, await context.access.ownCredentials.removeSshKey(owner, fingerprint));
-    },
+    handle: async ({ fingerprint }, context) =>
+      accountToWire(context, await changeForCaller(context, { action: 'remove-ssh-key', fingerprint }, '')),
   }),
 ];
 
-/** Like `authorizeChange`, for the holder of a client certificate. An empty password stands for none. */
-async function authorizeCaller(
-  context: CallContext,
-  action: AccountChange['action'],
-  currentPassword: string,
-): Promise<AccountOwner> {
+/** Changes a credential for the holder of a client certificate. An empty password stands for none. */
+async function changeForCaller(context: CallContext, change: CredentialChange, current: string): Promise<UserRecord> {
   const { logins, callerName, issuedAtMs, address } = context;
   const owner = { record: await logins.readAccount(callerName, issuedAtMs), address };
   const content = getServiceAccountId(owner.record) === undefined ? {} : ({ by: 'ssh-key' } as const);
-  await authorizeChange(
-    context,
-    owner,
-    { content, issuedAtMs },
-    action,
-    currentPassword === '' ? undefined : currentPassword,
-  );
-  return owner;
+  return changeCredential(context, owner, { content, issuedAtMs }, change, current === '' ? undefined : current);
+}
+
+/** Applies the request's change for the holder of an access token, and returns the account. */
+export async function answerAccountRequest(
+  { change, currentPassword }: z.output<typeof accountRequestSchema>,
+  context: EnrolmentContext,
+  token: PresentedToken,
+): Promise<AccountSummary> {
+  const { logins, address } = context;
+  const { user } = token.content;
+  const owner = { record: await logins.readAccount(user, token.issuedAtMs), address };
+  let result: ChangeResult = { record: owner.record };
+  if (change?.action === 'set-password' || change?.action === 'add-ssh-key' || change?.action === 'remove-ssh-key')
+    result = { record: await changeCredential(context, owner, token, change, currentPassword) };
+  else if (change !== undefined) result = await changeFactor(context, owner, token, change, currentPassword);
+  const { record, ...secrets } = result;
+  const passkeys = { pendingCode: await logins.passkeys.pendingCode(user), question: logins.passkeys.question() };
+  return { ...(await describeAccount(context, record)), ...secrets, ...passkeys };
 }
 
 async function accountToWire(services: RegistryServices, record: UserRecord): Promise<wire.GetAccountResponse> {
@@ -182,7 +156,7 @@ async function accountToWire(services: RegistryServices, record: UserRecord): Pr
 async function authorizeChange(
   { logins }: RegistryServices,
   { record, address }: AccountOwner,
-  { content, issuedAtMs }: { readonly content: Pick<AccessToken, 'by'>; readonly issuedAtMs: number },
+  { content, issuedAtMs }: ChangingLogin,
   action: AccountChange['action'],
   currentPassword: string | undefined,
 ): Promise<void> {
@@ -198,20 +172,33 @@ async function authorizeChange(
 /** The updated user record, and any new secrets, which are returned only once. */
 type ChangeResult = { readonly record: UserRecord } & Pick<AccountSummary, 'mfaChallenge' | 'recoveryCodes'>;
 
-async function applyChange(
-  { access: { ownCredentials, factors }, logins }: RegistryServices,
+async function changeCredential(
+  services: RegistryServices,
   owner: AccountOwner,
-  change: AccountChange,
+  login: ChangingLogin,
+  change: CredentialChange,
+  currentPassword: string | undefined,
+): Promise<UserRecord> {
+  await authorizeChange(services, owner, login, change.action, currentPassword);
+  const { ownCredentials } = services.access;
+  if (change.action === 'set-password') return ownCredentials.setPassword(owner, change.password);
+  if (change.action === 'add-ssh-key') return ownCredentials.addSshKeys(owner, change.key);
+  return ownCredentials.removeSshKey(owner, change.fingerprint);
+}
+
+/** A change to a second factor also requires a recent verification of one, which is bound to the access token. */
+async function changeFactor(
+  services: RegistryServices,
+  owner: AccountOwner,
   token: PresentedToken,
+  change: Exclude<AccountChange, CredentialChange>,
+  currentPassword: string | undefined,
 ): Promise<ChangeResult> {
-  const { record, address } = owner;
+  const [{ logins }, { factors }, { record, address }] = [services, services.access, owner];
+  const isPasskey = change.action === 'add-passkey' || change.action === 'remove-passkey';
+  await logins.mfa.authorizeFactorChange(token.content.user, token.text, isPasskey ? 'passkey' : 'totp');
+  await authorizeChange(services, owner, token, change.action, currentPassword);
   switch (change.action) {
-    case 'set-password':
-      return { record: await ownCredentials.setPassword(owner, change.password) };
-    case 'add-ssh-key':
-      return { record: await ownCredentials.addSshKeys(owner, change.key) };
-    case 'remove-ssh-key':
-      return { record: await ownCredentials.removeSshKey(owner, change.fingerprint) };
     case 'add-totp':
       return { record, mfaChallenge: await logins.mfa.challengeSession(token, address, true) };
     case 'remove-totp':
