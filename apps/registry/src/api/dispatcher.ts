@@ -124,15 +124,15 @@ export class Dispatcher implements Relay {
     return run(context);
   }
 
-  forward(path: string, body: string, address: string, isRelayed: boolean): Promise<EnrolmentResponse> {
-    if (isRelayed && !this.#findEnrolment(path).some(({ viaRootProxy }) => viaRootProxy !== 'never'))
+  forward(path: string, body: string, address: string, isReadableByRootProxy: boolean): Promise<EnrolmentResponse> {
+    if (isReadableByRootProxy && !this.#findEnrolment(path).some(({ viaRootProxy }) => viaRootProxy !== 'never'))
       throw new RegistryRequestError('invalid', 'invalid login path');
-    const method = isRelayed && body === '' ? 'GET' : 'POST';
+    const method = isReadableByRootProxy && body === '' ? 'GET' : 'POST';
     const read = async (maxBytes: number): Promise<unknown> => {
       if (Buffer.byteLength(body) > maxBytes) throw bodyTooLarge(maxBytes);
       return parseRequestJson(body);
     };
-    return this.answer({ method, path, address, origin: undefined, isRelayed, body: read });
+    return this.answer({ method, path, address, origin: undefined, isReadableByRootProxy, body: read });
   }
 
   servesEnrolment(path: string): boolean {
@@ -164,7 +164,7 @@ export class Dispatcher implements Relay {
       const { viaRootProxy, login, run } = await operation.prepare(input, { ...this.#services, ...from });
       // A root proxy may hold an access token, whoever connects. It cannot sign with the key of a command line login.
       const tokenIssuedAtMs = login?.token === undefined ? undefined : login.issuedAtMs;
-      if (from.isRelayed || tokenIssuedAtMs !== undefined)
+      if (from.isReadableByRootProxy || tokenIssuedAtMs !== undefined)
         checkRootProxyAccess(operation, viaRootProxy, tokenIssuedAtMs);
       return run();
     };

@@ -10,13 +10,13 @@ export async function completeLogin(
   { logins, domain }: { readonly logins: LoginService; readonly domain: string },
   { user, enrolled, accessToken, isFromWeb = false, mfaAtMs }: UserLoginResult,
   from: Pick<LoginRecord, 'by' | 'address' | 'client'>,
-  isRelayed: boolean,
+  isReadableByRootProxy: boolean,
 ): Promise<object> {
   const { notAfterMs } = accessToken;
   // Round to seconds as the access token does, so that the token can be matched to this login record.
   const issuedAtMs = Math.floor(enrolled.certificate.issuedAtMs / MS_PER_SECOND) * MS_PER_SECOND;
   const { certificate, trustGeneration: trust } = enrolled;
-  const approver = isRelayed || isFromWeb ? {} : { approverKey: certificate.keyFingerprint };
+  const approver = isReadableByRootProxy || isFromWeb ? {} : { approverKey: certificate.keyFingerprint };
   await logins.loginStore.add(user, { ...from, ...approver, notAfterMs, issuedAtMs, root: certificate.root, trust });
   // If the OpenID provider reports a second factor but no `auth_time`, the verification time is recorded as 0.
   if (mfaAtMs !== undefined)

@@ -68,8 +68,8 @@ export interface LoginOrigin {
   readonly address: string;
   /** The client's self-reported name. */
   readonly client: string;
-  /** Whether a root proxy relayed the request. */
-  readonly isRelayed: boolean;
+  /** Whether a root proxy composed the request or could read it. */
+  readonly isReadableByRootProxy: boolean;
 }
 
 /** An access token and its expiry time in Unix milliseconds. */
@@ -146,7 +146,7 @@ export class LoginService {
     origin: LoginOrigin,
     device: string | undefined,
   ): Promise<UserLoginResult> {
-    const { address, ...client } = origin;
+    const { address, client, isReadableByRootProxy } = origin;
     this.#takePermit(user, address, device);
     if (device === undefined && !(await this.#hasLoginFrom(user, address)))
       this.#take(this.#unknownNetworkRate, user, user, address);
@@ -157,7 +157,8 @@ export class LoginService {
       const problem = new RegistryRequestError('login-refused', 'incorrect user name or password');
       throw this.#refused(user, address, record === undefined ? 'unknown user' : 'wrong password', problem);
     }
-    await this.#requireSecondFactor(record, { kind: 'login', by: 'password', request, ...client }, address);
+    const purpose = { kind: 'login', by: 'password', request, client, isRelayed: isReadableByRootProxy } as const;
+    await this.#requireSecondFactor(record, purpose, address);
     return this.#issueCredentials(read, record, request, address);
   }
 
@@ -200,7 +201,7 @@ export class LoginService {
   /** Logs in with the authorization response that the provider gave the browser. */
   async finishSignOn(login: SignOnFinishRequest, isWeb: boolean, address: string): Promise<UserLoginResult> {
     const identity = await this.#withProvider(address, (oidc) => oidc.finish(login, isWeb));
-    return this.#withIdentity(identity, login.request, { address, client: login.client, isRelayed: isWeb });
+    return this.#withIdentity(identity, login.request, { address, client: login.client, isReadableByRootProxy: isWeb });
   }
 
   /** Logs in with an ID token, whose nonce must derive from `salt` and the requested key; see `signOnSecrets`. */
@@ -224,10 +225,9 @@ export class LoginService {
     const { isFromWeb, authentication } = identity;
     const mfaAtMs = oidc && readProviderMfa(authentication, oidc.settings, Date.now());
     if (mfaAtMs === undefined) {
-      const isRelayed = origin.isRelayed || isFromWeb;
       await this.#requireSecondFactor(
         read.record,
-        { kind: 'login', by: 'single sign-on', request, client, isRelayed },
+        { kind: 'login', by: 'single sign-on', request, client, isRelayed: origin.isReadableByRootProxy || isFromWeb },
         address,
       );
     }

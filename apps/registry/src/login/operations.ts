@@ -58,9 +58,9 @@ export const LOGIN_OPERATIONS: readonly Operation[] = [
     {
       caller: 'anyone',
       viaRootProxy: 'any-login',
-      handle: (_body, { logins, isRelayed }) => ({
+      handle: (_body, { logins, isReadableByRootProxy }) => ({
         password: true,
-        ...describeOidc(logins, isRelayed),
+        ...describeOidc(logins, isReadableByRootProxy),
         passkey: logins.passkeys.question(),
       }),
     },
@@ -71,13 +71,19 @@ export const LOGIN_OPERATIONS: readonly Operation[] = [
       caller: 'anyone',
       viaRootProxy: 'any-login',
       handle: async ({ user, password, request, client, device }, context) => {
-        const { logins, address, isRelayed } = context;
+        const { logins, address, isReadableByRootProxy } = context;
         const presented = device && checkSignature({ ...device, request }, context);
         const isTheirs =
           presented?.kind === 'verified' && presented.identity.kind === 'user' && presented.identity.user === user;
         const key = isTheirs ? presented.key : undefined;
-        const loggedIn = await logins.withPassword(user, password, request, { address, client, isRelayed }, key);
-        return completeLogin(context, loggedIn, { by: 'password', address, client }, isRelayed);
+        const loggedIn = await logins.withPassword(
+          user,
+          password,
+          request,
+          { address, client, isReadableByRootProxy },
+          key,
+        );
+        return completeLogin(context, loggedIn, { by: 'password', address, client }, isReadableByRootProxy);
       },
     },
   ),
@@ -87,9 +93,9 @@ export const LOGIN_OPERATIONS: readonly Operation[] = [
       caller: 'anyone',
       viaRootProxy: 'any-login',
       handle: async ({ response, request, client }, context) => {
-        const { logins, address, isRelayed } = context;
+        const { logins, address, isReadableByRootProxy } = context;
         const loggedIn = await logins.withPasskey(response, request, address);
-        return completeLogin(context, loggedIn, { by: 'passkey', address, client }, isRelayed);
+        return completeLogin(context, loggedIn, { by: 'passkey', address, client }, isReadableByRootProxy);
       },
     },
   ),
@@ -98,8 +104,8 @@ export const LOGIN_OPERATIONS: readonly Operation[] = [
     {
       caller: 'anyone',
       viaRootProxy: 'any-login',
-      handle: async (body, { logins, isRelayed, address }) => ({
-        url: await logins.startSignOn(body, isRelayed, address),
+      handle: async (body, { logins, isReadableByRootProxy, address }) => ({
+        url: await logins.startSignOn(body, isReadableByRootProxy, address),
       }),
     },
   ),
@@ -109,9 +115,14 @@ export const LOGIN_OPERATIONS: readonly Operation[] = [
       caller: 'anyone',
       viaRootProxy: 'any-login',
       handle: async (body, context) => {
-        const { logins, address, isRelayed } = context;
-        const loggedIn = await logins.finishSignOn(body, isRelayed, address);
-        return completeLogin(context, loggedIn, { by: 'single sign-on', address, client: body.client }, isRelayed);
+        const { logins, address, isReadableByRootProxy } = context;
+        const loggedIn = await logins.finishSignOn(body, isReadableByRootProxy, address);
+        return completeLogin(
+          context,
+          loggedIn,
+          { by: 'single sign-on', address, client: body.client },
+          isReadableByRootProxy,
+        );
       },
     },
   ),
@@ -121,9 +132,9 @@ export const LOGIN_OPERATIONS: readonly Operation[] = [
       caller: 'anyone',
       viaRootProxy: 'any-login',
       handle: async ({ idToken, salt, request, client }, context) => {
-        const { logins, address, isRelayed } = context;
-        const loggedIn = await logins.withIdToken(idToken, salt, request, { address, client, isRelayed });
-        return completeLogin(context, loggedIn, { by: 'single sign-on', address, client }, isRelayed);
+        const { logins, address, isReadableByRootProxy } = context;
+        const loggedIn = await logins.withIdToken(idToken, salt, request, { address, client, isReadableByRootProxy });
+        return completeLogin(context, loggedIn, { by: 'single sign-on', address, client }, isReadableByRootProxy);
       },
     },
   ),
@@ -185,8 +196,8 @@ async function logOut(body: z.output<typeof logoutBody>, context: EnrolmentConte
   return {};
 }
 
-function describeOidc({ oidc }: LoginService, isRelayed: boolean): object {
+function describeOidc({ oidc }: LoginService, isReadableByRootProxy: boolean): object {
   if (oidc === undefined) return {};
   const { issuer, clientId, webClientId = clientId, scopes } = oidc.settings;
-  return { oidc: { issuer, clientId: isRelayed ? webClientId : clientId, scopes } };
+  return { oidc: { issuer, clientId: isReadableByRootProxy ? webClientId : clientId, scopes } };
 }

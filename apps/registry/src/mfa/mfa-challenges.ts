@@ -14,6 +14,7 @@ const purpose = z.discriminatedUnion('kind', [
     by: z.enum(['password', 'single sign-on']),
     request: z.string(),
     client: z.string(),
+    /** Whether a root proxy could read the first factor. */
     isRelayed: z.boolean(),
   }),
   /** A login at the SSH gateway whose key has been verified. */

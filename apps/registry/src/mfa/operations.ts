@@ -51,11 +51,16 @@ async function completeChallenge(
   { user, purpose, address, verifiedAtMs }: PassedChallenge,
   { ticket, device }: z.output<typeof answerBody>,
 ): Promise<object> {
-  const { logins, isRelayed } = context;
+  const { logins, isReadableByRootProxy } = context;
   if (purpose.kind === 'login') {
     const loggedIn = await logins.afterSecondFactor(user, purpose.request, address);
     const from = { by: purpose.by, client: purpose.client, address };
-    return completeLogin(context, { ...loggedIn, mfaAtMs: verifiedAtMs }, from, isRelayed || purpose.isRelayed);
+    return completeLogin(
+      context,
+      { ...loggedIn, mfaAtMs: verifiedAtMs },
+      from,
+      isReadableByRootProxy || purpose.isRelayed,
+    );
   }
   if (purpose.kind === 'ssh-key') {
     return { accessToken: (await logins.issueForSshKey(user, purpose.key, address, verifiedAtMs)).token.reveal() };

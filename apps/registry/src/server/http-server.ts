@@ -115,7 +115,7 @@ export class RegistryHttpServer {
       return answer.status === 401 ? { ...answer, headers: { ...answer.headers, ...CHALLENGE } } : answer;
     }
     const body = (maxBytes: number): Promise<unknown> => readJson(request, maxBytes);
-    const from = { address: origin.client ?? origin.peer, origin, isRelayed: false };
+    const from = { address: origin.client ?? origin.peer, origin, isReadableByRootProxy: false };
     const { status, retryAfter, text } = await this.#dispatcher.answer({ method, path: url, ...from, body });
     return { status, text, headers: retryAfter === undefined ? {} : { 'retry-after': String(retryAfter) } };
   }

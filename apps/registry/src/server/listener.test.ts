@@ -41,7 +41,7 @@ async function listen(t: TestContext, change: Partial<DispatcherHooks> = {}): Pr
     domain: 'xylem.internal',
     http: new RegistryHttpServer(dispatcher, onError),
     admin: { accept: () => Promise.resolve(false) },
-    isRelay: (address) => address === '127.0.0.3',
+    isRootProxy: (address) => address === '127.0.0.3',
     challengeFor,
     onError,
   });

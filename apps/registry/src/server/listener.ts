@@ -41,7 +41,7 @@ export interface EnrolmentListenerOptions {
   readonly http: RegistryHttpServer;
   readonly admin: Pick<RemoteAdminServer, 'accept'>;
   /** Reports whether an address belongs to a connected root proxy, whose PROXY headers are trusted. */
-  readonly isRelay: (address: string) => boolean;
+  readonly isRootProxy: (address: string) => boolean;
   /** Returns the TLS context for a pending ACME challenge for this name, if any. */
   readonly challengeFor: (name: string) => Promise<SecureContext | undefined>;
   /** Called with internal errors, which are never sent to clients. */
@@ -92,7 +92,7 @@ export class EnrolmentListener {
       const [line = '', client = peerAddress] = PROXY_HEADER.exec(bytes.toString('latin1', 0, MAX_LINE)) ?? [];
       if (bytes.length > line.length) socket.unshift(bytes.subarray(line.length));
       const origin = {
-        client: line === '' || this.#options.isRelay(peerAddress) ? unmapIpv4Address(client) : undefined,
+        client: line === '' || this.#options.isRootProxy(peerAddress) ? unmapIpv4Address(client) : undefined,
         peer: peerAddress,
       };
       void this.#dispatch(socket, origin, extendDeadline);

@@ -55,7 +55,7 @@ export function openServers(
     },
   });
   const admin = new RemoteAdminServer(domain, { ...common, services: dispatcher.bind('public') });
-  const isRelay = (address: string): boolean =>
+  const isRootProxy = (address: string): boolean =>
     replica.status().sessions.some((each) => unmapIpv4Address(parseHostPort(each.address)?.host ?? '') === address);
   const { onError } = hooks;
   const enrolment = new EnrolmentListener({
@@ -63,7 +63,7 @@ export function openServers(
     tls: caService.enrolTls,
     http,
     admin,
-    isRelay,
+    isRootProxy,
     challengeFor,
     onError,
   });

@@ -60,7 +60,7 @@ export interface Call {
 /** Runs the operations that a root proxy forwards. */
 export interface Relay {
   administer(call: { accessToken: string; method: string; request: Buffer }, proxy: StreamPeer): Promise<Buffer>;
-  forward(path: string, body: string, address: string, isRelayed: boolean): Promise<EnrolmentResponse>;
+  forward(path: string, body: string, address: string, isReadableByRootProxy: boolean): Promise<EnrolmentResponse>;
 }
 
 export interface EnrolmentResponse {
@@ -176,7 +176,7 @@ export interface EnrolmentCall {
   /** By default, the client connected directly from `address`. */
   readonly origin: JoinOrigin | undefined;
   /** Whether a root proxy composed the request or could read it. */
-  readonly isRelayed: boolean;
+  readonly isReadableByRootProxy: boolean;
 }
 
 /** A login that a request has proven. */
