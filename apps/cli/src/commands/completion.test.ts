@@ -74,3 +74,23 @@ test('invalid names are not cached, because scripts installed by earlier release
   cacheNames(directory, { leaves, absent: [], rootProxies: [] });
   assert.equal(readFileSync(join(directory, 'nodes'), 'utf8'), 'web.berlin\n');
 });
+
+test('bash completes commands, options and names of nodes without starting xylem', (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'xylem-names-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  writeFileSync(join(directory, 'nodes'), 'web.berlin\ndb.berlin\nweb.tokyo\nbuild-7.tokyo\n');
+  const script = completionScript(
+    'bash',
+    createProgram({ out: () => {}, note: () => {}, color: false, rows: undefined }, FEATURES),
+  );
+  const complete = (...words: readonly string[]): string => {
+    const typed = `COMP_WORDS=(${words.join(' ')}); COMP_CWORD=${words.length - 1}; _xylem; echo "\${COMPREPLY[@]}"`;
+    const env = { PATH: '/usr/bin:/bin', XYLEM_IDENTITY_DIR: directory };
+    return execFileSync('bash', ['--norc', '-c', `${script}\n${typed}`], { env, encoding: 'utf8' }).trim();
+  };
+  assert.equal(complete('xylem', 'forw'), 'forward');
+  for (const command of ['connect', 'ssh']) {
+    assert.equal(complete('xylem', command, 'web'), 'web.berlin web.tokyo');
+  }
+  assert.equal(complete('xylem', 'top', '--js'), '--json');
+});

@@ -75,9 +75,9 @@ test("JSON output omits protobuf's unknown fields at any depth", () => {
 });
 
 test('no command formats a JSON document without formatJsonOutput', () => {
-  const files = globSync('**/*.ts', { cwd: import.meta.dirname }).filter((file) => !file.endsWith('.test.ts'));
-  const indenting = files.filter((file) =>
-    /JSON\.stringify\(.*, 2\)/.test(readFileSync(join(import.meta.dirname, file), 'utf8')),
-  );
+  const cwd = join(import.meta.dirname, '../../../..');
+  const sources = globSync(['apps/cli/src/commands/**/*.ts', 'libs/features/*/src/cli/**/*.ts'], { cwd });
+  const files = sources.filter((file) => !file.endsWith('.test.ts') && !file.includes('testing'));
+  const indenting = files.filter((file) => /JSON\.stringify\(.*, 2\)/.test(readFileSync(join(cwd, file), 'utf8')));
   assert.deepEqual(indenting, []);
 });

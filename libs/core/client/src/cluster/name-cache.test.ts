@@ -1,13 +1,9 @@
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { completionScript } from '@xylem/cli/commands/completion';
 import { readCachedNames, cacheNames, closestNames } from './name-cache.ts';
-import { createProgram } from '@xylem/cli/program';
-import { FEATURES } from '@xylem/cli/testing/run';
 
 const KNOWN = ['web.berlin', 'db.berlin', 'web.tokyo', 'build-7.tokyo'];
 
@@ -29,24 +25,4 @@ test('caches node names, including those of offline nodes', (t) => {
   assert.deepEqual(ports.get('web.tokyo'), [80]);
   assert.deepEqual(names, { nodes: ['web.berlin', 'web.tokyo'], networks: [], rootProxies: ['10.0.0.1:7200'] });
   assert.deepEqual(readCachedNames(directory), { ...names, ports: new Map() });
-});
-
-test('bash completes commands, options and names of nodes without starting xylem', (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'xylem-names-'));
-  t.after(() => rmSync(directory, { recursive: true }));
-  writeFileSync(join(directory, 'nodes'), KNOWN.map((name) => `${name}\n`).join(''));
-  const script = completionScript(
-    'bash',
-    createProgram({ out: () => {}, note: () => {}, color: false, rows: undefined }, FEATURES),
-  );
-  const complete = (...words: readonly string[]): string => {
-    const typed = `COMP_WORDS=(${words.join(' ')}); COMP_CWORD=${words.length - 1}; _xylem; echo "\${COMPREPLY[@]}"`;
-    const env = { PATH: '/usr/bin:/bin', XYLEM_IDENTITY_DIR: directory };
-    return execFileSync('bash', ['--norc', '-c', `${script}\n${typed}`], { env, encoding: 'utf8' }).trim();
-  };
-  assert.equal(complete('xylem', 'forw'), 'forward');
-  for (const command of ['connect', 'ssh']) {
-    assert.equal(complete('xylem', command, 'web'), 'web.berlin web.tokyo');
-  }
-  assert.equal(complete('xylem', 'top', '--js'), '--json');
 });

@@ -4,11 +4,17 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, test } from 'node:test';
 import { windowsMatchCommand } from '@xylem/platform';
-import { runCommand } from '@xylem/cli/testing/run';
-import { flagArguments, loadClientConfig, loadProfileConfig } from './config.ts';
-import type { ConnectionFlags } from './config.ts';
-import { readDeploymentPins, recordDeployment } from './deployment.ts';
-import { commandFor, listProfiles, nameProfileInRemedies, profileNamed, selectProfile } from './profiles.ts';
+import { runCommand } from '../../testing/run.ts';
+import { flagArguments, loadClientConfig, loadProfileConfig } from '@xylem/client/profiles/config';
+import type { ConnectionFlags } from '@xylem/client/profiles/config';
+import { readDeploymentPins, recordDeployment } from '@xylem/client/profiles/deployment';
+import {
+  commandFor,
+  listProfiles,
+  nameProfileInRemedies,
+  profileNamed,
+  selectProfile,
+} from '@xylem/client/profiles/profiles';
 
 const { env } = process;
 const pin = (digit: number): string => `sha256:${String(digit).repeat(64)}`;

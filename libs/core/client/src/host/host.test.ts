@@ -5,11 +5,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
-import { portProblem, writeConfig } from '@xylem/client/host/service-directory';
-import { buildPortPrompt, readNodes, readPorts } from '@xylem/client/host/nodes';
-import { reloadSshd } from '@xylem/ssh/cli/sshd/server';
-import { renderHandoverSocket } from '@xylem/client/host/handover-unit';
-import { renderUnitFile } from '@xylem/client/host/systemd';
+import { portProblem, writeConfig } from './service-directory.ts';
+import { buildPortPrompt, readNodes, readPorts } from './nodes.ts';
+import { renderHandoverSocket } from './handover-unit.ts';
+import { renderUnitFile } from './systemd.ts';
 
 const run = promisify(execFile);
 
@@ -51,7 +50,7 @@ test(
     };
     for (const [name, text] of Object.entries(files)) {
       writeFileSync(join(directory, name), text);
-      const packaged = readFileSync(join(import.meta.dirname, '../../../../deploy/systemd', name), 'utf8');
+      const packaged = readFileSync(join(import.meta.dirname, '../../../../../deploy/systemd', name), 'utf8');
       assert.deepEqual(text.match(shared), packaged.match(shared));
     }
     const paths = Object.keys(files).map((name) => join(directory, name));
@@ -105,20 +104,6 @@ test('lists the local listening ports and defaults to SSH', () => {
   assert.deepEqual(readPorts(' 22, 80 22'), [22, 80]);
   assert.deepEqual(readPorts('22/tcp 8000-8002'), [22, 8_000, 8_001, 8_002]);
   for (const wrong of ['', 'ssh', '70000']) assert.throws(() => readPorts(wrong), { message: /add --node/ });
-});
-
-test('reloads sshd on a machine without systemd', async (t) => {
-  const directory = mkdtempSync(join(tmpdir(), 'xylem-service-'));
-  const path = process.env['PATH'];
-  t.after(() => {
-    process.env['PATH'] = path;
-    rmSync(directory, { recursive: true, force: true });
-  });
-  process.env['PATH'] = directory;
-  assert.equal(await reloadSshd(), false);
-  writeFileSync(join(directory, 'service'), `#!/bin/sh\necho "$*" >> ${directory}/asked\n`, { mode: 0o755 });
-  assert.equal(await reloadSshd(), true);
-  assert.equal(readFileSync(join(directory, 'asked'), 'utf8'), 'ssh reload\n');
 });
 
 const FIRST_OPEN_PORT = '/proc/sys/net/ipv4/ip_unprivileged_port_start';

@@ -3,9 +3,9 @@ import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { Command } from 'commander';
-import { readForward } from '@xylem/cli/commands/connect/forward';
-import { createProgram } from '@xylem/cli/program';
-import { FEATURES } from '@xylem/cli/testing/run';
+import { readForward } from './connect/forward.ts';
+import { createProgram } from './program.ts';
+import { FEATURES } from '../testing/run.ts';
 
 /** Parses a command line with the real program, and returns what its action would get. */
 async function parse(path: readonly string[], ...args: readonly string[]): Promise<Record<string, unknown>> {
