@@ -45,7 +45,7 @@ export function sendApiRequest(flags: AdminFlags, request: ApiRequest): Promise<
 async function sendToRegistry(flags: AdminFlags, { method, url, body }: ApiRequest): Promise<ApiResponse> {
   const timeoutMs = parseTimeout(flags);
   const route = openAdminRoute(flags);
-  const transport = route.isRelayed ? clientTransport() : undefined;
+  const transport = route.isThroughRootProxy ? clientTransport() : undefined;
   const { socket } = await openMutualTls({ ...route, transport, timeoutMs }, HTTP1_PROTOCOL)
     .catch((error: unknown) => Promise.reject(toAdminError(error, route) as Error))
     .finally(() => route.tls.close());

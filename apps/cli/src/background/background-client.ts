@@ -6,7 +6,7 @@ import { VERSION } from '@xylem/service/version';
 import { backgroundFile } from '@xylem/client/background/control';
 import type { ControlRequest } from '@xylem/client/background/control';
 import { nextSignal } from '@xylem/client/terminal/signals';
-import { readRelayedDial } from '@xylem/client/dial/background-dial';
+import { readBackgroundDial } from '@xylem/client/dial/background-dial';
 import { disableProgress } from '@xylem/client/terminal/progress';
 import type { CliFeature } from '@xylem/client/feature';
 import type { NameService } from '@xylem/client/local/name-service';
@@ -96,7 +96,7 @@ export class BackgroundClient {
     if (request.kind === 'status') return this.#status();
     const session = this.#profiles.sessionAt(request.directory);
     if (session === undefined) return null;
-    if (request.kind === 'dial') return session.relay(socket, request.context, readRelayedDial(request.open));
+    if (request.kind === 'dial') return session.relay(socket, request.context, readBackgroundDial(request.open));
     const { logins } = session;
     if (request.kind === 'factor') return logins.obtainFactor(request.target, request.refused);
     return (logins.login?.notAfterMs ?? 0) > Date.now() || logins.obtainLogin('a command', logins.login?.cert);

@@ -2,7 +2,7 @@ import type { Target } from '@xylem/base';
 import { findDatabaseProtocol } from '@xylem/client/cluster/known-databases';
 import { fetchNames } from '@xylem/client/cluster/root-proxy-client';
 import type { ClientConfig } from '@xylem/client/profiles/config';
-import { listNetworkPorts, listSiteNames, readCachedNames } from '@xylem/client/cluster/name-cache';
+import { listDnsPatterns, listNetworkPorts, listSiteNames, readCachedNames } from '@xylem/client/cluster/name-cache';
 import type { CachedNames } from '@xylem/client/cluster/name-cache';
 
 /** Minimum interval between refreshes from the root cluster. */
@@ -29,7 +29,7 @@ export class SiteCache {
 
   /** The cached DNS names and suffixes that sites offer, each followed by its site, such as `*.monitoring.berlin`. */
   get dnsPatterns(): readonly string[] {
-    return this.#cached.networks.flatMap(({ leaf, pattern }) => (pattern.includes('/') ? [] : `${pattern}.${leaf}`));
+    return listDnsPatterns(this.#cached);
   }
 
   /**

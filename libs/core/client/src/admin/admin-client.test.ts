@@ -7,7 +7,7 @@ import { openAdminRoute } from './admin-route.ts';
 
 test('a registry that closes the connection is not reported as a missing address', () => {
   const closed = new ConnectError('tls', 'r1:7100', 'the server closed the connection', { reason: 'server-closed' });
-  const error = toAdminError(closed, { adminDir: undefined, isRelayed: false });
+  const error = toAdminError(closed, { adminDir: undefined, isThroughRootProxy: false });
   assert.match(errorMessage(error), /; see the registry's log, or xylem doctor, for the cause$/);
 });
 

@@ -18,7 +18,7 @@ export interface Registry {
   readonly deadlineMs: number;
 }
 
-type RouteKind = Pick<AdminRoute, 'adminDir' | 'isRelayed'>;
+type RouteKind = Pick<AdminRoute, 'adminDir' | 'isThroughRootProxy'>;
 
 const DEFAULT_TIMEOUT_MS = 10_000;
 
@@ -38,7 +38,7 @@ export async function withRegistry<T>(
   const channel = new GrpcChannel({
     address,
     proxy,
-    transport: route.isRelayed ? clientTransport() : undefined,
+    transport: route.isThroughRootProxy ? clientTransport() : undefined,
     tls,
     serverName,
     timeoutMs: deadlineMs,
@@ -92,9 +92,9 @@ export function toAdminError(error: unknown, route: RouteKind): unknown {
   }
 }
 
-function connectRemedy({ stage, reason }: ConnectError, { adminDir, isRelayed }: RouteKind): string {
+function connectRemedy({ stage, reason }: ConnectError, { adminDir, isThroughRootProxy }: RouteKind): string {
   if (reason === 'packet-size') return 'then run this command again';
-  if (isRelayed) {
+  if (isThroughRootProxy) {
     return stage === 'tls'
       ? 'the registry may be down, or too old to accept administration commands from a logged-in user; try xylem doctor, or run this command on the server'
       : 'try: xylem doctor';

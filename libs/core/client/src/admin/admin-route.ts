@@ -31,8 +31,7 @@ export interface AdminFlags extends ConnectionFlags {
 export interface AdminRoute {
   /** The local administrator's credentials directory, or undefined if the user's login is used. */
   readonly adminDir: string | undefined;
-  /** Whether a root proxy relays the connection. */
-  readonly isRelayed: boolean;
+  readonly isThroughRootProxy: boolean;
   readonly tls: FileTlsSource;
   readonly address: readonly string[];
   readonly serverName: string;
@@ -52,7 +51,7 @@ export function openAdminRoute(flags: AdminFlags): AdminRoute {
   const address = registryAddresses(flags) ?? [localRegistryAddress(adminDir) ?? DEFAULT_REGISTRY];
   const tls = openAdmin(adminDir);
   const domain = flags.domain ?? readIdentityMetadata(adminDir)?.domain ?? DEFAULT_DOMAIN;
-  return { adminDir, isRelayed: false, tls, address, serverName: `registry.${domain}` };
+  return { adminDir, isThroughRootProxy: false, tls, address, serverName: `registry.${domain}` };
 }
 
 /** Returns the directory of the local administrator's credentials, or undefined if the command uses the login. */
@@ -77,7 +76,7 @@ function openLoginRoute(flags: AdminFlags): AdminRoute {
     direct === undefined
       ? { address: rootProxies(config), serverName: `enrol.${config.domain}`, proxy: proxyTo(config.root[0] ?? '') }
       : { address: direct, serverName: `registry.${config.domain}` };
-  return { ...route, adminDir: undefined, isRelayed: direct === undefined, tls: openIdentity(config) };
+  return { ...route, adminDir: undefined, isThroughRootProxy: direct === undefined, tls: openIdentity(config) };
 }
 
 /** Returns the addresses in `--registry` or XYLEM_REGISTRY, if either is set. */

@@ -34,14 +34,14 @@ export async function dialThroughBackground(
 }
 
 /** Decodes the `open` field of a request. Throws if it is malformed. */
-export function readRelayedDial(open: string): DialAttempt {
+export function readBackgroundDial(open: string): DialAttempt {
   const { target, traceparent, timeoutMs, userRequest } = carry.Open.decode(Buffer.from(open, 'base64'));
   if (target === undefined) throw new Error('the dial has no target');
   return { target, traceparent, timeoutMs, wantsHostKey: userRequest?.wantsHostKey, sshLogin: userRequest?.sshLogin };
 }
 
 /** Passes the answer to a dial on to the command, and returns the lane to the command. */
-export async function answerRelayedDial(socket: Socket, { userRequest, answer, sealedTo }: Exchange): Promise<Lane> {
+export async function answerBackgroundDial(socket: Socket, { userRequest, answer, sealedTo }: Exchange): Promise<Lane> {
   const encoded = Buffer.from(carry.UserRequest.encode(userRequest).finish()).toString('base64');
   writeControlMessage(socket, { userRequest: encoded, sealedTo });
   const lane = new Lane(socket);

@@ -25,12 +25,6 @@ import type { DowngradeGuard } from './downgrade-guard.ts';
 import { SealedLaneLostError } from './sealed-lanes.ts';
 import type { ClientLanes } from './client-lanes.ts';
 
-/**
- * Whether dials request a sealed lane by default. If false, a dial requests one only after the policy has rejected an
- * unsealed attempt.
- */
-const SEALS_BY_DEFAULT: boolean = true;
-
 interface DialRequestsDeps {
   readonly config: ClientConfig;
   readonly tls: FileTlsSource;
@@ -64,7 +58,7 @@ export class DialRequests {
    */
   async exchange(dial: DialAttempt): Promise<Exchange> {
     assertLoggedIn(this.#tls, this.#config.identityDir);
-    if (!SEALS_BY_DEFAULT || dial.wantsHostKey === true) {
+    if (dial.wantsHostKey === true) {
       const plain = await this.#request(dial);
       if (!isDeniedFor(plain.answer, 'seal-required')) return plain;
       this.#lanes.put(plain.lane);

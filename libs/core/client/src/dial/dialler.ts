@@ -42,7 +42,7 @@ import {
 } from './dial-errors.ts';
 import { isConnected, isDeniedFor } from './dial-exchange.ts';
 import type { DialAttempt, Exchange } from './dial-exchange.ts';
-import { answerRelayedDial, dialThroughBackground } from './background-dial.ts';
+import { answerBackgroundDial, dialThroughBackground } from './background-dial.ts';
 import { DowngradeGuard } from './downgrade-guard.ts';
 import { sendAccess } from '../access/access-requests.ts';
 import { TemporaryAccessWatch } from '../access/temporary-access.ts';
@@ -199,10 +199,10 @@ export class Dialler {
   ): Promise<Endpoint> {
     const { timeoutMs } = this.#config;
     const dial = { target, traceparent, timeoutMs, wantsHostKey: onHostKey !== undefined, sshLogin };
-    const relayed = this.#dialsOnce
+    const background = this.#dialsOnce
       ? await dialThroughBackground(this.#config.identityDir, this.#context(), dial)
       : undefined;
-    const exchange = relayed ?? (await this.#requests.exchange({ ...dial, earlyData }));
+    const exchange = background ?? (await this.#requests.exchange({ ...dial, earlyData }));
     const { lane, userRequest, answer, sealedTo, earlyDataToken } = exchange;
     if (answer === undefined && earlyDataToken !== undefined) return this.#recover(target, exchange, earlyDataToken);
     if (answer?.$case === 'reset')
@@ -211,13 +211,13 @@ export class Dialler {
     const outcome: DialOutcome =
       (response && outcomeFromWire(response.code)) ?? (lane.isOpen ? 'timed-out' : 'tunnel-lost');
     if (outcome === 'connected') {
-      if (relayed === undefined) this.#lanes.freeAfterwards(lane);
+      if (background === undefined) this.#lanes.freeAfterwards(lane);
       else
         void this.#lanes
           .watch(lane)
           .done()
           .then(() => lane.close());
-      if (relayed === undefined) this.#lanes.paths.review(target);
+      if (background === undefined) this.#lanes.paths.review(target);
       const agent = sealedTo ?? response?.via.at(-1) ?? '';
       const side = new ResumableClientEndpoint(
         lane,
@@ -231,7 +231,7 @@ export class Dialler {
       this.#temporaryAccess.watch(target, response?.grant, onHostKey !== undefined);
       return node;
     }
-    if (relayed === undefined) this.#lanes.releaseRefused(exchange);
+    if (background === undefined) this.#lanes.releaseRefused(exchange);
     else lane.close();
     const detail = response === undefined || response.detail === '' ? '' : `: ${escapeUnprintable(response.detail)}`;
     if (onHostKey !== undefined && isDeniedFor(answer, 'approval-required'))
@@ -274,7 +274,7 @@ export class Dialler {
   async relay(socket: Socket, context: string, dial: DialAttempt): Promise<void> {
     if (context !== this.#context()) throw new Error('the command has other settings or another login');
     const exchange = await this.#requests.exchange(dial);
-    const local = await answerRelayedDial(socket, exchange);
+    const local = await answerBackgroundDial(socket, exchange);
     if (!isConnected(exchange)) this.#lanes.releaseRefused(exchange);
     else {
       this.#lanes.freeAfterwards(exchange.lane);
