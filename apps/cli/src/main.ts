@@ -1,9 +1,9 @@
 /**
  * The `xylem` command: the client, the administration tool and the launcher for the three services.
  *
- * Each directory imports only those listed before it: terminal/ (input, output and exit statuses), client/ (connections
- * to root proxies and registries), local/ (local listeners and the SOCKS and HTTP proxy), host/ (setting up services on
- * this machine) and commands/ (flags and actions).
+ * It is the tunnel's core and knows no protocol: features.ts lists the features, and libs/core/client has what they
+ * share with it. Each directory imports only those listed before it: admin/ (clients of a registry), login/, proxy/
+ * (SOCKS and HTTP), background/ (`xylem up`), host/ (services on this machine) and commands/ (flags and actions).
  */
 import { writeSync } from 'node:fs';
 import { VERSION } from '@xylem/service/version';

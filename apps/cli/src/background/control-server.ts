@@ -1,4 +1,4 @@
-/** The background client's end of the protocol in client/background-control.ts. */
+/** The background client's end of the protocol in libs/core/client/src/background/control.ts. */
 import { createHash, randomBytes } from 'node:crypto';
 import { existsSync, rmSync } from 'node:fs';
 import type { Socket } from 'node:net';
