@@ -26,6 +26,9 @@ export {
   withoutPostQuantumRecipients,
   withoutSessionRoles,
 } from './compat/portable-text.ts';
+export { selectBasicLabels, withoutExtendedNames } from './compat/extended-names.ts';
+export { addMfaLoginRules, decodeMfaRules, encodeMfaRules } from './compat/mfa-rules.ts';
+export { encodeEncryptedRecordRules } from './compat/record-rules.ts';
 export type { PolicyKey, RuleKey } from './file/schema.ts';
 export { findUserMentions } from './file/warnings.ts';
 export type { KnownNames } from './file/warnings.ts';
@@ -77,17 +80,8 @@ export { listAccountHolders } from './rules/account-holders.ts';
 export { HostIndex, isLoopbackLabel } from './rules/hosts.ts';
 export type { AddressReport } from './rules/hosts.ts';
 export { isClusterTarget, isKubernetesSystemName, KUBERNETES_NODE, KUBERNETES_PORT } from './rules/kubernetes.ts';
-export { selectBasicLabels, withoutExtendedNames } from './compat/extended-names.ts';
 export { restoreLabelRules, toLabelFallback } from './rules/label-rules.ts';
-export {
-  decodeMfaRules,
-  encodeMfaRules,
-  findMfaDenial,
-  MFA_REMEDY,
-  requiresMfaToLogIn,
-  usesMfa,
-  addMfaLoginRules,
-} from './rules/mfa.ts';
+export { findMfaDenial, MFA_REMEDY, requiresMfaToLogIn, usesMfa } from './rules/mfa.ts';
 export {
   evaluatePolicyWithAliases,
   inferHostKind,
@@ -101,7 +95,7 @@ export { isRestrictingRule, matchesTargetHost } from './rules/networks.ts';
 export { matchesPattern } from './rules/pattern.ts';
 export { isAdmin, matchesSubject, mayAudit, resolvePrincipals } from './rules/principals.ts';
 export { formatDenial, permitsConnection } from './rules/reason.ts';
-export { encodeEncryptedRecordRules, findChannelDenial, mayAgentRecord, recordsParameters } from './rules/recording.ts';
+export { findChannelDenial, mayAgentRecord, recordsParameters } from './rules/recording.ts';
 export { findLoginEnd, findRequestableLogin } from './rules/requested-logins.ts';
 export {
   findRequestableRules,

@@ -4,18 +4,17 @@
  */
 import { encodeDistributedPolicy, isDatabaseRule } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
-
-type Entry = readonly [name: string, beforeMs: number];
+import type { RevokedEntry } from './recording-terms.ts';
 
 const RULES = 'database-rules/';
 const PARAMETERS = 'recorded-parameters/';
 
-export function isDatabaseTerm([name]: Entry): boolean {
+export function isDatabaseTerm([name]: RevokedEntry): boolean {
   return name.startsWith(RULES) || name.startsWith(PARAMETERS);
 }
 
 /** @param pack Compresses a policy in the distributed form. */
-export function encodeDatabaseTerms(policy: Policy, pack: (json: string) => string): readonly Entry[] {
+export function encodeDatabaseTerms(policy: Policy, pack: (json: string) => string): readonly RevokedEntry[] {
   const rules = policy.rules.filter(isDatabaseRule);
   if (rules.length === 0) return [];
   const json = encodeDistributedPolicy({ groups: new Map(), admins: [], rules, cutOpenConnections: true });
@@ -26,7 +25,7 @@ export function encodeDatabaseTerms(policy: Policy, pack: (json: string) => stri
 /** If the rules cannot be read, the result grants no database. */
 export function decodeDatabaseTerms(
   policy: Policy,
-  entries: readonly Entry[],
+  entries: readonly RevokedEntry[],
   unpack: (text: string) => Policy | undefined,
 ): Policy {
   const names = new Set(entries.filter(isDatabaseTerm).map(([name]) => name));

@@ -6,16 +6,16 @@
 import { RECORDED_CHANNELS } from '@xylem/policy';
 import type { Policy, Rule } from '@xylem/policy';
 
-type Entry = readonly [name: string, beforeMs: number];
+export type RevokedEntry = readonly [name: string, beforeMs: number];
 
 const RECIPIENT = 'recording-recipient/';
 const CHANNELS = 'recorded-channels/';
 
-export function isRecordingTerm([name]: Entry): boolean {
+export function isRecordingTerm([name]: RevokedEntry): boolean {
   return name.startsWith(RECIPIENT) || name.startsWith(CHANNELS);
 }
 
-export function encodeRecordingTerms({ recordingRecipients = [], rules }: Policy): readonly Entry[] {
+export function encodeRecordingTerms({ recordingRecipients = [], rules }: Policy): readonly RevokedEntry[] {
   const names = [
     ...recordingRecipients.map((recipient) => RECIPIENT + recipient),
     ...rules.flatMap(({ name, channels }) => (channels ? `${CHANNELS}${name}/${channels.join(',')}` : [])),
@@ -23,7 +23,7 @@ export function encodeRecordingTerms({ recordingRecipients = [], rules }: Policy
   return [...new Set(names)].map((name) => [name, 0]);
 }
 
-export function decodeRecordingTerms(policy: Policy, entries: readonly Entry[]): Policy {
+export function decodeRecordingTerms(policy: Policy, entries: readonly RevokedEntry[]): Policy {
   const read = (prefix: string): string[] =>
     entries.flatMap(([name]) => (name.startsWith(prefix) ? name.slice(prefix.length) : []));
   const recipients = read(RECIPIENT);

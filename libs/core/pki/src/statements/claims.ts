@@ -1,21 +1,10 @@
 import { deflateRawSync, inflateRawSync } from 'node:zlib';
-import {
-  addMfaLoginRules,
-  decodeMfaRules,
-  encodeMfaRules,
-  canonicalPolicy,
-  decodeDistributedPolicy,
-  encodeDistributedPolicy,
-  readCanonicalPolicy,
-  POLICY_LIMITS,
-} from '@xylem/policy';
+import { decodeDistributedPolicy, encodeDistributedPolicy, readCanonicalPolicy, POLICY_LIMITS } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import * as z from 'zod';
 import { isDomain, isUserName } from '../certificates/identity.ts';
 import { isName } from '@xylem/base';
-import { decodeDatabaseTerms, encodeDatabaseTerms, isDatabaseTerm } from '../compat/database-terms.ts';
-import { decodeExpiringRules, encodeExpiringRules } from '../compat/expiring-rules.ts';
-import { decodeRecordingTerms, encodeRecordingTerms, isRecordingTerm } from '../compat/recording-terms.ts';
+import { decodeLegacyPolicy, encodeLegacyClaims, isRevocation } from '../compat/leaf-policy.ts';
 import type {
   AccessToken,
   LeafPolicy,
@@ -123,12 +112,8 @@ const policyClaims = z
       policy:
         'rules' in claims
           ? claims.rules
-          : decodeDatabaseTerms(
-              decodeRecordingTerms(decodeMfaRules(decodeExpiringRules(claims.policy, claims.aud)), claims.revoked),
-              claims.revoked,
-              (rules) => distributedPolicy.safeParse(rules).data,
-            ),
-      revoked: new Map(claims.revoked.filter((entry) => !isRecordingTerm(entry) && !isDatabaseTerm(entry))),
+          : decodeLegacyPolicy(claims, (rules) => distributedPolicy.safeParse(rules).data),
+      revoked: new Map(claims.revoked.filter(isRevocation)),
     } satisfies LeafPolicy,
   }));
 
@@ -212,12 +197,8 @@ export const CLAIM_ENCODERS = {
     rev: revision.toString(),
     pol: policyVersion,
     ...(form === 'legacy'
-      ? { policy: pack(canonicalPolicy(encodeExpiringRules(encodeMfaRules(addMfaLoginRules(policy)), leaf))) }
-      : { rules: pack(encodeDistributedPolicy(policy)) }),
-    revoked: [
-      ...revoked,
-      ...(form === 'legacy' ? [...encodeRecordingTerms(policy), ...encodeDatabaseTerms(policy, pack)] : []),
-    ],
+      ? encodeLegacyClaims({ policy, leaf, revoked }, pack)
+      : { rules: pack(encodeDistributedPolicy(policy)), revoked: [...revoked] }),
   }),
   revocations: ({ revision, revoked }: RevocationList) => ({ rev: revision.toString(), revoked: [...revoked] }),
   session: ({ user, proxy, login, loginAtMs, key, only }: SessionStatement) => ({

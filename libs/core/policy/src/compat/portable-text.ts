@@ -8,7 +8,8 @@ import { toExtendedNamesFallback, usesExtendedNames } from './extended-names.ts'
 import { PolicyDocument } from '../file/document.ts';
 import type { ScalarSource, YamlPath } from '../file/document.ts';
 import { formatSubject, formatTargetPattern } from '../file/grammar.ts';
-import { isPostQuantumRecipient, toUnrecordableFallback } from '../file/recordings.ts';
+import { isPostQuantumRecipient } from '../file/recordings.ts';
+import { toUnrecordableFallback } from './record-rules.ts';
 import { ruleSchema } from '../file/schema.ts';
 import { expandPlainDate } from '../file/temporary.ts';
 

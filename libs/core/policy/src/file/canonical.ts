@@ -1,11 +1,11 @@
 import { escapeUserName } from '@xylem/base';
 import { isDatabaseRule } from '../rules/databases.ts';
 import { formatAccessDuration } from '../rules/expiry.ts';
-import { encodeSealRule } from '../rules/sealing.ts';
+import { encodeSealRule } from '../compat/seal-rules.ts';
 import type { Policy } from '../rules/types.ts';
 import { formatAppTarget, formatPublishLocation, formatSubject, formatTargetPattern } from './grammar.ts';
-import { encodeKubernetesGroups } from './kubernetes-groups.ts';
-import { encodeNetworkTargets } from './networks.ts';
+import { encodeKubernetesGroups } from '../compat/kubernetes-rules.ts';
+import { encodeNetworkTargets } from '../compat/network-rules.ts';
 import { formatRuleLabels } from './rule-labels.ts';
 import { formatTemporaryKeys } from './temporary.ts';
 

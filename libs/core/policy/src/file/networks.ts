@@ -1,25 +1,8 @@
-/**
- * The `networks` key of a rule: its syntax, and its encoding in the canonical form.
- *
- * Release 0.2 rejects a whole policy that has an unknown key, so the canonical form carries a rule's networks as node
- * patterns of the form `xylem-net-<index>-<text>-**`, which match no real node. An older component therefore grants
- * nothing for them. It cannot tell which of its nodes are inside a network, so a rule that restricts a network also gets
- * the pattern `***`, which makes an older component apply the restriction to every node.
- */
-import { isNetworkPattern, parseNetworkPattern, parseSubnet } from '@xylem/base';
-import { normalizePorts } from '../rules/ports.ts';
-import type { Policy, Rule, TargetPattern } from '../rules/types.ts';
-import { formatTargetPattern, parseTargetPattern, quoteUntrusted } from './grammar.ts';
+/** The `networks` key of a rule. */
+import { parseNetworkPattern, parseSubnet } from '@xylem/base';
+import type { TargetPattern } from '../rules/types.ts';
+import { parseTargetPattern, quoteUntrusted } from './grammar.ts';
 import type { PolicyParseResult } from './grammar.ts';
-
-const CHUNK = /^xylem-net-([0-9]{3})-([a-z0-9-]+)-\*\*$/;
-/** Characters of text per pattern, which may have 63 characters in all. */
-const CHUNK_LENGTH = 46;
-const EVERY_NODE = '***';
-const MAX_FALLBACK_PORTS = 64;
-/** Characters that a node pattern cannot contain are written as a hyphen and the letter at the same position. */
-const ESCAPED = '-.:/*, _';
-const LETTERS = 'hdcswmnu';
 
 /** Parses a network with optional ports: `10.1.0.0/16:22,80`, `fd00::/64:22`, `[fd00::5]:22` or `*.monitoring:3000`. */
 export function parseNetworkTarget(text: string): PolicyParseResult<TargetPattern> {
@@ -37,56 +20,4 @@ export function parseNetworkTarget(text: string): PolicyParseResult<TargetPatter
   if (list === undefined) return { ok: true, value: { node: parsed.pattern, ports: undefined } };
   const ports = parseTargetPattern(`network:${list}`);
   return ports.ok ? { ok: true, value: { node: parsed.pattern, ports: ports.value.ports } } : ports;
-}
-
-/** Returns the targets of a rule with its networks encoded as node patterns. */
-export function encodeNetworkTargets({ effect, targets }: Pick<Rule, 'effect' | 'targets'>): readonly TargetPattern[] {
-  const networks = targets.filter(({ node }) => isNetworkPattern(node));
-  // A user-written pattern that looks like one of ours is replaced with an equivalent one, so that it is not decoded.
-  const isReserved = (node: string): boolean => CHUNK.test(node) || (networks.length > 0 && node === EVERY_NODE);
-  const nodes = targets
-    .filter(({ node }) => !isNetworkPattern(node))
-    .map((target) => (isReserved(target.node) ? { ...target, node: target.node.slice(0, -1) } : target));
-  if (networks.length === 0) return nodes;
-  const text = [...new Set(networks.map(formatTargetPattern))]
-    .sort()
-    .join(' ')
-    .replaceAll(/[^a-z0-9]/g, (character) => `-${LETTERS.charAt(ESCAPED.indexOf(character))}`);
-  const chunks = Array.from({ length: Math.ceil(text.length / CHUNK_LENGTH) }, (_, index) => {
-    const part = text.slice(index * CHUNK_LENGTH, (index + 1) * CHUNK_LENGTH);
-    return { node: `xylem-net-${String(index).padStart(3, '0')}-${part}-**`, ports: undefined };
-  });
-  return [...nodes, ...chunks, ...(effect === 'allow' ? [] : [{ node: EVERY_NODE, ports: fallbackPorts(networks) }])];
-}
-
-/** Returns the ports of all targets, or undefined for every port if release 0.2 could not read the list. */
-function fallbackPorts(targets: readonly TargetPattern[]): TargetPattern['ports'] {
-  if (targets.some(({ ports }) => ports === undefined)) return undefined;
-  const all = normalizePorts(targets.flatMap(({ ports = [] }) => ports));
-  return all.length <= MAX_FALLBACK_PORTS && all.every((port) => typeof port === 'number') ? all : undefined;
-}
-
-/** Reverses `encodeNetworkTargets`. Returns undefined if a rule's networks are not valid. */
-export function decodeNetworkRules(policy: Policy): Policy | undefined {
-  const rules: Rule[] = [];
-  for (const rule of policy.rules) {
-    const targets = decodeTargets(rule.targets);
-    if (targets === undefined) return undefined;
-    rules.push(targets === rule.targets ? rule : { ...rule, targets });
-  }
-  return { ...policy, rules };
-}
-
-function decodeTargets(targets: readonly TargetPattern[]): readonly TargetPattern[] | undefined {
-  // The canonical form is sorted, so the chunks are in order.
-  const chunks = targets.flatMap(({ node }) => CHUNK.exec(node)?.[2] ?? []);
-  if (chunks.length === 0) return targets;
-  const decoded = targets.filter(({ node }) => node !== EVERY_NODE && !CHUNK.test(node));
-  const text = chunks.join('').replaceAll(/-(.)/g, (_, letter: string) => ESCAPED.charAt(LETTERS.indexOf(letter)));
-  for (const entry of text.split(' ')) {
-    const parsed = parseNetworkTarget(entry);
-    if (!parsed.ok) return undefined;
-    decoded.push(parsed.value);
-  }
-  return decoded;
 }

@@ -1,13 +1,13 @@
 import { parseJson } from '@xylem/base';
 import { removeByteOrderMarks } from '@xylem/base/yaml-characters';
-import { decodeSealRules } from '../rules/sealing.ts';
+import { decodeSealRules } from '../compat/seal-rules.ts';
 import type { Policy } from '../rules/types.ts';
 import * as z from 'zod';
 import { MAX_COLLECTED_PROBLEMS, PolicyDocument, mappingToEntries } from './document.ts';
 import type { YamlValue, PolicyProblem } from './document.ts';
 import { canonicalPolicy } from './canonical.ts';
-import { decodeKubernetesGroups } from './kubernetes-groups.ts';
-import { decodeNetworkRules } from './networks.ts';
+import { decodeKubernetesGroups } from '../compat/kubernetes-rules.ts';
+import { decodeNetworkRules } from '../compat/network-rules.ts';
 import {
   toPortablePolicy,
   withoutDatabaseKeys,

@@ -1,7 +1,7 @@
 /** The `recordings` section of a policy, and the `channels` of a record rule. */
 import { bech32 } from '@scure/base';
 import { RECORDED_CHANNELS } from '../rules/types.ts';
-import type { RecordedChannel, Rule } from '../rules/types.ts';
+import type { RecordedChannel } from '../rules/types.ts';
 import { quoteUntrusted } from './grammar.ts';
 import type { PolicyParseResult } from './grammar.ts';
 
@@ -21,11 +21,6 @@ export function parseRecordedChannel(text: string): PolicyParseResult<RecordedCh
 
 export function isPostQuantumRecipient(recipient: string): boolean {
   return /^age1pq1/i.test(recipient);
-}
-
-/** Returns the rule that replaces a record rule for a reader that rejects the recipients. Port 22 implies other ports. */
-export function toUnrecordableFallback({ channels: _channels, parameters: _parameters, ...rule }: Rule): Rule {
-  return { ...rule, effect: 'deny', targets: rule.targets.map(({ node }) => ({ node, ports: undefined })) };
 }
 
 /** Parses an age public key. The text is not repeated in the error, because it may be a private key. */

@@ -20,10 +20,11 @@ import {
 } from './grammar.ts';
 import type { PolicyParseResult } from './grammar.ts';
 import { KUBERNETES_TARGETS, MAX_KUBERNETES_GROUPS, parseKubernetesGroup } from './kubernetes-groups.ts';
-import { encodeNetworkTargets, parseNetworkTarget } from './networks.ts';
+import { encodeNetworkTargets } from '../compat/network-rules.ts';
+import { parseNetworkTarget } from './networks.ts';
 import {
-  isPostQuantumRecipient,
   MAX_RECORDING_RECIPIENTS,
+  isPostQuantumRecipient,
   parseRecordedChannel,
   parseRecordingRecipient,
 } from './recordings.ts';

@@ -3,7 +3,8 @@ import { test } from 'node:test';
 import { canonicalPolicy } from '../file/canonical.ts';
 import { formatPolicyProblem, readCanonicalPolicy, readPolicy } from '../file/read-policy.ts';
 import { evaluatePolicy, mayPublish } from './decide.ts';
-import { decodeMfaRules, encodeMfaRules, findMfaDenial, requiresMfaToLogIn } from './mfa.ts';
+import { decodeMfaRules, encodeMfaRules } from '../compat/mfa-rules.ts';
+import { findMfaDenial, requiresMfaToLogIn } from './mfa.ts';
 import type { Policy } from './types.ts';
 import { readDenialReason } from './denial.ts';
 

@@ -1,4 +1,4 @@
-/** What record rules admit, and how they are encoded for components that cannot encrypt recordings. */
+/** What record rules admit. */
 import { formatTarget } from '@xylem/base';
 import { listMatchingRules, listUserRules } from './decide.ts';
 import { isClusterTarget } from './kubernetes.ts';
@@ -64,13 +64,6 @@ export function mayAgentRecord(policy: Policy, { sealedBy, rule }: PolicyDecisio
   return sealedBy === undefined || sealedBy === rule || hasRecordingRecipients(policy);
 }
 
-function hasRecordingRecipients({ recordingRecipients = [] }: Pick<Policy, 'recordingRecipients'>): boolean {
+export function hasRecordingRecipients({ recordingRecipients = [] }: Pick<Policy, 'recordingRecipients'>): boolean {
   return recordingRecipients.length > 0;
-}
-
-/** An older root proxy would store recordings unencrypted, so it gets a deny rule for each record rule. */
-export function encodeEncryptedRecordRules(policy: Policy): Policy {
-  if (!hasRecordingRecipients(policy)) return policy;
-  const rules = policy.rules.map((rule): Rule => (rule.effect === 'record' ? { ...rule, effect: 'deny' } : rule));
-  return { ...policy, rules };
 }

@@ -1,9 +1,8 @@
 /** Seal rules, which require connections to be encrypted from the user's client to the leaf agent. */
-import type { Policy, PolicyQuery, Rule } from './types.ts';
+import type { PolicyQuery } from './types.ts';
 
 /** Prefix of every denial that using a sealed lane would resolve. Older clients match it, so it must not change. */
 const SEAL_DENIAL = 'sealed lane required';
-const MARKER = 'xylem-sealed-only-*';
 
 export function formatSealDenial(target: string, rule: string): string {
   return `${SEAL_DENIAL}: ${target} accepts only end-to-end encrypted connections (rule ${rule} of the policy); connect again with xylem forward, proxy, connect or ssh of a current release`;
@@ -11,31 +10,4 @@ export function formatSealDenial(target: string, rule: string): string {
 
 export function formatDatabaseSealDenial({ node, leaf }: Pick<PolicyQuery, 'node' | 'leaf'>): string {
   return `${SEAL_DENIAL}: ${node}.${leaf} is a database, which accepts only end-to-end encrypted connections; use xylem db connect, forward or up`;
-}
-
-/**
- * Encodes a rule for agents and root proxies that lack the capability `rule-requirements`. They reject a whole policy that
- * has an unknown key, so a seal rule is sent as a deny rule with one extra leaf cluster pattern. An older component then refuses exactly the
- * dials that must be sealed, and a current one restores the rule.
- */
-export function encodeSealRule(rule: Rule): Rule {
-  if (rule.effect === 'seal') return { ...rule, effect: 'deny', leaves: [...rule.leaves, MARKER] };
-  // A user-written pattern that looks like the seal marker must not be decoded as one, so replace it with an equivalent
-  // pattern.
-  return isEncoded(rule)
-    ? { ...rule, leaves: rule.leaves.map((leaf) => (leaf === MARKER ? `${MARKER}*` : leaf)) }
-    : rule;
-}
-
-export function decodeSealRules(policy: Policy): Policy {
-  const rules = policy.rules.map((rule): Rule => {
-    if (!isEncoded(rule)) return rule;
-    const leaves = rule.leaves.filter((leaf) => leaf !== MARKER);
-    return { ...rule, effect: 'seal', leaves: leaves.length > 0 ? leaves : [MARKER] };
-  });
-  return { ...policy, rules };
-}
-
-function isEncoded({ effect, leaves }: Rule): boolean {
-  return effect === 'deny' && leaves.includes(MARKER);
 }
