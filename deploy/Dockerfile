@@ -73,7 +73,7 @@ EXPOSE 22 80
 ENTRYPOINT ["sh", "/usr/local/bin/start.sh"]
 
 # These stages come last because Docker's legacy builder also builds every stage that precedes its target.
-# The sidecars that provide names in a pod; see docs/use/names.md.
+# The sidecars that provide names in a pod; see docs/reference/names.md.
 FROM ${DEBIAN_IMAGE} AS xylem-names
 RUN apt-get update && apt-get install -y --no-install-recommends iproute2 nftables && rm -rf /var/lib/apt/lists/*
 COPY --from=build /usr/bin/xylem /usr/bin/xylem

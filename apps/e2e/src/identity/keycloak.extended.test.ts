@@ -1,4 +1,4 @@
-/** Follows the Keycloak recipe in docs/operate/single-sign-on.md, with a real Keycloak and a real browser. */
+/** Follows the Keycloak recipe in docs/reference/identity-providers.md, with a real Keycloak and a real browser. */
 import assert from 'node:assert/strict';
 import { createHmac } from 'node:crypto';
 import { writeFileSync } from 'node:fs';

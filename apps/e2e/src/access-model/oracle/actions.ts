@@ -216,7 +216,7 @@ function setActive(state: State, { user: name, isActive }: Actions['scimSetActiv
   state.backup?.deactivated.push(name);
 }
 
-/** "Remove access with SCIM" in docs/operate/single-sign-on.md. */
+/** "What SCIM changes" in docs/reference/identity-providers.md. */
 const SCIM_EFFECTS = {
   scimSetActive: {
     succeeds: (state, { user, isActive }) =>

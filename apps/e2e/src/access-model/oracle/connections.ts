@@ -129,7 +129,7 @@ function judge(state: State, user: User, attempt: Attempt): Verdict {
   if (PATHS[path].isCliSsh) return all(verdict, hasAccount);
   if (path === 'ssh-other-port') {
     const hasCertificate = judge(state, user, { ...attempt, open: 'ssh', target: otherSshPort(target) }) === true;
-    // "Several SSH servers on one node" in docs/use/ssh.md says when the second port counts as an SSH server.
+    // "Accounts on one of several ports" in docs/reference/ssh.md says when the second port is an SSH server.
     const isSecondServer = grantingRules(state, user, 'web:ssh2').some(
       (rule) => rule.logins !== undefined && !matchesByName(state, rule, 'web:ssh'),
     );

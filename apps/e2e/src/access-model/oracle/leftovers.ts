@@ -32,7 +32,7 @@ function isShared(state: State, login: string, { owner, ownerId, leftBeforeId = 
   return state.policy.rules.some(namesAccount) ? undefined : false;
 }
 
-/** "Lock accounts when a user leaves" in docs/operate/users.md. */
+/** "Locked accounts" in docs/reference/ssh.md. */
 export function reviewUnixAccounts(state: State, action: Action): void {
   const restartsAgent = action.do === 'restartAgent' || action.do === 'handOverAgent';
   for (const [login, account] of state.unixAccounts) {

@@ -1,4 +1,4 @@
-/** "Keep withdrawn access withdrawn" in docs/operate/backup-and-restore.md. */
+/** "What is replayed" in docs/reference/restore.md. */
 import { entitlements, isAdministrator, mayAudit, mayDial, mustPresentFactor } from './rules.ts';
 import type { Labels, Policy, Rule, SinceBackup, State, User } from './state.ts';
 import type { Actions } from './steps.ts';

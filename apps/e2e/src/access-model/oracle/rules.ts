@@ -95,7 +95,7 @@ export function matchesByName(state: State, rule: Rule, target: Target): boolean
   return listsAddress(state, rule, service) || (!isAllow && isEverything && selects(state, rule, host));
 }
 
-/** "Restrictions follow the host" in docs/operate/subnets.md. Both nodes are on loopback, so each covers the address. */
+/** "Restrictions on hosts" in docs/reference/policy.md. Both nodes are on loopback, so each covers the address. */
 function followsHost(state: State, rule: Rule, target: Target): boolean {
   const [host, service] = [hostOf(target), serviceOf(target)];
   if (matchesByName(state, rule, target)) return true;

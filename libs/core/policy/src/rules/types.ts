@@ -93,7 +93,7 @@ export type AppTrust =
   /** The certificate must chain to these CAs, or to a public CA if `pem` is undefined. */
   | { readonly kind: 'ca'; readonly pem: string | undefined };
 
-/** The settings of a web app. docs/operate/web-apps.md describes each one. */
+/** The settings of a web app. docs/reference/web-apps.md describes each one. */
 export interface AppOptions {
   /** Set if the upstream uses HTTPS. */
   readonly trust?: AppTrust | undefined;
