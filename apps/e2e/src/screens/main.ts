@@ -6,6 +6,7 @@ import { addSampleSites, findHostTools, Deployment, LEAVES, REPOSITORY } from '@
 import { captureAccessReport } from './access-report.ts';
 import { openBrowser } from '@xylem/e2e-kit/browser';
 import { captureDatabase } from './database.ts';
+import { captureFailover } from './failover.ts';
 import { captureFleet } from './fleet.ts';
 import { Pictures } from './pictures.ts';
 
@@ -48,10 +49,11 @@ const PARTS = {
   fleet: () => captureFleet(OUT),
   report: () => captureAccessReport(OUT),
   database: () => captureDatabase(OUT),
+  failover: captureFailover,
 };
 const wanted = process.argv.slice(2);
 const unknown = wanted.find((name) => !Object.hasOwn(PARTS, name));
-if (unknown !== undefined) throw new Error(`unknown part ${unknown}; choose demo, fleet, report or database`);
+if (unknown !== undefined) throw new Error(`unknown part ${unknown}; choose demo, fleet, report, database or failover`);
 mkdirSync(OUT, { recursive: true });
 for (const [name, capture] of Object.entries(PARTS)) if (wanted.length === 0 || wanted.includes(name)) await capture();
 process.stdout.write(`${OUT}\n`);
