@@ -1,4 +1,4 @@
-/** `xylem export`, `diff` and `apply`. docs/operate/configuration-as-code.md states the guarantees. */
+/** `xylem export`, `diff` and `apply`. docs/reference/resources.md states the guarantees. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { compareUnchanged } from '@xylem/pki';

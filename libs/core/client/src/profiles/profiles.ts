@@ -169,7 +169,7 @@ export function selectProfile(flags: ProfileFlags): Profile | undefined {
   return selectLogin(flags).profile;
 }
 
-/** Applies the precedence in docs/use/profiles.md. Throws a CommandError if the flags or the variables conflict. */
+/** Applies the precedence in docs/reference/client.md. Throws a CommandError if flags or variables conflict. */
 export function selectLogin(flags: ProfileFlags): LoginSelection {
   const hasPathFlag = (flags.config ?? flags.identityDir) !== undefined;
   if (flags.profile !== undefined) {
