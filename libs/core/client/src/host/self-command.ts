@@ -2,7 +2,7 @@
 import { accessSync, constants as fileModes } from 'node:fs';
 import { join } from 'node:path';
 import { isSea } from 'node:sea';
-import { searchPath } from '../profiles/config.ts';
+import { searchPath } from '../terminal/config.ts';
 
 /** The internal command that a Windows boot task runs: `xylem supervise-service <log file> <service> <flags>`. */
 export const SUPERVISE_COMMAND = 'supervise-service';
@@ -16,7 +16,7 @@ export function selfCommand(): readonly string[] {
 /**
  * Returns the command with which ssh or kubectl starts `xylem`. The copy on PATH is preferred because its path survives upgrades.
  */
-export function ownCommand(): readonly string[] {
+export function installedCommand(): readonly string[] {
   const found = searchPath()
     .map((directory) => join(directory, process.platform === 'win32' ? 'xylem.exe' : 'xylem'))
     .find(isExecutable);

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
 import { homedir, userInfo } from 'node:os';
-import { delimiter, isAbsolute, join, resolve } from 'node:path';
+import { delimiter, join, resolve } from 'node:path';
 import { isSystemAdministrator, systemStateDirectory, userStateDirectory } from '@xylem/platform';
 import { TRANSPORT_MODES } from '@xylem/net';
 import type { TransportMode } from '@xylem/net';
@@ -159,11 +159,6 @@ export function hasClientConfig(flags: ConnectionFlags): boolean {
   const { file, isFileGiven, named } = selectLogin(flags);
   const isNamed = isFileGiven || named === 'profile' || (flags.root ?? variable('XYLEM_ROOT')) !== undefined;
   return isNamed || existsSync(file) || listProfiles().length > 0;
-}
-
-/** Returns the absolute directories in PATH. */
-export function searchPath(): readonly string[] {
-  return (process.env['PATH'] ?? '').split(delimiter).filter((directory) => isAbsolute(directory));
 }
 
 /**

@@ -1,3 +1,5 @@
+import { delimiter, isAbsolute } from 'node:path';
+
 /**
  * Reads an environment variable. An empty value is treated as unset, because Compose and Helm pass unset variables as
  * empty strings.
@@ -22,4 +24,9 @@ export function lacksLocalBrowser(): boolean {
 /** Returns the environment if this process runs in a GitHub Actions job. */
 export function githubActionsEnvironment(): NodeJS.ProcessEnv | undefined {
   return process.env['GITHUB_ACTIONS'] === 'true' ? process.env : undefined;
+}
+
+/** Returns the absolute directories in PATH. */
+export function searchPath(): readonly string[] {
+  return (process.env['PATH'] ?? '').split(delimiter).filter((directory) => isAbsolute(directory));
 }

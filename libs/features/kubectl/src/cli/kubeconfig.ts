@@ -32,7 +32,7 @@ import {
   savedConnectionFlags,
   withConnectionOptions,
 } from '@xylem/client/options/common';
-import { ownCommand, selfCommand } from '@xylem/client/host/self-command';
+import { installedCommand, selfCommand } from '@xylem/client/host/self-command';
 
 interface KubeconfigFlags extends JsonFlag {
   readonly context?: string;
@@ -114,7 +114,7 @@ async function addContext(site: string, flags: KubeconfigFlags, self: Command, t
   await assertClusterOffered(config, site);
   const { port, cert } = await prepareHelperEndpoint(config.identityDir, site);
   const server = `https://${LOOPBACK}:${port}`;
-  const command = [...ownCommand(), ...portableFlagArguments(connectionFlags(self)), CREDENTIAL_COMMAND, site];
+  const command = [...installedCommand(), ...portableFlagArguments(connectionFlags(self)), CREDENTIAL_COMMAND, site];
   const entry = { server, ca: cert, command, namespace };
   putKubeconfigEntry(files, { ...entry, name: context, makesCurrent: use });
   // A script that knows nothing of profiles logs in, adds the context, and then uses it by its plain name.

@@ -1,7 +1,7 @@
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { searchPath } from '@xylem/client/profiles/config';
+import { searchPath } from '@xylem/client/terminal/config';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 
 const PACKAGES = { nft: 'nftables', ip: 'iproute2', resolvectl: 'systemd-resolved', systemctl: 'systemd' } as const;

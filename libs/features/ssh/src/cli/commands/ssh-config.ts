@@ -22,7 +22,7 @@ import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { sshConfigPath, sshMatchCommand } from '@xylem/client/terminal/quoting';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addClientCommand, connectionFlags } from '@xylem/client/options/common';
-import { ownCommand } from '@xylem/client/host/self-command';
+import { installedCommand } from '@xylem/client/host/self-command';
 import { formatExistenceCheck, hostFilesDirectory } from '../openssh/host-files.ts';
 import type { SshSetup } from '../openssh/options.ts';
 import { loadSshSetup, withConfigHome } from '../openssh/setup.ts';
@@ -55,7 +55,7 @@ async function install(self: Command, terminal: Terminal): Promise<void> {
     const remedy = 'omit --install to print entries for it, or add it with xylem login --profile NAME';
     throw new CommandError(STATUS.usage, `--install covers profiles, and this login is not in one; ${remedy}`);
   }
-  const xylem = ownCommand();
+  const xylem = installedCommand();
   const command = `${formatExistenceCheck(xylem)}${sshMatchCommand(withConfigHome(xylem))} ssh-prepare --installed`;
   writeSshInstallation(command);
   for (const { directory } of listProfiles()) {

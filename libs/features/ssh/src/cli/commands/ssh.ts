@@ -41,7 +41,7 @@ import type { SshOption, SshSetup } from '../openssh/options.ts';
 import { loadSshSetup } from '../openssh/setup.ts';
 import { shellCommand, sshConfigPath, sshProxyArguments } from '@xylem/client/terminal/quoting';
 import type { Terminal } from '@xylem/client/terminal/terminal';
-import { ownCommand } from '@xylem/client/host/self-command';
+import { installedCommand } from '@xylem/client/host/self-command';
 import { splitFullName, useTransportOf } from '@xylem/client/profiles/full-names';
 
 /** Overrides the settings in the user's ssh configuration that do not suit a run on many nodes. */
@@ -60,7 +60,10 @@ function selectSetup(self: Command, host: string): { readonly setup: SshSetup; r
   if (profileAt(selectLogin(connectionFlags(self)).identityDir)?.name === profile.name)
     return { setup: loadSshSetup(self), name };
   useTransportOf(profile);
-  return { setup: { config: loadProfileConfig(profile), xylem: [...ownCommand(), `--profile=${profile.name}`] }, name };
+  return {
+    setup: { config: loadProfileConfig(profile), xylem: [...installedCommand(), `--profile=${profile.name}`] },
+    name,
+  };
 }
 
 /**

@@ -5,12 +5,12 @@ import { flagArguments, loadClientConfig } from '@xylem/client/profiles/config';
 import { configDirectory } from '@xylem/client/profiles/profiles';
 import { variable } from '@xylem/client/terminal/config';
 import { connectionFlags } from '@xylem/client/options/common';
-import { ownCommand } from '@xylem/client/host/self-command';
+import { installedCommand } from '@xylem/client/host/self-command';
 import type { SshSetup } from './options.ts';
 
 export function loadSshSetup(self: Command): SshSetup {
   const flags = connectionFlags(self);
-  const xylem = [...ownCommand(), ...flagArguments(flags)];
+  const xylem = [...installedCommand(), ...flagArguments(flags)];
   return { config: loadClientConfig(flags), xylem };
 }
 
