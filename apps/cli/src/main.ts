@@ -8,10 +8,10 @@
 import { writeSync } from 'node:fs';
 import { VERSION } from '@xylem/service/version';
 import { clearProgress } from '@xylem/client/terminal/progress';
-import { SERVICES, startService, superviseService } from './host/services.ts';
 import { canRedraw } from '@xylem/client/terminal/terminal';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { SUPERVISE_COMMAND } from '@xylem/client/host/self-command';
+import { SERVICES, startService, superviseService } from './host/services.ts';
 import { CONNECT_COMMANDS, loadFeatures } from './features.ts';
 
 const CONNECTION_OPTION = /^--(?:profile|root|identity-dir|domain|timeout-ms|config|transport)(=|$)/;

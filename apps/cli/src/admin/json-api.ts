@@ -10,8 +10,8 @@ import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { parseTimeout, toAdminError } from '@xylem/client/admin/admin-client';
 import { openAdminRoute } from '@xylem/client/admin/admin-route';
 import type { AdminFlags } from '@xylem/client/admin/admin-route';
-import { selectAdminClient } from './local-admin.ts';
 import { withRootProxy } from '@xylem/client/cluster/root-proxy-client';
+import { selectAdminClient } from './local-admin.ts';
 
 export interface ApiRequest {
   readonly method: string;

@@ -13,9 +13,9 @@ import { nameProfileInRemedies } from '@xylem/client/profiles/profiles';
 import type { Profile } from '@xylem/client/profiles/profiles';
 import { LoginRequiredError, identityFiles } from '@xylem/client/cluster/root-proxy-client';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
-import { SiteCache } from '../proxy/site-cache.ts';
 import { refuseClient } from '@xylem/client/dial/dial-hooks';
 import type { DialHooks, FailedDial } from '@xylem/client/dial/dial-hooks';
+import { SiteCache } from '../proxy/site-cache.ts';
 import { LoginKeeper } from './login-keeper.ts';
 import type { LoginKeeperOptions } from './login-keeper.ts';
 

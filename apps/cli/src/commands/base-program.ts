@@ -1,7 +1,6 @@
 /** The parts of the command tree that do not depend on which commands it has. */
 import { VERSION } from '@xylem/service/version';
 import { Command, CommanderError } from 'commander';
-import { addTransportOption } from './transport-option.ts';
 import { checkAddressOptions } from '@xylem/client/terminal/address-paths';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { normalizeInput } from '@xylem/client/terminal/normalize-input';
@@ -9,6 +8,7 @@ import { withConnectionOptions } from '@xylem/client/options/common';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import type { CliFeature } from '@xylem/client/feature';
 import { setNameWatchers } from '@xylem/client/cluster/name-cache';
+import { addTransportOption } from './transport-option.ts';
 
 export function createBaseProgram(terminal: Terminal): Command {
   return withConnectionOptions(new Command('xylem'))

@@ -1,11 +1,11 @@
 import { VERSION } from '@xylem/service/version';
 import type { Command } from 'commander';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
-import { SERVICES, startService } from '../host/services.ts';
-import { useFullHelp } from './first-screen.ts';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
+import { SERVICES, startService } from '../host/services.ts';
+import { useFullHelp } from './first-screen.ts';
 
 /** Registers `xylem help` and `xylem version`. */
 export function addHelpCommands(program: Command, terminal: Terminal): void {

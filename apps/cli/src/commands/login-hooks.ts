@@ -8,12 +8,12 @@ import {
   selectProfile,
   standardDirectory,
 } from '@xylem/client/profiles/profiles';
-import { updateStandardDirectory } from '../login/standard-directory.ts';
 import { CommandError } from '@xylem/client/terminal/exit';
 import { warnOnce } from '@xylem/client/terminal/warn-once';
 import type { CliFeature } from '@xylem/client/feature';
-import { offerLogin } from './account/login-offer.ts';
 import { connectionFlags } from '@xylem/client/options/common';
+import { updateStandardDirectory } from '../login/standard-directory.ts';
+import { offerLogin } from './account/login-offer.ts';
 
 const RELOAD_TIMEOUT_MS = 5_000;
 

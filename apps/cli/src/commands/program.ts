@@ -1,4 +1,6 @@
 import type { Command } from 'commander';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import type { CliFeature } from '@xylem/client/feature';
 import { addFeatures, createBaseProgram, finishProgram } from './base-program.ts';
 import { addAccessCommand } from './account/access.ts';
 import { addAccountCommands } from './account/account.ts';
@@ -44,8 +46,6 @@ import { addUsersCommand } from './admin/users.ts';
 import { addWorkloadRulesCommand } from './admin/workload-rules.ts';
 import { addLegacyCommands } from './compat/commands.ts';
 import { SERVICES } from '../host/services.ts';
-import type { Terminal } from '@xylem/client/terminal/terminal';
-import type { CliFeature } from '@xylem/client/feature';
 
 export { useFullHelp } from './first-screen.ts';
 

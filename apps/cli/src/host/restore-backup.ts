@@ -19,9 +19,9 @@ import { serviceEnvironment, stateDirectory } from '@xylem/client/profiles/confi
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { withDirectoryOwnership } from '@xylem/client/host/service-directory';
 import { promptSecret, canPromptSecret, readSecretInput } from '@xylem/client/terminal/prompt';
+import type { Terminal } from '@xylem/client/terminal/terminal';
 import { serverFiles } from './server/files.ts';
 import { restoreServerFiles } from './server/restore-files.ts';
-import type { Terminal } from '@xylem/client/terminal/terminal';
 import { describeBackup } from './create-backup.ts';
 import { formatRepeatedRestore } from './restore-command.ts';
 import type { RestoreFlags } from './restore-command.ts';

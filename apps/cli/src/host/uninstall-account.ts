@@ -4,10 +4,10 @@ import { promisify } from 'node:util';
 import { errorMessage, escapeUnprintable } from '@xylem/base';
 import { Autostart } from '@xylem/platform/desktop';
 import * as z from 'zod';
-import { queryBackground, stopBackground } from '../background/lifecycle.ts';
 import { variable } from '@xylem/client/terminal/config';
 import { selfCommand } from '@xylem/client/host/self-command';
 import type { UninstallStep, HostHooks } from '@xylem/client/host/host-hooks';
+import { queryBackground, stopBackground } from '../background/lifecycle.ts';
 
 const ACCOUNT_TIMEOUT_MS = 60_000;
 

@@ -3,8 +3,8 @@ import { realpathSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { BOOT_SERVICES } from '@xylem/client/host/boot-services';
 import { findServiceDirectories, isAgentDirectory, readAgentConfig } from '@xylem/client/host/installations';
-import { planOwnAccount, planSudoAccount } from './uninstall-account.ts';
 import type { HostHooks, RemovedService, UninstallStep } from '@xylem/client/host/host-hooks';
+import { planOwnAccount, planSudoAccount } from './uninstall-account.ts';
 
 export interface UninstallPlan {
   /** The steps in the user's account, which need no privileges. */

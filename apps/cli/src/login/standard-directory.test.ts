@@ -5,11 +5,11 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, mock, test } from 'node:test';
 import { CertificateIssuer, createRootCa, installIssuedCertificate } from '@xylem/pki';
-import { runCommand } from '../testing/run.ts';
 import { loadClientConfig, portableFlagArguments } from '@xylem/client/profiles/config';
 import type { ConnectionFlags } from '@xylem/client/profiles/config';
 import { readDeploymentPins } from '@xylem/client/profiles/deployment';
 import { listProfiles, profileNamed } from '@xylem/client/profiles/profiles';
+import { runCommand } from '../testing/run.ts';
 import { changeProfiles, placeInStandardDirectory, updateStandardDirectory } from './standard-directory.ts';
 
 const { env } = process;

@@ -17,7 +17,6 @@ import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { clientFile, copyClientFile, peekSettings } from '@xylem/client/profiles/client-file';
 import { chooseUnusedProfile, copyDeploymentFiles, deleteDeploymentFiles } from '@xylem/client/profiles/deployment';
 import { forgetDeployment, readDeploymentPins, recordDeployment } from '@xylem/client/profiles/deployment';
-import { tryLock } from './pid-lock.ts';
 import {
   DEFAULT_PROFILE,
   findCopiedProfile,
@@ -32,6 +31,7 @@ import {
   standardDirectory,
 } from '@xylem/client/profiles/profiles';
 import type { Profile } from '@xylem/client/profiles/profiles';
+import { tryLock } from './pid-lock.ts';
 
 const LOCK_WAIT_MS = 30_000;
 const LOCK_POLL_MS = 50;

@@ -13,9 +13,9 @@ import {
 } from '@xylem/http-proxy';
 import type { ForwardingFailure, HttpExchange } from '@xylem/http-proxy';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { PasswordError, formatErrorResponse, toErrorReply } from '@xylem/client/local/error-reply';
 import { isProxyPasswordValid, isUntrustedOrigin, readProxyPassword } from './access.ts';
 import type { ProxyAccess } from './access.ts';
-import { PasswordError, formatErrorResponse, toErrorReply } from '@xylem/client/local/error-reply';
 import { forwardCheckedConnection, openTunnel, untrustedOriginError } from './shared.ts';
 import type { LocalProxyDeps } from './shared.ts';
 import { resolveProxyTarget } from './target.ts';

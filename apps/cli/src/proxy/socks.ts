@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
-import { formatTarget, udpPort } from '@xylem/base';
 import type { RemoteInfo, Socket as UdpSocket } from 'node:dgram';
+import { formatTarget, udpPort } from '@xylem/base';
 import { UdpFlowTable, createUdpSocket } from '@xylem/connection';
 import type { DatagramEndpoint } from '@xylem/connection';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';

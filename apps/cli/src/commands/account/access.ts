@@ -18,8 +18,8 @@ import type { JsonFlag } from '@xylem/client/terminal/json';
 import { readLabelInput } from '@xylem/client/terminal/label-input';
 import { readTarget } from '@xylem/client/terminal/parse-target';
 import type { Terminal } from '@xylem/client/terminal/terminal';
-import { addAccessReportCommand } from '../admin/access-report.ts';
 import { addClientCommand, addCommandGroup, append, connectionFlags } from '@xylem/client/options/common';
+import { addAccessReportCommand } from '../admin/access-report.ts';
 
 interface WaitFlags extends JsonFlag {
   readonly for?: string;

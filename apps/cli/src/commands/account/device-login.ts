@@ -1,8 +1,8 @@
 import { formatApproximateDuration } from '@xylem/status';
 import { deviceLoginProof } from '@xylem/api';
 import type { LoginProof } from '@xylem/api';
-import { describeThisDevice } from '../../login/this-device.ts';
 import { clearProgress } from '@xylem/client/terminal/progress';
+import { describeThisDevice } from '../../login/this-device.ts';
 
 /**
  * Returns a login proof that prints a link and a code, and waits until the user approves the login in the web UI.

@@ -15,8 +15,8 @@ import { DEFAULT_PROFILE, findImplicitLogin, hasAddress } from '@xylem/client/pr
 import { listProfileDirectories, listProfiles, profileExists } from '@xylem/client/profiles/profiles';
 import { selectLogin, setCurrentProfile, standardDirectory } from '@xylem/client/profiles/profiles';
 import type { LoginSelection, Profile, ProfileFlags } from '@xylem/client/profiles/profiles';
-import { hasExternalCredentials, placeInStandardDirectory } from '../../login/standard-directory.ts';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { hasExternalCredentials, placeInStandardDirectory } from '../../login/standard-directory.ts';
 import { isDeployment } from './login-trust.ts';
 import type { TrustedDeployment } from './login-trust.ts';
 

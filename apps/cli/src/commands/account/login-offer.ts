@@ -11,7 +11,6 @@ import type { Command } from 'commander';
 import { selectAdminDirectory } from '@xylem/client/admin/admin-route';
 import { promptInBackground } from '@xylem/client/background/control';
 import { clientFile } from '@xylem/client/profiles/client-file';
-import { isHeld, tryLock } from '../../login/pid-lock.ts';
 import { commandFor, listProfiles, selectLogin } from '@xylem/client/profiles/profiles';
 import type { LoginSelection } from '@xylem/client/profiles/profiles';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
@@ -19,6 +18,7 @@ import { canPrompt, promptUntil, promptYesNo } from '@xylem/client/terminal/prom
 import { adminFlags, connectionFlags, savedConnectionFlags } from '@xylem/client/options/common';
 import { selfCommand } from '@xylem/client/host/self-command';
 import type { LoginUse } from '@xylem/client/feature';
+import { isHeld, tryLock } from '../../login/pid-lock.ts';
 
 type Note = (text: string) => void;
 

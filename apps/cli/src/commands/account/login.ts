@@ -23,13 +23,13 @@ import {
   profileExists,
 } from '@xylem/client/profiles/profiles';
 import type { LoginSelection } from '@xylem/client/profiles/profiles';
-import { changeProfiles, updateStandardDirectory } from '../../login/standard-directory.ts';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { DEFAULT_DOMAIN, PROFILE_OPTION, append, connectionFlags } from '@xylem/client/options/common';
 import { withProgress } from '@xylem/client/terminal/progress';
 import { promptSecret, canPrompt, canPromptSecret, readSecretInput } from '@xylem/client/terminal/prompt';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { githubActionsEnvironment, lacksLocalBrowser } from '@xylem/client/terminal/config';
+import { changeProfiles, updateStandardDirectory } from '../../login/standard-directory.ts';
 import { approvalInBrowser } from './device-login.ts';
 import { chooseDestination, confirmDestination, exposeLogin, saveLogin, selectOwnLogin } from './login-destination.ts';
 import { establishTrust } from './login-trust.ts';

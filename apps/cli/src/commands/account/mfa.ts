@@ -12,6 +12,8 @@ import {
 } from '@xylem/client/access/second-factor';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { Terminal } from '@xylem/client/terminal/terminal';
+import { addCommandGroup } from '@xylem/client/options/common';
+import { formatJsonOutput } from '@xylem/client/terminal/json';
 import {
   PASSWORD_FILE_HELP,
   addAccountCommand,
@@ -20,8 +22,6 @@ import {
   requestAccount,
   toAccountError,
 } from './account.ts';
-import { addCommandGroup } from '@xylem/client/options/common';
-import { formatJsonOutput } from '@xylem/client/terminal/json';
 
 interface MfaFlags {
   readonly json?: boolean;

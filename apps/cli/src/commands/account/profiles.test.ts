@@ -4,7 +4,6 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, test } from 'node:test';
 import { windowsMatchCommand } from '@xylem/platform';
-import { runCommand } from '../../testing/run.ts';
 import { flagArguments, loadClientConfig, loadProfileConfig } from '@xylem/client/profiles/config';
 import type { ConnectionFlags } from '@xylem/client/profiles/config';
 import { readDeploymentPins, recordDeployment } from '@xylem/client/profiles/deployment';
@@ -15,6 +14,7 @@ import {
   profileNamed,
   selectProfile,
 } from '@xylem/client/profiles/profiles';
+import { runCommand } from '../../testing/run.ts';
 
 const { env } = process;
 const pin = (digit: number): string => `sha256:${String(digit).repeat(64)}`;

@@ -8,11 +8,11 @@ import { deleteDeploymentFiles, readDeploymentPins, recordDeployment } from '@xy
 import { DEFAULT_PROFILE, findImplicitLogin, listProfiles, missingProfileError } from '@xylem/client/profiles/profiles';
 import { profileExists, profileNamed, setCurrentProfile } from '@xylem/client/profiles/profiles';
 import type { Profile } from '@xylem/client/profiles/profiles';
-import { changeProfiles, hasExternalCredentials, placeInStandardDirectory } from '../../login/standard-directory.ts';
 import { formatJsonOutput, JSON_OPTION } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addCommandGroup } from '@xylem/client/options/common';
+import { changeProfiles, hasExternalCredentials, placeInStandardDirectory } from '../../login/standard-directory.ts';
 import { logOutUser } from './login.ts';
 
 interface ProfileSummary extends Profile {

@@ -1,8 +1,8 @@
 /** Builds the request of `xylem api` from its arguments. */
 import { parseJson } from '@xylem/base';
-import type { ApiRequest } from '../../admin/json-api.ts';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { readInputFile } from '@xylem/client/terminal/text-file';
+import type { ApiRequest } from '../../admin/json-api.ts';
 
 export interface FieldFlags {
   readonly rawField?: readonly string[];

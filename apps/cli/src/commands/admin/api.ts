@@ -2,12 +2,12 @@ import { escapeUnprintable, parseJson } from '@xylem/base';
 import { fetchAllPages } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import * as z from 'zod';
-import { sendApiRequest } from '../../admin/json-api.ts';
-import type { ApiRequest } from '../../admin/json-api.ts';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { adminFlags, append, withAdminOptions } from '@xylem/client/options/common';
+import { sendApiRequest } from '../../admin/json-api.ts';
+import type { ApiRequest } from '../../admin/json-api.ts';
 import { buildApiRequest, suggestTypedField } from './api-fields.ts';
 import type { FieldFlags } from './api-fields.ts';
 

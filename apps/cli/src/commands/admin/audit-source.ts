@@ -6,10 +6,10 @@ import { errorMessage, escapeUnprintable } from '@xylem/base';
 import { AccessService } from '@xylem/wire/access';
 import { readServiceSetting, registryConfigFile } from '@xylem/client/admin/admin-route';
 import type { AdminFlags } from '@xylem/client/admin/admin-route';
-import { preferLocalAdmin } from '../../admin/local-admin.ts';
 import { withRootProxy } from '@xylem/client/cluster/root-proxy-client';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { Terminal } from '@xylem/client/terminal/terminal';
+import { preferLocalAdmin } from '../../admin/local-admin.ts';
 
 /** Time allowed for one page. The root proxy waits up to 10 s for other services and the bucket. */
 const PAGE_TIMEOUT_MS = 20_000;

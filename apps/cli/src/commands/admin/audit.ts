@@ -5,8 +5,8 @@ import type { AuditReport } from '@xylem/audit';
 import type { Command } from 'commander';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { Terminal } from '@xylem/client/terminal/terminal';
-import { addAuditSearchCommand } from './audit-search.ts';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
+import { addAuditSearchCommand } from './audit-search.ts';
 
 interface VerifyOptions {
   readonly json?: boolean;

@@ -4,13 +4,13 @@ import { AdminService, admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import type { Registry } from '@xylem/client/admin/admin-client';
-import { fetchDevices } from '../../admin/admin-lists.ts';
 import { confirmOrCancel } from '@xylem/client/terminal/confirm';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addCommandGroup, adminFlags, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
+import { fetchDevices } from '../../admin/admin-lists.ts';
 
 interface DeviceListFlags {
   readonly pending?: boolean;

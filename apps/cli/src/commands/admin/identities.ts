@@ -5,13 +5,13 @@ import { AdminService } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { hasExternalCa } from '@xylem/client/admin/admin-client';
 import type { Registry } from '@xylem/client/admin/admin-client';
-import { fetchIdentities, fetchUser, fetchUsers } from '../../admin/admin-lists.ts';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { formatSuggestion } from '@xylem/client/cluster/name-cache';
 import { addCommandGroup, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
+import { fetchIdentities, fetchUser, fetchUsers } from '../../admin/admin-lists.ts';
 
 const IDENTITY = /^(?:leaf\/[a-z0-9-]{1,63}\/agent\/[a-z0-9-]{1,63}|proxy\/[a-z0-9-]{1,63})$/;
 

@@ -15,13 +15,13 @@ import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
-import { fetchSiteLabels } from '../../admin/site-labels.ts';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import { readLabelInput } from '@xylem/client/terminal/label-input';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addCommandGroup, adminFlags, append, withAdminOptions } from '@xylem/client/options/common';
+import { fetchSiteLabels } from '../../admin/site-labels.ts';
 
 interface ListLabelsFlags extends JsonFlag {
   readonly label?: readonly string[];

@@ -4,8 +4,8 @@ import { reviewPolicyText } from '@xylem/policy/review';
 import type { PolicyAccessDiff, PolicyReview } from '@xylem/policy/review';
 import { AdminService, fetchAllPages } from '@xylem/wire/admin';
 import type { Registry } from '@xylem/client/admin/admin-client';
-import { fetchSiteLabels } from '../../admin/site-labels.ts';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
+import { fetchSiteLabels } from '../../admin/site-labels.ts';
 
 const SIGNS: Readonly<Record<string, string>> = { gains: '+', loses: '-' };
 

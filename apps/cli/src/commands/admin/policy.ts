@@ -13,9 +13,9 @@ import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { adminFlags, append, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { readInputFile } from '@xylem/client/terminal/text-file';
+import { formatJsonOutput } from '@xylem/client/terminal/json';
 import { diffPolicy } from './policy-diff.ts';
 import { readUserName } from './users.ts';
-import { formatJsonOutput } from '@xylem/client/terminal/json';
 
 /** Matches the header that `xylem policy get` writes, which records the version that the file is based on. */
 const HEADER = /^# xylem policy version ([0-9]{1,15})\b.*(?:\r?\n|$)/;

@@ -6,7 +6,6 @@ import type { admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import type { Registry } from '@xylem/client/admin/admin-client';
-import { fetchAgents } from '../../admin/admin-lists.ts';
 import { formatSuggestion } from '@xylem/client/cluster/name-cache';
 import { confirmOrCancel } from '@xylem/client/terminal/confirm';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
@@ -14,6 +13,7 @@ import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addCommandGroup, adminFlags, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
+import { fetchAgents } from '../../admin/admin-lists.ts';
 
 interface RemoveSiteFlags extends JsonFlag {
   readonly yes?: boolean;

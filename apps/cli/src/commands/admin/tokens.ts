@@ -5,15 +5,15 @@ import { admin, AdminService } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import type { Registry } from '@xylem/client/admin/admin-client';
-import { fetchTokens } from '../../admin/admin-lists.ts';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { readLabelInput } from '@xylem/client/terminal/label-input';
-import { addFleetToken, fleetTokenRequest, formatTokenUses } from './fleet-tokens.ts';
-import type { AddedToken, FleetTokenFlags } from './fleet-tokens.ts';
-import { printRegistryToken } from '../compat/registry-token.ts';
 import { addCommandGroup, adminFlags, append, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
+import { fetchTokens } from '../../admin/admin-lists.ts';
+import { addFleetToken, fleetTokenRequest, formatTokenUses } from './fleet-tokens.ts';
+import type { AddedToken, FleetTokenFlags } from './fleet-tokens.ts';
+import { printRegistryToken } from '../compat/registry-token.ts';
 
 interface AddTokenOptions {
   readonly role: string;

@@ -7,16 +7,16 @@ import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import type { Registry } from '@xylem/client/admin/admin-client';
 import { isUnimplemented } from '@xylem/client/cluster/status-error';
-import { fetchUser, fetchUsers } from '../../admin/admin-lists.ts';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
-import { USER_LOGIN_HELP, addInvitationCommands } from './invitations.ts';
-import { LAST_ADMIN_YES_HELP, confirmUserChange } from './last-admin.ts';
-import { addScimCommand } from './scim.ts';
 import { addCommandGroup, adminFlags, append, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
 import { promptSecret, canPromptSecret, readSecretInput } from '@xylem/client/terminal/prompt';
 import { readPublicKeys } from '@xylem/client/terminal/public-keys';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
+import { fetchUser, fetchUsers } from '../../admin/admin-lists.ts';
+import { USER_LOGIN_HELP, addInvitationCommands } from './invitations.ts';
+import { LAST_ADMIN_YES_HELP, confirmUserChange } from './last-admin.ts';
+import { addScimCommand } from './scim.ts';
 import { formatAccountLockNotice } from './unix-accounts.ts';
 
 export interface AddUserOptions {

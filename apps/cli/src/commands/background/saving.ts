@@ -3,14 +3,6 @@ import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { listProfiles, missingProfileError, profileExists, selectProfile } from '@xylem/client/profiles/profiles';
 import type { Profile } from '@xylem/client/profiles/profiles';
-import { queryBackground } from '../../background/lifecycle.ts';
-import {
-  PROXY_TARGET,
-  formatSavedAddress,
-  readSavedListeners,
-  writeSavedListeners,
-} from '../../background/saved-file.ts';
-import type { SavedListener } from '../../background/saved-file.ts';
 import { listenForForward } from '@xylem/client/local/forward';
 import { listenOnLoopback } from '@xylem/client/local/local-port';
 import { LocalUsers, readLocalUsers } from '@xylem/client/local/local-users';
@@ -20,6 +12,14 @@ import type { JsonFlag } from '@xylem/client/terminal/json';
 import { readTarget } from '@xylem/client/terminal/parse-target';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { connectionFlags } from '@xylem/client/options/common';
+import { queryBackground } from '../../background/lifecycle.ts';
+import {
+  PROXY_TARGET,
+  formatSavedAddress,
+  readSavedListeners,
+  writeSavedListeners,
+} from '../../background/saved-file.ts';
+import type { SavedListener } from '../../background/saved-file.ts';
 
 export interface SavingFlags {
   readonly save?: boolean;

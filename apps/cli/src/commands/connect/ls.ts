@@ -11,13 +11,6 @@ import { loadClientConfig } from '@xylem/client/profiles/config';
 import { cacheNames } from '@xylem/client/cluster/name-cache';
 import { selectNodes } from '@xylem/client/cluster/node-selection';
 import type { LabelledNode } from '@xylem/client/cluster/node-selection';
-import { formatNetworkTable } from './list-networks.ts';
-import {
-  createAccessEndFormatter,
-  describeRequestableNode,
-  formatApprovedRequests,
-  formatRequestableTable,
-} from './list-requestable.ts';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { addClientCommand, connectionFlags } from '@xylem/client/options/common';
 import { readSelection, withSelectionOptions } from '@xylem/client/options/selection';
@@ -25,6 +18,13 @@ import type { SelectionFlags } from '@xylem/client/options/selection';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
 import type { CliFeature } from '@xylem/client/feature';
+import { formatNetworkTable } from './list-networks.ts';
+import {
+  createAccessEndFormatter,
+  describeRequestableNode,
+  formatApprovedRequests,
+  formatRequestableTable,
+} from './list-requestable.ts';
 
 interface ListFlags extends SelectionFlags {
   readonly json?: boolean;

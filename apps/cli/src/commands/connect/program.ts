@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 import type { Terminal } from '@xylem/client/terminal/terminal';
-import { addFeatures, createBaseProgram, finishProgram } from '../base-program.ts';
 import type { CliFeature } from '@xylem/client/feature';
+import { addFeatures, createBaseProgram, finishProgram } from '../base-program.ts';
 import { addConnectCommand } from './connect.ts';
 
 /** Builds a command tree for `xylem connect` and the features' commands that start as often as it does. */

@@ -5,12 +5,12 @@ import { escapeUnprintable, formatPort, isUdp } from '@xylem/base';
 import type { AgentConfig } from '@xylem/agent/config';
 import { parseServiceAddress } from '@xylem/service';
 import { formatApproximateDuration } from '@xylem/status';
-import type { LocalAgentStatus } from '../../host/agent-status.ts';
 import { AGENT_CONFIG_FILE } from '@xylem/client/host/installations';
-import type { LocalServiceStatus } from '../../host/service-status.ts';
 import { BOOT_SERVICES } from '@xylem/client/host/boot-services';
 import { shellCommand } from '@xylem/client/terminal/quoting';
 import type { Finding } from '@xylem/client/terminal/finding';
+import type { LocalAgentStatus } from '../../host/agent-status.ts';
+import type { LocalServiceStatus } from '../../host/service-status.ts';
 import { describeTransport } from './transport.ts';
 
 const MEGABYTE = 1_000_000;

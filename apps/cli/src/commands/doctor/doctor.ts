@@ -19,21 +19,21 @@ import { addClientCommand, adminFlags, connectionFlags, withAdminOptions } from 
 import { fromGrpcError } from '@xylem/client/cluster/status-error';
 import { shellCommand } from '@xylem/client/terminal/quoting';
 import type { Terminal } from '@xylem/client/terminal/terminal';
-import { diagnoseMesh } from './mesh.ts';
-import { diagnoseRegistry } from './registry.ts';
-import { readAgentStatus } from '../../host/agent-status.ts';
 import { readAgentConfig } from '@xylem/client/host/installations';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
+import type { CliFeature } from '@xylem/client/feature';
+import { formatFinding } from '@xylem/client/terminal/finding';
+import type { Finding } from '@xylem/client/terminal/finding';
+import { diagnoseMesh } from './mesh.ts';
+import { diagnoseRegistry } from './registry.ts';
+import { readAgentStatus } from '../../host/agent-status.ts';
 import { diagnoseAgent, probeNodes } from './agent.ts';
 import { readRootProxyStatus } from '../../host/root-proxy-status.ts';
 import { diagnoseRootProxy } from './root-proxy.ts';
 import { describeTransport } from './transport.ts';
 import { LOCAL_DIR_OPTION, selectLocalServices } from '../host/local-services.ts';
 import type { LocalServices } from '../host/local-services.ts';
-import type { CliFeature } from '@xylem/client/feature';
-import { formatFinding } from '@xylem/client/terminal/finding';
-import type { Finding } from '@xylem/client/terminal/finding';
 
 /** Warn when less than this fraction of the certificate lifetime remains. */
 const EXPIRY_WARNING_RATIO = 0.1;

@@ -9,10 +9,10 @@ import {
 import type { StatusMatrix } from '@xylem/status';
 import type { access } from '@xylem/wire/access';
 import { legacyControlPlaneReason } from '@xylem/client/compat/legacy-reasons';
+import type { Finding } from '@xylem/client/terminal/finding';
 import { checkClocks } from './clocks.ts';
 import { checkWebCertificate } from './web-certificate.ts';
 import { findWriteFailures } from './writes.ts';
-import type { Finding } from '@xylem/client/terminal/finding';
 
 type Found = (finding: Finding) => void;
 

@@ -5,8 +5,8 @@ import type { admin } from '@xylem/wire/admin';
 import { hasExternalCa } from '@xylem/client/admin/admin-client';
 import type { Registry } from '@xylem/client/admin/admin-client';
 import { isUnimplemented } from '@xylem/client/cluster/status-error';
-import { fetchDevices, fetchIdentities } from '../../admin/admin-lists.ts';
 import type { Finding } from '@xylem/client/terminal/finding';
+import { fetchDevices, fetchIdentities } from '../../admin/admin-lists.ts';
 import { checkWebCertificate } from './web-certificate.ts';
 
 /**

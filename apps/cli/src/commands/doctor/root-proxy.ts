@@ -1,9 +1,9 @@
 /** The checks of `xylem doctor` and `xylem status` for a root proxy on this machine. */
 import { escapeUnprintable } from '@xylem/base';
-import type { LocalRootProxyStatus } from '../../host/root-proxy-status.ts';
 import { shellCommand } from '@xylem/client/terminal/quoting';
-import { checkServiceAudit, checkServiceCertificate } from './agent.ts';
 import type { Finding } from '@xylem/client/terminal/finding';
+import type { LocalRootProxyStatus } from '../../host/root-proxy-status.ts';
+import { checkServiceAudit, checkServiceCertificate } from './agent.ts';
 
 const LOG_HINT = "see the root proxy's log";
 

@@ -8,15 +8,17 @@ import type { Command } from 'commander';
 import { withRootProxy } from '@xylem/client/cluster/root-proxy-client';
 import { loadClientConfig } from '@xylem/client/profiles/config';
 import type { ClientConfig } from '@xylem/client/profiles/config';
-import { readAgentStatus } from '../../host/agent-status.ts';
 import { readAgentConfig } from '@xylem/client/host/installations';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
+import { formatFinding } from '@xylem/client/terminal/finding';
+import { addClientCommand, connectionFlags } from '@xylem/client/options/common';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { readAgentStatus } from '../../host/agent-status.ts';
 import { queryBackground } from '../../background/lifecycle.ts';
 import { formatBackground } from '../background/format-status.ts';
 import { diagnoseAgent } from './agent.ts';
-import { formatFinding } from '@xylem/client/terminal/finding';
 import { readRootProxyStatus } from '../../host/root-proxy-status.ts';
 import { diagnoseRootProxy } from './root-proxy.ts';
 import { describeTransport } from './transport.ts';
@@ -25,8 +27,6 @@ import { LOCAL_DIR_OPTION, selectLocalServices } from '../host/local-services.ts
 import type { LocalServices } from '../host/local-services.ts';
 import { formatNodeTable, summarizeNodes } from '../host/nodes.ts';
 import { withFormat1Fields } from '../compat/status-json.ts';
-import { addClientCommand, connectionFlags } from '@xylem/client/options/common';
-import type { Terminal } from '@xylem/client/terminal/terminal';
 
 const MAX_NAMED_AGENTS = 3;
 

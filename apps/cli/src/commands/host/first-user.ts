@@ -3,10 +3,10 @@ import { join } from 'node:path';
 import { isUserName, readSecret, Secret, writeKeyFile } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
 import type { Registry } from '@xylem/client/admin/admin-client';
+import { invokingUserName } from '@xylem/client/profiles/config';
 import { hasUsers } from '../../admin/admin-lists.ts';
 import { addUser, readUserName } from '../admin/users.ts';
 import { setPolicy } from '../admin/policy.ts';
-import { invokingUserName } from '@xylem/client/profiles/config';
 
 export interface FirstUserOptions {
   /** User name. Defaults to the account that starts the server. */

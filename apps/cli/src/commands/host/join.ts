@@ -13,8 +13,6 @@ import type { Command } from 'commander';
 import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
 import { loadTransportSettings, stateDirectory } from '@xylem/client/profiles/config';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
-import { joinAsFleetDevice } from '../../host/fleet-join.ts';
-import { awaitReady } from '../../host/readiness.ts';
 import { withDirectoryOwnership, loopbackAddress, writeConfig } from '@xylem/client/host/service-directory';
 import {
   addNetworkOptions,
@@ -25,8 +23,6 @@ import {
 import type { NetworkFlags, NetworkSettings } from '@xylem/client/host/network-flags';
 import { buildPortPrompt, defaultMemberName, localHostNode, readNodes, readPorts } from '@xylem/client/host/nodes';
 import type { NodeEntry } from '@xylem/client/host/nodes';
-import { chooseRunMode } from '../../host/run-mode.ts';
-import type { RunMode } from '../../host/run-mode.ts';
 import { assertNotDatabases, readDatabaseNodes } from '@xylem/client/host/node-list-file';
 import { reviseSocketAccess } from '@xylem/client/host/socket-access';
 import { readSocketDropIn } from '@xylem/client/host/systemd';
@@ -35,10 +31,14 @@ import { append } from '@xylem/client/options/common';
 import { disableProgress, withProgress } from '@xylem/client/terminal/progress';
 import { promptLine, promptSecret, canPrompt, canPromptSecret, readSecretInput } from '@xylem/client/terminal/prompt';
 import { shellCommand } from '@xylem/client/terminal/quoting';
-import { startService } from '../../host/services.ts';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { readInputFile } from '@xylem/client/terminal/text-file';
 import type { HostHooks } from '@xylem/client/host/host-hooks';
+import { joinAsFleetDevice } from '../../host/fleet-join.ts';
+import { awaitReady } from '../../host/readiness.ts';
+import { chooseRunMode } from '../../host/run-mode.ts';
+import type { RunMode } from '../../host/run-mode.ts';
+import { startService } from '../../host/services.ts';
 import { AGENT_DESCRIPTION, assertUpdateServiceAlone, updateAgentServices } from './update-service.ts';
 import { readIdTokenJoin, withWorkloadJoinOptions } from './workload-join.ts';
 import type { IdTokenJoin, WorkloadJoinFlags } from './workload-join.ts';

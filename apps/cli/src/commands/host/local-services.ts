@@ -3,11 +3,11 @@ import { existsSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import type { ClientConfig } from '@xylem/client/profiles/config';
-import { hasValidLogin, loadLocalAdminConfig, namesLogin } from '../../admin/local-admin.ts';
 import { PACKAGED_ADMIN_DIRECTORY, PACKAGED_CONFIG_DIRECTORY } from '@xylem/client/admin/packaged-paths';
 import { describeElevation, findServiceDirectories, isAgentDirectory } from '@xylem/client/host/installations';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { connectionFlags } from '@xylem/client/options/common';
+import { hasValidLogin, loadLocalAdminConfig, namesLogin } from '../../admin/local-admin.ts';
 
 export const LOCAL_DIR_OPTION = [
   '--dir <directory>',

@@ -3,15 +3,15 @@ import { isSystemAdministrator } from '@xylem/platform';
 import { Option } from 'commander';
 import type { Command } from 'commander';
 import { ADMINISTRATOR_REQUIRED, BOOT_SERVICES } from '@xylem/client/host/boot-services';
-import { planOwnAccount } from '../../host/uninstall-account.ts';
-import { planUninstall } from '../../host/uninstall.ts';
-import type { UninstallPlan } from '../../host/uninstall.ts';
 import { confirmOrCancel } from '@xylem/client/terminal/confirm';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import type { HostHooks } from '@xylem/client/host/host-hooks';
+import { planOwnAccount } from '../../host/uninstall-account.ts';
+import { planUninstall } from '../../host/uninstall.ts';
+import type { UninstallPlan } from '../../host/uninstall.ts';
 
 interface UninstallFlags extends JsonFlag {
   readonly dir?: string;

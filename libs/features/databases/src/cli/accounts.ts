@@ -1,14 +1,14 @@
 /** `xylem db accounts`, which runs on an agent's machine and changes nothing. */
 import { errorMessage, escapeUnprintable, foldCase } from '@xylem/base';
-import type { AccountInventory } from '../index.ts';
 import type { AgentConfig } from '@xylem/agent/config';
-import type { DatabaseEntry } from '../agent/engine.ts';
 import { formatColumns } from '@xylem/status';
-import { findCredential, readDatabaseStatus, withEngine } from './host/check.ts';
 import { findAgentDirectory, readAgentConfig } from '@xylem/client/host/installations';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
+import type { AccountInventory } from '../index.ts';
+import type { DatabaseEntry } from '../agent/engine.ts';
+import { findCredential, readDatabaseStatus, withEngine } from './host/check.ts';
 import type { ManageFlags } from './manage.ts';
 
 export interface AccountsFlags extends ManageFlags {

@@ -1,9 +1,9 @@
 /** Explains mistakes in terms of the flags of `xylem db add`, where the agent would name configuration keys. */
 import { escapeUnprintable } from '@xylem/base';
-import type { DatabaseSettings } from './host/entry.ts';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { readSecretInput } from '@xylem/client/terminal/prompt';
 import { readInputFile } from '@xylem/client/terminal/text-file';
+import type { DatabaseSettings } from './host/entry.ts';
 
 const REMEDIES = [
   [/set (?:"tls: off"|the database's tls to off)/, 'add --tls off'],

@@ -1,9 +1,9 @@
 /** Builds the command line of a database's own client. */
 import { statSync } from 'node:fs';
 import { delimiter, dirname, isAbsolute, join } from 'node:path';
-import type { DatabaseProtocol } from '../index.ts';
 import { LOOPBACK } from '@xylem/client/local/local-port';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import type { DatabaseProtocol } from '../index.ts';
 
 const CLIENTS = {
   postgres: { programs: ['psql'], debianPackage: 'postgresql-client' },

@@ -1,12 +1,12 @@
 import { Option } from 'commander';
 import type { Command } from 'commander';
 import { loadClientConfig } from '@xylem/client/profiles/config';
-import { TLS_MODES } from './host/entry.ts';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { JSON_OPTION } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addClientCommand, addCommandGroup, append, connectionFlags } from '@xylem/client/options/common';
 import { AGENT_DIR_OPTION } from '@xylem/client/host/installations';
+import { TLS_MODES } from './host/entry.ts';
 import { listDatabaseAccounts } from './accounts.ts';
 import type { AccountsFlags } from './accounts.ts';
 import { connectToDatabase } from './connect.ts';

@@ -1,9 +1,9 @@
 /** The checks of `xylem doctor` for the databases of an agent on this machine. */
 import { errorMessage, escapeUnprintable } from '@xylem/base';
 import type { AgentConfig } from '@xylem/agent/config';
+import type { Finding } from '@xylem/client/terminal/finding';
 import type { DatabaseEntry } from '../agent/engine.ts';
 import { checkDatabase, findCredential, readDatabaseStatus } from './host/check.ts';
-import type { Finding } from '@xylem/client/terminal/finding';
 
 type Verdict = Omit<Finding, 'what'>;
 

@@ -2,15 +2,8 @@
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { errorMessage, escapeUnprintable, foldCase } from '@xylem/base';
-import type { DatabaseCheck } from '../index.ts';
 import type { AgentConfig } from '@xylem/agent/config';
-import type { DatabaseEntry } from '../agent/engine.ts';
 import { formatColumns } from '@xylem/status';
-import { checkDatabase, readDatabaseStatus } from './host/check.ts';
-import { readDatabaseSettings } from './host/entry.ts';
-import type { DatabaseSettings, EntryFlags } from './host/entry.ts';
-import { listDatabaseNames, loadDraft, putDatabaseEntry, removeDatabaseEntry } from './host/list-file.ts';
-import { removeUnusedFiles, storeFile } from './host/stored-files.ts';
 import { AGENT_CONFIG_FILE, findAgentDirectory, readAgentConfig } from '@xylem/client/host/installations';
 import { updateSocketGrants } from '@xylem/client/host/node-access';
 import { readDatabaseNodes, readNodeList } from '@xylem/client/host/node-list-file';
@@ -21,6 +14,13 @@ import { formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import { canPromptSecret, promptSecret, readSecretInput } from '@xylem/client/terminal/prompt';
 import type { Terminal } from '@xylem/client/terminal/terminal';
+import type { DatabaseCheck } from '../index.ts';
+import type { DatabaseEntry } from '../agent/engine.ts';
+import { checkDatabase, readDatabaseStatus } from './host/check.ts';
+import { readDatabaseSettings } from './host/entry.ts';
+import type { DatabaseSettings, EntryFlags } from './host/entry.ts';
+import { listDatabaseNames, loadDraft, putDatabaseEntry, removeDatabaseEntry } from './host/list-file.ts';
+import { removeUnusedFiles, storeFile } from './host/stored-files.ts';
 import { nameFlagsInRemedies, readCaFile, readSecretFile } from './add-flags.ts';
 
 export interface ManageFlags extends JsonFlag {

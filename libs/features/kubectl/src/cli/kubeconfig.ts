@@ -16,10 +16,6 @@ import {
 } from '@xylem/client/profiles/profiles';
 import type { Profile } from '@xylem/client/profiles/profiles';
 import { fetchNames, openIdentity } from '@xylem/client/cluster/root-proxy-client';
-import { defaultContextName, findContextProfile, hasContext } from './context-profile.ts';
-import { helperEndpointFile, prepareHelperEndpoint } from './loopback-endpoint.ts';
-import { ensureHelper, HELPER_IDLE_MS, requireHelperEndpoint, runHelper } from './background-forwarder.ts';
-import { CREDENTIAL_COMMAND, EXEC_API_VERSION, putKubeconfigEntry, removeKubeconfigEntry } from './kubeconfig-file.ts';
 import { LOOPBACK } from '@xylem/client/local/local-port';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { formatJsonOutput, JSON_OPTION } from '@xylem/client/terminal/json';
@@ -33,6 +29,10 @@ import {
   withConnectionOptions,
 } from '@xylem/client/options/common';
 import { installedCommand, selfCommand } from '@xylem/client/host/self-command';
+import { defaultContextName, findContextProfile, hasContext } from './context-profile.ts';
+import { helperEndpointFile, prepareHelperEndpoint } from './loopback-endpoint.ts';
+import { ensureHelper, HELPER_IDLE_MS, requireHelperEndpoint, runHelper } from './background-forwarder.ts';
+import { CREDENTIAL_COMMAND, EXEC_API_VERSION, putKubeconfigEntry, removeKubeconfigEntry } from './kubeconfig-file.ts';
 
 interface KubeconfigFlags extends JsonFlag {
   readonly context?: string;

@@ -3,13 +3,13 @@ import { isSystemAdministrator } from '@xylem/platform';
 import type { Command } from 'commander';
 import { listProfiles } from '@xylem/client/profiles/profiles';
 import { ADMINISTRATOR_REQUIRED } from '@xylem/client/host/boot-services';
-import { readAddedNames, writeAddedNames } from '../client/added-names.ts';
-import { parseNodeName } from '../protocol/addresses.ts';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addCommandGroup } from '@xylem/client/options/common';
+import { readAddedNames, writeAddedNames } from '../client/added-names.ts';
+import { parseNodeName } from '../protocol/addresses.ts';
 
 async function asAdministrator<Result>(verb: string, action: () => Promise<Result>): Promise<Result> {
   if (!isSystemAdministrator())

@@ -2,13 +2,13 @@ import { lookup } from 'node:dns/promises';
 import { readCachedNames } from '@xylem/client/cluster/name-cache';
 import { listProfiles } from '@xylem/client/profiles/profiles';
 import type { Profile } from '@xylem/client/profiles/profiles';
+import type { Finding } from '@xylem/client/terminal/finding';
 import { HOSTS_FILE } from '../helper/hosts-file.ts';
 import { hasNameHelper, readHelperState } from '../helper/installation.ts';
 import { expandNetwork } from '../helper/listings.ts';
 import { NAME_RANGE, PROBE_HOST, isNameAddress } from '../protocol/addresses.ts';
 import { describeHelperError } from '../protocol/control-connection.ts';
 import type { HelperState } from '../protocol/messages.ts';
-import type { Finding } from '@xylem/client/terminal/finding';
 
 const UNLISTED_HOST = 'resolver-check.xylem-unlisted';
 

@@ -5,12 +5,12 @@ import { after, before, describe, test } from 'node:test';
 import { GrpcChannel } from '@xylem/grpc';
 import { fileTlsSource } from '@xylem/pki';
 import type { FileTlsSource } from '@xylem/pki';
-import { createRecordingId, Recorder, StatementWriter } from '../index.ts';
 import { TunnelService } from '@xylem/wire';
 import { generateIdentity, identityToRecipient } from 'age-encryption';
 import { identityFiles } from '@xylem/client/cluster/root-proxy-client';
 import { runXylem } from '@xylem/cli/testing/run';
 import { PASSWORD, SingleServer } from '@xylem/cli/testing/single-server';
+import { createRecordingId, Recorder, StatementWriter } from '../index.ts';
 
 const CONTROLS = /[\u0000-\u0009\u000b\u000c\u000e-\u001f\u007f-\u009f\u202e]/;
 const HOSTILE = '\x1b]52;c;QQ==\x07\x9b6n\u202e';

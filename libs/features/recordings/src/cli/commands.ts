@@ -1,11 +1,11 @@
-import type { OpenedRecording } from '../index.ts';
-import { formatPlaybackTime, isDatabaseSession, listActivities } from '../view.ts';
 import { formatColumns, formatSize } from '@xylem/status';
 import type { Command } from 'commander';
 import { formatJsonOutput, JSON_OPTION } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addClientCommand, addCommandGroup } from '@xylem/client/options/common';
+import type { OpenedRecording } from '../index.ts';
+import { formatPlaybackTime, isDatabaseSession, listActivities } from '../view.ts';
 import { addExportCommand, formatPlainText } from './export.ts';
 import { withKeyOptions } from './keys.ts';
 import type { KeyOptions } from './keys.ts';

@@ -1,11 +1,11 @@
 /** The options that name the keys with which recordings are decrypted and verified. */
 import { pemToDer } from '@xylem/pki';
-import { isAgeIdentity } from '../index.ts';
 import type { Command } from 'commander';
-import type { RecordingKeys } from './source.ts';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { readInputFile } from '@xylem/client/terminal/text-file';
 import { append } from '@xylem/client/options/common';
+import { isAgeIdentity } from '../index.ts';
+import type { RecordingKeys } from './source.ts';
 
 export interface KeyOptions {
   readonly identity?: readonly string[];

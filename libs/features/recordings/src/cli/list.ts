@@ -8,22 +8,22 @@ import {
   USER_NAME_RULE,
   foldHostName,
 } from '@xylem/base';
-import { extractVisibleText, formatEvent, NO_PARTIAL_LINE, TextQuery } from '../index.ts';
-import type { OpenedRecording } from '../index.ts';
-import { formatPlaybackTime, mergeMatchingLines } from '../view.ts';
-import type { ListedRecording, MatchingLine } from '../view.ts';
 import { formatColumns, formatSize } from '@xylem/status';
 import type { recording as wire } from '@xylem/wire/recording';
 import { Option } from 'commander';
 import type { Command } from 'commander';
-import { RecordingsClient } from './source.ts';
-import type { RecordingKeys, RecordingPage } from './source.ts';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { formatJsonOutput, JSON_OPTION } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addClientCommand, connectionFlags } from '@xylem/client/options/common';
 import { readLimitOption, readTimeOption } from '@xylem/client/options/search';
+import { extractVisibleText, formatEvent, NO_PARTIAL_LINE, TextQuery } from '../index.ts';
+import type { OpenedRecording } from '../index.ts';
+import { formatPlaybackTime, mergeMatchingLines } from '../view.ts';
+import type { ListedRecording, MatchingLine } from '../view.ts';
+import { RecordingsClient } from './source.ts';
+import type { RecordingKeys, RecordingPage } from './source.ts';
 import { readKeys, withKeyOptions } from './keys.ts';
 import type { KeyOptions } from './keys.ts';
 

@@ -1,13 +1,13 @@
 /** What the commands that read one recording share: fetching it, and reporting its verdict. */
 import { escapeUnprintable } from '@xylem/base';
+import type { Command } from 'commander';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { connectionFlags } from '@xylem/client/options/common';
 import { RECORDING_ID } from '../index.ts';
 import type { OpenedRecording } from '../index.ts';
 import { isDatabaseSession, listActivities, listStatements } from '../view.ts';
 import type { RecordingStatus } from '../view.ts';
-import type { Command } from 'commander';
 import { RecordingsClient } from './source.ts';
-import { CommandError, STATUS } from '@xylem/client/terminal/exit';
-import { connectionFlags } from '@xylem/client/options/common';
 import { readKeys } from './keys.ts';
 import type { KeyOptions } from './keys.ts';
 import { formatStart } from './list.ts';

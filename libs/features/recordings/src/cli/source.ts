@@ -2,10 +2,6 @@
 import { readFileSync } from 'node:fs';
 import { errorMessage } from '@xylem/base';
 import type { GrpcChannel } from '@xylem/grpc';
-import { openRecording, readWholeFile } from '../index.ts';
-import type { DeploymentTrust, OpenedRecording } from '../index.ts';
-import { groupRecordingFiles } from '../view.ts';
-import type { ListedRecording } from '../view.ts';
 import { UserService } from '@xylem/wire/admin';
 import { RecordingService } from '@xylem/wire/recording';
 import type { recording as wire } from '@xylem/wire/recording';
@@ -15,6 +11,10 @@ import { withRegistry } from '@xylem/client/admin/admin-client';
 import { loadClientConfig } from '@xylem/client/profiles/config';
 import type { ConnectionFlags } from '@xylem/client/profiles/config';
 import { identityFiles, withRootProxy } from '@xylem/client/cluster/root-proxy-client';
+import { openRecording, readWholeFile } from '../index.ts';
+import type { DeploymentTrust, OpenedRecording } from '../index.ts';
+import { groupRecordingFiles } from '../view.ts';
+import type { ListedRecording } from '../view.ts';
 
 export interface RecordingPage extends Omit<wire.ListRecordingFilesResponse, 'files'> {
   /** Newest first. */

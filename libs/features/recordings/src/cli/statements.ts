@@ -1,9 +1,9 @@
 /** The table of a database session. */
 import { formatCsvCells } from '@xylem/audit/view';
 import { escapeUnprintable } from '@xylem/base';
+import { formatColumns } from '@xylem/status';
 import type { OpenedRecording } from '../index.ts';
 import { formatPlaybackTime, formatStatementDuration, formatStatementText, listStatements } from '../view.ts';
-import { formatColumns } from '@xylem/status';
 
 const HEADINGS = ['#', 'TIME', 'OUTCOME', 'ROWS', 'DURATION'];
 const CSV_HEADER = 'number,seconds,outcome,rows,duration_ms,statement,parameters,error,connection';

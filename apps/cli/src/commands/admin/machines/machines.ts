@@ -2,12 +2,12 @@
 import { formatLabels, parseLabels } from '@xylem/policy/labels';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
-import { fetchAgents } from '../../../admin/admin-lists.ts';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { JSON_OPTION } from '@xylem/client/terminal/json';
 import { readLabelInput } from '@xylem/client/terminal/label-input';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addCommandGroup, adminFlags, append, withAdminOptions } from '@xylem/client/options/common';
+import { fetchAgents } from '../../../admin/admin-lists.ts';
 import { LABEL_OPTION, addUpgradeCommand } from '../agents.ts';
 import { addDecisionCommands } from '../devices.ts';
 import { parseLabelKeys, parseLabelTarget, updateLabels } from '../labels.ts';

@@ -1,10 +1,10 @@
 import type { Duplex } from 'node:stream';
 import { errorMessage } from '@xylem/base';
-import { encodeRefusal } from '../../refusals.ts';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { nameProfileInRemedies } from '@xylem/client/profiles/profiles';
 import type { FailedDial } from '@xylem/client/dial/dial-hooks';
 import { findDatabaseProtocol } from '@xylem/client/cluster/known-databases';
+import { encodeRefusal } from '../../refusals.ts';
 import { NEGOTIATION_TIMEOUT_MS, negotiatePostgres, readBytes } from './negotiation.ts';
 
 /**

@@ -1,7 +1,7 @@
 /** Logs in to a server as the agent would. This is the only place where the CLI loads a driver. */
 import { existsSync, statSync } from 'node:fs';
-import type { AccountInventory, DatabaseCheck, DatabaseEngine, DatabaseProblem } from '../../index.ts';
 import type { AgentConfig } from '@xylem/agent/config';
+import type { AccountInventory, DatabaseCheck, DatabaseEngine, DatabaseProblem } from '../../index.ts';
 import type { DatabaseEntry, DatabaseStatus } from '../../agent/engine.ts';
 import { readAgentFile } from './stored-files.ts';
 

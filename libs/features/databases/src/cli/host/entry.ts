@@ -1,9 +1,9 @@
 /** Turns the command line of `xylem db add` into an entry of the agent's `databases`. */
 import { foldCase, isName } from '@xylem/base';
-import type { DatabaseProtocol } from '../../index.ts';
 import { parseLabels } from '@xylem/policy/labels';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { readLabelInput } from '@xylem/client/terminal/label-input';
+import type { DatabaseProtocol } from '../../index.ts';
 
 export const TLS_MODES = ['verify-full', 'verify-ca', 'require', 'off'] as const;
 

@@ -7,6 +7,11 @@ import type { Command } from 'commander';
 import { listDnsPatterns, listSiteNames, readCachedNames } from '@xylem/client/cluster/name-cache';
 import { listProfiles, profileAt, selectProfile } from '@xylem/client/profiles/profiles';
 import { fetchNames } from '@xylem/client/cluster/root-proxy-client';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { sshConfigPath, sshMatchCommand } from '@xylem/client/terminal/quoting';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { addClientCommand, connectionFlags } from '@xylem/client/options/common';
+import { installedCommand } from '@xylem/client/host/self-command';
 import { addSshInclude, removeSshInclude, userSshConfig } from '../openssh/include.ts';
 import {
   addSshPatterns,
@@ -18,11 +23,6 @@ import {
 } from '../openssh/installation.ts';
 import { refreshProfiles, releaseShortNames } from '../openssh/host-names.ts';
 import { findOpenSshProblem } from '../openssh/program.ts';
-import { CommandError, STATUS } from '@xylem/client/terminal/exit';
-import { sshConfigPath, sshMatchCommand } from '@xylem/client/terminal/quoting';
-import type { Terminal } from '@xylem/client/terminal/terminal';
-import { addClientCommand, connectionFlags } from '@xylem/client/options/common';
-import { installedCommand } from '@xylem/client/host/self-command';
 import { formatExistenceCheck, hostFilesDirectory } from '../openssh/host-files.ts';
 import type { SshSetup } from '../openssh/options.ts';
 import { loadSshSetup, withConfigHome } from '../openssh/setup.ts';

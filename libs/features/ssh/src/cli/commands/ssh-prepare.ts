@@ -12,6 +12,11 @@ import type { ClientConfig } from '@xylem/client/profiles/config';
 import { listProfiles, nameProfileInRemedies, profileAt, profileExists } from '@xylem/client/profiles/profiles';
 import type { Profile } from '@xylem/client/profiles/profiles';
 import { LoginRequiredError, openIdentity, proxyTo } from '@xylem/client/cluster/root-proxy-client';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { savedConnectionFlags, withConnectionOptions } from '@xylem/client/options/common';
+import { selfCommand } from '@xylem/client/host/self-command';
+import { splitFullName, useTransportOf } from '@xylem/client/profiles/full-names';
 import { rememberOtherHost } from '../openssh/installation.ts';
 import { saveSshLoginName } from '../openssh/login-announcement.ts';
 import {
@@ -24,11 +29,6 @@ import {
 } from '../openssh/host-names.ts';
 import { isGeneratedConfigOff, readUserSshSettings } from '../openssh/program.ts';
 import type { SshSettings } from '../openssh/program.ts';
-import { CommandError, STATUS } from '@xylem/client/terminal/exit';
-import type { Terminal } from '@xylem/client/terminal/terminal';
-import { savedConnectionFlags, withConnectionOptions } from '@xylem/client/options/common';
-import { selfCommand } from '@xylem/client/host/self-command';
-import { splitFullName, useTransportOf } from '@xylem/client/profiles/full-names';
 import { assertLoginAllowed, sshLogin } from '../openssh/certificates.ts';
 import { normalizeTarget } from '../openssh/node-files.ts';
 import {

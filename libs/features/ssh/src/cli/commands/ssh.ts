@@ -9,10 +9,18 @@ import type { Command } from 'commander';
 import { openIdentity } from '@xylem/client/cluster/root-proxy-client';
 import { loadProfileConfig, sshAgentSocket, sshEnvironment } from '@xylem/client/profiles/config';
 import { completeNodeName } from '@xylem/client/cluster/short-names';
+import { profileAt, selectLogin } from '@xylem/client/profiles/profiles';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { connectionFlags } from '@xylem/client/options/common';
+import { canPrompt } from '@xylem/client/terminal/prompt';
+import { ApprovalRequiredError, offerRequest } from '@xylem/client/access/request-offer';
+import { shellCommand, sshConfigPath, sshProxyArguments } from '@xylem/client/terminal/quoting';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { installedCommand } from '@xylem/client/host/self-command';
+import { splitFullName, useTransportOf } from '@xylem/client/profiles/full-names';
 import { findPortBound } from '../openssh/certificate-file.ts';
 import type { CachedSshLogin } from '../openssh/certificate-file.ts';
 import { createSignerPath } from '../openssh/signer.ts';
-import { profileAt, selectLogin } from '@xylem/client/profiles/profiles';
 import {
   findSshProgram,
   isOpenSshBefore,
@@ -22,10 +30,6 @@ import {
   withoutGeneratedConfig,
 } from '../openssh/program.ts';
 import type { SshSettings } from '../openssh/program.ts';
-import { CommandError, STATUS } from '@xylem/client/terminal/exit';
-import { connectionFlags } from '@xylem/client/options/common';
-import { canPrompt } from '@xylem/client/terminal/prompt';
-import { ApprovalRequiredError, offerRequest } from '@xylem/client/access/request-offer';
 import { assertLoginAllowed, sshLogin } from '../openssh/certificates.ts';
 import { displayName, hostKeyModifiedAt, normalizeTarget, sshFilePath } from '../openssh/node-files.ts';
 import { loggedInCommand, watchSshNotification } from '../openssh/notifications.ts';
@@ -39,10 +43,6 @@ import {
 } from '../openssh/options.ts';
 import type { SshOption, SshSetup } from '../openssh/options.ts';
 import { loadSshSetup } from '../openssh/setup.ts';
-import { shellCommand, sshConfigPath, sshProxyArguments } from '@xylem/client/terminal/quoting';
-import type { Terminal } from '@xylem/client/terminal/terminal';
-import { installedCommand } from '@xylem/client/host/self-command';
-import { splitFullName, useTransportOf } from '@xylem/client/profiles/full-names';
 
 /** Overrides the settings in the user's ssh configuration that do not suit a run on many nodes. */
 const UNATTENDED_OPTIONS = [

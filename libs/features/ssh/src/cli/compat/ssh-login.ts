@@ -9,11 +9,11 @@ import { loadClientConfig } from '@xylem/client/profiles/config';
 import type { ClientConfig } from '@xylem/client/profiles/config';
 import { movedDefaultDirectory, standardDirectory } from '@xylem/client/profiles/profiles';
 import { openIdentity } from '@xylem/client/cluster/root-proxy-client';
-import { saveSshLoginName } from '../openssh/login-announcement.ts';
-import { isGeneratedConfigOff } from '../openssh/program.ts';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { savedConnectionFlags, withConnectionOptions } from '@xylem/client/options/common';
+import { saveSshLoginName } from '../openssh/login-announcement.ts';
+import { isGeneratedConfigOff } from '../openssh/program.ts';
 import { assertLoginAllowed, sshLogin } from '../openssh/certificates.ts';
 import { normalizeTarget, sshFilePath } from '../openssh/node-files.ts';
 

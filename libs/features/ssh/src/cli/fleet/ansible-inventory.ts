@@ -4,10 +4,10 @@ import { hasIdentity } from '@xylem/pki';
 import type { ClientConfig } from '@xylem/client/profiles/config';
 import { DEFAULT_PROFILE, listProfiles, profileAt } from '@xylem/client/profiles/profiles';
 import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
-import { isSshConfigInstalled } from '../openssh/installation.ts';
 import { indexHosts } from '@xylem/client/cluster/node-selection';
 import type { LabelledNode } from '@xylem/client/cluster/node-selection';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
+import { isSshConfigInstalled } from '../openssh/installation.ts';
 
 const SSH_PORT = 22;
 

@@ -1,8 +1,8 @@
 /** Shows the output, progress and results of `xylem exec`. */
 import { RECORDING_NOTICE } from '@xylem/recordings/view';
-import type { ExecOutcome, OutputStream } from './parallel-exec.ts';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
+import type { ExecOutcome, OutputStream } from './parallel-exec.ts';
 
 type NodeStatus = 'ok' | 'failed' | 'error' | 'offline' | 'timed-out' | 'cancelled';
 

@@ -7,12 +7,12 @@ import type { SshCertificateResponse } from '@xylem/api';
 import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
 import type { ClientConfig } from '@xylem/client/profiles/config';
 import { toRegistryRequestError } from '@xylem/client/cluster/registry-error';
-import { readCachedSshLogin, writeCachedSshLogin } from './certificate-file.ts';
-import type { CachedSshLogin } from './certificate-file.ts';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { ApprovalRequiredError } from '@xylem/client/access/request-offer';
-import { displayName, linkKey, normalizeTarget, sshFilePath } from './node-files.ts';
 import { readTarget } from '@xylem/client/terminal/parse-target';
+import { readCachedSshLogin, writeCachedSshLogin } from './certificate-file.ts';
+import type { CachedSshLogin } from './certificate-file.ts';
+import { displayName, linkKey, normalizeTarget, sshFilePath } from './node-files.ts';
 
 /** A certificate with less remaining validity than this is renewed before use. */
 const FRESH_MS = 90_000;

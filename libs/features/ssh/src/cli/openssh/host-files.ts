@@ -5,8 +5,8 @@ import { join, resolve } from 'node:path';
 import { makePrivateDirectory, writeKeyFile } from '@xylem/pki';
 import type { ClientConfig } from '@xylem/client/profiles/config';
 import { permanentDirectory, profileAt } from '@xylem/client/profiles/profiles';
-import { sshInstallationPath } from './installation.ts';
 import { sshMatchCommand } from '@xylem/client/terminal/quoting';
+import { sshInstallationPath } from './installation.ts';
 import type { SshOption } from './options.ts';
 
 const IS_WINDOWS = process.platform === 'win32';

@@ -11,8 +11,8 @@ import { cacheNames, listNetworkPorts, readCachedNames } from '@xylem/client/clu
 import { listProfiles, profileNamed, selectLogin } from '@xylem/client/profiles/profiles';
 import type { Profile } from '@xylem/client/profiles/profiles';
 import { fetchNodes, formatNodeName, selectRequestable } from '@xylem/client/cluster/requestable-nodes';
-import { sshInstallationPath } from './installation.ts';
 import { useTransportOf } from '@xylem/client/profiles/full-names';
+import { sshInstallationPath } from './installation.ts';
 
 export const SSH_LOOKUP_TIMEOUT_MS = 5_000;
 const BINDINGS = 'short-names';

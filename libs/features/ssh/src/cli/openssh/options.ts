@@ -6,11 +6,11 @@ import { dirname, join, resolve } from 'node:path';
 import { readForeignFile, sshFileName } from '@xylem/platform';
 import type { ClientConfig } from '@xylem/client/profiles/config';
 import { identityFiles } from '@xylem/client/cluster/root-proxy-client';
+import { sshConfigPath, sshProxyCommand } from '@xylem/client/terminal/quoting';
 import { writeAccountCertificate } from './certificate-file.ts';
 import type { CachedSshLogin } from './certificate-file.ts';
 import { isOpenSshBefore } from './program.ts';
 import type { SshSettings } from './program.ts';
-import { sshConfigPath, sshProxyCommand } from '@xylem/client/terminal/quoting';
 import { knownHostName, linkKey } from './node-files.ts';
 
 /** The settings needed to route OpenSSH through Xylem. */

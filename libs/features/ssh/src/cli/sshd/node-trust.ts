@@ -4,9 +4,9 @@ import { errorMessage } from '@xylem/base';
 import { requestSshCertificate } from '@xylem/api';
 import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
 import { withDirectoryOwnership } from '@xylem/client/host/service-directory';
+import type { NodeChange } from '@xylem/client/host/node-access';
 import { SSHD_CONFIG, findLocalSshNodes } from './server.ts';
 import { readTrustedAuthorities, trustAuthorities, parseTrustedNode } from './trust.ts';
-import type { NodeChange } from '@xylem/client/host/node-access';
 
 type Note = (text: string) => void;
 

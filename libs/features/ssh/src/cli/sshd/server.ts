@@ -4,8 +4,8 @@ import { promisify } from 'node:util';
 import { errorMessage, foldCase } from '@xylem/base';
 import { requestSshCertificate } from '@xylem/api';
 import { promptYesNo, canPrompt } from '@xylem/client/terminal/prompt';
-import { hasAccountHelper, installAccountHelper, removeAccountHelper } from './account-creation-units.ts';
 import type { NodeEntry } from '@xylem/client/host/nodes';
+import { hasAccountHelper, installAccountHelper, removeAccountHelper } from './account-creation-units.ts';
 import { exemptAgentFromPenalties } from './penalties.ts';
 import { trustAuthorities } from './trust.ts';
 

@@ -1,13 +1,13 @@
 /** The steps of `xylem uninstall` that undo `xylem join --ssh` and `xylem ssh-config --install`. */
 import { existsSync } from 'node:fs';
 import { homedir } from 'node:os';
+import type { RemovedService, UninstallStep } from '@xylem/client/host/host-hooks';
 import { hasSshInclude, removeSshInclude } from '../openssh/include.ts';
 import { hasAccountHelper, removeAccountHelper } from './account-creation-units.ts';
 import { SSHD_CONFIG, reloadSshd } from './server.ts';
 import { removePenaltyExemption } from './penalties.ts';
 import { distrustAuthorities, readTrustedAuthorities, parseTrustedNode } from './trust.ts';
 import type { TrustedAuthorities } from './trust.ts';
-import type { RemovedService, UninstallStep } from '@xylem/client/host/host-hooks';
 
 type Note = (text: string) => void;
 
