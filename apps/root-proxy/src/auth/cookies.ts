@@ -1,7 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
-import { MAX_TIMER_MS } from '@xylem/base';
-import { extractHost, isLoopback } from '../net/listen.ts';
+import { extractHost, isLoopback } from '../net/clients.ts';
 
 /** The `__Host-` prefix prevents other sites and plain HTTP responses from setting the cookie. */
 const COOKIE = { https: '__Host-xylem', http: 'xylem' } as const;
@@ -9,8 +8,6 @@ const SIGN_ON_COOKIE_SUFFIX = '-sign-on';
 const LOCAL_HOST = /^(?:127\.[0-9.]+|\[::1\]|(?:[a-z0-9-]+\.)*localhost)(?::[0-9]+)?$/;
 const BEARER = /^Bearer ([A-Za-z0-9_-]+\.[A-Za-z0-9_-]+\.[A-Za-z0-9_-]+)$/i;
 const MS_PER_SECOND = 1_000;
-/** How long a connection may outlive its access token. */
-const GRACE_MS = 30_000;
 
 type Headers = IncomingMessage['headers'];
 
@@ -85,10 +82,4 @@ export function signOnCookie(headers: Headers): { readonly value: string; readon
   const value = known ?? randomBytes(32).toString('base64url');
   const secure = isPlain(headers) ? '' : '; Secure';
   return { value, header: `${name}=${value}; Path=/; HttpOnly; SameSite=Strict${secure}` };
-}
-
-/** Calls `end` a grace period after `notAfterMs` (Unix milliseconds). Returns a function that cancels the timer. */
-export function scheduleLoginExpiry(notAfterMs: number, end: () => void): () => void {
-  const timer = setTimeout(end, Math.min(notAfterMs + GRACE_MS - Date.now(), MAX_TIMER_MS));
-  return () => clearTimeout(timer);
 }

@@ -1,7 +1,7 @@
 import type { Target } from '@xylem/base';
 import { findMfaDenial } from '@xylem/policy';
 import type { DialAuthorizer } from './authorizer.ts';
-import type { AuthenticatedUser } from './token-sessions.ts';
+import type { AuthenticatedUser } from './principal.ts';
 
 /**
  * Returns a denial message if the target requires second-factor verification and the login's last one is too old.

@@ -20,7 +20,7 @@ import * as z from 'zod';
 import { now } from '../clock.ts';
 import type { UserPrincipal } from './principal.ts';
 import { HttpStatusError } from '../net/http-error.ts';
-import { clientNetworkKey, extractHost } from '../net/listen.ts';
+import { clientNetworkKey, extractHost } from '../net/clients.ts';
 
 export interface WebSignInDeps {
   readonly proxy: string;

@@ -9,6 +9,7 @@ import type { carry } from '@xylem/wire';
 import type { registry as wire } from '@xylem/wire/registry';
 import { StatementCache } from './statement-cache.ts';
 import type { PublishedDial } from './authorizer.ts';
+import type { AuthenticatedUser, ReauthorizeDial, TokenAuthFailure } from './principal.ts';
 
 export interface TokenSessionsDeps extends VerifierOptions {
   /** Name of this root proxy. */
@@ -20,54 +21,6 @@ export interface TokenSessionsDeps extends VerifierOptions {
    * revoked.
    */
   readonly refusal: (identity: string, issuedAtMs: number) => string | undefined;
-}
-
-/** A user who presented a valid access token. */
-export interface AuthenticatedUser {
-  readonly kind: 'entered';
-  readonly user: string;
-  /** The user's immutable ID, or undefined if the registry is too old to send it. */
-  readonly userId: string | undefined;
-  /** When the user was created, in Unix milliseconds, or 0 if it is not known. */
-  readonly userCreatedAtMs: number;
-  /** ID of the login that issued the token. */
-  readonly login: string;
-  /** The revocation name of the root that signed the token. */
-  readonly tokenRoot: string | undefined;
-  /** Issue time of the token in Unix milliseconds. */
-  readonly issuedAtMs: number;
-  /** Token expiry in Unix milliseconds. */
-  readonly notAfterMs: number;
-  /** Signed identity assertion for a web app, or empty if no app is being accessed. */
-  readonly assertion: string;
-  /** Creates the credentials for one immediate dial. */
-  readonly ask: (target: Pick<SignedDialFields, 'port'>) => carry.UserRequest;
-  /**
-   * Creates credentials for a later dial, after checking the token again. Resolves to a failure if that check fails.
-   */
-  readonly reauthorize: ReauthorizeDial;
-  /**
-   * Returns the time of the login's last second-factor verification in Unix milliseconds, or 0 if there was none. If
-   * the cached time is older than `maxAgeMs`, fetches a new proof from a registry and attaches that proof to later
-   * dials. Never rejects.
-   */
-  readonly lastMfaAt: (maxAgeMs: number) => Promise<number>;
-}
-
-/** @param wantsLatestMfa Whether to first fetch the login's latest second-factor verification from a registry. */
-export type ReauthorizeDial = (
-  target: Omit<SignedDialFields, 'user'>,
-  wantsLatestMfa?: boolean,
-) => Promise<carry.UserRequest | TokenAuthFailure>;
-
-export interface TokenAuthFailure {
-  readonly kind: 'refused';
-  /**
-   * `token` means that the token is invalid and the user must log in. `unavailable` means that no registry could
-   * verify it.
-   */
-  readonly cause: 'token' | 'unavailable';
-  readonly detail: string;
 }
 
 export interface AuthorizedPublishedDial extends SignedDialFields {

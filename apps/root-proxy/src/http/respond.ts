@@ -7,7 +7,7 @@ import { status as Status } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
 import type { RateQuota } from '@xylem/base';
 import { now } from '../clock.ts';
-import { clientNetworkKey } from '../net/listen.ts';
+import { clientNetworkKey } from '../net/clients.ts';
 import { HttpStatusError, SecondFactorRequiredError } from '../net/http-error.ts';
 
 /**

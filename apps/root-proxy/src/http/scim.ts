@@ -6,7 +6,7 @@ import { BoundedMap, RateQuota } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import type { registry as wire } from '@xylem/wire/registry';
 import { HttpStatusError } from '../net/http-error.ts';
-import { extractHost } from '../net/listen.ts';
+import { extractHost } from '../net/clients.ts';
 import { enforceRateLimit, sendResponse, withLargeBody } from './respond.ts';
 
 /** Calls the current registry. Rejects with a StatusError if there is none. */

@@ -1,7 +1,7 @@
 import type { Duplex } from 'node:stream';
 import { HandshakeRateLimiter } from '@xylem/discovery';
 import { now } from '../clock.ts';
-import { clientNetworkKey } from './listen.ts';
+import { clientNetworkKey } from './clients.ts';
 
 /** The handshake rate that one core sustains without adding latency to open connections. */
 export const DEFAULT_HANDSHAKES_PER_SECOND = 50;

@@ -1,7 +1,6 @@
 import { createServer } from 'node:net';
 import type { Server } from 'node:net';
 import { bindServer, parseHostPort, formatHostPort } from '@xylem/net';
-import { addressLimitKey } from '@xylem/service';
 
 /** Binds several servers to one port. The kernel distributes connections among them. */
 export async function bindAll(
@@ -29,19 +28,4 @@ export async function bindAll(
 /** Stops accepting connections. Established connections stay open. */
 export function stopListening(server: Server): void {
   if (server.listening) server.close();
-}
-
-/** Returns the host part of a `host:port` address. */
-export function extractHost(source: string): string {
-  return source.replace(/:\d+$/, '').replace(/^\[(.*)\]$/, '$1');
-}
-
-/** Returns the network key under which per-client limits count a `host:port` address. */
-export function clientNetworkKey(source: string): string {
-  return addressLimitKey(extractHost(source));
-}
-
-/** Reports whether an address is ::1 or in 127.0.0.0/8, which may be IPv4-mapped. */
-export function isLoopback(address: string): boolean {
-  return address === '::1' || /^(?:::ffff:)?127\.\d{1,3}\.\d{1,3}\.\d{1,3}$/.test(address);
 }

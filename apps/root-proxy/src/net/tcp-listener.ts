@@ -1,6 +1,5 @@
 import { BlockList, createServer, isIPv6 } from 'node:net';
 import type { Server, Socket } from 'node:net';
-import type { Duplex } from 'node:stream';
 import type { PreAuthLimiter } from '@xylem/base';
 import { resetSocket } from '@xylem/connection';
 import {
@@ -13,16 +12,9 @@ import {
 } from '@xylem/net';
 import type { ProxiedAddresses } from '@xylem/net';
 import { CLIENT_TIMEOUT_MS, enforceClientTimeout } from './client-timeout.ts';
-import { bindAll, clientNetworkKey, stopListening } from './listen.ts';
-
-/** A newly accepted connection. Nothing has been read from it except a load balancer's PROXY header. */
-export interface IncomingConnection<Stream extends Duplex = Socket> {
-  readonly socket: Stream;
-  /** Client address as host:port, from the socket or from a trusted load balancer. */
-  readonly source: string;
-  /** Releases the pre-auth slot once the client has authenticated. Idempotent. Closing the socket also releases it. */
-  readonly leave: () => void;
-}
+import { bindAll, stopListening } from './listen.ts';
+import { clientNetworkKey } from './clients.ts';
+import type { IncomingConnection } from './clients.ts';
 
 export interface TcpListenerOptions {
   /** The configuration key of the address, for error messages. */

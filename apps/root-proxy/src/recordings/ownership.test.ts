@@ -12,7 +12,7 @@ import { S3Mock } from '@xylem/testkit';
 import { admin, AdminService } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import { TokenSessions } from '../auth/token-sessions.ts';
-import type { AuthenticatedUser } from '../auth/token-sessions.ts';
+import type { AuthenticatedUser } from '../auth/principal.ts';
 import { sendErrorResponse } from '../http/respond.ts';
 import { RecordingsApi } from '../http/ui/recordings-api.ts';
 import { DOMAIN } from '../testing/credentials.ts';

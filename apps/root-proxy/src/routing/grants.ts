@@ -5,10 +5,10 @@
 import type { Target } from '@xylem/base';
 import type { AccessPath } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
-import { scheduleLoginExpiry } from '../auth/cookies.ts';
+import { scheduleLoginExpiry } from '../auth/principal.ts';
 import type { UserPrincipal } from '../auth/principal.ts';
 import { dialInProcess, needsSecondFactor, toDuplexStream } from './in-process.ts';
-import type { DialRouter } from './router.ts';
+import type { Dialer } from './in-process.ts';
 
 export interface GrantCheckRequest {
   readonly target: Target;
@@ -34,7 +34,7 @@ const RELEASE_MS = 5_000;
 
 /** Rejects with a NotConnectedError if the agent refuses or cannot be asked. */
 export async function holdGrant(
-  dials: Pick<DialRouter, 'dial'>,
+  dials: Dialer,
   { target, principal, isSsh = false, ...use }: GrantCheckRequest,
 ): Promise<HeldGrant> {
   const { user, login, tokenRoot, ask, reauthorize, source, traceparent, notAfterMs } = principal;
@@ -74,20 +74,14 @@ export async function holdGrant(
 }
 
 /** Returns the grant that a dial would get now. Rejects like `holdGrant`. */
-export async function checkGrant(
-  dials: Pick<DialRouter, 'dial'>,
-  check: GrantCheckRequest,
-): Promise<carry.Grant | undefined> {
+export async function checkGrant(dials: Dialer, check: GrantCheckRequest): Promise<carry.Grant | undefined> {
   const held = await holdGrant(dials, check);
   held.release();
   return held.grant;
 }
 
 /** Returns the agent's message if a dial would need a more recent second factor. Other failures are left to that dial. */
-export function findSecondFactorDenial(
-  dials: Pick<DialRouter, 'dial'>,
-  check: GrantCheckRequest,
-): Promise<string | undefined> {
+export function findSecondFactorDenial(dials: Dialer, check: GrantCheckRequest): Promise<string | undefined> {
   return checkGrant(dials, check).then(
     () => undefined,
     (error: unknown) => (needsSecondFactor(error) ? error.message : undefined),

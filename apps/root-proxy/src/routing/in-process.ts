@@ -1,11 +1,33 @@
 import { duplexPair } from 'node:stream';
 import type { Duplex } from 'node:stream';
 import { SocketEndpoint } from '@xylem/connection';
-import type { DialOutcome, Endpoint, ResetReason } from '@xylem/connection';
+import type { Connection, DialOutcome, Endpoint, ResetReason } from '@xylem/connection';
 import type { DenialReason } from '@xylem/policy';
-import type { OpenConnection } from './open-connection.ts';
-import type { DialRouter } from './router.ts';
+import type { carry } from '@xylem/wire';
 import type { RouterDialRequest } from './types.ts';
+
+/** A connection that the node has accepted. The caller must call `carry` exactly once. */
+export interface DialledConnection {
+  /** `grant` is the agent's decision. It is undefined if the agent or a peer on the route is older. */
+  readonly dial: { readonly request: RouterDialRequest; readonly grant: carry.Grant | undefined };
+  /** The tunnel that the connection currently uses, or undefined if it is routed through a peer. */
+  readonly tunnel:
+    | { readonly hello: { readonly agent: string }; readonly roundTripMs: number | undefined; challenge(): unknown }
+    | undefined;
+  /** Returns a resumable node side. Call it at most once. */
+  usersEnd(): Endpoint;
+  /** Forwards bytes between the two sides until both have closed. */
+  carry(user: Endpoint, node?: Endpoint): Connection;
+}
+
+type DialAnswer =
+  | { readonly outcome: 'connected'; readonly connection: DialledConnection }
+  | (Pick<NotConnectedError, 'outcome'> & { readonly detail: string; readonly reason?: DenialReason | undefined });
+
+/** The root proxy's router, as its own gateways see it. */
+export interface Dialer {
+  dial(request: RouterDialRequest): { readonly answer: Promise<DialAnswer> };
+}
 
 const ROUTE_LOST: ReadonlySet<ResetReason> = new Set(['tunnel-lost', 'drain-deadline', 'shutdown']);
 
@@ -46,9 +68,9 @@ export function needsSecondFactor(error: unknown): error is NotConnectedError {
 
 /** Dials on behalf of a user whose connection terminates in this process. Rejects with a NotConnectedError. */
 export async function dialInProcess(
-  dials: Pick<DialRouter, 'dial'>,
+  dials: Dialer,
   order: Omit<RouterDialRequest, 'hops' | 'timeoutMs'>,
-): Promise<OpenConnection> {
+): Promise<DialledConnection> {
   const answer = await dials.dial({ ...order, hops: 0, timeoutMs: 0 }).answer;
   if (answer.outcome === 'connected') return answer.connection;
   throw new NotConnectedError(answer.outcome, answer.detail, answer.reason);
@@ -62,7 +84,7 @@ export async function dialInProcess(
  * @param onDenied Called with the reason, before the stream closes, if the user's access is withdrawn or expires.
  */
 export function toDuplexStream(
-  connection: OpenConnection,
+  connection: DialledConnection,
   node?: Endpoint,
   lostError?: (detail: string) => Error,
   onDenied?: (detail: string) => void,

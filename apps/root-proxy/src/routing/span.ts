@@ -3,7 +3,7 @@ import type { DialOutcome } from '@xylem/connection';
 import { portNumber } from '@xylem/base';
 import { ATTRIBUTE, SPAN } from '@xylem/service';
 import type { SpanHandle, Tracing } from '@xylem/service';
-import { extractHost } from '../net/listen.ts';
+import { extractHost } from '../net/clients.ts';
 import type { RouterDialRequest } from './types.ts';
 
 export function startDialSpan(

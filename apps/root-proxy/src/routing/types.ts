@@ -2,7 +2,7 @@ import type { Target } from '@xylem/base';
 import type { Lane } from '@xylem/connection';
 import type { AccessPath } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
-import type { ReauthorizeDial } from '../auth/token-sessions.ts';
+import type { ReauthorizeDial } from '../auth/principal.ts';
 
 export interface EarlyDataRecipient {
   readonly agent: string;

@@ -17,7 +17,7 @@ import {
   SshRelay,
 } from '@xylem/ssh';
 import type { SshTransport } from '@xylem/ssh';
-import { extractHost } from '../net/listen.ts';
+import { extractHost } from '../net/clients.ts';
 import { needsSecondFactor } from '../routing/in-process.ts';
 import { forwardToDial } from './dial-channel.ts';
 import type { NodeLogin, NodeSshClient } from './node-ssh.ts';

@@ -3,7 +3,7 @@ import { PassThrough } from 'node:stream';
 import type { Duplex } from 'node:stream';
 import type { Connection } from 'ssh2';
 import { InProcessEndpoint } from '../routing/in-process.ts';
-import type { OpenConnection } from '../routing/open-connection.ts';
+import type { DialledConnection } from '../routing/in-process.ts';
 import { allowHalfOpen, withBackpressure } from '@xylem/ssh';
 import type { SshTransport } from '@xylem/ssh';
 
@@ -26,7 +26,7 @@ interface ForwardingClient {
 export function forwardToDial(
   { connection, transport, onDenied }: ForwardingClient,
   request: Buffer,
-  dialled: OpenConnection,
+  dialled: DialledConnection,
   gone: AbortSignal,
 ): Promise<void> {
   // ssh2 emits no event for a channel number that is in use, and closes the client's connection instead.

@@ -10,8 +10,7 @@ import type { SessionRecording, TerminalSize } from '@xylem/recordings';
 import { ForwardAuthorizer, logInToNode, logOut, NODE_CLOSED, NodeAuthenticator } from '@xylem/ssh';
 import type { ForwardAuthorizerDeps, LoginDialogue, NodeConnection, RelayedLogin } from '@xylem/ssh';
 import type { carry } from '@xylem/wire';
-import type { OpenConnection } from '../routing/open-connection.ts';
-import type { DialRouter } from '../routing/router.ts';
+import type { DialledConnection, Dialer } from '../routing/in-process.ts';
 import { checkGrant, findSecondFactorDenial, holdGrant } from '../routing/grants.ts';
 import type { GrantCheckRequest, HeldGrant } from '../routing/grants.ts';
 import { dialInProcess, NotConnectedError, toDuplexStream } from '../routing/in-process.ts';
@@ -38,7 +37,7 @@ export interface NodeLogin extends RelayedLogin {
   readonly grant: carry.Grant | undefined;
   /** The details that tie an audit event to this connection. */
   readonly auditDetails: Readonly<Record<string, string>>;
-  readonly tunnel: () => OpenConnection['tunnel'];
+  readonly tunnel: () => DialledConnection['tunnel'];
   /** Reports when temporary access is about to end, for as long as the login lasts. */
   readonly watchAccess: (notify: (notice: AccessNotice) => void) => void;
   /** Logs out gracefully, and forces the connection closed after a short delay. */
@@ -50,14 +49,14 @@ interface Server {
   readonly stream: Duplex;
   readonly grant: NodeLogin['grant'];
   readonly auditDetails: NodeLogin['auditDetails'];
-  readonly tunnel: () => OpenConnection['tunnel'];
+  readonly tunnel: () => DialledConnection['tunnel'];
   readonly denial: NodeLogin['denial'];
   /** The host key that the agent vouches for. */
   readonly hostKey: Buffer;
 }
 
 export interface NodeSshClientDeps {
-  readonly dials: Pick<DialRouter, 'dial'>;
+  readonly dials: Dialer;
   readonly logins: SshCredentialProvider;
   readonly gate: Pick<
     DialAuthorizer,
@@ -206,7 +205,7 @@ export class NodeSshClient {
     target: Target,
     { user, login, tokenRoot, ask, reauthorize, source, traceparent }: UserPrincipal,
     extra: { readonly path: AccessPath; readonly userRequest?: carry.UserRequest; readonly isRecorded?: boolean },
-  ): Promise<OpenConnection> {
+  ): Promise<DialledConnection> {
     const order = { ...target, user, login, tokenRoot, userRequest: ask(target), reauthorize, source, traceparent };
     return dialInProcess(this.#deps.dials, { ...order, ...extra });
   }

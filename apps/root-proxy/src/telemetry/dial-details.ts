@@ -5,8 +5,30 @@ import type { Target } from '@xylem/base';
 import { isStandbyRequest } from '@xylem/connection';
 import { formatLabels, getNodeLabels } from '@xylem/policy/labels';
 import type { SiteLabelMap } from '@xylem/policy/labels';
+import type { carry } from '@xylem/wire';
 import type { registry } from '@xylem/wire/registry';
-import type { DialSummary } from './events.ts';
+
+/** The attributes of a dial that appear in logs, spans and the audit log. */
+export interface DialSummary extends Target {
+  readonly user: string;
+  readonly userRequest: Pick<carry.UserRequest, 'who' | 'signature' | 'sshLogin'>;
+  /** Set if this root proxy signs the dial, and so resumes the connection itself. */
+  readonly reauthorize?: unknown;
+  /** How the user asked for the dial. */
+  readonly path?: string;
+  /** True if the dial asks for a grant without a connection to the node. */
+  readonly grantOnly?: boolean | undefined;
+  readonly resume?: carry.Resume | undefined;
+  /** The agent's decision, once it has allowed the dial. */
+  readonly grant?: carry.Grant | undefined;
+  /** Set if the dial is on a sealed lane or asks for one. */
+  readonly seal?: carry.Seal | undefined;
+  /** Client address, or the root proxy that forwarded the dial. */
+  readonly source: string;
+  /** Number of root proxies that forwarded the dial. */
+  readonly hops: number;
+  readonly traceparent: string;
+}
 
 /** What registries have told this root proxy. */
 export interface DialContext {

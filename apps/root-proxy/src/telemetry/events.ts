@@ -1,6 +1,4 @@
-import type { Target } from '@xylem/base';
 import type { ConnectionResult } from '@xylem/connection';
-import type { carry } from '@xylem/wire';
 
 /** The attributes of a tunnel that appear in logs and spans. */
 export interface TunnelSummary {
@@ -15,28 +13,6 @@ export interface TunnelSummary {
   readonly via: string | undefined;
   /** Monotonic time in milliseconds. */
   readonly openedAt: number;
-}
-
-/** The attributes of a dial that appear in logs, spans and the audit log. */
-export interface DialSummary extends Target {
-  readonly user: string;
-  readonly userRequest: Pick<carry.UserRequest, 'who' | 'signature' | 'sshLogin'>;
-  /** Set if this root proxy signs the dial, and so resumes the connection itself. */
-  readonly reauthorize?: unknown;
-  /** How the user asked for the dial. */
-  readonly path?: string;
-  /** True if the dial asks for a grant without a connection to the node. */
-  readonly grantOnly?: boolean | undefined;
-  readonly resume?: carry.Resume | undefined;
-  /** The agent's decision, once it has allowed the dial. */
-  readonly grant?: carry.Grant | undefined;
-  /** Set if the dial is on a sealed lane or asks for one. */
-  readonly seal?: carry.Seal | undefined;
-  /** Client address, or the root proxy that forwarded the dial. */
-  readonly source: string;
-  /** Number of root proxies that forwarded the dial. */
-  readonly hops: number;
-  readonly traceparent: string;
 }
 
 /** The next hop that a dial was routed to. */

@@ -10,12 +10,11 @@ import { now } from '../clock.ts';
 import { createProxyCounters, PLANE_OF_PORT } from './counters.ts';
 import type { ProxyCounters } from './counters.ts';
 import { describeDial } from './dial-details.ts';
-import type { DialContext, DialDetails } from './dial-details.ts';
+import type { DialContext, DialDetails, DialSummary } from './dial-details.ts';
 import type {
   ConnectionRejectionCause,
   AuditedUser,
   DeniedRequest,
-  DialSummary,
   EnrolmentRelayResult,
   FileTransferEvent,
   HttpRejectionCause,

@@ -8,7 +8,7 @@ import type { UserPrincipal } from '../../auth/principal.ts';
 import type { DialAuthorizer, PublishedDial } from '../../auth/authorizer.ts';
 import type { AuthorizedPublishedDial, TokenSessions } from '../../auth/token-sessions.ts';
 import { HttpStatusError, SecondFactorRequiredError } from '../../net/http-error.ts';
-import { extractHost, isLoopback } from '../../net/listen.ts';
+import { extractHost, isLoopback } from '../../net/clients.ts';
 import { findSecondFactorDenial } from '../../routing/grants.ts';
 import { dialInProcess, needsSecondFactor, toDuplexStream } from '../../routing/in-process.ts';
 import type { DialRouter } from '../../routing/router.ts';

@@ -4,7 +4,7 @@ import { findMfaDenial } from '@xylem/policy';
 import type { MfaRequirement } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
 import type { DialAuthorizer } from '../../auth/authorizer.ts';
-import type { AuthenticatedUser } from '../../auth/token-sessions.ts';
+import type { AuthenticatedUser } from '../../auth/principal.ts';
 
 /** What the agent granted to the pooled connections of one client to one app. */
 export class PoolGrant {

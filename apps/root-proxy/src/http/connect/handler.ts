@@ -2,7 +2,8 @@ import { SocketEndpoint } from '@xylem/connection';
 import type { OpenConnection, RoutedDialResult } from '../../routing/open-connection.ts';
 import type { DialRouter } from '../../routing/router.ts';
 import type { ProxyRecorder } from '../../telemetry/recorder.ts';
-import type { AuthenticatedUser, TokenSessions } from '../../auth/token-sessions.ts';
+import type { TokenSessions } from '../../auth/token-sessions.ts';
+import type { AuthenticatedUser } from '../../auth/principal.ts';
 import {
   PROXY_AUTH_REQUIRED,
   authUnavailableRejection,

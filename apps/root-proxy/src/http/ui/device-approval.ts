@@ -5,7 +5,7 @@ import { signOnCookie } from '../../auth/cookies.ts';
 import { SecondFactorChallengeError } from '../../auth/sign-in.ts';
 import type { SignInClient, SignInFailure, SignInSuccess, WebSignIn } from '../../auth/sign-in.ts';
 import { HttpStatusError } from '../../net/http-error.ts';
-import { extractHost } from '../../net/listen.ts';
+import { extractHost } from '../../net/clients.ts';
 import { readJsonBody, sendJsonResponse, sendResponse } from '../respond.ts';
 
 const proofSchema = z.union([

@@ -17,7 +17,7 @@ import {
 } from '@xylem/api';
 import { parseJson, parseTarget, RateQuota } from '@xylem/base';
 import type { TokenSessions } from '../../auth/token-sessions.ts';
-import { extractHost } from '../../net/listen.ts';
+import { extractHost } from '../../net/clients.ts';
 import type { WebAppProxy } from '../apps/apps.ts';
 import {
   contentSecurityPolicy,

@@ -7,7 +7,7 @@ import type { DialAuthorizer } from '../../../auth/authorizer.ts';
 import { needsSecondFactor, NotConnectedError } from '../../../routing/in-process.ts';
 import { LoginNameRequiredError } from '../../../ssh/node-ssh.ts';
 import type { NodeLogin, NodeSshClient, ReusedLogin } from '../../../ssh/node-ssh.ts';
-import { scheduleLoginExpiry } from '../../../auth/cookies.ts';
+import { scheduleLoginExpiry } from '../../../auth/principal.ts';
 import { RemoteFiles } from './remote-files.ts';
 import type { UserPrincipal } from '../../../auth/principal.ts';
 import { HttpStatusError, SecondFactorRequiredError } from '../../../net/http-error.ts';

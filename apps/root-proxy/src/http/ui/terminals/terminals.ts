@@ -9,7 +9,7 @@ import { LoginNameRequiredError } from '../../../ssh/node-ssh.ts';
 import type { NodeSshClient } from '../../../ssh/node-ssh.ts';
 import type { TerminalSize } from '@xylem/recordings';
 import type { DialAuthorizer } from '../../../auth/authorizer.ts';
-import { scheduleLoginExpiry } from '../../../auth/cookies.ts';
+import { scheduleLoginExpiry } from '../../../auth/principal.ts';
 import { BrowserLoginDialogue } from './login.ts';
 import { Shell } from './shell.ts';
 import { Viewer } from './viewer.ts';

@@ -1,0 +1,24 @@
+import { decodeMfaRules, readCanonicalPolicy, restoreLabelRules } from '@xylem/policy';
+import type { Policy } from '@xylem/policy';
+import type { registry as wire } from '@xylem/wire/registry';
+
+/** Older registries send the permanent rules, the temporary rules and the rules with labels apart. */
+export function readPolicyParts(
+  { policy, temporaryRules = '', labelRules = '' }: Pick<wire.Security, 'policy' | 'temporaryRules' | 'labelRules'>,
+  empty: Policy,
+): { readonly policy: Policy | undefined; readonly problems: readonly string[] } {
+  const [permanent, temporary, labelled] = [policy, temporaryRules, labelRules].map((text) =>
+    text === '' ? empty : readCanonicalPolicy(text),
+  );
+  // Without the permanent policy, its deny rules are unknown, so the other parts must not allow anything.
+  if (permanent === undefined) return { policy: undefined, problems: [] };
+  const problems: string[] = [];
+  if (temporary === undefined)
+    problems.push('this root proxy cannot read the temporary access rules, so it ignores them; upgrade the root proxy');
+  if (labelled === undefined)
+    problems.push(
+      'this root proxy cannot read the rules with labels, so they allow nothing and restrict every site; upgrade the root proxy',
+    );
+  const rules = [...decodeMfaRules(permanent).rules, ...(temporary?.rules ?? [])];
+  return { policy: { ...permanent, rules: restoreLabelRules(rules, labelled?.rules ?? []) }, problems };
+}
