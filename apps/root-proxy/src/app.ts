@@ -77,7 +77,7 @@ import { SshGateway } from './ssh/gateway.ts';
 import { NodeSshClient } from './ssh/node-ssh.ts';
 import type { NodeSshClientDeps } from './ssh/node-ssh.ts';
 import { ForwardedForResolver } from './net/forwarded-for.ts';
-import { extractHost } from './net/clients.ts';
+import { extractHost } from '@xylem/proxy/net/clients';
 import { TcpListener } from './net/tcp-listener.ts';
 import { BrowserRpcBridge } from './http/ui/rpc-bridge.ts';
 import { PeerHttpForwarder } from './http/ui/peer-forwarder.ts';

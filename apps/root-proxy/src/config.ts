@@ -16,7 +16,7 @@ import {
 import type { ConfigInput, ConfigResult } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';
-import { LEGACY_KEYS, legacyDefaults } from './legacy-keys.ts';
+import { LEGACY_KEYS, legacyDefaults } from './compat/legacy-keys.ts';
 
 const REGISTRY_LIMIT = 16;
 const BALANCERS_LIMIT = 64;

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { publicationLoginId } from '@xylem/api';
 import { readConfig } from './config.ts';
 import { DialQuotas } from './routing/quotas.ts';
-import type { RouterDialRequest } from './routing/types.ts';
+import type { RouterDialRequest } from '@xylem/proxy/routing/types';
 
 const ALICE: RouterDialRequest = {
   leaf: 'berlin',

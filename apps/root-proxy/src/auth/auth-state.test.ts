@@ -4,7 +4,7 @@ import { canonicalPolicy, readPolicy } from '@xylem/policy';
 import type { registry as wire } from '@xylem/wire/registry';
 import { OPEN_POLICY } from '../testing/policies.ts';
 import { eventually } from '../testing/world.ts';
-import { DialAuthorizer } from './authorizer.ts';
+import { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import { StatementCache } from './statement-cache.ts';
 
 function told(yaml: string, revision = 1n): wire.Security {

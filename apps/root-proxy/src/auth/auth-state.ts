@@ -7,7 +7,7 @@ import type { ProxyConfig } from '../config.ts';
 import { WebCertificateSource } from './web-certificate.ts';
 import type { RegistryChannel } from '../registry/link.ts';
 import { BrowserSessions } from './browser-sessions.ts';
-import { DialAuthorizer } from './authorizer.ts';
+import { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import { RevocationChecker } from './revocation-checker.ts';
 import { TokenSessions } from './token-sessions.ts';
 import { SshCredentialProvider } from './ssh-credentials.ts';

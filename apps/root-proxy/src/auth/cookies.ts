@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
-import { extractHost, isLoopback } from '../net/clients.ts';
+import { extractHost, isLoopback } from '@xylem/proxy/net/clients';
 
 /** The `__Host-` prefix prevents other sites and plain HTTP responses from setting the cookie. */
 const COOKIE = { https: '__Host-xylem', http: 'xylem' } as const;

@@ -5,8 +5,8 @@ import type { SiteLabelMap } from '@xylem/policy/labels';
 import { mergeGroupMembers, slicePolicyForLeaf } from '@xylem/policy';
 import type { Policy, Rule } from '@xylem/policy';
 import type { registry as wire } from '@xylem/wire/registry';
-import { readReceivedPolicy } from './received-policy.ts';
-import type { PolicyTexts } from './received-policy.ts';
+import { readReceivedPolicy } from '@xylem/proxy/auth/received-policy';
+import type { PolicyTexts } from '@xylem/proxy/auth/received-policy';
 
 /** The rules and memberships from which a registry builds leaf policies. */
 export interface LeafPolicyInputs {

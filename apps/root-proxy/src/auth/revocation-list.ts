@@ -1,5 +1,5 @@
 import { RegistryService } from '@xylem/wire/registry';
-import { now } from '../clock.ts';
+import { now } from '@xylem/proxy/clock';
 import type { RegistryChannel } from '../registry/link.ts';
 import { FETCH_TIMEOUT_MS } from './statement-cache.ts';
 

@@ -17,10 +17,10 @@ import { generatePrivateKey, createCsr } from '@xylem/pki';
 import type { LoginMethods } from '@xylem/api';
 import type { registry as wire } from '@xylem/wire/registry';
 import * as z from 'zod';
-import { now } from '../clock.ts';
-import type { UserPrincipal } from './principal.ts';
-import { HttpStatusError } from '../net/http-error.ts';
-import { clientNetworkKey, extractHost } from '../net/clients.ts';
+import { now } from '@xylem/proxy/clock';
+import type { UserPrincipal } from '@xylem/proxy/auth/principal';
+import { HttpStatusError } from '@xylem/proxy/http/http-error';
+import { clientNetworkKey, extractHost } from '@xylem/proxy/net/clients';
 
 export interface WebSignInDeps {
   readonly proxy: string;

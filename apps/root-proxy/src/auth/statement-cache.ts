@@ -1,5 +1,5 @@
 import { onClockJump } from '@xylem/platform';
-import { now } from '../clock.ts';
+import { now } from '@xylem/proxy/clock';
 
 export interface StatementCacheDeps {
   /** Requests a statement from the current registry. Rejects with an Error. `ageMs` brings its renewal forward. */

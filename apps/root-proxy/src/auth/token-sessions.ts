@@ -8,8 +8,8 @@ import { BoundedMap, formatTarget } from '@xylem/base';
 import type { carry } from '@xylem/wire';
 import type { registry as wire } from '@xylem/wire/registry';
 import { StatementCache } from './statement-cache.ts';
-import type { PublishedDial } from './authorizer.ts';
-import type { AuthenticatedUser, ReauthorizeDial, TokenAuthFailure } from './principal.ts';
+import type { PublishedDial } from '@xylem/proxy/auth/authorizer';
+import type { AuthenticatedUser, ReauthorizeDial, TokenAuthFailure } from '@xylem/proxy/auth/principal';
 
 export interface TokenSessionsDeps extends VerifierOptions {
   /** Name of this root proxy. */

@@ -5,9 +5,9 @@ import { status as Status } from '@grpc/grpc-js';
 import { BoundedMap, RateQuota } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import type { registry as wire } from '@xylem/wire/registry';
-import { HttpStatusError } from '../net/http-error.ts';
-import { extractHost } from '../net/clients.ts';
-import { enforceRateLimit, sendResponse, withLargeBody } from './respond.ts';
+import { HttpStatusError } from '@xylem/proxy/http/http-error';
+import { extractHost } from '@xylem/proxy/net/clients';
+import { enforceRateLimit, sendResponse, withLargeBody } from '@xylem/proxy/http/respond';
 
 /** Calls the current registry. Rejects with a StatusError if there is none. */
 type Forward = (request: wire.ScimRequest, deadlineMs: number) => Promise<wire.ScimResponse>;

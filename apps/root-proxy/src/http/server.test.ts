@@ -7,7 +7,7 @@ import { createServer } from 'node:net';
 import type { Server, Socket } from 'node:net';
 import { after, before, beforeEach, test } from 'node:test';
 import { bindServer, formatRemoteAddress, peek } from '@xylem/net';
-import { extractHost } from '../net/clients.ts';
+import { extractHost } from '@xylem/proxy/net/clients';
 import { Credentials } from '../testing/credentials.ts';
 import { RawClient } from '../testing/raw-client.ts';
 import { ProxyHttpServer } from './server.ts';

@@ -15,7 +15,7 @@ import type { PeerPool } from '../peers/peers.ts';
 import type { TicketTable } from '../routing/tickets.ts';
 import { rejectWithTlsAlert } from '../net/handshake-limiter.ts';
 import type { HandshakeLimiter } from '../net/handshake-limiter.ts';
-import type { IncomingConnection } from '../net/clients.ts';
+import type { IncomingConnection } from '@xylem/proxy/net/clients';
 import type { TunnelServer } from '../tunnels/tunnel-server.ts';
 
 export type PortName = 'public' | 'peer';

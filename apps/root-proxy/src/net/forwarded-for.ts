@@ -1,8 +1,8 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import { BlockList, isIP, isIPv6 } from 'node:net';
 import { canonicalIp, formatHostPort, parseHostPort } from '@xylem/net';
-import { now } from '../clock.ts';
-import { extractHost } from './clients.ts';
+import { now } from '@xylem/proxy/clock';
+import { extractHost } from '@xylem/proxy/net/clients';
 
 /** Minimum time between two reports of an ignored header, which any client can cause. */
 const REPORT_INTERVAL_MS = 60_000;

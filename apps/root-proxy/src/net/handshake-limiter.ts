@@ -1,7 +1,7 @@
 import type { Duplex } from 'node:stream';
 import { HandshakeRateLimiter } from '@xylem/discovery';
-import { now } from '../clock.ts';
-import { clientNetworkKey } from './clients.ts';
+import { now } from '@xylem/proxy/clock';
+import { clientNetworkKey } from '@xylem/proxy/net/clients';
 
 /** The handshake rate that one core sustains without adding latency to open connections. */
 export const DEFAULT_HANDSHAKES_PER_SECOND = 50;

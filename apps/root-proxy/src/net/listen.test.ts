@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import { test } from 'node:test';
 import { bindServer } from '@xylem/net';
-import { clientNetworkKey } from './clients.ts';
+import { clientNetworkKey } from '@xylem/proxy/net/clients';
 
 test('a failed accept is reported, and the server keeps listening', async (t) => {
   const server = createServer((socket) => socket.end('hello'));

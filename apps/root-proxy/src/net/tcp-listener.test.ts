@@ -9,7 +9,7 @@ import { RawClient } from '../testing/raw-client.ts';
 import { PreAuthLimiter } from '@xylem/base';
 import { joinTunnel } from '@xylem/http-proxy';
 import { TcpListener } from './tcp-listener.ts';
-import type { IncomingConnection } from './clients.ts';
+import type { IncomingConnection } from '@xylem/proxy/net/clients';
 
 interface Fixture {
   readonly port: number;

@@ -13,8 +13,8 @@ import {
 import type { ProxiedAddresses } from '@xylem/net';
 import { CLIENT_TIMEOUT_MS, enforceClientTimeout } from './client-timeout.ts';
 import { bindAll, stopListening } from './listen.ts';
-import { clientNetworkKey } from './clients.ts';
-import type { IncomingConnection } from './clients.ts';
+import { clientNetworkKey } from '@xylem/proxy/net/clients';
+import type { IncomingConnection } from '@xylem/proxy/net/clients';
 
 export interface TcpListenerOptions {
   /** The configuration key of the address, for error messages. */

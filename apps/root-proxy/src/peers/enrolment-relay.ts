@@ -13,7 +13,7 @@ import {
 } from '@xylem/net';
 import { PreAuthLimiter } from '@xylem/base';
 import type { ProxyRecorder } from '../telemetry/recorder.ts';
-import { clientNetworkKey } from '../net/clients.ts';
+import { clientNetworkKey } from '@xylem/proxy/net/clients';
 import type { EnrolmentRelayResult } from '../telemetry/events.ts';
 
 /** Delay before the next registry is tried in parallel. A client with several addresses waits only 1 s for each. */

@@ -10,7 +10,7 @@ import { Connection, Lane, ResumableEndpoint } from '@xylem/connection';
 import type { Endpoint, EndpointListener } from '@xylem/connection';
 import { freeAddress } from '@xylem/testkit';
 import { publicationLoginId } from '@xylem/api';
-import type { RouterDialRequest } from '../routing/types.ts';
+import type { RouterDialRequest } from '@xylem/proxy/routing/types';
 import { PublishedPorts } from './ports.ts';
 import type { OpenConnection } from '../routing/open-connection.ts';
 

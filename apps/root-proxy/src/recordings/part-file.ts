@@ -1,6 +1,6 @@
 import type { FileHandle } from 'node:fs/promises';
 import { errorMessage } from '@xylem/base';
-import { now } from '../clock.ts';
+import { now } from '@xylem/proxy/clock';
 import { onDisk } from './disk.ts';
 import type { RecordingExtent } from './search-index.ts';
 

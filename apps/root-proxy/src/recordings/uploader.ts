@@ -3,7 +3,7 @@ import { gunzip, gzip } from 'node:zlib';
 import { BucketError, mapConcurrently, ObjectConflictError } from '@xylem/net/s3';
 import type { Bucket } from '@xylem/net/s3';
 import type { Uploader } from '@xylem/service';
-import { now } from '../clock.ts';
+import { now } from '@xylem/proxy/clock';
 import { dataKey, FILTERS_PER_OBJECT, indexKey, manifestKey, partsPrefix, revisionKey } from './bucket-layout.ts';
 import type { RecordingManifest } from './bucket-layout.ts';
 import type { PendingRecording, RecordingStore } from './recordings.ts';

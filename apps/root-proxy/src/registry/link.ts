@@ -3,7 +3,7 @@ import type { MethodDefinition } from '@grpc/grpc-js';
 import type { ProxyRunner, RegistryLinkStatus, RegistryRefusal, RegistryView } from '@xylem/discovery';
 import { StatusError } from '@xylem/grpc';
 import { withDeadline } from '@xylem/net';
-import { now } from '../clock.ts';
+import { now } from '@xylem/proxy/clock';
 import type { RegistrySession } from './session.ts';
 
 /** Default deadline of a call. Registries respond within 5 s. */

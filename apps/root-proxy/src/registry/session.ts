@@ -11,7 +11,7 @@ import { health } from '@xylem/wire';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry as wire } from '@xylem/wire/registry';
 import { CAPABILITIES } from '@xylem/policy';
-import { now } from '../clock.ts';
+import { now } from '@xylem/proxy/clock';
 import type { ProxyRecorder } from '../telemetry/recorder.ts';
 
 /** Maximum message size, which must fit the full view of a large deployment. */

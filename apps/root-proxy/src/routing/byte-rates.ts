@@ -1,5 +1,5 @@
 import type { ReadThrottle, ReadThrottleFactory } from '@xylem/connection';
-import { now } from '../clock.ts';
+import { now } from '@xylem/proxy/clock';
 
 const MS_PER_SECOND = 1_000;
 /** Burst allowance of an idle user or leaf cluster, expressed as time at the configured rate. */

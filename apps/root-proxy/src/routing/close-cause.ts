@@ -2,7 +2,7 @@
 import { formatTarget } from '@xylem/base';
 import { formatAccessEnd } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
-import type { DialAccessRequest, DialAuthorizer } from '../auth/authorizer.ts';
+import type { DialAccessRequest, DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 
 type Authorizer = Pick<DialAuthorizer, 'refusal' | 'findExpiry'>;
 

@@ -1,6 +1,6 @@
 import type { ProxyRunner } from '@xylem/discovery';
 import type { PeerPool } from '../peers/peers.ts';
-import type { DialAuthorizer } from '../auth/authorizer.ts';
+import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import type { TokenSessions } from '../auth/token-sessions.ts';
 import type { AgentLanePool } from '../tunnels/lane-pool.ts';
 import type { Tunnel } from '../tunnels/tunnel.ts';

@@ -7,7 +7,7 @@ import type { carry } from '@xylem/wire';
 import { OpenConnection, requestResume } from './open-connection.ts';
 import type { ConnectionOwner, RoutedDialResult } from './open-connection.ts';
 import type { LaneRoute } from './select-route.ts';
-import type { EarlyDataRecipient, EarlyDataSender, RouterDialRequest } from './types.ts';
+import type { EarlyDataRecipient, EarlyDataSender, RouterDialRequest } from '@xylem/proxy/routing/types';
 
 const MAX_RECIPIENTS = 10_000;
 const MAX_NAME_LENGTH = 64;

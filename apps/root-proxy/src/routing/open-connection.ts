@@ -21,12 +21,12 @@ import type {
 } from '@xylem/connection';
 import type { DenialReason } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
-import { now } from '../clock.ts';
+import { now } from '@xylem/proxy/clock';
 import type { Tunnel } from '../tunnels/tunnel.ts';
 import type { SealedRoute } from './sealed-route.ts';
 import type { GrantedSealedDial } from './sealed-routes.ts';
 import type { LaneRoute } from './select-route.ts';
-import type { RouterDialRequest, TrackedConnection } from './types.ts';
+import type { RouterDialRequest, TrackedConnection } from '@xylem/proxy/routing/types';
 
 /** Timeout of one attempt to resume a connection on another route. */
 const RESUME_MS = 3_000;

@@ -4,7 +4,7 @@ import type { SpanHandle } from '@xylem/service';
 import type { DenialReason } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
 import type { DialRoute } from './select-route.ts';
-import type { RouterDialRequest } from './types.ts';
+import type { RouterDialRequest } from '@xylem/proxy/routing/types';
 
 /** Maximum length of a reported path, counting root proxies and the agent. */
 const MAX_VIA = 4;

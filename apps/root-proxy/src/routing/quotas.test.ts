@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { DialQuotas } from './quotas.ts';
 import type { QuotaAdmission } from './quotas.ts';
-import type { RouterDialRequest } from './types.ts';
+import type { RouterDialRequest } from '@xylem/proxy/routing/types';
 
 const plenty = { dialsPerSecond: 1_000, dialBurst: 1_000, connections: 1_000 };
 

@@ -3,7 +3,7 @@ import { CountQuota, RateQuota } from '@xylem/base';
 import { RESUME_HEADROOM } from '@xylem/connection';
 import { ByteRates } from './byte-rates.ts';
 import type { ByteLimit } from './byte-rates.ts';
-import type { RouterDialRequest } from './types.ts';
+import type { RouterDialRequest } from '@xylem/proxy/routing/types';
 
 /** The limits for one user or one leaf cluster on this root proxy. */
 export interface DialLimits extends ByteLimit {

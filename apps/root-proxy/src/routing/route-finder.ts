@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ClaimingProxy } from '@xylem/discovery';
 import type { peer } from '@xylem/wire/peer';
-import { now } from '../clock.ts';
+import { now } from '@xylem/proxy/clock';
 import { selectRoute, noRoute } from './select-route.ts';
 import type { RouteAttempts } from './select-route.ts';
 import { describeLocalRoute, SiteLocator } from './site-locator.ts';

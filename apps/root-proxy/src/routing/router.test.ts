@@ -8,7 +8,7 @@ import type { Tunnel } from '../tunnels/tunnel.ts';
 import { DialRouter } from './router.ts';
 import type { DialRouterLimits } from './router.ts';
 import type { DialRouterDeps } from './deps.ts';
-import type { RouterDialRequest } from './types.ts';
+import type { RouterDialRequest } from '@xylem/proxy/routing/types';
 import type { DialHandle } from './router.ts';
 
 const ORDER: Omit<RouterDialRequest, 'userRequest'> = {

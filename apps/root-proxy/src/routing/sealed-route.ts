@@ -19,9 +19,9 @@ import type {
   SealedControlMessage,
 } from '@xylem/connection';
 import type { carry } from '@xylem/wire';
-import { now } from '../clock.ts';
+import { now } from '@xylem/proxy/clock';
 import type { TicketTable } from './tickets.ts';
-import type { RouterDialRequest } from './types.ts';
+import type { RouterDialRequest } from '@xylem/proxy/routing/types';
 
 /** One connection on a sealed lane. The byte counts are the agent's latest report. */
 export interface SealedConnection {

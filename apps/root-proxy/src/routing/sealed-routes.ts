@@ -3,7 +3,7 @@ import { TICKET_TTL_MS } from '@xylem/connection';
 import type { ConnectionResult, Lane, ReadThrottleFactory } from '@xylem/connection';
 import { ATTRIBUTE } from '@xylem/service';
 import type { SpanHandle, Tracing } from '@xylem/service';
-import { now } from '../clock.ts';
+import { now } from '@xylem/proxy/clock';
 import type { PeerPool } from '../peers/peers.ts';
 import type { RouteSummary } from '../telemetry/events.ts';
 import type { ProxyRecorder } from '../telemetry/recorder.ts';
@@ -11,7 +11,7 @@ import { SealedRoute } from './sealed-route.ts';
 import type { SealedConnection, SealedDialResult, SealedRouteHost } from './sealed-route.ts';
 import { endDialSpan, startDialSpan } from './span.ts';
 import { TicketTable } from './tickets.ts';
-import type { RouterDialRequest } from './types.ts';
+import type { RouterDialRequest } from '@xylem/proxy/routing/types';
 
 /** A dial for which the agent has granted a sealed lane. Its span stays open until the first connection is reported. */
 export interface GrantedSealedDial extends Pick<SealedRouteHost, 'admitNext' | 'denial' | 'closed' | 'ticket'> {

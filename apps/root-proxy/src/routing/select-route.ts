@@ -4,7 +4,7 @@ import type { PortRange, Target } from '@xylem/base';
 import type { ClaimingProxy } from '@xylem/discovery';
 import type { RouteSummary } from '../telemetry/events.ts';
 import type { Tunnel } from '../tunnels/tunnel.ts';
-import type { RouterDialRequest } from './types.ts';
+import type { RouterDialRequest } from '@xylem/proxy/routing/types';
 
 /** The next hop of a dial: a local tunnel or a peer. */
 export type LaneRoute =

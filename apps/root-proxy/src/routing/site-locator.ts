@@ -6,7 +6,7 @@ import type { ClaimingProxy, RegistryView } from '@xylem/discovery';
 import { StatusError } from '@xylem/grpc';
 import { PeerService } from '@xylem/wire/peer';
 import type { peer as wire } from '@xylem/wire/peer';
-import { now } from '../clock.ts';
+import { now } from '@xylem/proxy/clock';
 import type { PeerPool } from '../peers/peers.ts';
 import type { Tunnel } from '../tunnels/tunnel.ts';
 import { selectRoute } from './select-route.ts';

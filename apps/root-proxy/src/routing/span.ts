@@ -3,8 +3,8 @@ import type { DialOutcome } from '@xylem/connection';
 import { portNumber } from '@xylem/base';
 import { ATTRIBUTE, SPAN } from '@xylem/service';
 import type { SpanHandle, Tracing } from '@xylem/service';
-import { extractHost } from '../net/clients.ts';
-import type { RouterDialRequest } from './types.ts';
+import { extractHost } from '@xylem/proxy/net/clients';
+import type { RouterDialRequest } from '@xylem/proxy/routing/types';
 
 export function startDialSpan(
   tracing: Tracing,

@@ -6,11 +6,11 @@ import type { Target } from '@xylem/base';
 import { handleUnary, StatusError } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
 import { TunnelService } from '@xylem/wire';
-import type { DialAuthorizer } from '../auth/authorizer.ts';
+import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import { authorise } from '../auth/roles.ts';
 import type { RoleGuard } from '../auth/roles.ts';
-import { now } from '../clock.ts';
-import { describeLabels } from '../telemetry/dial-details.ts';
+import { now } from '@xylem/proxy/clock';
+import { describeLabels } from '@xylem/proxy/routing/dial-details';
 
 export interface AgentEventsDeps {
   readonly guard: RoleGuard;

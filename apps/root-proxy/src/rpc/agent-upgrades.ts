@@ -11,10 +11,10 @@ import type { MethodBinding } from '@xylem/grpc';
 import type { ExecutableCatalog } from '@xylem/service/executables';
 import { MAX_DESCRIBED_AGENTS, ReleaseFileService, UpgradePeerService, UpgradeService } from '@xylem/wire/upgrade';
 import type { upgrade } from '@xylem/wire/upgrade';
-import type { DialAuthorizer } from '../auth/authorizer.ts';
+import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import { authorise } from '../auth/roles.ts';
 import type { RoleGuard } from '../auth/roles.ts';
-import { now } from '../clock.ts';
+import { now } from '@xylem/proxy/clock';
 import type { PeerPool } from '../peers/peers.ts';
 import type { Tunnel } from '../tunnels/tunnel.ts';
 

@@ -13,7 +13,7 @@ import { carry } from '@xylem/wire';
 import { forwardEarlyData } from '../routing/early-data.ts';
 import type { RoutedDialResult } from '../routing/open-connection.ts';
 import type { DialRouter, DialHandle } from '../routing/router.ts';
-import type { RouterDialRequest } from '../routing/types.ts';
+import type { RouterDialRequest } from '@xylem/proxy/routing/types';
 import { authoriseLane } from '../auth/roles.ts';
 import type { RoleGuard } from '../auth/roles.ts';
 import type { RevocationChecker } from '../auth/revocation-checker.ts';

@@ -5,7 +5,7 @@ import { PeerService } from '@xylem/wire/peer';
 import type { peer as wire } from '@xylem/wire/peer';
 import type { access } from '@xylem/wire/access';
 import type { DialRouter } from '../routing/router.ts';
-import type { TrackedConnection } from '../routing/types.ts';
+import type { TrackedConnection } from '@xylem/proxy/routing/types';
 import type { PeerPool } from '../peers/peers.ts';
 
 /** Timeout for a peer's response. The connections of a peer that times out are missing from the list. */

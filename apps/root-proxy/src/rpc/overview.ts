@@ -13,7 +13,7 @@ import type { tunnel as wire } from '@xylem/wire';
 import { access } from '@xylem/wire/access';
 import type { registry } from '@xylem/wire/registry';
 import { truncateAgents, fitsInResponse, truncateStatuses } from './response-size.ts';
-import { now } from '../clock.ts';
+import { now } from '@xylem/proxy/clock';
 import type { DialRouter } from '../routing/router.ts';
 import type { PeerPool } from '../peers/peers.ts';
 import type { RegistryChannel } from '../registry/link.ts';

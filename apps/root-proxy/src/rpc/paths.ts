@@ -4,7 +4,7 @@ import { handleUnary } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
-import type { DialAuthorizer } from '../auth/authorizer.ts';
+import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import { authorise } from '../auth/roles.ts';
 import type { RoleGuard } from '../auth/roles.ts';
 import type { Tunnel } from '../tunnels/tunnel.ts';

@@ -5,7 +5,7 @@ import type { MethodBinding } from '@xylem/grpc';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { RecordingPeerService, RecordingService } from '@xylem/wire/recording';
 import type { recording as wire } from '@xylem/wire/recording';
-import type { DialAuthorizer } from '../auth/authorizer.ts';
+import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import { authorise } from '../auth/roles.ts';
 import type { RoleGuard } from '../auth/roles.ts';
 import { NO_FILTER } from '../recordings/filter.ts';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { encodeDistributedPolicy, readPolicy } from '@xylem/policy';
-import { DialAuthorizer } from '../auth/authorizer.ts';
+import { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import { withRequestableNodes } from './requestable-nodes.ts';
 
 const REQUESTABLE = 'requestable: { approvers: [carol], maxDuration: 1h }';

@@ -2,7 +2,7 @@
 import { formatLabels, getNodeLabels, isExtendedLabel } from '@xylem/policy/labels';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { access } from '@xylem/wire/access';
-import type { DialAuthorizer } from '../auth/authorizer.ts';
+import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 
 type Authorizer = Pick<
   DialAuthorizer,

@@ -1,5 +1,5 @@
 import type { tunnel as wire } from '@xylem/wire';
-import type { DialAuthorizer } from '../auth/authorizer.ts';
+import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import { readNetworkList, toNetworksField } from '../tunnels/offered-networks.ts';
 
 interface NetworkOwner {

@@ -17,13 +17,13 @@ import {
   SshRelay,
 } from '@xylem/ssh';
 import type { SshTransport } from '@xylem/ssh';
-import { extractHost } from '../net/clients.ts';
-import { needsSecondFactor } from '../routing/in-process.ts';
+import { extractHost } from '@xylem/proxy/net/clients';
+import { needsSecondFactor } from '@xylem/proxy/routing/in-process';
 import { forwardToDial } from './dial-channel.ts';
 import type { NodeLogin, NodeSshClient } from './node-ssh.ts';
 import { completeKeyLogin, renewSecondFactor } from './second-factor.ts';
 import type { SecondFactorDialogue } from './second-factor.ts';
-import type { UserPrincipal } from '../auth/principal.ts';
+import type { UserPrincipal } from '@xylem/proxy/auth/principal';
 import type { RegistryChannel } from '../registry/link.ts';
 import type { TokenSessions } from '../auth/token-sessions.ts';
 import type { WebSignIn } from '../auth/sign-in.ts';

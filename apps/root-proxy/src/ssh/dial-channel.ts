@@ -2,8 +2,8 @@ import { addAbortListener } from 'node:events';
 import { PassThrough } from 'node:stream';
 import type { Duplex } from 'node:stream';
 import type { Connection } from 'ssh2';
-import { InProcessEndpoint } from '../routing/in-process.ts';
-import type { DialledConnection } from '../routing/in-process.ts';
+import { InProcessEndpoint } from '@xylem/proxy/routing/in-process';
+import type { DialledConnection } from '@xylem/proxy/routing/in-process';
 import { allowHalfOpen, withBackpressure } from '@xylem/ssh';
 import type { SshTransport } from '@xylem/ssh';
 

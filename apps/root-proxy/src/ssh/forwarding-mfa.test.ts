@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { canonicalPolicy, encodeMfaRules, readPolicy } from '@xylem/policy';
-import { DialAuthorizer } from '../auth/authorizer.ts';
+import { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import { ForwardAuthorizer } from '@xylem/ssh';
 
 const POLICY = readPolicy(`rules:

@@ -10,16 +10,16 @@ import type { SessionRecording, TerminalSize } from '@xylem/recordings';
 import { ForwardAuthorizer, logInToNode, logOut, NODE_CLOSED, NodeAuthenticator } from '@xylem/ssh';
 import type { ForwardAuthorizerDeps, LoginDialogue, NodeConnection, RelayedLogin } from '@xylem/ssh';
 import type { carry } from '@xylem/wire';
-import type { DialledConnection, Dialer } from '../routing/in-process.ts';
-import { checkGrant, findSecondFactorDenial, holdGrant } from '../routing/grants.ts';
-import type { GrantCheckRequest, HeldGrant } from '../routing/grants.ts';
-import { dialInProcess, NotConnectedError, toDuplexStream } from '../routing/in-process.ts';
+import type { DialledConnection, Dialer } from '@xylem/proxy/routing/in-process';
+import { checkGrant, findSecondFactorDenial, holdGrant } from '@xylem/proxy/routing/grants';
+import type { GrantCheckRequest, HeldGrant } from '@xylem/proxy/routing/grants';
+import { dialInProcess, NotConnectedError, toDuplexStream } from '@xylem/proxy/routing/in-process';
 import type { RecordingIntake } from '../recordings/intake.ts';
-import type { DialAuthorizer } from '../auth/authorizer.ts';
-import { checkSecondFactor } from '../auth/mfa-check.ts';
+import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
+import { checkSecondFactor } from '@xylem/proxy/auth/mfa-check';
 import type { SshUserCredential, SshCredentialProvider } from '../auth/ssh-credentials.ts';
-import type { UserPrincipal } from '../auth/principal.ts';
-import { describeSession } from '../telemetry/dial-details.ts';
+import type { UserPrincipal } from '@xylem/proxy/auth/principal';
+import { describeSession } from '@xylem/proxy/routing/dial-details';
 import { explainUngrantedLogin } from './ungranted-login.ts';
 
 /** Time allowed for the agent to report the host key. */

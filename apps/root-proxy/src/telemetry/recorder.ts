@@ -6,11 +6,11 @@ import { ATTRIBUTE, EVENT, SPAN } from '@xylem/service';
 import type { SpanHandle, Telemetry, Tracing } from '@xylem/service';
 import type { ConnectionResult, DialOutcome } from '@xylem/connection';
 import type { RecordingMetadata } from '@xylem/web';
-import { now } from '../clock.ts';
+import { now } from '@xylem/proxy/clock';
 import { createProxyCounters, PLANE_OF_PORT } from './counters.ts';
 import type { ProxyCounters } from './counters.ts';
-import { describeDial } from './dial-details.ts';
-import type { DialContext, DialDetails, DialSummary } from './dial-details.ts';
+import { describeDial } from '@xylem/proxy/routing/dial-details';
+import type { DialContext, DialDetails, DialSummary } from '@xylem/proxy/routing/dial-details';
 import type {
   ConnectionRejectionCause,
   AuditedUser,

@@ -184,7 +184,7 @@ export async function allowsCall(channel: GrpcChannel, { path, requestStream }: 
   if (requestStream) {
     const stream = channel.stream({ ...encodedMethod(path), requestStream, responseStream: true });
     stream.end();
-    await Array.fromAsync(stream);
+    for await (const _ of stream) stream.cancel('the first response is enough');
     const end = await stream.closed;
     return end.kind !== 'failed' || isPastAuthorization(new StatusError(end.code, end.detail));
   }

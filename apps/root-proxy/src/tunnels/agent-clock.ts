@@ -1,4 +1,4 @@
-import { now } from '../clock.ts';
+import { now } from '@xylem/proxy/clock';
 
 /** Limit on the clock offset, which keeps an invalid timestamp within the range of the protocol's integers. */
 const MAX_AHEAD_MS = 1e13;

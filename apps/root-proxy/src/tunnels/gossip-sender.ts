@@ -5,7 +5,7 @@ import { createStatementPatch } from '@xylem/pki/statements';
 import { STATEMENT_UPDATES } from '@xylem/policy';
 import type { tunnel as wire } from '@xylem/wire';
 import { readClaims } from '../auth/statement-claims.ts';
-import { now } from '../clock.ts';
+import { now } from '@xylem/proxy/clock';
 import { gossipToWire } from './tunnel.ts';
 import type { Tunnel } from './tunnel.ts';
 

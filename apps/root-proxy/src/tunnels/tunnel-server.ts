@@ -17,7 +17,7 @@ import { DISTRUSTED_CODE } from '@xylem/pki';
 import type { Identity } from '@xylem/pki';
 import { carry } from '@xylem/wire';
 import type { tunnel as wire } from '@xylem/wire';
-import { now } from '../clock.ts';
+import { now } from '@xylem/proxy/clock';
 import type { RevocationChecker } from '../auth/revocation-checker.ts';
 import type { ProxyRecorder } from '../telemetry/recorder.ts';
 import type { RegistryChannel } from '../registry/link.ts';

@@ -11,7 +11,7 @@ import { stopKeepalives, WebSocketStream } from '@xylem/net';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/platform';
 import { tunnel as wire } from '@xylem/wire';
 import type { carry } from '@xylem/wire';
-import { now } from '../clock.ts';
+import { now } from '@xylem/proxy/clock';
 import { AgentClock } from './agent-clock.ts';
 import { parseOfferedNodes, sanitizeUpgradeStatus } from './hello.ts';
 import { IdleTraffic } from './idle-traffic.ts';

@@ -1,8 +1,8 @@
 import { formatTarget } from '@xylem/base';
 import { ForwardingError } from '@xylem/http-proxy';
 import type { ErrorReply, ForwardingFailure, HeaderList } from '@xylem/http-proxy';
-import { HttpStatusError } from '../../net/http-error.ts';
-import { NotConnectedError } from '../../routing/in-process.ts';
+import { HttpStatusError } from '@xylem/proxy/http/http-error';
+import { NotConnectedError } from '@xylem/proxy/routing/in-process';
 import { rejectionForOutcome } from '../connect/responses.ts';
 import type { AppRequest } from './types.ts';
 

@@ -3,8 +3,8 @@ import type { Target } from '@xylem/base';
 import { findMfaDenial } from '@xylem/policy';
 import type { MfaRequirement } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
-import type { DialAuthorizer } from '../../auth/authorizer.ts';
-import type { AuthenticatedUser } from '../../auth/principal.ts';
+import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
+import type { AuthenticatedUser } from '@xylem/proxy/auth/principal';
 
 /** What the agent granted to the pooled connections of one client to one app. */
 export class PoolGrant {

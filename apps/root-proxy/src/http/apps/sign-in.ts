@@ -1,14 +1,14 @@
 /** Authenticates requests for apps, and moves a browser's login from the web UI to an app's host name. */
 import { readBody, withDeadline } from '@xylem/net';
-import type { DialAuthorizer } from '../../auth/authorizer.ts';
-import { checkSecondFactor } from '../../auth/mfa-check.ts';
+import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
+import { checkSecondFactor } from '@xylem/proxy/auth/mfa-check';
 import type { BrowserSessions } from '../../auth/browser-sessions.ts';
 import { formatExpiredCookie, formatSessionCookie, splitCookies } from '../../auth/cookies.ts';
 import type { TokenSessions } from '../../auth/token-sessions.ts';
-import { HttpStatusError } from '../../net/http-error.ts';
+import { HttpStatusError } from '@xylem/proxy/http/http-error';
 import { parseProxyAuthorization } from '../connect/proxy-authorization.ts';
 import type { ProxyAuthorization } from '../connect/proxy-authorization.ts';
-import { bodyTooLarge, MAX_FORM_BYTES } from '../respond.ts';
+import { bodyTooLarge, MAX_FORM_BYTES } from '@xylem/proxy/http/respond';
 import { isForbiddenCrossOrigin, isNavigation } from './cors.ts';
 import type { AppRequest } from './types.ts';
 

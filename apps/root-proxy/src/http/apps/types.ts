@@ -1,6 +1,6 @@
 import type { HttpExchange } from '@xylem/http-proxy';
 import type { WebApp } from '@xylem/policy';
-import type { PublishedDial } from '../../auth/authorizer.ts';
+import type { PublishedDial } from '@xylem/proxy/auth/authorizer';
 
 /** One request for an app. */
 export interface AppRequest {

@@ -2,8 +2,8 @@ import { errorMessage, formatTarget } from '@xylem/base';
 import { ForwardingError } from '@xylem/http-proxy';
 import type { UpstreamTls } from '@xylem/http-proxy';
 import type { registry as wire } from '@xylem/wire/registry';
-import type { DialAuthorizer } from '../../auth/authorizer.ts';
-import { HttpStatusError } from '../../net/http-error.ts';
+import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
+import { HttpStatusError } from '@xylem/proxy/http/http-error';
 import type { AppRequest } from './types.ts';
 
 export interface UpstreamTlsDeps {

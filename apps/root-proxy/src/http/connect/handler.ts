@@ -3,7 +3,7 @@ import type { OpenConnection, RoutedDialResult } from '../../routing/open-connec
 import type { DialRouter } from '../../routing/router.ts';
 import type { ProxyRecorder } from '../../telemetry/recorder.ts';
 import type { TokenSessions } from '../../auth/token-sessions.ts';
-import type { AuthenticatedUser } from '../../auth/principal.ts';
+import type { AuthenticatedUser } from '@xylem/proxy/auth/principal';
 import {
   PROXY_AUTH_REQUIRED,
   authUnavailableRejection,

@@ -15,7 +15,7 @@ import { VERSION } from '@xylem/service/version';
 import { fakeExecutable } from '@xylem/testkit';
 import { admin, AdminService } from '@xylem/wire/admin';
 import { DOMAIN } from '../../testing/credentials.ts';
-import { sendErrorResponse } from '../respond.ts';
+import { sendErrorResponse } from '@xylem/proxy/http/respond';
 import { BinaryDownload, openDownloadCatalog } from './binary-download.ts';
 import { World, eventually } from '../../testing/world.ts';
 

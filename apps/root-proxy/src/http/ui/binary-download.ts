@@ -14,8 +14,8 @@ import type { CatalogEntry } from '@xylem/service/executables';
 import { VERSION } from '@xylem/service/version';
 import { CookieCipher } from '@xylem/pki';
 import type { DownloadOffer } from '@xylem/web';
-import { HttpStatusError } from '../../net/http-error.ts';
-import { sendResponse, sendStreamResponse } from '../respond.ts';
+import { HttpStatusError } from '@xylem/proxy/http/http-error';
+import { sendResponse, sendStreamResponse } from '@xylem/proxy/http/respond';
 
 /** Where the container image keeps the release files. */
 const DEFAULT_DIRECTORY = '/usr/share/xylem/downloads';

@@ -4,9 +4,9 @@ import * as z from 'zod';
 import { signOnCookie } from '../../auth/cookies.ts';
 import { SecondFactorChallengeError } from '../../auth/sign-in.ts';
 import type { SignInClient, SignInFailure, SignInSuccess, WebSignIn } from '../../auth/sign-in.ts';
-import { HttpStatusError } from '../../net/http-error.ts';
-import { extractHost } from '../../net/clients.ts';
-import { readJsonBody, sendJsonResponse, sendResponse } from '../respond.ts';
+import { HttpStatusError } from '@xylem/proxy/http/http-error';
+import { extractHost } from '@xylem/proxy/net/clients';
+import { readJsonBody, sendJsonResponse, sendResponse } from '@xylem/proxy/http/respond';
 
 const proofSchema = z.union([
   z.strictObject({ user: z.string().min(1).max(256), password: z.string().min(1).max(1_024) }),

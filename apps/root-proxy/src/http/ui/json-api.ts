@@ -1,8 +1,8 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { JsonApiError, JsonGateway, ROOT_PROXY_ROUTES, writeJsonResponse, toJsonRequest } from '@xylem/grpc/json';
-import type { UserPrincipal } from '../../auth/principal.ts';
-import { HttpStatusError } from '../../net/http-error.ts';
-import { readRequestBody } from '../respond.ts';
+import type { UserPrincipal } from '@xylem/proxy/auth/principal';
+import { HttpStatusError } from '@xylem/proxy/http/http-error';
+import { readRequestBody } from '@xylem/proxy/http/respond';
 import type { BrowserRpcBridge } from './rpc-bridge.ts';
 
 const ELSEWHERE = "path not found; the registry's part of the API needs a client certificate, so use xylem api";

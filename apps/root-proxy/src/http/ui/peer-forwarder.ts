@@ -6,8 +6,8 @@ import { HttpConnectionPool } from '@xylem/connection';
 import { joinTunnel } from '@xylem/http-proxy';
 import { RateQuota } from '@xylem/base';
 import type { PeerPool } from '../../peers/peers.ts';
-import { enforceRateLimit } from '../respond.ts';
-import { HttpStatusError } from '../../net/http-error.ts';
+import { enforceRateLimit } from '@xylem/proxy/http/respond';
+import { HttpStatusError } from '@xylem/proxy/http/http-error';
 
 /** Connect timeout. A healthy peer responds within milliseconds. */
 const CONNECT_MS = 3_000;

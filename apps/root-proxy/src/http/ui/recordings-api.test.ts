@@ -10,11 +10,11 @@ import { formatEvent } from '@xylem/recordings';
 import { Bucket } from '@xylem/net/s3';
 import { S3Mock } from '@xylem/testkit';
 import type { ArchiveListing, RecordingSearchResult } from '@xylem/web';
-import type { UserPrincipal } from '../../auth/principal.ts';
+import type { UserPrincipal } from '@xylem/proxy/auth/principal';
 import { RecordingStore } from '../../recordings/recordings.ts';
 import { RecordingUploader } from '../../recordings/uploader.ts';
 import { openLonePlayback } from '../../testing/playback.ts';
-import { sendErrorResponse } from '../respond.ts';
+import { sendErrorResponse } from '@xylem/proxy/http/respond';
 import { RecordingsApi } from './recordings-api.ts';
 
 test("another root proxy's recording is served from the bucket to its owner and administrators only", async (t) => {

@@ -12,9 +12,9 @@ import type { Playback } from '../../recordings/open-playback.ts';
 import { isOwnedBy } from '../../recordings/ownership.ts';
 import type { RecordingOwner } from '../../recordings/ownership.ts';
 import type { SearchableRecordings } from '../../recordings/search.ts';
-import { sendJsonResponse, sendStreamResponse } from '../respond.ts';
-import type { UserPrincipal } from '../../auth/principal.ts';
-import { HttpStatusError } from '../../net/http-error.ts';
+import { sendJsonResponse, sendStreamResponse } from '@xylem/proxy/http/respond';
+import type { UserPrincipal } from '@xylem/proxy/auth/principal';
+import { HttpStatusError } from '@xylem/proxy/http/http-error';
 
 /** A signed recording is verified in memory before it is sent, so its size, their number and their time are bounded. */
 const MAX_JOINED_BYTES = 64 * 1_048_576;

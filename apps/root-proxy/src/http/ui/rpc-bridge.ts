@@ -5,8 +5,8 @@ import type { StreamPeer } from '@xylem/connection';
 import { identityUri } from '@xylem/pki';
 import type { registry as wire } from '@xylem/wire/registry';
 import type { WebSocket } from 'ws';
-import type { UserPrincipal } from '../../auth/principal.ts';
-import { HttpStatusError } from '../../net/http-error.ts';
+import type { UserPrincipal } from '@xylem/proxy/auth/principal';
+import { HttpStatusError } from '@xylem/proxy/http/http-error';
 
 export interface BrowserRpcBridgeDeps {
   readonly domain: string;

@@ -1,5 +1,5 @@
 import { AdminService, fetchAllPages } from '@xylem/wire/admin';
-import type { UserPrincipal } from '../../auth/principal.ts';
+import type { UserPrincipal } from '@xylem/proxy/auth/principal';
 import type { BrowserRpcBridge } from './rpc-bridge.ts';
 
 /**

@@ -17,7 +17,7 @@ import {
 } from '@xylem/api';
 import { parseJson, parseTarget, RateQuota } from '@xylem/base';
 import type { TokenSessions } from '../../auth/token-sessions.ts';
-import { extractHost } from '../../net/clients.ts';
+import { extractHost } from '@xylem/proxy/net/clients';
 import type { WebAppProxy } from '../apps/apps.ts';
 import {
   contentSecurityPolicy,
@@ -27,7 +27,7 @@ import {
   sendJsonResponse,
   sendResponse,
   withLargeBody,
-} from '../respond.ts';
+} from '@xylem/proxy/http/respond';
 import { isScimPath } from '../scim.ts';
 import type { ScimEndpoint } from '../scim.ts';
 import type { BrowserSessions } from '../../auth/browser-sessions.ts';
@@ -41,9 +41,9 @@ import { SecondFactorChallengeError, formatFactorRefusal } from '../../auth/sign
 import type { SignInClient, SignInSuccess, SignInFailure, WebSignIn } from '../../auth/sign-in.ts';
 import type { Terminals } from './terminals/terminals.ts';
 import { formatSessionCookie, isSameOriginRequest, formatExpiredCookie, signOnCookie } from '../../auth/cookies.ts';
-import type { UserPrincipal } from '../../auth/principal.ts';
-import { HttpStatusError } from '../../net/http-error.ts';
-import type { DialAuthorizer } from '../../auth/authorizer.ts';
+import type { UserPrincipal } from '@xylem/proxy/auth/principal';
+import { HttpStatusError } from '@xylem/proxy/http/http-error';
+import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import { RootProxyJsonApi } from './json-api.ts';
 import { countWaitingDevices } from './waiting-devices.ts';
 

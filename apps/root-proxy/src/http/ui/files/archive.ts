@@ -3,7 +3,7 @@ import { PassThrough, Readable } from 'node:stream';
 import { ZipFile } from 'yazl';
 import type { RemoteEntry } from '@xylem/web';
 import type { RemoteFiles } from './remote-files.ts';
-import { HttpStatusError } from '../../../net/http-error.ts';
+import { HttpStatusError } from '@xylem/proxy/http/http-error';
 
 /** Compression level. Higher levels take three times the CPU time and reduce the size by only a tenth. */
 const COMPRESSION = 1;

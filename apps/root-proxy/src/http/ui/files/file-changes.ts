@@ -1,6 +1,6 @@
 /** Deletes, renames and creates entries on a node. If the entry is a symbolic link, the link is never followed. */
 import { posix } from 'node:path';
-import { HttpStatusError } from '../../../net/http-error.ts';
+import { HttpStatusError } from '@xylem/proxy/http/http-error';
 import { isEntryName } from './remote-files.ts';
 import type { RemoteFiles } from './remote-files.ts';
 

@@ -4,15 +4,15 @@ import { Readable } from 'node:stream';
 import { errorMessage, parseTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import * as z from 'zod';
-import { readJsonBody, sendJsonResponse, sendStreamResponse } from '../../respond.ts';
+import { readJsonBody, sendJsonResponse, sendStreamResponse } from '@xylem/proxy/http/respond';
 import { nodeAnswersSchema, nodeCredentialSchema } from '../terminals/viewer.ts';
 import { Archive } from './archive.ts';
 import { assertPathIsFree, DirectoryDeletion, resolveEntryPath } from './file-changes.ts';
 import type { SftpSessionPool } from './sftp-pool.ts';
 import type { RemoteFiles, Upload } from './remote-files.ts';
 import type { FileTransferEvent } from '../../../telemetry/events.ts';
-import type { UserPrincipal } from '../../../auth/principal.ts';
-import { HttpStatusError } from '../../../net/http-error.ts';
+import type { UserPrincipal } from '@xylem/proxy/auth/principal';
+import { HttpStatusError } from '@xylem/proxy/http/http-error';
 
 const PATH = /^([^/]+)\/(log-in|list|file|archive|folder|upload|new-folder|rename|delete)$/;
 const MS_PER_SECOND = 1_000;

@@ -3,7 +3,7 @@ import { posix } from 'node:path';
 import { toPrintableAscii } from '@xylem/base';
 import type { Listing, RemoteEntry, UploadState } from '@xylem/web';
 import type { Client, FileEntryWithStats, SFTPWrapper, Stats } from 'ssh2';
-import { HttpStatusError } from '../../../net/http-error.ts';
+import { HttpStatusError } from '@xylem/proxy/http/http-error';
 import { escapeFileNames } from './file-names.ts';
 
 /** Maximum entries in a listing. The web UI shows no more, and a malicious node could list forever. */

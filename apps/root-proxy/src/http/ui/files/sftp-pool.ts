@@ -3,14 +3,14 @@ import type { Target } from '@xylem/base';
 import type { FilesLogin } from '@xylem/web';
 import { InteractiveLogin } from '@xylem/ssh';
 import type { NodeCredential } from '@xylem/ssh';
-import type { DialAuthorizer } from '../../../auth/authorizer.ts';
-import { needsSecondFactor, NotConnectedError } from '../../../routing/in-process.ts';
+import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
+import { needsSecondFactor, NotConnectedError } from '@xylem/proxy/routing/in-process';
 import { LoginNameRequiredError } from '../../../ssh/node-ssh.ts';
 import type { NodeLogin, NodeSshClient, ReusedLogin } from '../../../ssh/node-ssh.ts';
-import { scheduleLoginExpiry } from '../../../auth/principal.ts';
+import { scheduleLoginExpiry } from '@xylem/proxy/auth/principal';
 import { RemoteFiles } from './remote-files.ts';
-import type { UserPrincipal } from '../../../auth/principal.ts';
-import { HttpStatusError, SecondFactorRequiredError } from '../../../net/http-error.ts';
+import type { UserPrincipal } from '@xylem/proxy/auth/principal';
+import { HttpStatusError, SecondFactorRequiredError } from '@xylem/proxy/http/http-error';
 
 interface PooledSession extends ReusedLogin {
   readonly files: RemoteFiles;

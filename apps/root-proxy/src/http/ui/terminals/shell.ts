@@ -3,7 +3,7 @@ import type { AccessEnd } from '@xylem/api';
 import { RECHECK_MS } from '@xylem/ssh';
 import type { ShellSummary, HopLatency } from '@xylem/web';
 import type { ClientChannel, Client } from 'ssh2';
-import { now } from '../../../clock.ts';
+import { now } from '@xylem/proxy/clock';
 import type { SessionRecording, TerminalSize } from '@xylem/recordings';
 import type { NodeLogin } from '../../../ssh/node-ssh.ts';
 import type { Viewer } from './viewer.ts';

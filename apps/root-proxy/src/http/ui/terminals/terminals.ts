@@ -3,17 +3,17 @@ import type { Target } from '@xylem/base';
 import type { ShellSummary, TerminalServerMessage } from '@xylem/web';
 import type { Client, ClientChannel } from 'ssh2';
 import type { WebSocket } from 'ws';
-import type { HeldGrant } from '../../../routing/grants.ts';
-import { needsSecondFactor, NotConnectedError } from '../../../routing/in-process.ts';
+import type { HeldGrant } from '@xylem/proxy/routing/grants';
+import { needsSecondFactor, NotConnectedError } from '@xylem/proxy/routing/in-process';
 import { LoginNameRequiredError } from '../../../ssh/node-ssh.ts';
 import type { NodeSshClient } from '../../../ssh/node-ssh.ts';
 import type { TerminalSize } from '@xylem/recordings';
-import type { DialAuthorizer } from '../../../auth/authorizer.ts';
-import { scheduleLoginExpiry } from '../../../auth/principal.ts';
+import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
+import { scheduleLoginExpiry } from '@xylem/proxy/auth/principal';
 import { BrowserLoginDialogue } from './login.ts';
 import { Shell } from './shell.ts';
 import { Viewer } from './viewer.ts';
-import type { UserPrincipal } from '../../../auth/principal.ts';
+import type { UserPrincipal } from '@xylem/proxy/auth/principal';
 
 const START_MS = 10_000;
 /** Interval at which a viewer's permission is checked again. */

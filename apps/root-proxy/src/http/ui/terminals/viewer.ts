@@ -3,7 +3,7 @@ import { parseJson } from '@xylem/base';
 import type { TerminalClientMessage, TerminalServerMessage } from '@xylem/web';
 import type { WebSocket } from 'ws';
 import * as z from 'zod';
-import { now } from '../../../clock.ts';
+import { now } from '@xylem/proxy/clock';
 import type { NodeCredential } from '@xylem/ssh';
 
 const cells = z.int().min(1).max(1_000);

@@ -8,7 +8,7 @@ import { StatusError } from '@xylem/grpc';
 import type { RateQuota } from '@xylem/base';
 import { now } from '../clock.ts';
 import { clientNetworkKey } from '../net/clients.ts';
-import { HttpStatusError, SecondFactorRequiredError } from '../net/http-error.ts';
+import { HttpStatusError, SecondFactorRequiredError } from './http-error.ts';
 
 /**
  * Returns the Content-Security-Policy. Inline styles are allowed because the terminal needs them, but inline scripts

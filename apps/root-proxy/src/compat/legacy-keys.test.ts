@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { readConfig } from './config.ts';
+import { readConfig } from '../config.ts';
 
 const COMMON = 'id: p1\nregistries: ["r1:7100"]\npeer: { advertise: "p1:7201" }\nidentity: { dir: p1 }\n';
 
