@@ -43,10 +43,9 @@ export function verifySignedRequest(
   { certificate, request, signature }: SignedRequest,
   trust: string,
   domain: string,
-  nowMs = Date.now(),
 ): PresentedCertificate | IdentityProblem {
   const [der] = pemToDer(certificate);
-  const verified = verifyCertificate(der, trust, Math.min(nowMs, readExpiry(der)), { domain, eku: 'client' });
+  const verified = verifyCertificate(der, trust, Math.min(Date.now(), readExpiry(der)), { domain, eku: 'client' });
   if (verified.kind === 'problem') return verified;
   const { publicKey } = verified;
   if (!verify('sha256', signedText(path, certificate, request), publicKey, Buffer.from(signature, 'base64'))) {

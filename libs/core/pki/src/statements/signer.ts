@@ -32,8 +32,8 @@ export interface SignerOptions {
 
 /** A statement could not be signed. The message is one line, suitable for logs. */
 export class StatementError extends Error {
-  constructor(message: string, options?: ErrorOptions) {
-    super(message, options);
+  constructor(message: string) {
+    super(message);
     this.name = 'StatementError';
   }
 }
