@@ -7,7 +7,7 @@ import type { Target } from '@xylem/base';
 import { sshKeyLine } from '@xylem/pki';
 import type { AccessPath } from '@xylem/policy';
 import type { SessionRecording, TerminalSize } from '@xylem/recordings';
-import { ForwardAuthorizer, logInToNode, logOut, NODE_CLOSED, NodeAuthenticator } from '@xylem/ssh';
+import { ForwardAuthorizer, logInToNode, logOutOfNode, NODE_CLOSED, NodeAuthenticator } from '@xylem/ssh';
 import type { ForwardAuthorizerDeps, LoginDialogue, NodeConnection, RelayedLogin } from '@xylem/ssh';
 import type { carry } from '@xylem/wire';
 import type { DialledConnection, Dialer } from '@xylem/proxy/routing/in-process';
@@ -192,7 +192,7 @@ export class NodeSshClient {
       denial,
       isRecorded,
       record,
-      end: () => logOut({ client, transport }),
+      end: () => logOutOfNode({ client, transport }),
     };
   }
 

@@ -16,7 +16,7 @@ import {
   TLS_SESSION_LIFETIME_MS,
   VerifiedPeriod,
 } from './tls-sessions.ts';
-import type { ClientSession } from './tls-sessions.ts';
+import type { TlsClientSession } from './tls-sessions.ts';
 
 /** Mutual TLS for all Xylem connections: TLS 1.3, carrying HTTP/2 or a lane. */
 
@@ -45,7 +45,7 @@ export interface SecuredConnection {
 
 /** Opens one connection, and resumes an earlier session if the server allows it. Rejects with a ConnectError. */
 export async function openMutualTls(options: MutualTlsOptions, protocol: string): Promise<SecuredConnection> {
-  const offers = new WeakMap<TLSSocket, ClientSession | undefined>();
+  const offers = new WeakMap<TLSSocket, TlsClientSession | undefined>();
   const startTls = (tcp: Socket, host: string): TLSSocket => {
     const { tls, serverName = host } = options;
     const material = tls.current();

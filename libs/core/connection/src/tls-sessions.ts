@@ -59,7 +59,7 @@ function readExpiry(der: Buffer): number[] {
 }
 
 /** What a client needs to resume a session. */
-export interface ClientSession {
+export interface TlsClientSession {
   readonly state: Buffer;
   /** The server's certificate in DER. Node does not return it for a resumed session. */
   readonly certificate: Buffer;
@@ -67,15 +67,15 @@ export interface ClientSession {
 }
 
 /** Sessions by server name. They exist only in memory, and are dropped together with the credentials. */
-const clientSessions = new WeakMap<TlsMaterial, Map<string, ClientSession>>();
+const clientSessions = new WeakMap<TlsMaterial, Map<string, TlsClientSession>>();
 
-export function findClientSession(material: TlsMaterial, serverName: string): ClientSession | undefined {
+export function findClientSession(material: TlsMaterial, serverName: string): TlsClientSession | undefined {
   const session = clientSessions.get(material)?.get(serverName);
   return session?.period.isResumable === true ? session : undefined;
 }
 
-export function saveClientSession(material: TlsMaterial, serverName: string, session: ClientSession): void {
-  const sessions = clientSessions.get(material) ?? new Map<string, ClientSession>();
+export function saveClientSession(material: TlsMaterial, serverName: string, session: TlsClientSession): void {
+  const sessions = clientSessions.get(material) ?? new Map<string, TlsClientSession>();
   clientSessions.set(material, sessions);
   sessions.delete(serverName);
   if (session.state.length <= MAX_SESSION_BYTES) sessions.set(serverName, session);

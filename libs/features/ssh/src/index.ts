@@ -2,7 +2,7 @@
 export { ForwardAuthorizer, isNodeLoopback } from './forwarding.ts';
 export type { ForwardAuthorizerDeps, ForwardGate } from './forwarding.ts';
 export { InteractiveLogin } from './interactive-login.ts';
-export { logInToNode, logOut, NODE_CLOSED } from './login.ts';
+export { logInToNode, logOutOfNode, NODE_CLOSED } from './login.ts';
 export type { NodeCertificate, NodeConnection } from './login.ts';
 export { encodeSshMessage, SshMessage, SshMessageReader } from './messages.ts';
 export { NodeAuthenticator } from './node-authentication.ts';

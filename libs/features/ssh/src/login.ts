@@ -102,7 +102,7 @@ export async function logInToNode(
 }
 
 /** Logs out gracefully, and forces the connection closed after a short delay. */
-export function logOut({ client, transport: { stream } }: NodeConnection): void {
+export function logOutOfNode({ client, transport: { stream } }: NodeConnection): void {
   if (stream.destroyed) return;
   const late = setTimeout(() => stream.destroy(), END_MS);
   client.once('close', () => clearTimeout(late)).end();

@@ -56,7 +56,7 @@ export class AgentProcess implements AgentHost {
   #runner: AgentRunner | undefined;
   #nextTunnel = 0;
   #dialsMade = 0;
-  #upgradesMade = 0;
+  #directAttemptsMade = 0;
 
   constructor(world: AgentEnvironment, host: Host, config: LeafConfig) {
     this.host = host;
@@ -76,8 +76,8 @@ export class AgentProcess implements AgentHost {
   }
 
   /** Number of dials in `dialsMade` that tried to replace an open tunnel. */
-  get upgradesMade(): number {
-    return this.#upgradesMade;
+  get directAttemptsMade(): number {
+    return this.#directAttemptsMade;
   }
 
   /** Returns the agent's open tunnels, for the checkers and the adversarial load balancer. */
@@ -142,7 +142,7 @@ export class AgentProcess implements AgentHost {
 
   #dial({ dial, target, replaces }: Extract<LeafEffect, { type: 'dial' }>): void {
     this.#dialsMade += 1;
-    if (replaces !== undefined && this.#tunnels.has(replaces)) this.#upgradesMade += 1;
+    if (replaces !== undefined && this.#tunnels.has(replaces)) this.#directAttemptsMade += 1;
     this.#dials.set(dial, undefined);
     this.host.note(`dials ${target ?? 'anyone'}${replaces === undefined ? '' : ' again, directly'}`);
     this.#world.dial(

@@ -24,7 +24,7 @@ const UNNOTICED_MS = 30_000;
 /** Dials allowed per agent while idle: one jittered probe per minute. */
 const QUIET_DIALS = 1;
 /** Attempts to replace relayed tunnels allowed per agent while idle: one per second. */
-const QUIET_UPGRADES = 60;
+const QUIET_DIRECT_ATTEMPTS = 60;
 /** Time allowed for recording a claim again after it moves to another tunnel. */
 const REPLACED_MS = 1_000;
 
@@ -147,18 +147,23 @@ class Run {
     const world = this.#world;
     // Allow time for detecting idle tunnels that were lost without a reset.
     this.#advance(world.now + UNNOTICED_MS);
-    const before = [...world.agents.values()].map((agent) => [agent, agent.dialsMade, agent.upgradesMade] as const);
+    const before = [...world.agents.values()].map(
+      (agent) => [agent, agent.dialsMade, agent.directAttemptsMade] as const,
+    );
     const incarnations = world.liveProxies().map((proxy) => ({ proxy, life: proxy.root?.status().incarnation }));
     for (const { proxy } of incarnations) proxy.dialNodes();
     this.#advance(world.now + QUIET_MS);
     for (const { proxy, life: earlier } of incarnations)
       if (proxy.root?.status().incarnation !== earlier)
         proxy.host.fail('S3', 'registered again although no fault was active');
-    for (const [{ host, dialsMade, upgradesMade }, dialsBefore, upgradesBefore] of before) {
-      const upgrades = upgradesMade - upgradesBefore;
-      const probes = dialsMade - dialsBefore - upgrades;
-      if (probes > QUIET_DIALS || upgrades > QUIET_UPGRADES)
-        host.fail('L2', `made ${String(probes)} probes and ${String(upgrades)} upgrade dials in an idle minute`);
+    for (const [{ host, dialsMade, directAttemptsMade }, dialsBefore, directAttemptsBefore] of before) {
+      const directAttempts = directAttemptsMade - directAttemptsBefore;
+      const probes = dialsMade - dialsBefore - directAttempts;
+      if (probes > QUIET_DIALS || directAttempts > QUIET_DIRECT_ATTEMPTS)
+        host.fail(
+          'L2',
+          `made ${String(probes)} probes and ${String(directAttempts)} direct attempts in an idle minute`,
+        );
     }
     // A relayed tunnel may just have been replaced by a direct one, so allow time for its claim to be recorded.
     const until = world.now + REPLACED_MS;

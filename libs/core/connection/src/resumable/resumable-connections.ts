@@ -62,7 +62,7 @@ export interface ResumableSnapshot extends EndpointSnapshot {
 export interface ResumableConnectionsOptions {
   /** Monotonic clock. Defaults to performance.now. */
   readonly now?: () => Instant;
-  readonly ledger?: () => ReplayBuffer;
+  readonly createReplayBuffer?: () => ReplayBuffer;
   /** Maximum number of an owner's connections without a lane. When it is exceeded, the oldest is aborted. */
   readonly maxDetachedPerOwner?: number;
 }
@@ -75,14 +75,18 @@ export class ResumableConnections {
   readonly #waitingByOwner = new Map<string, Set<string>>();
   readonly #retainedResets = new Set<string>();
   readonly #now: () => Instant;
-  readonly #ledger: (() => ReplayBuffer) | undefined;
+  readonly #createReplayBuffer: (() => ReplayBuffer) | undefined;
   readonly #maxDetached: number;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor({ now = () => performance.now(), ledger, maxDetachedPerOwner }: ResumableConnectionsOptions = {}) {
+  constructor({
+    now = () => performance.now(),
+    createReplayBuffer,
+    maxDetachedPerOwner,
+  }: ResumableConnectionsOptions = {}) {
     this.#maxDetached = Math.max(MIN_DETACHED_PER_OWNER, maxDetachedPerOwner ?? 0);
     this.#now = now;
-    this.#ledger = ledger;
+    this.#createReplayBuffer = createReplayBuffer;
   }
 
   has(id: string): boolean {
@@ -123,7 +127,7 @@ export class ResumableConnections {
 
   #add(id: string, owner: string, lane: Endpoint | undefined): ResumableEntry {
     const events = { detached: () => this.#wait(id, entry, RESUME_TIMEOUT_MS), active: () => this.#report(id, entry) };
-    const side = new ResumableEndpoint(lane, events, this.#ledger?.());
+    const side = new ResumableEndpoint(lane, events, this.#createReplayBuffer?.());
     const entry: ResumableEntry = { owner, side, until: 0, kept: undefined };
     this.#all.set(id, entry);
     return entry;

@@ -76,10 +76,10 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
   #reset: ResetCause | undefined;
 
   /** @param events Without it, the connection is aborted when it loses its lane. */
-  constructor(lane: Endpoint | undefined, events?: DetachListener, ledger = new ReplayBuffer()) {
+  constructor(lane: Endpoint | undefined, events?: DetachListener, buffer = new ReplayBuffer()) {
     this.#lane = lane;
     this.#events = events;
-    this.#buffer = ledger;
+    this.#buffer = buffer;
   }
 
   /** Whether the connection was reset locally. The peer may not have received the reset yet. */

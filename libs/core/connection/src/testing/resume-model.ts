@@ -255,7 +255,7 @@ export function runResumeModel(
   const isResetByNode = random(4) === 0;
   const accounts: ReplayBuffer[] = [];
   const account = (): ReplayBuffer => accounts[accounts.push(new Account()) - 1] ?? new Account();
-  let agent = new Connections({ now: () => now, ledger: account });
+  let agent = new Connections({ now: () => now, createReplayBuffer: account });
   const first = openLane();
   /** Resume requests in flight to the agent. */
   const asked: Asked[] = [];

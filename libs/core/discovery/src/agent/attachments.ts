@@ -49,7 +49,7 @@ export class TunnelAssigner {
     membership.recordHandshake(tunnel.proxy, tunnel.incarnation, now);
     const entry = pool.get(tunnel.proxy) ?? pool.add(tunnel.proxy, { kind: 'seeking' });
     const useful = this.#place(entry, tunnel, dial, now);
-    if (!useful) this.#context.account.wastedDials += 1;
+    if (!useful) this.#context.diagnostics.wastedDials += 1;
     this.#planner.relayed.tunnelEstablished(tunnel, dial, now);
     if (dial?.purpose === 'probe') this.#planner.probeLanded();
     if (useful && !wasConnected) this.#planner.connectivityReturned();
@@ -61,9 +61,9 @@ export class TunnelAssigner {
     const old = pool.currentTunnel(entry);
     const stale = this.#claims.isStale(entry, tunnel.incarnation);
     if (old !== undefined) {
-      const isUpgrade = dial?.purpose === 'upgrade' && dial.entry === entry.proxy;
+      const isDirectAttempt = dial?.purpose === 'direct' && dial.entry === entry.proxy;
       const isOver = tunnel.incarnation > old.incarnation;
-      if (stale || !(isUpgrade || isOver)) {
+      if (stale || !(isDirectAttempt || isOver)) {
         closeTunnel(this.#context, tunnel, stale ? 'stale-incarnation' : 'duplicate');
         return false;
       }
@@ -71,9 +71,9 @@ export class TunnelAssigner {
     }
     this.#planner.abandon(entry);
     tunnel.role = 'current';
-    const { upgrade } = entry;
+    const { directAttempt } = entry;
     pool.move(entry, { kind: 'claiming', tunnel: tunnel.id, until: now + CLAIM_TIMEOUT_MS, granted: false });
-    entry.upgrade = upgrade;
+    entry.directAttempt = directAttempt;
     if (!stale) this.#claims.raiseFence(entry, tunnel.incarnation);
     return true;
   }
@@ -81,7 +81,7 @@ export class TunnelAssigner {
   /** Handles a root proxy's report that another running agent has the same ID. */
   reportDuplicate(now: Instant): void {
     const { leaf, agent } = this.#context.config;
-    this.#context.account.problem = `another running agent in leaf cluster ${leaf} has the ID ${agent}; give each agent a unique ID`;
+    this.#context.diagnostics.problem = `another running agent in leaf cluster ${leaf} has the ID ${agent}; give each agent a unique ID`;
     this.#planner.duplicateReported(now);
   }
 

@@ -31,8 +31,8 @@ export class ClaimResponseHandler {
     const { pool } = this.#context;
     pool.move(entry, { kind: 'claimed', tunnel: tunnel.id });
     this.#answered(entry);
-    if (tunnel.via === undefined) entry.upgrade = undefined;
-    else if (entry.upgrade === undefined) this.#planner.relayed.postponeUpgrade(entry, now);
+    if (tunnel.via === undefined) entry.directAttempt = undefined;
+    else if (entry.directAttempt === undefined) this.#planner.relayed.postponeDirectAttempt(entry, now);
   }
 
   /** Accepts a pending grant once the tunnel's incarnation is known not to be stale. */
@@ -45,7 +45,7 @@ export class ClaimResponseHandler {
   #answered(entry: ProxyPoolEntry): void {
     entry.attempts = 0;
     entry.lost = undefined;
-    this.#context.account.problem = undefined;
+    this.#context.diagnostics.problem = undefined;
     this.#planner.answered();
   }
 

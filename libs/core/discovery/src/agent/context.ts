@@ -12,7 +12,7 @@ export interface DiscoveryContext {
   readonly deadlines: Deadlines<LeafDeadline>;
   readonly emit: (effect: LeafEffect) => void;
   /** Diagnostics that are reported in the agent's status. */
-  readonly account: { problem: string | undefined; wastedDials: number };
+  readonly diagnostics: { problem: string | undefined; wastedDials: number };
 }
 
 /** Marks a tunnel as closing and emits the effect that closes it. */

@@ -7,7 +7,7 @@ export type DialPurpose =
   /** Connects to any root proxy. */
   | 'probe'
   /** Replaces a relayed tunnel with a direct one. */
-  | 'upgrade';
+  | 'direct';
 
 export interface DiscoveryDial {
   readonly id: DialId;

@@ -32,7 +32,7 @@ const FAILURE_TEXT: Readonly<Record<DialFailure, string>> = {
  * its root proxy.
  *
  * - While the agent is connected, every wanted entry has a dial in flight or in backoff.
- * - If no entry is wanted, the agent makes at most one optional dial per probe interval, apart from the quick upgrades
+ * - If no entry is wanted, the agent makes at most one optional dial per probe interval, apart from the quick attempts
  *   that RelayScheduler allows.
  * - While the agent has no tunnel, it makes one probe dial at a time. The first probe lets the load balancer choose the
  *   root proxy. After a failure, probes alternate between the load balancer's choice and a known root proxy.
@@ -114,8 +114,8 @@ export class DialPlanner {
       if (reroute === undefined) continue;
       if (reroute.at <= now) {
         // The planner runs again whenever a dial finishes.
-        if (!this.dials.permitFree || this.#upgrades(entry)) continue;
-        this.#startUpgrade(entry, now);
+        if (!this.dials.permitFree || this.#hasDirectAttempt(entry)) continue;
+        this.#startDirectAttempt(entry, now);
         this.relayed.postponeReroute(entry, now);
       }
       next = earliest(next, entry.reroute?.at);
@@ -123,8 +123,8 @@ export class DialPlanner {
     deadlines.set('relays', next);
   }
 
-  #upgrades(entry: ProxyPoolEntry): boolean {
-    return this.dials.inOrder().some((dial) => dial.purpose === 'upgrade' && dial.entry === entry.proxy);
+  #hasDirectAttempt(entry: ProxyPoolEntry): boolean {
+    return this.dials.inOrder().some((dial) => dial.purpose === 'direct' && dial.entry === entry.proxy);
   }
 
   /**
@@ -137,30 +137,30 @@ export class DialPlanner {
     if (this.#silence.endsAt <= now && this.#silence.sawGossip) {
       this.#silence = { sawGossip: false, endsAt: this.#nextSilence(now) };
     }
-    const quick = this.relayed.nextQuickUpgrade(now);
+    const quick = this.relayed.nextQuickAttempt(now);
     if (quick !== undefined) {
       if (quick.at > now) deadlines.set('optional', quick.at);
-      else this.relayed.quickUpgradeStarted(quick.entry, this.#startUpgrade(quick.entry, now));
+      else this.relayed.quickAttemptStarted(quick.entry, this.#startDirectAttempt(quick.entry, now));
       return;
     }
-    const upgrade = this.relayed.nextUpgrade();
-    const wish = Math.min(this.#silence.endsAt, upgrade?.at ?? Infinity);
+    const directAttempt = this.relayed.nextDirectAttempt();
+    const wish = Math.min(this.#silence.endsAt, directAttempt?.at ?? Infinity);
     const at = Math.max(wish, this.#optionalNotBefore);
     if (at > now) {
       deadlines.set('optional', at);
       return;
     }
     this.#optionalNotBefore = this.#nextSilence(now);
-    if (upgrade !== undefined && upgrade.at <= now) {
-      this.relayed.upgradeStarted(upgrade.entry, this.#startUpgrade(upgrade.entry, now), now);
+    if (directAttempt !== undefined && directAttempt.at <= now) {
+      this.relayed.directAttemptStarted(directAttempt.entry, this.#startDirectAttempt(directAttempt.entry, now), now);
     } else {
       this.#silence = { sawGossip: false, endsAt: this.#nextSilence(now) };
       this.#probeDial = this.#start('probe', undefined, undefined, undefined, now).id;
     }
   }
 
-  #startUpgrade(entry: ProxyPoolEntry, now: Instant): DialId {
-    return this.#start('upgrade', entry.proxy, entry.proxy, this.#context.pool.currentTunnel(entry)?.id, now).id;
+  #startDirectAttempt(entry: ProxyPoolEntry, now: Instant): DialId {
+    return this.#start('direct', entry.proxy, entry.proxy, this.#context.pool.currentTunnel(entry)?.id, now).id;
   }
 
   #start(

@@ -68,7 +68,7 @@ export class GreedyDiscovery {
       pool: new ProxyPool(deadlines),
       deadlines,
       emit: (effect) => this.#effects.push(effect),
-      account: { problem: undefined, wastedDials: 0 },
+      diagnostics: { problem: undefined, wastedDials: 0 },
     };
     this.#now = now;
     this.#planner = new DialPlanner(this.#context, now);
@@ -98,7 +98,7 @@ export class GreedyDiscovery {
   }
 
   status(): LeafStatus {
-    const { pool, membership, account } = this.#context;
+    const { pool, membership, diagnostics } = this.#context;
     const entries = pool.sorted().map((entry) => pool.describe(entry));
     return {
       entries,
@@ -108,9 +108,9 @@ export class GreedyDiscovery {
       claimed: entries.filter((entry) => entry.state === 'claimed').length,
       dialsInFlight: this.#planner.dials.inFlight,
       dialsTotal: this.#planner.dials.total,
-      wastedDialsTotal: account.wastedDials,
+      wastedDialsTotal: diagnostics.wastedDials,
       nextDialAt: this.#leaving ? undefined : this.#planner.nextDialAt(),
-      problem: account.problem,
+      problem: diagnostics.problem,
     };
   }
 

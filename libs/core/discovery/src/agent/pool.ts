@@ -47,7 +47,7 @@ export interface ProxyPoolEntry {
   /** Previous tunnel, if it was lost without GOODBYE. The root proxy may still consider it open. */
   lost: TunnelId | undefined;
   /** Schedule for replacing a relayed tunnel with a direct one. */
-  upgrade: { readonly at: Instant; readonly attempts: number; readonly quickAttempts: number } | undefined;
+  directAttempt: { readonly at: Instant; readonly attempts: number; readonly quickAttempts: number } | undefined;
   /** Schedule for replacing a tunnel whose relay is draining. */
   reroute: { readonly at: Instant; readonly attempts: number } | undefined;
 }
@@ -89,7 +89,7 @@ export class ProxyPool {
       fence: 0n as Incarnation,
       drained: undefined,
       lost: undefined,
-      upgrade: undefined,
+      directAttempt: undefined,
       reroute: undefined,
     };
     this.#entries.set(proxy, entry);
@@ -104,7 +104,7 @@ export class ProxyPool {
     entry.phase = phase;
     this.#deadlines.set(`entry:${entry.proxy}`, phaseDeadline(phase));
     if (phase.kind === 'claimed') return;
-    entry.upgrade = undefined;
+    entry.directAttempt = undefined;
     if (phase.kind !== 'standby') entry.reroute = undefined;
   }
 

@@ -87,7 +87,7 @@ export class PoolReconciler {
 
   #giveUp(entry: ProxyPoolEntry, kind: 'gone' | 'expired', now: Instant): void {
     const { pool } = this.#context;
-    if (this.#planner.abandon(entry)) this.#context.account.wastedDials += 1;
+    if (this.#planner.abandon(entry)) this.#context.diagnostics.wastedDials += 1;
     if (kind === 'expired') return pool.remove(entry);
     if (entry.phase.kind !== 'gone') pool.move(entry, { kind: 'gone', until: now + MEMBERSHIP_EXPIRY_MS });
   }

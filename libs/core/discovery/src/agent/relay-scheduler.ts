@@ -11,14 +11,14 @@ export type RelayState = 'stays' | 'leaves' | 'unknown';
 const REROUTE_SPREAD_MS = 1_000;
 /** Backoff between attempts to get a direct tunnel. */
 const DIRECT_RETRY = { minMs: 30_000, maxMs: 64 * 60_000 } as const;
-/** Minimum delay between quick upgrades (see RelayScheduler). Jitter makes the delay up to twice as long. */
+/** Minimum delay between quick attempts (see RelayScheduler). Jitter makes the delay up to twice as long. */
 const QUICK_RETRY_MS = 1_000;
-/** A quick upgrade that cannot start within this time is dropped, because the root proxies may be busy by then. */
+/** A quick attempt that cannot start within this time is dropped, because the root proxies may be busy by then. */
 const QUICK_WINDOW_MS = 5_000;
 /** A dial that takes longer has probably waited in the handshake queue of a busy root proxy. */
 const PROMPT_DIAL_MS = 1_000;
 /**
- * Number of quick upgrades allowed per relayed tunnel, multiplied by the number of connected root proxies. With N root
+ * Number of quick attempts allowed per relayed tunnel, multiplied by the number of connected root proxies. With N root
  * proxies behind a fair load balancer, one attempt in N reaches the target directly.
  */
 const QUICK_ATTEMPTS_PER_PROXY = 5;
@@ -32,9 +32,9 @@ const STICKY_AFTER = 8;
 const MAX_LINGERING = 1;
 
 /** With more root proxies than this, so few dials arrive directly that an agent with a tunnel limit does not try. */
-const MAX_PROXIES_FOR_UPGRADES = 10;
+const MAX_PROXIES_FOR_DIRECT_ATTEMPTS = 10;
 
-interface ScheduledUpgrade {
+interface ScheduledDirectAttempt {
   readonly entry: ProxyPoolEntry;
   readonly at: Instant;
 }
@@ -42,20 +42,20 @@ interface ScheduledUpgrade {
 /**
  * Schedules the replacement of relayed tunnels, either to get a direct tunnel or because the relay is draining.
  *
- * An attempt to get a direct tunnel is called an upgrade. Upgrades normally follow a slow exponential backoff. If an
- * upgrade dial completes promptly, the next one follows after a short delay and is called a quick upgrade. Quick
- * upgrades stop when:
+ * A direct attempt dials a root proxy again, in the hope that the load balancer picks it. These attempts normally
+ * follow a slow exponential backoff. If one completes promptly, the next follows after a short delay and is called a
+ * quick attempt. Quick attempts stop when:
  *
  * - all tunnels are direct,
  * - a dial is slow or fails,
  * - the load balancer keeps selecting the same root proxy, or
- * - every relayed tunnel has used up its quick upgrades.
+ * - every relayed tunnel has used up its quick attempts.
  */
 export class RelayScheduler {
   readonly #context: DiscoveryContext;
-  /** The latest upgrade dial. */
-  #upgradeDial: DialId | undefined;
-  /** When the next quick upgrade is due, if one is allowed. */
+  /** The latest direct attempt. */
+  #directDial: DialId | undefined;
+  /** When the next quick attempt is due, if one is allowed. */
   #quickAt: Instant | undefined;
   /** The root proxy that the load balancer picked last, and how many times in a row. */
   #backend: { readonly proxy: ProxyId; readonly picks: number } | undefined;
@@ -65,24 +65,25 @@ export class RelayScheduler {
   }
 
   /** Schedules the next attempt to replace a relayed tunnel with a direct one. */
-  postponeUpgrade(entry: ProxyPoolEntry, now: Instant): void {
+  postponeDirectAttempt(entry: ProxyPoolEntry, now: Instant): void {
     const { random } = this.#context;
-    const attempts = entry.upgrade === undefined ? 0 : entry.upgrade.attempts + 1;
+    const attempts = entry.directAttempt === undefined ? 0 : entry.directAttempt.attempts + 1;
     const wait = backoffMs(attempts, DIRECT_RETRY);
     const at = now + randomDelayMs(wait, 2 * wait, random, `direct:${entry.proxy}`);
-    entry.upgrade = { at, attempts, quickAttempts: entry.upgrade?.quickAttempts ?? 0 };
+    entry.directAttempt = { at, attempts, quickAttempts: entry.directAttempt?.quickAttempts ?? 0 };
   }
 
-  upgradeStarted(entry: ProxyPoolEntry, dial: DialId, now: Instant): void {
-    this.#upgradeDial = dial;
+  directAttemptStarted(entry: ProxyPoolEntry, dial: DialId, now: Instant): void {
+    this.#directDial = dial;
     this.#quickAt = undefined;
-    this.postponeUpgrade(entry, now);
+    this.postponeDirectAttempt(entry, now);
   }
 
-  quickUpgradeStarted(entry: ProxyPoolEntry, dial: DialId): void {
-    this.#upgradeDial = dial;
+  quickAttemptStarted(entry: ProxyPoolEntry, dial: DialId): void {
+    this.#directDial = dial;
     this.#quickAt = undefined;
-    if (entry.upgrade !== undefined) entry.upgrade = { ...entry.upgrade, quickAttempts: quickAttempts(entry) + 1 };
+    if (entry.directAttempt !== undefined)
+      entry.directAttempt = { ...entry.directAttempt, quickAttempts: quickAttempts(entry) + 1 };
   }
 
   /**
@@ -94,22 +95,22 @@ export class RelayScheduler {
     const proxy = tunnel.via ?? tunnel.proxy;
     const picks = this.#backend?.proxy === proxy ? this.#backend.picks + 1 : 1;
     this.#backend = { proxy, picks };
-    if (dial === undefined || dial.id !== this.#upgradeDial || picks >= STICKY_AFTER) return;
+    if (dial === undefined || dial.id !== this.#directDial || picks >= STICKY_AFTER) return;
     const startedAt = dial.deadline - config.dialTimeoutMs;
     if (now - startedAt > PROMPT_DIAL_MS) return;
     this.#quickAt = now + randomDelayMs(QUICK_RETRY_MS, 2 * QUICK_RETRY_MS, random, 'quick-upgrade');
   }
 
-  /** Returns the next quick upgrade, or undefined if none is allowed. Relayed tunnels are picked round-robin. */
-  nextQuickUpgrade(now: Instant): ScheduledUpgrade | undefined {
+  /** Returns the next quick attempt, or undefined if none is allowed. Relayed tunnels are picked round-robin. */
+  nextQuickAttempt(now: Instant): ScheduledDirectAttempt | undefined {
     const at = this.#quickAt;
-    if (at === undefined || now > at + QUICK_WINDOW_MS || !this.#isUpgradeWorthwhile()) return undefined;
+    if (at === undefined || now > at + QUICK_WINDOW_MS || !this.#isDirectAttemptWorthwhile()) return undefined;
     const { pool, membership } = this.#context;
     const proxies = membership.tunnelsPerAgent === undefined ? pool.connected : membership.candidates.length;
     const budget = Math.min(QUICK_ATTEMPTS_PER_PROXY * proxies, MAX_QUICK_ATTEMPTS);
     const [entry] = pool
       .sorted()
-      .filter(({ phase, upgrade }) => phase.kind === 'claimed' && upgrade !== undefined)
+      .filter(({ phase, directAttempt }) => phase.kind === 'claimed' && directAttempt !== undefined)
       .filter((relayed) => quickAttempts(relayed) < budget && this.#lingering(relayed) <= MAX_LINGERING)
       .sort((a, b) => quickAttempts(a) - quickAttempts(b));
     return entry && { entry, at };
@@ -121,20 +122,20 @@ export class RelayScheduler {
     return tunnels.filter(({ proxy, role }) => proxy === entry.proxy && role === 'closing').length;
   }
 
-  /** Returns the earliest scheduled upgrade, or undefined if there is none. */
-  nextUpgrade(): ScheduledUpgrade | undefined {
-    let next: ScheduledUpgrade | undefined;
+  /** Returns the earliest scheduled direct attempt, or undefined if there is none. */
+  nextDirectAttempt(): ScheduledDirectAttempt | undefined {
+    let next: ScheduledDirectAttempt | undefined;
     for (const entry of this.#context.pool.sorted()) {
-      if (entry.upgrade === undefined || entry.upgrade.at >= (next?.at ?? Infinity)) continue;
-      next = { entry, at: entry.upgrade.at };
+      if (entry.directAttempt === undefined || entry.directAttempt.at >= (next?.at ?? Infinity)) continue;
+      next = { entry, at: entry.directAttempt.at };
     }
-    return next !== undefined && this.#isUpgradeWorthwhile() ? next : undefined;
+    return next !== undefined && this.#isDirectAttemptWorthwhile() ? next : undefined;
   }
 
   /** In a large root cluster, a new path is worth its handshake only if all tunnels pass through one root proxy. */
-  #isUpgradeWorthwhile(): boolean {
+  #isDirectAttemptWorthwhile(): boolean {
     const { pool, membership } = this.#context;
-    if (membership.tunnelsPerAgent === undefined || membership.candidates.length <= MAX_PROXIES_FOR_UPGRADES)
+    if (membership.tunnelsPerAgent === undefined || membership.candidates.length <= MAX_PROXIES_FOR_DIRECT_ATTEMPTS)
       return true;
     const [first, ...others] = pool.sorted().flatMap((entry) => pool.currentTunnel(entry) ?? []);
     const isShared = (hop: ProxyId | undefined): boolean =>
@@ -166,6 +167,6 @@ export class RelayScheduler {
   }
 }
 
-function quickAttempts({ upgrade }: ProxyPoolEntry): number {
-  return upgrade?.quickAttempts ?? 0;
+function quickAttempts({ directAttempt }: ProxyPoolEntry): number {
+  return directAttempt?.quickAttempts ?? 0;
 }

@@ -2,10 +2,10 @@ import { OWN_NAME } from '../rules/decide.ts';
 import { listSubjectKeys, matchesSubject, resolvePrincipals } from '../rules/principals.ts';
 import { subjectKey } from '../rules/rule-index.ts';
 import type { Policy, Rule } from '../rules/types.ts';
-import type { Member } from './terms.ts';
+import type { UserWithGroups } from './terms.ts';
 import type { ReportUser, RowUser } from './types.ts';
 
-export interface IndexedUser extends Member {
+export interface IndexedUser extends UserWithGroups {
   /** The position in the order of names and times. */
   readonly index: number;
   readonly user: ReportUser;

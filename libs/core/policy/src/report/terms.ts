@@ -12,7 +12,7 @@ import type { HostRule, TargetGroup } from './targets.ts';
 import type { AccessCondition, Period, ReportRow } from './types.ts';
 
 /** A user with all groups, including those that the policy defines. */
-export interface Member {
+export interface UserWithGroups {
   /** As after a new sign-on. */
   readonly principals: Principals;
   /** Set if the user's sign-on has expired: the groups that the user has without a new one. */
@@ -32,7 +32,7 @@ export function appliesTo({ subjects }: Rule, principals: Principals): boolean {
 }
 
 /** Returns the terms for each part of the rule's period. Parts in which everything is denied are left out. */
-export function findTerms(group: TargetGroup, member: Member): readonly Terms[] {
+export function findTerms(group: TargetGroup, member: UserWithGroups): readonly Terms[] {
   const { principals, beforeSignOn = principals } = member;
   const restricting = group.restricting.filter(
     ({ source: { rule } }) => appliesTo(rule, principals) || appliesTo(rule, beforeSignOn),
@@ -48,7 +48,7 @@ export function findTerms(group: TargetGroup, member: Member): readonly Terms[] 
   return joinPeriods(terms, (a, b) => a.key === b.key).filter(({ ports }) => ports.length > 0);
 }
 
-function decidePorts(group: TargetGroup, member: Member, period: Period): Terms {
+function decidePorts(group: TargetGroup, member: UserWithGroups, period: Period): Terms {
   const { allowing, restricting, isCluster, port: only } = group;
   const { principals, beforeSignOn } = member;
   const node = isCluster ? KUBERNETES_NODE : 'node';

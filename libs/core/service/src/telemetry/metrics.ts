@@ -1,6 +1,6 @@
 import type { MetricDefinition } from './names.ts';
 
-export type Labels<Label extends string> = Readonly<Record<Label, string>>;
+export type MetricLabels<Label extends string> = Readonly<Record<Label, string>>;
 
 /** A monotonic counter that is cheap enough for hot paths. */
 export interface Counter {
@@ -18,17 +18,17 @@ export interface Histogram {
 
 /** A counter whose series are created on first use, up to DYNAMIC_SERIES_LIMIT. */
 export interface LabelledCounter<Label extends string> {
-  add(labels: Labels<Label>, amount?: number): void;
+  add(labels: MetricLabels<Label>, amount?: number): void;
 }
 
 /** A histogram whose series are created on first use, up to DYNAMIC_SERIES_LIMIT. */
 export interface LabelledHistogram<Label extends string> {
-  record(labels: Labels<Label>, value: number): void;
+  record(labels: MetricLabels<Label>, value: number): void;
 }
 
 export interface Sample<Label extends string> {
   /** A service may omit a label that does not apply to it. */
-  readonly labels: Partial<Labels<Label>>;
+  readonly labels: Partial<MetricLabels<Label>>;
   readonly value: number;
 }
 
@@ -43,13 +43,13 @@ export interface Metrics {
   /** @param initial Series that are reported as 0 before their first use. */
   labelledCounter<Label extends string>(
     definition: MetricDefinition<Label>,
-    initial?: readonly Labels<Label>[],
+    initial?: readonly MetricLabels<Label>[],
   ): LabelledCounter<Label>;
   histogram(definition: MetricDefinition<never>): Histogram;
   /** @param initial Series that are reported as empty before their first use. */
   labelledHistogram<Label extends string>(
     definition: MetricDefinition<Label>,
-    initial?: readonly Labels<Label>[],
+    initial?: readonly MetricLabels<Label>[],
   ): LabelledHistogram<Label>;
   /** Registers a metric whose value is read at each scrape: a number, or samples if the metric has labels. */
   observe<Label extends string>(
@@ -103,7 +103,7 @@ class PlainMetrics implements Metrics {
 
   labelledCounter<Label extends string>(
     definition: MetricDefinition<Label>,
-    initial: readonly Labels<Label>[] = [],
+    initial: readonly MetricLabels<Label>[] = [],
   ): LabelledCounter<Label> {
     const series = new SeriesSet(definition.labels, initial, () => ({ total: 0 }));
     this.#add(definition, (name) => series.all().map(({ labels, state }) => line(name, labels, state.total)));
@@ -118,7 +118,7 @@ class PlainMetrics implements Metrics {
 
   labelledHistogram<Label extends string>(
     definition: MetricDefinition<Label>,
-    initial: readonly Labels<Label>[] = [],
+    initial: readonly MetricLabels<Label>[] = [],
   ): LabelledHistogram<Label> {
     const series = new SeriesSet(definition.labels, initial, () => new Buckets());
     this.#add(definition, (name) => series.all().flatMap(({ labels, state }) => state.lines(name, labels)));
@@ -168,7 +168,7 @@ class Buckets implements Histogram {
     this.#sum += value;
   }
 
-  lines(name: string, labels: Labels<string>): readonly string[] {
+  lines(name: string, labels: MetricLabels<string>): readonly string[] {
     let count = 0;
     const buckets = this.#counts.map((own, index) => {
       count += own;
@@ -179,7 +179,7 @@ class Buckets implements Histogram {
 }
 
 interface Series<State> {
-  readonly labels: Labels<string>;
+  readonly labels: MetricLabels<string>;
   readonly state: State;
 }
 
@@ -189,13 +189,13 @@ class SeriesSet<Label extends string, State> {
   readonly #create: () => State;
   readonly #series = new Map<string, Series<State>>();
 
-  constructor(names: readonly Label[], initial: readonly Labels<Label>[], create: () => State) {
+  constructor(names: readonly Label[], initial: readonly MetricLabels<Label>[], create: () => State) {
     this.#names = names;
     this.#create = create;
     for (const labels of initial) this.get(labels);
   }
 
-  get(labels: Labels<Label>): State {
+  get(labels: MetricLabels<Label>): State {
     const values = this.#names.map((name) => labels[name]);
     const hasRoom = this.#series.size < DYNAMIC_SERIES_LIMIT || this.#series.has(values.join('\0'));
     return this.#stateOf(hasRoom ? values : values.map(() => OVERFLOW));
@@ -229,7 +229,7 @@ function sampleLine(name: string, { labels, value }: Sample<string>): string {
 }
 
 /** Formats one sample. It avoids temporary arrays because a scrape may call it tens of thousands of times. */
-function line(name: string, labels: Partial<Labels<string>>, value: number): string {
+function line(name: string, labels: Partial<MetricLabels<string>>, value: number): string {
   let pairs = '';
   for (const label in labels) pairs += `${pairs === '' ? '' : ','}${label}="${escaped(labels[label] ?? '')}"`;
   return pairs === '' ? `${name} ${value}` : `${name}{${pairs}} ${value}`;

@@ -5,7 +5,7 @@ import { DatabaseError } from '../types.ts';
 import type { DatabaseServer } from '../types.ts';
 import { isPrivate } from './connector.ts';
 import type { Connector } from './connector.ts';
-import { withDeadline } from './deadline.ts';
+import { runStep } from './deadline.ts';
 import {
   MAX_NAME_BYTES,
   PROTOCOL_3_0,
@@ -91,7 +91,7 @@ export class Admin {
     task: (connection: AdminConnection) => Promise<Result>,
     database: string = this.#server.database ?? DEFAULT_DATABASE,
   ): Promise<Result> {
-    return withDeadline(action, this.#closed, async (signal) => {
+    return runStep(action, this.#closed, async (signal) => {
       if (this.#waiting.length >= MAX_WAITING_TASKS) throw new Error('too many requests are waiting; try again later');
       if (this.#connections < MAX_ADMIN_CONNECTIONS) this.#connections += 1;
       else await new Promise<void>((resolve) => this.#waiting.push(resolve));

@@ -6,7 +6,7 @@ import { DatabaseError, WAKE_TIMEOUT_MS } from '../types.ts';
  *
  * @param action Completes "cannot ...".
  */
-export async function withDeadline<Result>(
+export async function runStep<Result>(
   action: string,
   parent: AbortSignal,
   step: (signal: AbortSignal) => Promise<Result>,

@@ -19,7 +19,7 @@ import { readAccounts } from './catalog.ts';
 import { checkFixedAccount, checkServer } from './check.ts';
 import { Connector } from './connector.ts';
 import type { Backend, Login } from './connector.ts';
-import { toDatabaseError, withDeadline } from './deadline.ts';
+import { toDatabaseError, runStep } from './deadline.ts';
 import { describeAccounts, findCreatingRoles } from './inventory.ts';
 import { ServerError } from './messages.ts';
 import { encodePostgresRefusal } from './refusal.ts';
@@ -100,7 +100,7 @@ export class PostgresEngine implements DatabaseEngine {
     const signal = AbortSignal.any([session.signal, this.#closing.signal]);
     client.on('error', () => undefined);
     try {
-      const request = await withDeadline(
+      const request = await runStep(
         'read the startup packet',
         signal,
         (step) => readStartup(client, step),
@@ -126,7 +126,7 @@ export class PostgresEngine implements DatabaseEngine {
     const { name, isFixedAccount } = this.#server;
     const database = await this.#chooseDatabase(request);
     const admitted = await session.admit(request.user, database);
-    const { socket, greeting, cancelKey } = await withDeadline(`log in to ${name}`, signal, (step) =>
+    const { socket, greeting, cancelKey } = await runStep(`log in to ${name}`, signal, (step) =>
       this.#logIn({ ...request, database }, admitted, step).catch(explainRefusedPassword),
     );
     const id = cancelKey?.toString('hex') ?? '';
@@ -184,7 +184,7 @@ export class PostgresEngine implements DatabaseEngine {
 
   /** The session may be at another agent, in which case only the server knows whose it is. */
   #cancel(key: Buffer, user: string, signal: AbortSignal): Promise<void> {
-    return withDeadline('cancel the statement', signal, async (step) => {
+    return runStep('cancel the statement', signal, async (step) => {
       const owner = this.#owners.get(key.toString('hex'));
       const pid = key.readInt32BE();
       const isOwn = owner === undefined ? await this.#accounts.ownsProcess(user, pid) : owner === user;
@@ -197,7 +197,7 @@ export class PostgresEngine implements DatabaseEngine {
   /** A statement outlives its connection. It can catch a cancellation, but only that works on a full server. */
   async #stopStatement(account: string | undefined, key: Buffer): Promise<void> {
     const [, ended] = await Promise.allSettled([
-      withDeadline('cancel the statement', this.#closed.signal, (step) => this.#connector.cancel(key, step)),
+      runStep('cancel the statement', this.#closed.signal, (step) => this.#connector.cancel(key, step)),
       this.#accounts.endProcess(account, key.readInt32BE()),
     ]);
     if (ended.status === 'rejected') throw ended.reason;

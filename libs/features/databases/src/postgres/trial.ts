@@ -7,7 +7,7 @@ import { Accounts } from './accounts.ts';
 import { AdminConnection, DEFAULT_DATABASE, quoteName } from './admin.ts';
 import type { Admin } from './admin.ts';
 import type { Backend, Connector } from './connector.ts';
-import { withDeadline } from './deadline.ts';
+import { runStep } from './deadline.ts';
 import { PROTOCOL_3_0, ServerError } from './messages.ts';
 
 const VALIDITY_MS = 120_000;
@@ -38,9 +38,9 @@ export async function tryAccount(
   };
   let session: Backend | undefined;
   try {
-    session = await withDeadline('log in', closed, (signal) => connector.logIn(login, signal));
+    session = await runStep('log in', closed, (signal) => connector.logIn(login, signal));
     const { socket } = session;
-    const ignored = await withDeadline('run a statement', closed, (signal) =>
+    const ignored = await runStep('run a statement', closed, (signal) =>
       new AdminConnection(socket, signal).select(z.unknown(), 'SELECT WHERE current_user = session_user'),
     );
     const text =

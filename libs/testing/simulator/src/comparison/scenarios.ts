@@ -63,7 +63,7 @@ export function simulateColdStart(kind: AgentKind, balancer: BalancerPolicy, see
 export function simulateRotation(kind: AgentKind, seed: number): RotationOutcome {
   const { world, agent } = start(kind, 'round-robin', ROTATION.proxies, seed);
   const runFor = (ms: number): void => world.run(world.now + ms);
-  const countDials = (): number => agent.dialsMade - agent.upgradesMade;
+  const countDials = (): number => agent.dialsMade - agent.directAttemptsMade;
   runFor(START_MS);
   world.gossip.maxDelayMs = MAX_GOSSIP_DELAY_MS;
   for (const proxy of world.liveProxies().slice(0, ROTATION.replaced)) world.crash(proxy);

@@ -1,5 +1,5 @@
 import type { Duplex } from 'node:stream';
-import { logInToNode, logOut, NodeAuthenticator } from '../../index.ts';
+import { logInToNode, logOutOfNode, NodeAuthenticator } from '../../index.ts';
 import type { NodeCertificate } from '../../index.ts';
 
 /** Tries a certificate on a connection of its own. A server that asks for a further factor has accepted it. */
@@ -15,6 +15,6 @@ export async function isCertificateRefused(
   };
   const dialogue = { credential, challenge: () => Promise.resolve(undefined), notice: () => undefined };
   const authenticator = new NodeAuthenticator({ login, dialogue, onRejected: () => undefined });
-  await logInToNode(server, login, certificate, authenticator).then(logOut, () => undefined);
+  await logInToNode(server, login, certificate, authenticator).then(logOutOfNode, () => undefined);
   return isRefused;
 }

@@ -25,7 +25,7 @@ import {
   ForwardAuthorizer,
   limitSshPeer,
   logInToNode,
-  logOut,
+  logOutOfNode,
   NodeAuthenticator,
   serverOptions,
   SshMessage,
@@ -230,7 +230,7 @@ export class RecordingSshServer {
       isRecorded,
       record,
       denial: () => undefined,
-      end: () => logOut(connection),
+      end: () => logOutOfNode(connection),
     };
   }
 }

@@ -19,8 +19,8 @@ function countRelayed(world: SimulatedDeployment): number {
   return entries.filter(({ via }) => via !== undefined).length;
 }
 
-function countUpgrades(world: SimulatedDeployment): number {
-  return [...world.agents.values()].reduce((sum, { upgradesMade }) => sum + upgradesMade, 0);
+function countDirectAttempts(world: SimulatedDeployment): number {
+  return [...world.agents.values()].reduce((sum, { directAttemptsMade }) => sum + directAttemptsMade, 0);
 }
 
 for (const balancer of ['round-robin', 'random'] as const) {
@@ -28,12 +28,16 @@ for (const balancer of ['round-robin', 'random'] as const) {
     const world = createWorld(balancer, 3);
     world.run(29_000);
     assert.ok(countRelayed(world) >= SITES / 2);
-    assert.equal(countUpgrades(world), 0, 'upgrades must not compete with agents that are still connecting');
+    assert.equal(
+      countDirectAttempts(world),
+      0,
+      'direct attempts must not compete with agents that are still connecting',
+    );
     world.run(2 * MINUTE_MS);
     assert.equal(countRelayed(world), 0);
-    const upgrades = countUpgrades(world);
+    const directAttempts = countDirectAttempts(world);
     world.run(5 * MINUTE_MS);
-    assert.equal(countUpgrades(world), upgrades);
+    assert.equal(countDirectAttempts(world), directAttempts);
     assert.equal(world.trace.violation, undefined);
   });
 }
@@ -45,23 +49,23 @@ for (const [balancer, mostPerSite] of [
   // of 20 per tunnel is spent.
   ['round-robin-2', 55],
 ] as const) {
-  test(`quick upgrades end behind ${balancer}, which never picks some root proxies`, () => {
+  test(`quick attempts end behind ${balancer}, which never picks some root proxies`, () => {
     const world = createWorld(balancer, 4, 3);
     world.run(5 * MINUTE_MS);
-    const early = countUpgrades(world);
+    const early = countDirectAttempts(world);
     assert.ok(countRelayed(world) > 0);
-    assert.ok(early <= 3 * mostPerSite, `${String(early)} upgrades in five minutes`);
+    assert.ok(early <= 3 * mostPerSite, `${String(early)} direct attempts in five minutes`);
     world.run(15 * MINUTE_MS);
-    const late = countUpgrades(world) - early;
-    assert.ok(late <= 3 * 10, `${String(late)} upgrades in the next ten minutes`);
+    const late = countDirectAttempts(world) - early;
+    assert.ok(late <= 3 * 10, `${String(late)} direct attempts in the next ten minutes`);
   });
 }
 
-test('an agent makes no quick upgrades while handshakes wait in a queue', () => {
+test('an agent makes no quick attempts while handshakes wait in a queue', () => {
   const world = createWorld('round-robin', 3);
   world.run(10_000);
   for (const proxy of world.liveProxies()) proxy.admit = () => 1_500;
   world.run(85_000);
   assert.ok(countRelayed(world) > 0);
-  assert.ok(countUpgrades(world) <= SITES, `${String(countUpgrades(world))} upgrades`);
+  assert.ok(countDirectAttempts(world) <= SITES, `${String(countDirectAttempts(world))} direct attempts`);
 });
