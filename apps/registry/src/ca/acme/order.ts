@@ -2,6 +2,7 @@
 import { X509Certificate, createPrivateKey } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as z from 'zod';
+import { nextBackoffMs } from '@xylem/base';
 import type { AcmeSettings } from '../../config.ts';
 import {
   AcmeClient,
@@ -39,8 +40,7 @@ export type AcmeOrderResult =
 const CONCURRENT_VALIDATIONS = 4;
 /** Time for an http-01 answer to pass through the store and the other registries to every root proxy. */
 const PROPAGATION_MS = 3_000;
-const FIRST_POLL_MS = 250;
-const MAX_POLL_MS = 4_000;
+const POLL = { minMs: 250, maxMs: 4_000 };
 /** Time that the CA has to validate a name or to issue the certificate. */
 const POLL_TIMEOUT_MS = 120_000;
 
@@ -191,7 +191,7 @@ export class AcmeIssuer {
     states: readonly string[],
   ): Promise<Resource> {
     const deadline = performance.now() + POLL_TIMEOUT_MS;
-    for (let intervalMs = FIRST_POLL_MS; ; intervalMs = Math.min(2 * intervalMs, MAX_POLL_MS)) {
+    for (let intervalMs = POLL.minMs; ; intervalMs = nextBackoffMs(intervalMs, POLL)) {
       const response = await this.#client.post(url);
       const resource = parseAcmeResponse(schema, response);
       const delayMs = Math.max(intervalMs, response.retryAfterMs);
