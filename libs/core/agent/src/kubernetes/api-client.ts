@@ -1,27 +1,12 @@
 /** A small client for the Kubernetes API that authenticates with the pod's service account. Load it on demand. */
-import { readFile } from 'node:fs/promises';
 import type { IncomingMessage } from 'node:http';
 import { request } from 'node:https';
-import { join } from 'node:path';
 import { toPrintableAscii } from '@xylem/base';
 import * as z from 'zod';
 import { readJsonLines, readJsonResponse } from './json-response.ts';
 import { getServerPath } from './server-path.ts';
-
-export interface KubernetesApiOptions {
-  /** URL of the API server, such as `https://10.96.0.1:443`. */
-  readonly server: string;
-  /** Directory that holds the service account's `token`, `ca.crt` and `namespace` files. */
-  readonly serviceAccountDir: string;
-}
-
-/** What a request needs to reach the API server and to authenticate as the service account. */
-export interface KubernetesCredentials {
-  readonly server: URL;
-  readonly ca: string;
-  /** Value of the Authorization header. */
-  readonly authorization: string;
-}
+import { readKubernetesCredentials, readServiceAccount } from './service-account.ts';
+import type { KubernetesApiOptions } from './service-account.ts';
 
 /** One change of a watched object. A `BOOKMARK` carries only a resource version. */
 export interface KubernetesWatchEvent {
@@ -62,15 +47,9 @@ export class KubernetesApiClient {
     this.#options = options;
   }
 
-  /** Reads the service account's files. Call it for each request, because the kubelet replaces the token every hour. */
-  async readCredentials(): Promise<KubernetesCredentials> {
-    const [ca, token] = await Promise.all([this.#readFile('ca.crt'), this.#readFile('token')]);
-    return { server: new URL(this.#options.server), ca, authorization: `Bearer ${token}` };
-  }
-
   /** Returns the namespace of the service account. */
   readNamespace(): Promise<string> {
-    return this.#readFile('namespace');
+    return readServiceAccount(this.#options, 'namespace');
   }
 
   /**
@@ -105,7 +84,7 @@ export class KubernetesApiClient {
     timeoutMs: number,
     signal: AbortSignal,
   ): Promise<IncomingMessage> {
-    const { server, ca, authorization } = await this.readCredentials();
+    const { server, ca, authorization } = await readKubernetesCredentials(this.#options);
     const url = new URL(`${server.origin}${getServerPath(server)}${path}?${new URLSearchParams(query).toString()}`);
     const headers = { authorization, accept: 'application/json', 'user-agent': 'xylem-leaf-agent' };
     const response = await new Promise<IncomingMessage>((resolve, reject) => {
@@ -116,9 +95,5 @@ export class KubernetesApiClient {
     });
     if (response.statusCode === 200) return response;
     throw new KubernetesApiError(response.statusCode ?? 0, await readJsonResponse(response).catch(() => undefined));
-  }
-
-  async #readFile(name: string): Promise<string> {
-    return (await readFile(join(this.#options.serviceAccountDir, name), 'utf8')).trim();
   }
 }

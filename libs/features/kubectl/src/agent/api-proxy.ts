@@ -7,9 +7,9 @@ import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Duplex } from 'node:stream';
 import type { IssuedGrant } from '@xylem/agent/grants/issuer';
 import { describeSession } from '@xylem/agent/grants/session';
-import { KubernetesApiClient } from '@xylem/agent/kubernetes/api-client';
-import type { KubernetesApiOptions } from '@xylem/agent/kubernetes/api-client';
 import { getServerPath, mayLeaveServerPath } from '@xylem/agent/kubernetes/server-path';
+import { readKubernetesCredentials } from '@xylem/agent/kubernetes/service-account';
+import type { KubernetesApiOptions } from '@xylem/agent/kubernetes/service-account';
 import { connectNode, nodeDialFailure } from '@xylem/agent/nodes/connect';
 import type { NodeDialFailure } from '@xylem/agent/nodes/connect';
 import { createStreamPair } from '@xylem/agent/nodes/stream-pair';
@@ -51,7 +51,6 @@ const CONNECT_TIMEOUT_MS = 10_000;
 
 export class KubernetesApiProxy {
   readonly #deps: KubernetesProxyDeps;
-  readonly #client: KubernetesApiClient;
   readonly #forwarder = new HttpForwarder();
   readonly #server: Server;
   readonly #connections = new Map<object, ProxiedConnection>();
@@ -59,7 +58,6 @@ export class KubernetesApiProxy {
 
   constructor(deps: KubernetesProxyDeps) {
     this.#deps = deps;
-    this.#client = new KubernetesApiClient(deps);
     const serve = (request: IncomingMessage, response: ServerResponse): void =>
       void this.#serve(new Http1Exchange(request, response));
     this.#server = createServer(
@@ -137,7 +135,7 @@ export class KubernetesApiProxy {
     const grant = this.#findCurrentGrant(connection.dial);
     if (grant === undefined)
       throw new RefusedRequestError('your Kubernetes access has changed since this connection opened; reconnect');
-    const credentials = await this.#client.readCredentials();
+    const credentials = await readKubernetesCredentials(this.#deps);
     const serverPath = getServerPath(credentials.server);
     if (serverPath !== '' && mayLeaveServerPath(exchange.target))
       throw new RefusedRequestError('the path has a ".." segment, which could lead out of this cluster; remove it');
