@@ -14,9 +14,9 @@ const CLIENT_EXCEPTIONS: Readonly<Record<string, string>> = {
   'libs/core/api/src/joining/enrolment-exchange.ts': 'uses an open connection within the deployment',
   'apps/cli/src/admin/json-api.ts': 'uses an open connection within the deployment',
   'apps/root-proxy/src/http/ui/peer-forwarder.ts': 'uses an open connection within the deployment',
-  'libs/core/agent/src/kubernetes/api-client.ts':
+  'libs/features/service-discovery/src/agent/api-client.ts':
     "trusts only the cluster's CA, and keeps undici out of an agent's memory",
-  'apps/leaf-agent/src/service-discovery/docker-containers.ts': 'uses a local socket',
+  'libs/features/service-discovery/src/agent/docker-containers.ts': 'uses a local socket',
   'libs/core/service/src/telemetry/otlp-tracing.ts':
     "leaves the transport's OTEL_* variables to the SDK, with the shared CAs",
   'apps/web/': 'runs in a browser',

@@ -26,7 +26,7 @@ import { resolveFleetIdentity } from './fleet-identity.ts';
 import type { FleetIdentityDeps } from './fleet-identity.ts';
 import type { AgentHandover } from './handover/handover.ts';
 import { createTransportSelector, listRegistries, openHttpProxy } from './outbound.ts';
-import type { ServiceDiscovery } from './service-discovery/service-discovery.ts';
+import type { ServiceDiscovery } from '@xylem/service-discovery/agent/service-discovery';
 import type { AgentUpgrader, UpgraderDeps } from './upgrade/upgrader.ts';
 
 /** Dependencies and settings that tests can override. */
@@ -158,7 +158,7 @@ async function discoverServices(
   { log }: Telemetry,
 ): Promise<ServiceDiscovery | undefined> {
   if (!settings.kubernetes.enabled && !settings.docker.enabled) return undefined;
-  const file = await import('./service-discovery/service-discovery.ts');
+  const file = await import('@xylem/service-discovery/agent/service-discovery');
   const offer = (nodes: AgentConfig['nodes']): void => {
     agent.offer(nodes);
     log.info(EVENT.nodesOffered, { nodes: nodes.map(({ name }) => name) });

@@ -4,7 +4,7 @@ import { get } from 'node:http';
 import type { IncomingMessage } from 'node:http';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ServiceDiscoverySettings } from '@xylem/agent/config-keys/discover';
-import { readJsonLines, readJsonResponse } from '@xylem/agent/kubernetes/json-response';
+import { readJsonLines, readJsonResponse } from './json-response.ts';
 import type { ListedNode } from '@xylem/agent/nodes/list';
 import { formatPort, udpPort } from '@xylem/base';
 import { formatHostPort } from '@xylem/net';

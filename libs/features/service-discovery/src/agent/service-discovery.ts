@@ -2,7 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ServiceDiscoverySettings } from '@xylem/agent/config-keys/discover';
 import { checkListLimits } from '@xylem/agent/config-keys/nodes';
-import { KubernetesApiClient } from '@xylem/agent/kubernetes/api-client';
+import { KubernetesApiClient } from './api-client.ts';
 import { MAX_NETWORK_LIST_BYTES } from '@xylem/agent/networks/schema';
 import type { ListedNode } from '@xylem/agent/nodes/list';
 import { errorMessage, nextBackoffMs } from '@xylem/base';

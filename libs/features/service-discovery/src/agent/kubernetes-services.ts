@@ -1,7 +1,7 @@
 /** Follows the Kubernetes Services that have the annotation or label `xylem/expose: "true"`. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { KubernetesApiError } from '@xylem/agent/kubernetes/api-client';
-import type { KubernetesApiClient } from '@xylem/agent/kubernetes/api-client';
+import { KubernetesApiError } from './api-client.ts';
+import type { KubernetesApiClient } from './api-client.ts';
 import type { ListedNode } from '@xylem/agent/nodes/list';
 import { formatPort, udpPort } from '@xylem/base';
 import * as z from 'zod';

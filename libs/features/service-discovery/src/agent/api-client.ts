@@ -4,9 +4,9 @@ import { request } from 'node:https';
 import { toPrintableAscii } from '@xylem/base';
 import * as z from 'zod';
 import { readJsonLines, readJsonResponse } from './json-response.ts';
-import { getServerPath } from './server-path.ts';
-import { readKubernetesCredentials, readServiceAccount } from './service-account.ts';
-import type { KubernetesApiOptions } from './service-account.ts';
+import { getServerPath } from '@xylem/agent/kubernetes/server-path';
+import { readKubernetesCredentials, readServiceAccount } from '@xylem/agent/kubernetes/service-account';
+import type { KubernetesApiOptions } from '@xylem/agent/kubernetes/service-account';
 
 /** One change of a watched object. A `BOOKMARK` carries only a resource version. */
 export interface KubernetesWatchEvent {
