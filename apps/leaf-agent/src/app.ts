@@ -3,7 +3,7 @@
  * each, authorizes the dials that arrive, and forwards connections to the nodes and networks that it offers.
  *
  * This file owns the agent's startup and shutdown, `components.ts` wires together what serves dials, and
- * `features.ts` lists the protocols that the agent understands.
+ * `features.ts` lists the features.
  */
 import { join } from 'node:path';
 import type { AgentConfig } from '@xylem/agent/config';
@@ -13,7 +13,7 @@ import type { AuditLog } from '@xylem/audit';
 import type { EnrolmentAddress } from '@xylem/pki';
 import type { LeafStatus } from '@xylem/discovery';
 import { waitForSocketDelivery } from '@xylem/connection';
-import { parseHostPort, TransportSelector } from '@xylem/net';
+import { TransportSelector } from '@xylem/net';
 import { OperatingError, auditHooks, createLog, EVENT, serveOps, startTelemetry } from '@xylem/service';
 import type { ConfigResult, RunningService, Telemetry, TelemetryOptions } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
@@ -26,7 +26,6 @@ import { resolveFleetIdentity } from './fleet-identity.ts';
 import type { FleetIdentityDeps } from './fleet-identity.ts';
 import type { AgentHandover } from './handover/handover.ts';
 import { createTransportSelector, listRegistries, openHttpProxy } from './outbound.ts';
-import type { ServiceDiscovery } from '@xylem/service-discovery/agent/service-discovery';
 import type { AgentUpgrader, UpgraderDeps } from './upgrade/upgrader.ts';
 
 /** Dependencies and settings that tests can override. */
@@ -88,7 +87,7 @@ async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): 
   const tls = await openAgentCredentials(config, { via: proxy, transport }, telemetry);
   const audit: AuditReporter = createAuditReporter(config, ownAudit, () => agent, telemetry);
   const shared = { telemetry, audit, proxy, transport };
-  const { agent, handover, features, nodes: list } = createAgent(config, overrides, shared, tls);
+  const { agent, handover, features } = createAgent(config, overrides, shared, tls);
   tls.renewThrough((body) => agent.renew(body));
   const ops = await serveOps({
     listen: config.ops.listen,
@@ -98,15 +97,13 @@ async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): 
     tls.close();
     throw error instanceof Error ? new OperatingError(error.message, { cause: error }) : error;
   });
-  const services = await discoverServices(config, agent, telemetry);
-  if (services !== undefined) list.mayReturn = (name) => services.mayReturn(name);
+  for (const feature of features) await feature.start?.();
   const upgrader = overrides.supervision && (await acceptUpgrades(config, agent, telemetry, overrides.supervision));
   for (const feature of features) feature.reload?.();
   agent.start();
   telemetry.log.info(EVENT.serviceReady, { root: config.root, nodes: config.nodes.map(({ name }) => name) });
   const leave = async (closeConnections: () => Promise<void>): Promise<void> => {
     telemetry.log.info(EVENT.serviceStopping);
-    services?.stop();
     upgrader?.stop();
     for (const feature of features) feature.stop?.();
     await audit.flush();
@@ -127,7 +124,7 @@ async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): 
     reconfigure: (outcome) => {
       if (outcome.kind === 'invalid') telemetry.log.warn(EVENT.configurationRefused, { detail: outcome.text });
       if (outcome.kind !== 'loaded') return;
-      const nodes = services?.merge(outcome.config.nodes) ?? outcome.config.nodes;
+      const nodes = features.reduce((all, feature) => feature.addNodes?.(all) ?? all, outcome.config.nodes);
       agent.offer(nodes, outcome.config.networks);
       for (const feature of features) feature.reload?.();
       telemetry.log.info(EVENT.nodesOffered, { nodes: nodes.map(({ name }) => name) });
@@ -149,22 +146,6 @@ async function handOver(agent: DiscoveryAgent, handover: AgentHandover | undefin
   let closed: Promise<void> | undefined;
   if (await handover?.park(deadlineMs, () => void (closed = agent.closeForHandover()))) return closed;
   return drain(agent, handover, Math.max(0, Math.round(deadline - performance.now())));
-}
-
-/** Starts following Kubernetes Services and Docker containers, if the configuration asks for it. */
-async function discoverServices(
-  { discover: settings, kubernetes, nodes: configured, ops }: AgentConfig,
-  agent: DiscoveryAgent,
-  { log }: Telemetry,
-): Promise<ServiceDiscovery | undefined> {
-  if (!settings.kubernetes.enabled && !settings.docker.enabled) return undefined;
-  const file = await import('@xylem/service-discovery/agent/service-discovery');
-  const offer = (nodes: AgentConfig['nodes']): void => {
-    agent.offer(nodes);
-    log.info(EVENT.nodesOffered, { nodes: nodes.map(({ name }) => name) });
-  };
-  const opsPort = parseHostPort(ops.listen)?.port ?? 0;
-  return new file.ServiceDiscovery({ settings, kubernetes, configured, opsPort, log, offer });
 }
 
 /** Makes the agent carry out signed upgrade orders. */

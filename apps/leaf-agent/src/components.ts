@@ -52,7 +52,6 @@ interface AgentComponents {
   readonly agent: DiscoveryAgent;
   readonly handover: AgentHandover | undefined;
   readonly features: readonly AgentFeature[];
-  readonly nodes: NodeList;
 }
 
 interface AgentServices {
@@ -62,11 +61,10 @@ interface AgentServices {
   readonly transport: TransportSelector;
 }
 
-/** Starts the features, which take part in sessions instead of only forwarding them. */
 function startFeatures(
   { features = FEATURES, resolve }: ComponentOverrides,
   { telemetry: { log }, audit, proxy, transport }: AgentServices,
-  parts: Pick<AgentContext, 'config' | 'nodes' | 'policy' | 'grants' | 'own' | 'tunnels'>,
+  parts: Pick<AgentContext, 'config' | 'nodes' | 'offer' | 'policy' | 'grants' | 'own' | 'tunnels'>,
 ): readonly AgentFeature[] {
   const { config, own } = parts;
   const registries = listRegistries(config, { via: proxy, transport });
@@ -105,14 +103,9 @@ export function createAgent(
   const shared = { isRemoved, recordingsFinished };
   const handover = socket && AgentHandover.open({ ...own, ...shared, deployment, socket, tables, policy, telemetry });
   const tunnels = (): DiscoveryAgent['openTunnels'] => discovery.openTunnels;
-  const features = startFeatures(overrides, services, {
-    config,
-    nodes,
-    policy,
-    grants,
-    own: () => tls.current(),
-    tunnels,
-  });
+  const offer: AgentContext['offer'] = (list) => discovery.offer(list);
+  const parts = { config, nodes, offer, policy, grants, tunnels, own: () => tls.current() };
+  const features = startFeatures(overrides, services, parts);
   const route = { root, proxy, transport, domain, tls, metered: config.metered };
   const discovery: DiscoveryAgent = new DiscoveryAgent(
     { ...defaultLeafConfig(leaf, agent), ...(config.metered && METERED_DISCOVERY), ...overrides.discovery },
@@ -135,13 +128,13 @@ export function createAgent(
         ...shared,
         admitsDials: handover && (() => handover.admitsDials()),
         lanes: new SpareLanePool({ ...route, refusal: (peer) => policy.refusal(peer) }),
-        protocols: [PLAIN_PROTOCOL, ...features.map(({ protocol }) => protocol)],
+        protocols: [PLAIN_PROTOCOL, ...features.flatMap(({ protocol }) => protocol ?? [])],
         maxConnectionsPerTunnel: config.maxConnectionsPerTunnel,
         resolve: overrides.resolve,
       },
     },
   );
-  return { agent: discovery, handover, features, nodes };
+  return { agent: discovery, handover, features };
 }
 
 function identifyDeployment(domain: string, ca: string): DeploymentIdentity {

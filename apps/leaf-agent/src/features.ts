@@ -2,6 +2,7 @@
 import type { StartFeature } from '@xylem/agent/feature';
 import { startDatabases } from '@xylem/databases/agent';
 import { startKubectl } from '@xylem/kubectl/agent';
+import { startServiceDiscovery } from '@xylem/service-discovery/agent';
 import { startSsh } from '@xylem/ssh/agent';
 
-export const FEATURES: readonly StartFeature[] = [startSsh, startKubectl, startDatabases];
+export const FEATURES: readonly StartFeature[] = [startSsh, startKubectl, startDatabases, startServiceDiscovery];

@@ -52,9 +52,9 @@ test('a protocol receives only the granted dials of its own targets', async (t) 
 
 test('a feature is started, stopped, drained and closed in that order', async (t) => {
   const calls: string[] = [];
-  const names = ['reload', 'stop', 'drain', 'finished', 'close'];
+  const names = ['start', 'reload', 'stop', 'drain', 'finished', 'close'];
   const methods = Object.fromEntries(names.map((name) => [name, () => void calls.push(name)]));
-  const { agent } = await setUp(t, [() => ({ protocol: { name: 'ssh' }, ...methods })]);
+  const { agent } = await setUp(t, [() => methods]);
   await agent.stop();
   assert.deepEqual(calls, names);
 });

@@ -6,7 +6,7 @@ import type { Log } from '@xylem/service';
 import type { AgentConfig } from './config.ts';
 import type { Resolver } from './dns/resolve.ts';
 import type { OpenGrants } from './grants/open-grants.ts';
-import type { NodeList } from './nodes/list.ts';
+import type { ListedNode, NodeList } from './nodes/list.ts';
 import type { NodeProtocol } from './protocols/protocol.ts';
 import type { AskRegistry } from './trust/account-states.ts';
 import type { LeafPolicyCache } from './trust/leaf-policy.ts';
@@ -20,6 +20,8 @@ export interface AgentContext {
   readonly log: Log;
   readonly audit: Pick<AuditLog, 'record' | 'healthy'>;
   readonly nodes: NodeList;
+  /** Replaces the nodes, and advertises them to every root proxy. */
+  readonly offer: (nodes: readonly ListedNode[]) => void;
   readonly policy: LeafPolicyCache;
   readonly grants: Pick<OpenGrants, 'setPrivileges'>;
   /** Returns the agent's current certificate and key. */
@@ -39,7 +41,11 @@ export interface OpenTunnel {
 
 /** The agent calls the methods in this order. */
 export interface AgentFeature {
-  readonly protocol: NodeProtocol;
+  readonly protocol?: NodeProtocol;
+  /** Begins background work. The agent opens its tunnels afterwards. */
+  start?(): Promise<void>;
+  /** Returns the nodes of a reloaded configuration together with the feature's own. */
+  addNodes?(configured: readonly ListedNode[]): readonly ListedNode[];
   /** Applies the current nodes: at the start, and after each reload of the configuration. */
   reload?(): void;
   /** Ends background work, before the agent delivers its last audit events. */

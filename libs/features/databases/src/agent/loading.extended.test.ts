@@ -8,7 +8,8 @@ const DATABASE_CODE =
   /\/libs\/features\/databases\/(?!src\/agent\/(?:feature|gateway)\.ts)|\/node_modules\/(?:pg|mysql2)\b/;
 const OTHER_FEATURES = [
   /\/node_modules\/(?:ssh2|@opentelemetry\/sdk|age-encryption)/,
-  /\/leaf-agent\/src\/(?:upgrade|service-discovery)\//,
+  /\/leaf-agent\/src\/upgrade\//,
+  /\/libs\/features\/service-discovery\/(?!src\/agent\/feature\.ts)/,
   /\/libs\/features\/recordings\//,
   /\/libs\/features\/kubectl\/(?!src\/agent\/(?:feature|gateway)\.ts)/,
   /\/libs\/features\/ssh\/(?!src\/agent\/(?:accounts\/|(?:feature|dial|host-keys|ssh-probe|recording\/gateway)\.ts))/,
