@@ -8,7 +8,7 @@ import { isProductCode } from './workspace.ts';
 const TEXT_MATCHERS: ReadonlyMap<string, string> = new Map([
   ['libs/core/client/src/compat/legacy-reasons.ts', 'earlier releases'],
   ['apps/registry/src/backup/replay/user-replay.ts', 'earlier releases'],
-  ['apps/registry/src/store/legacy-reasons.ts', 'earlier releases'],
+  ['apps/registry/src/compat/legacy-reasons.ts', 'earlier releases'],
   ['apps/registry/src/users/user-state-record.ts', 'earlier releases'],
   ['apps/web/src/session.ts', 'earlier releases'],
   ['libs/core/policy/src/rules/denial.ts', 'earlier releases'],

@@ -11,7 +11,7 @@ import type { RegistrySettings } from '../config.ts';
 import { ActivePolicy } from '../policy/active-policy.ts';
 import { creationWarnings, listPastLoginNames } from '../policy/name-reuse.ts';
 import { FactorStore } from '../mfa/factors.ts';
-import { guardPasswords } from '../mfa/password-guard.ts';
+import { guardPasswords } from '../compat/password-guard.ts';
 import { InvitationService } from '../users/invitations.ts';
 import { OwnCredentials } from '../users/own-credentials.ts';
 import { PasswordHasher } from '../users/passwords.ts';

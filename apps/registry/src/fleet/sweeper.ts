@@ -5,7 +5,7 @@ import { IDENTITIES_PREFIX, compareUnchanged, decodeIdentity, identityKey, planR
 import type { IdentityRecord } from '@xylem/pki';
 import { describeKnownAgent } from '../membership/inventory.ts';
 import { labelRemovalsKey, labelsKey } from '../labels/label-record.ts';
-import { isLegacyEphemeralRemoval } from '../store/legacy-reasons.ts';
+import { isLegacyEphemeralRemoval } from '../compat/legacy-reasons.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import {
   FLEET_DEVICES_PREFIX,

@@ -7,7 +7,7 @@ import { generatePrivateKey } from '@xylem/pki';
 import type { TransactionStep } from '@xylem/pki';
 import type { AcmeSettings } from '../../config.ts';
 import type { RegistryStore } from '../../store/registry-store.ts';
-import { isLegacyAcmeRateLimit } from '../../store/legacy-reasons.ts';
+import { isLegacyAcmeRateLimit } from '../../compat/legacy-reasons.ts';
 import { AcmeError, isRateLimitProblem } from './client.ts';
 import type { AcmeIssuer, AcmeOrderResult, RejectedName } from './order.ts';
 import {

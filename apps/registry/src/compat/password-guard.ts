@@ -3,7 +3,7 @@ import type { StoreMirror } from '../store/mirror.ts';
 import { decodeUser, hasUsablePassword } from '../users/user-record.ts';
 import type { UserRecord } from '../users/user-record.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
-import type { FactorStore } from './factors.ts';
+import type { FactorStore } from '../mfa/factors.ts';
 import { isMfaRequiredFor } from '../policy/unconfirmed-groups.ts';
 import type { UserStore } from '../users/users.ts';
 

@@ -2,7 +2,7 @@ import { OperatingError } from '@xylem/service';
 import { checkStoreFormat, FORMAT_KEY, STORE_FORMAT, StoreFormatError } from '@xylem/store';
 import { compareUnchanged } from '@xylem/pki';
 import type { VersionedRecord } from '@xylem/pki';
-import type { RegistryStore } from '../store/registry-store.ts';
+import type { RegistryStore } from '../../store/registry-store.ts';
 
 /**
  * Reads the store's format stamp, if it has one. Rejects with an OperatingError if this release cannot use the store.

@@ -4,7 +4,7 @@ import { STORE_FORMAT } from '@xylem/store';
 import type { RecordStore } from '@xylem/store';
 import { AUTHORITY_PREFIX, decodeIdentity, decodeTrust, encodeRecord, TRUST_KEY, compareUnchanged } from '@xylem/pki';
 import type { TransactionStep } from '@xylem/pki';
-import type { RegistryStore } from '../store/registry-store.ts';
+import type { RegistryStore } from '../../store/registry-store.ts';
 import { backUpFormat1 } from './format-1-backup.ts';
 import { addRevoked, isUnreadable, REGISTRY_IDENTITIES_PREFIX, retireFormat1 } from './format-1-records.ts';
 import type { RecordConversion, StoredRecord } from './format-1-records.ts';

@@ -12,8 +12,8 @@ import {
   USERS_PREFIX,
 } from '@xylem/pki';
 import type { TransactionStep } from '@xylem/pki';
-import { decodePolicyRecord } from '../policy/policy-record.ts';
-import { decodeUser } from '../users/user-record.ts';
+import { decodePolicyRecord } from '../../policy/policy-record.ts';
+import { decodeUser } from '../../users/user-record.ts';
 
 export type StoredRecord = Omit<KeyValue, 'createRevision'>;
 

@@ -3,7 +3,7 @@ import { X509Certificate } from 'node:crypto';
 import { test } from 'node:test';
 import { carry, format1TokenSources, isFormat1Open } from '@xylem/wire';
 import { admin } from '@xylem/wire/admin';
-import { identifySession } from '../membership/session-operations.ts';
+import { identifySession } from '../../membership/session-operations.ts';
 import fixture from './fixtures/format-1.json' with { type: 'json' };
 
 test('a root proxy with a 0.1 certificate is refused with the upgrade step', () => {

@@ -15,11 +15,11 @@ import {
   userKey,
 } from '@xylem/pki';
 import { openCredentials, renewIdentity } from '@xylem/api';
-import { getEnrolmentAddresses, DOMAIN, enrol } from '../testing/enrolment.ts';
-import { readErrorCode, post, sendRaw } from '../testing/raw-enrolment.ts';
-import { readAllRecords, writeRawRecords } from '../testing/records.ts';
-import { startRegistryWithCa, embedded, openTestEtcdStore, createTempDir, STORES } from '../testing/world.ts';
-import type { TestRegistry } from '../testing/world.ts';
+import { getEnrolmentAddresses, DOMAIN, enrol } from '../../testing/enrolment.ts';
+import { readErrorCode, post, sendRaw } from '../../testing/raw-enrolment.ts';
+import { readAllRecords, writeRawRecords } from '../../testing/records.ts';
+import { startRegistryWithCa, embedded, openTestEtcdStore, createTempDir, STORES } from '../../testing/world.ts';
+import type { TestRegistry } from '../../testing/world.ts';
 
 const FIXTURE: Record<'records' | 'files', Record<string, string>> = JSON.parse(
   readFileSync(join(import.meta.dirname, 'fixtures/format-1.json'), 'utf8'),

@@ -3,8 +3,8 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { FORMAT_KEY, openEmbeddedStore } from '@xylem/store';
-import { readAllRecords, writeRawRecords } from '../testing/records.ts';
-import { startRegistryWithCa, createTempDir, createRegistryFixture, STORES } from '../testing/world.ts';
+import { readAllRecords, writeRawRecords } from '../../testing/records.ts';
+import { startRegistryWithCa, createTempDir, createRegistryFixture, STORES } from '../../testing/world.ts';
 
 for (const kind of STORES) {
   test(`${kind.name}: a new store is stamped with its format`, async (t) => {
