@@ -33,7 +33,7 @@ interface PackageJson {
 
 const IGNORED_PATHS = ['**/node_modules/**', '.git/**', '.nx/**', '.xylem/**', '**/dist/**', 'coverage/**'];
 const GENERATED = 'libs/core/wire/src/gen/';
-const PRODUCT = /^(?:apps|libs)\/(?!(?:bench|demo|e2e|sim|testing|core\/wire)\/)/;
+const PRODUCT = /^(?:apps|libs)\/(?!(?:bench|demo|e2e|sim|testing)\/)/;
 const TEST_DIRECTORY = /\/(?:src\/(?:[\w-]+\/)*testing|e2e|e2e-kit|bench)\//;
 
 export function readWorkspace(root: string): Workspace {
