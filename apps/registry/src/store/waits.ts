@@ -12,11 +12,16 @@ interface WaitTime {
   finishedMs: number;
 }
 
-const requestWaits = new AsyncLocalStorage<Map<Dependency, WaitTime>>();
+const currentRequest = new AsyncLocalStorage<{ readonly waits: Map<Dependency, WaitTime>; hasTimedOut: boolean }>();
+
+/** Whether the caller of the current request has already been told that it missed its deadline. */
+export function hasRequestTimedOut(): boolean {
+  return currentRequest.getStore()?.hasTimedOut === true;
+}
 
 /** Returns `work`, and counts the time until it settles against the current request, if there is one. */
 export function waitFor<Result>(dependency: Dependency, work: Promise<Result>): Promise<Result> {
-  const waits = requestWaits.getStore();
+  const waits = currentRequest.getStore()?.waits;
   if (waits === undefined) return work;
   const time = waits.get(dependency) ?? { open: 0, since: 0, finishedMs: 0 };
   waits.set(dependency, time);
@@ -35,8 +40,10 @@ export function withExplainedDeadline<Result>(
   onTimeout: (problem: string) => never,
 ): Promise<Result> {
   const waits = new Map<Dependency, WaitTime>();
+  const request = { waits, hasTimedOut: false };
   const started = performance.now();
-  return withDeadline(requestWaits.run(waits, work), timeoutMs, () => {
+  return withDeadline(currentRequest.run(request, work), timeoutMs, () => {
+    request.hasTimedOut = true;
     const now = performance.now();
     const [slow] =
       [...waits].find(([, time]) => time.finishedMs + (time.open > 0 ? now - time.since : 0) > (now - started) / 2) ??

@@ -1,6 +1,6 @@
 import { randomBytes, scrypt, timingSafeEqual } from 'node:crypto';
 import { RegistryRequestError } from '@xylem/operations/errors';
-import { waitFor } from '../store/waits.ts';
+import { hasRequestTimedOut, waitFor } from '../store/waits.ts';
 import { UNUSABLE_HASH } from './user-record.ts';
 import type { PasswordHash } from './user-record.ts';
 
@@ -42,6 +42,9 @@ export class PasswordHasher {
       );
     const salt = randomBytes(SALT_BYTES);
     const hash = await waitFor('password hashing', this.#derive(password, salt, this.#cost));
+    // Storing it now would end the user's logins after they were told that the change had failed.
+    if (hasRequestTimedOut())
+      throw new RegistryRequestError('unavailable', 'password hashing took too long', 'try again');
     return { ...this.#cost, salt: salt.toString('base64'), hash: hash.toString('base64') };
   }
 
