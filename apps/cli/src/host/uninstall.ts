@@ -4,6 +4,7 @@ import { resolve } from 'node:path';
 import { BOOT_SERVICES } from '@xylem/client/host/boot-services';
 import { findServiceDirectories, isAgentDirectory, readAgentConfig } from '@xylem/client/host/installations';
 import type { HostHooks, RemovedService, UninstallStep } from '@xylem/client/host/host-hooks';
+import type { Note } from '@xylem/client/terminal/terminal';
 import { planOwnAccount, planSudoAccount } from './uninstall-account.ts';
 
 export interface UninstallPlan {
@@ -19,8 +20,6 @@ export interface UninstallPlan {
   /** Directories of services that do not start at boot, whose processes the user must stop. */
   readonly unmanaged: readonly string[];
 }
-
-type Note = (text: string) => void;
 
 /**
  * Plans the removal of the service in `given`. If `given` is undefined, includes every service on this machine, even if

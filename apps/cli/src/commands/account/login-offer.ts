@@ -18,9 +18,8 @@ import { canPrompt, promptUntil, promptYesNo } from '@xylem/client/terminal/prom
 import { adminFlags, connectionFlags, savedConnectionFlags } from '@xylem/client/options/common';
 import { selfCommand } from '@xylem/client/host/self-command';
 import type { LoginUse } from '@xylem/client/feature';
+import type { Note } from '@xylem/client/terminal/terminal';
 import { isHeld, tryLock } from '../../login/pid-lock.ts';
-
-type Note = (text: string) => void;
 
 /** An unattended job may have a terminal too. Without an answer, it fails as it would without one. */
 const ANSWER_MS = 60_000;

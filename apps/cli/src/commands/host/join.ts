@@ -31,7 +31,7 @@ import { append } from '@xylem/client/options/common';
 import { disableProgress, withProgress } from '@xylem/client/terminal/progress';
 import { promptLine, promptSecret, canPrompt, canPromptSecret, readSecretInput } from '@xylem/client/terminal/prompt';
 import { shellCommand } from '@xylem/client/terminal/quoting';
-import type { Terminal } from '@xylem/client/terminal/terminal';
+import type { Note, Terminal } from '@xylem/client/terminal/terminal';
 import { readInputFile } from '@xylem/client/terminal/text-file';
 import type { HostHooks } from '@xylem/client/host/host-hooks';
 import { joinAsFleetDevice } from '../../host/fleet-join.ts';
@@ -72,7 +72,6 @@ interface JoinPlan {
   readonly runner: RunMode;
 }
 
-type Note = (text: string) => void;
 type JoinHooks = NonNullable<HostHooks['join']>;
 
 const TOKEN_AS_ARGUMENT =

@@ -13,6 +13,7 @@ import { editConfig, readConfigText, withDirectoryOwnership } from '@xylem/clien
 import { hasUnit, isLowPort, logCommand, startUnit, unitName } from '@xylem/client/host/systemd';
 import { disableProgress, withProgress } from '@xylem/client/terminal/progress';
 import { shellCommand } from '@xylem/client/terminal/quoting';
+import type { Note } from '@xylem/client/terminal/terminal';
 import { awaitReady } from '../../host/readiness.ts';
 import { chooseRunMode } from '../../host/run-mode.ts';
 import { loadServer, serverAdminFlags, startCluster } from '../../host/server/cluster.ts';
@@ -32,8 +33,6 @@ export interface ServerFlags extends ServerAddresses {
   /** Suppresses the setup instructions. Set in the systemd unit, because the installing command prints them. */
   readonly quiet?: boolean;
 }
-
-type Note = (text: string) => void;
 
 const FIRST_LEAF = 'site';
 const START_DEADLINE_MS = 30_000;

@@ -10,8 +10,8 @@ import { fetchNodes, selectRequestable, suggestDuration } from '../cluster/reque
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { readTarget } from '../terminal/parse-target.ts';
 import { promptLine, promptYesNo } from '../terminal/prompt.ts';
+import type { Note } from '../terminal/terminal.ts';
 
-type Note = (text: string) => void;
 type RequestableLogin = NonNullable<SshCertificateResponse['requestable']>;
 
 const WAIT_MS = 3_600_000;

@@ -18,8 +18,8 @@ import type { ClientConfig } from '../profiles/config.ts';
 import { promptInBackground } from '../background/control.ts';
 import { commandFor } from '../profiles/profiles.ts';
 import { proxyTo } from '../cluster/root-proxy-client.ts';
+import type { Note } from '../terminal/terminal.ts';
 
-type Note = (text: string) => void;
 type SendAnswer = Parameters<MfaPrompt>[1];
 
 export const CODE_FILE_HELP = 'read a TOTP or recovery code from a file with mode 0600, or - for standard input';

@@ -1,10 +1,9 @@
 /** Where a feature takes part in setting a machine up, and in undoing that. */
 import type { AgentConfig } from '@xylem/agent/config';
 import type { Command, OptionValues } from 'commander';
+import type { Note } from '../terminal/terminal.ts';
 import type { NodeChange } from './node-access.ts';
 import type { NodeEntry } from './nodes.ts';
-
-type Note = (text: string) => void;
 
 export interface UninstallStep {
   /** What the step removes, as a noun phrase. */

@@ -3,6 +3,7 @@
  * configuration file, so privileges are granted only for nodes named on the command line, never for nodes that are only
  * listed in the file.
  */
+import type { Note } from '../terminal/terminal.ts';
 import type { NodeEntry } from './nodes.ts';
 import { listSocketPaths, reviseSocketAccess } from './socket-access.ts';
 import { hasUnit, readSocketDropIn, replaceSocketDropIn, unitName } from './systemd.ts';
@@ -15,8 +16,6 @@ export interface NodeChange {
   /** The nodes and ports to add, as given on the command line. */
   readonly added: readonly NodeEntry[];
 }
-
-type Note = (text: string) => void;
 
 /**
  * Gives the agent's systemd unit the groups and mounts that newly added Unix sockets require, and removes groups and

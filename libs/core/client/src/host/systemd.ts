@@ -185,7 +185,7 @@ function unitError(directory: string, action: string, cause: unknown): CommandEr
   return new CommandError(STATUS.failed, message, { cause });
 }
 
-async function systemctl(...args: readonly string[]): Promise<string> {
+export async function systemctl(...args: readonly string[]): Promise<string> {
   return (await run('systemctl', args, { timeout: SYSTEMCTL_TIMEOUT_MS })).stdout;
 }
 

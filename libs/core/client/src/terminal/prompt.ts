@@ -5,6 +5,7 @@ import { ReadStream } from 'node:tty';
 import { terminalDevice } from '@xylem/platform';
 import { KeyFileError, Secret, readSecret } from '@xylem/pki';
 import { CommandError, STATUS } from './exit.ts';
+import type { Note } from './terminal.ts';
 
 const MAX_CHARACTERS = 4_096;
 const MAX_ATTEMPTS = 3;
@@ -16,8 +17,6 @@ const INTERRUPTED = 130;
 /** How long to wait for lines that were pasted together with the command. */
 const PASTED_MS = 50;
 const TERMINAL = terminalDevice();
-
-type Note = (text: string) => void;
 
 /** A source of keystrokes, such as `process.stdin`. */
 export interface Keyboard extends AsyncIterable<unknown> {

@@ -16,3 +16,6 @@ export interface Terminal {
 export function canRedraw(descriptor: number): boolean {
   return isatty(descriptor) && !isDumbTerminal();
 }
+
+/** Writes to standard error. */
+export type Note = (text: string) => void;

@@ -26,12 +26,10 @@ import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { readTarget } from '@xylem/client/terminal/parse-target';
 import { canPrompt } from '@xylem/client/terminal/prompt';
 import { runInForeground } from '@xylem/client/terminal/foreground';
-import type { Terminal } from '@xylem/client/terminal/terminal';
+import type { Note, Terminal } from '@xylem/client/terminal/terminal';
 import { ApprovalRequiredError, chooseRule, offerRequest } from '@xylem/client/access/request-offer';
 import { FEATURE as DIAL_HOOKS } from './dial/index.ts';
 import { findClientProgram, planClientRun } from './client-program.ts';
-
-type Note = (text: string) => void;
 
 export interface ConnectRequest {
   readonly name: string;

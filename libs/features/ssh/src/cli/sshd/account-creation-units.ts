@@ -1,18 +1,13 @@
-import { execFile } from 'node:child_process';
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { basename } from 'node:path';
-import { promisify } from 'node:util';
 import { systemdCommand } from '@xylem/client/terminal/quoting';
 import { selfCommand } from '@xylem/client/host/self-command';
+import { systemctl, UNITS } from '@xylem/client/host/systemd';
 
 /*
  * An agent's unit has no privileges, so it cannot create or lock accounts. systemd starts a helper as root for each
  * connection to a socket. Anyone on the machine may connect, because the helper acts only on what a registry signed.
  */
-
-const UNITS = '/etc/systemd/system';
-const SYSTEMCTL_TIMEOUT_MS = 60_000;
-const run = promisify(execFile);
 
 /** Renders the helper's unit files for the agent in `directory`. */
 function renderAccountHelperUnits(
@@ -85,8 +80,4 @@ export function hasAccountHelper(directory: string): boolean {
 
 function helperName(directory: string): string {
   return `xylem-${basename(directory).replaceAll(/[^\w-]/g, '_')}-accounts`;
-}
-
-async function systemctl(...args: readonly string[]): Promise<void> {
-  await run('systemctl', args, { timeout: SYSTEMCTL_TIMEOUT_MS });
 }

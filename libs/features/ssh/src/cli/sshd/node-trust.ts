@@ -5,10 +5,9 @@ import { requestSshCertificate } from '@xylem/api';
 import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
 import { withDirectoryOwnership } from '@xylem/client/host/service-directory';
 import type { NodeChange } from '@xylem/client/host/node-access';
+import type { Note } from '@xylem/client/terminal/terminal';
 import { SSHD_CONFIG, findLocalSshNodes } from './server.ts';
 import { readTrustedAuthorities, trustAuthorities, parseTrustedNode } from './trust.ts';
-
-type Note = (text: string) => void;
 
 /**
  * If the agent joined with `--ssh`, updates the local SSH server to trust the CA keys of exactly the nodes that now

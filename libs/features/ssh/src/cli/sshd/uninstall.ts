@@ -2,14 +2,13 @@
 import { existsSync } from 'node:fs';
 import { homedir } from 'node:os';
 import type { RemovedService, UninstallStep } from '@xylem/client/host/host-hooks';
+import type { Note } from '@xylem/client/terminal/terminal';
 import { hasSshInclude, removeSshInclude } from '../openssh/include.ts';
 import { hasAccountHelper, removeAccountHelper } from './account-creation-units.ts';
 import { SSHD_CONFIG, reloadSshd } from './server.ts';
 import { removePenaltyExemption } from './penalties.ts';
 import { distrustAuthorities, readTrustedAuthorities, parseTrustedNode } from './trust.ts';
 import type { TrustedAuthorities } from './trust.ts';
-
-type Note = (text: string) => void;
 
 function readTrust(): TrustedAuthorities | undefined {
   return process.getuid?.() === 0 && existsSync(SSHD_CONFIG) ? readTrustedAuthorities(SSHD_CONFIG) : undefined;
