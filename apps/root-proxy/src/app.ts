@@ -50,8 +50,11 @@ import { MtlsAcceptor } from './listener/mtls-acceptor.ts';
 import type { PortName } from './listener/mtls-acceptor.ts';
 import { ConnectHandler } from './http/connect/handler.ts';
 import { ProxyHttpServer } from './http/server.ts';
-import { peerServices, publicServices } from './rpc/services.ts';
-import type { RpcServiceDeps } from './rpc/services.ts';
+import { bindMethods } from '@xylem/proxy/operations/operation';
+import { OPERATIONS } from './operation-table.ts';
+import { createRenewalQuota } from './rpc/agent-operations.ts';
+import { createAgentEventQuota } from './rpc/agent-events.ts';
+import type { MethodBinding } from '@xylem/grpc';
 import { ProxyRecorder } from './telemetry/recorder.ts';
 import { ProxyLaneServer } from './rpc/lane-server.ts';
 import { LiveConnections } from './rpc/live-connections.ts';
@@ -92,8 +95,8 @@ import { Terminals } from './http/ui/terminals/terminals.ts';
 import { TunnelServer } from './tunnels/tunnel-server.ts';
 import { AgentLanePool } from './tunnels/lane-pool.ts';
 import type { Tunnel } from './tunnels/tunnel.ts';
-import type { DeniedRequest } from './telemetry/events.ts';
-import { isAgent } from './auth/roles.ts';
+import type { DeniedRequest } from '@xylem/proxy/operations/callers';
+import { isAgent } from '@xylem/proxy/operations/callers';
 
 /** Dependencies and limits that tests can override. */
 export interface ProxyOverrides extends ProxyTuning {
@@ -153,6 +156,7 @@ interface ProxyComponents {
   readonly dials: DialRouter;
   readonly machines: MachineDirectory;
   readonly lanes: ProxyLaneServer;
+  readonly catalog: ReturnType<typeof openDownloadCatalog>;
   readonly security: ProxyAuthState;
   readonly recordings: RecordingStore;
   readonly intake: RecordingIntake;
@@ -352,6 +356,7 @@ function pushComponentClosers(components: ProxyComponents, closers: CloserStack)
   closers.push(() => components.security.sessions.close());
   closers.push(() => components.runner.stop());
   closers.push(() => components.ssh.close());
+  closers.push(() => components.catalog.close());
   closers.push(() => components.frontDoor.close());
   closers.push(() => components.ports.peer.close());
   closers.push(() => components.ports.public.close());
@@ -410,8 +415,7 @@ function buildCore(context: BuildContext, recordings: RecordingStore) {
   const { liveness = LIVENESS, maxTunnels = MAX_TUNNELS, attachTimeoutMs = ATTACH_TIMEOUT_MS } = tuning;
   const runner = makeRunner(context);
   const link = new RegistryChannel(runner, config.registries);
-  const renew: RpcServiceDeps['renew'] = (request) => link.unary(RenewalService.renew, request);
-  tls.renewThrough((body) => renew({ body, address: '' }));
+  tls.renewThrough((body) => link.unary(RenewalService.renew, { body, address: '' }));
   const security = new ProxyAuthState({ config, link, tls, audit, log: telemetry.log });
   const { authorizer, sessions, revoked } = security;
   recorder.dialContext = authorizer;
@@ -448,7 +452,7 @@ function buildCore(context: BuildContext, recordings: RecordingStore) {
   });
   const machines = new MachineDirectory({ proxy, overview, leaves, history, dials, peers, authorizer });
   const catalog = openDownloadCatalog(config.downloads.dir, telemetry.log);
-  return { runner, link, renew, security, peers, lanePool, dials, tunnelServer, overview, machines, leaves, catalog };
+  return { runner, link, security, peers, lanePool, dials, tunnelServer, overview, machines, leaves, catalog };
 }
 
 /** Constructs and wires all components without listening or connecting. */
@@ -462,7 +466,11 @@ function buildComponents(context: BuildContext): ProxyComponents {
 
   const live = new LiveConnections({ proxy, dials, peers });
   const trail = new ClusterAuditSearch({ proxy, file: config.audit.file, bucket: storage?.bucket, link, peers });
-  const guard = { domain: config.domain, denied: (denied: DeniedRequest) => recorder.requestDenied(denied) };
+  const guard = {
+    domain: config.domain,
+    roles: authorizer,
+    denied: (denied: DeniedRequest) => recorder.requestDenied(denied),
+  };
   const onLost = (detail: string): void => context.telemetry.log.error(EVENT.recordingFailed, { detail });
   const intake = new RecordingIntake({
     store: recordings,
@@ -471,12 +479,21 @@ function buildComponents(context: BuildContext): ProxyComponents {
     findIsDatabase: authorizer.findIsDatabase,
   });
   const playback = buildPlayback(context, { recordings, authorizer, link, peers });
-  const services = { ...core, intake, playback, guard, audit, live, trail, authorizer, sessions };
-  const servers = makeServers(context, services, security);
+  const findMethod = (wanted: string): MethodBinding | undefined => methods.public.find(({ path }) => path === wanted);
+  const { ssh, web } = makeUserGateways(context, core, { intake, playback, findMethod });
+  const quotas = { renewals: createRenewalQuota(), agentEvents: createAgentEventQuota() };
+  const services = { ...core, ...web, ...quotas, audit, recorder, live, trail, authorizer, sessions };
+  const methods = {
+    public: bindMethods(OPERATIONS, 'public', services, guard),
+    peer: bindMethods(OPERATIONS, 'peer', services, guard),
+  };
+  const servers = makeServers(context, methods, security);
   const { clientTimeoutMs } = config.limits;
   const lanes = new ProxyLaneServer({ guard, dials, lanePool, revoked, lifetime, clientTimeoutMs });
-  const { ssh, ...web } = makeUserGateways(context, services, { link, peers, security });
-  const frontDoor = makeHttpServer(context, dials, security, web);
+  const frontDoor = makeHttpServer(context, dials, security, {
+    site: new WebUiServer(OPERATIONS, services),
+    apps: web.apps,
+  });
   const published = makePublished(context, dials, security);
 
   const limiters = makeHandshakeLimiters(config);
@@ -579,7 +596,7 @@ function makeRunner({ proxy, config }: BuildContext): ProxyRunner {
 
 function makeServers(
   { config, tls, tuning, recorder }: BuildContext,
-  deps: RpcServiceDeps,
+  methods: Readonly<Record<PortName, readonly MethodBinding[]>>,
   { revoked }: ProxyAuthState,
 ): ProxyComponents['servers'] {
   const base = (port: PortName) => ({
@@ -593,13 +610,13 @@ function makeServers(
     endsWithCertificate: (certificate) => parseIdentity(certificate.uris, config.domain).kind === 'user',
     maxAnswerBytes: MAX_ANSWER_BYTES,
     takesPayload: true,
-    services: publicServices(deps),
+    services: methods.public,
   });
   const peer = new GrpcServer({
     ...base('peer'),
     maxMessageBytes: MAX_ANSWER_BYTES,
     maxRequestBytes: MAX_PEER_REQUEST_BYTES,
-    services: peerServices(deps),
+    services: methods.peer,
   });
   return { public: publicServer, peer };
 }
@@ -645,7 +662,7 @@ function makeHttpServer(
   { config, tuning, recorder, tls, telemetry }: BuildContext,
   dials: DialRouter,
   { sessions, certificate }: ProxyAuthState,
-  { site, apps }: { readonly site: WebUiServer; readonly apps: WebAppProxy },
+  { site, apps }: { readonly site: Pick<WebUiServer, 'serve' | 'upgrade' | 'close'>; readonly apps: WebAppProxy },
 ): ProxyHttpServer {
   const connectHandler = new ConnectHandler({ dials, sessions, recorder });
   const { graceMs } = tuning.lifetime ?? {};
@@ -683,12 +700,18 @@ function makePublished(
 /** Builds the web UI server and the SSH gateway, which both log in to nodes on behalf of users. */
 function makeUserGateways(
   { telemetry, proxy, config, recorder, audit }: BuildContext,
-  services: RpcServiceDeps,
-  components: Pick<ProxyComponents, 'link' | 'peers' | 'security'>,
-): { readonly ssh: SshGateway; readonly site: WebUiServer; readonly apps: WebAppProxy } {
-  const { dials, sessions, authorizer } = services;
-  const { link, peers } = components;
-  const { ssh: logins, browsers } = components.security;
+  { dials, link, peers, security, catalog }: Omit<ReturnType<typeof buildCore>, 'lanePool'>,
+  {
+    intake,
+    playback,
+    findMethod,
+  }: {
+    readonly intake: RecordingIntake;
+    readonly playback: Playback;
+    readonly findMethod: (path: string) => MethodBinding | undefined;
+  },
+) {
+  const { sessions, authorizer, ssh: logins, browsers } = security;
   const signIn = new WebSignIn({ proxy, logIn: (...call) => link.unary(RegistryService.logIn, ...call) });
   const onRelayRefused: NodeSshClientDeps['onRelayRefused'] = (fields) =>
     telemetry.log.warn(EVENT.relayRefused, fields);
@@ -697,7 +720,7 @@ function makeUserGateways(
     dials,
     logins,
     gate: authorizer,
-    recordings: services.intake,
+    recordings: intake,
     audit,
     isAuditRequired: config.audit.required,
   });
@@ -714,32 +737,30 @@ function makeUserGateways(
     pinCertificate: (pin) => link.unary(RegistryService.pinAppCertificate, pin),
     onFailure: (fields) => telemetry.log.warn(EVENT.appRequestFailed, fields),
   });
-  const site = new WebUiServer({
+  const web = {
     apps,
     browsers,
     proxy,
-    sessions,
-    roles: authorizer,
     signIn,
     calls: new BrowserRpcBridge({
       domain: config.domain,
-      methods: publicServices(services),
+      findMethod,
       administer: (request) => link.unary(RegistryService.administer, request),
     }),
     elsewhere: new PeerHttpForwarder(peers),
     scim: new ScimEndpoint((...call) => link.unary(RegistryService.scim, ...call)),
-    terminals: new Terminals(proxy, nodes, authorizer),
-    files: new FilesApi({
-      logins: new SftpSessionPool(nodes, authorizer),
-      onMove: (...move) => recorder.fileTransferred(...move),
-    }),
-    program: new BinaryDownload(services.catalog, (...credential) =>
-      components.security.revoked.refusalOf(...credential),
-    ),
-    recordings: new RecordingsApi(services.playback),
+    ssh: {
+      terminals: new Terminals(proxy, nodes, authorizer),
+      files: new FilesApi({
+        logins: new SftpSessionPool(nodes, authorizer),
+        onMove: (...move) => recorder.fileTransferred(...move),
+      }),
+    },
+    program: new BinaryDownload(catalog, (...credential) => security.revoked.refusalOf(...credential)),
+    recordings: { intake, playback, api: new RecordingsApi(playback) },
     onFault,
-  });
-  return { ssh, site, apps };
+  };
+  return { ssh, web };
 }
 
 /**

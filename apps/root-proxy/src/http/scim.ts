@@ -8,6 +8,8 @@ import type { registry as wire } from '@xylem/wire/registry';
 import { HttpStatusError } from '@xylem/proxy/http/http-error';
 import { extractHost } from '@xylem/proxy/net/clients';
 import { enforceRateLimit, sendResponse, withLargeBody } from '@xylem/proxy/http/respond';
+import { webOperation } from '@xylem/proxy/operations/operation';
+import type { Operation } from '@xylem/proxy/operations/operation';
 
 /** Calls the current registry. Rejects with a StatusError if there is none. */
 type Forward = (request: wire.ScimRequest, deadlineMs: number) => Promise<wire.ScimResponse>;
@@ -22,9 +24,19 @@ const UNKNOWN_TOKEN_RATE = { perSecond: 1, burst: 30 } as const;
 const MAX_NETWORKS = 10_000;
 const MAX_TOKENS = 100;
 
-export function isScimPath(path: string): boolean {
-  return path === '/scim' || path.startsWith('/scim/');
+export interface ScimServices {
+  readonly scim: ScimEndpoint;
 }
+
+/** Paths outside the base URL are served too, to tell an administrator who has mistyped it. */
+export const SCIM_OPERATIONS: readonly Operation<ScimServices>[] = (['ANY /scim', 'ANY /scim/*'] as const).map(
+  (route) =>
+    webOperation({
+      route,
+      caller: 'identity-provider',
+      handle: ({ path, request, response, source }, { scim }) => scim.serve(path, request, response, source),
+    }),
+);
 
 export class ScimEndpoint {
   readonly #forward: Forward;

@@ -8,7 +8,7 @@ import type { GrpcServer } from '@xylem/grpc';
 import { MAX_CLIENT_HELLO_BYTES, peek, peekClientHello } from '@xylem/net';
 import type { TlsSource } from '@xylem/pki';
 import type { ProxyHttpServer } from '../http/server.ts';
-import { isAgent } from '../auth/roles.ts';
+import { isAgent } from '@xylem/proxy/operations/callers';
 import type { ProxyRecorder } from '../telemetry/recorder.ts';
 import type { ProxyLaneServer, RelayedStream } from '../rpc/lane-server.ts';
 import type { PeerPool } from '../peers/peers.ts';

@@ -3,19 +3,18 @@ import { acceptAgentEvent, MAX_AGENT_EVENTS_PER_CALL } from '@xylem/audit';
 import type { AuditEntry, AuditLog } from '@xylem/audit';
 import { RateQuota } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import { handleUnary, StatusError } from '@xylem/grpc';
-import type { MethodBinding } from '@xylem/grpc';
+import { StatusError } from '@xylem/grpc';
 import { TunnelService } from '@xylem/wire';
 import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
-import { authorise } from '../auth/roles.ts';
-import type { RoleGuard } from '../auth/roles.ts';
 import { now } from '@xylem/proxy/clock';
 import { describeLabels } from '@xylem/proxy/routing/dial-details';
+import { operation } from '@xylem/proxy/operations/operation';
+import type { Operation } from '@xylem/proxy/operations/operation';
 
-export interface AgentEventsDeps {
-  readonly guard: RoleGuard;
+export interface AgentEventServices {
   readonly audit: Pick<AuditLog, 'commit'>;
   readonly authorizer: Pick<DialAuthorizer, 'labels'>;
+  readonly agentEvents: RateQuota;
 }
 
 /** Bounds how fast one site can push other events out of the retained audit files. */
@@ -24,13 +23,16 @@ const EVENTS_OF_A_SITE = { perSecond: 20, burst: 2_000 } as const;
 const EVENT_CHARACTERS = 1_024;
 const MAX_SITES = 20_000;
 
-/** Returns the method with which an agent adds events of its own site to this root proxy's audit log. */
-export function storeAuditEventsMethod({ guard, audit, authorizer }: AgentEventsDeps): MethodBinding {
-  const quota = new RateQuota(EVENTS_OF_A_SITE, MAX_SITES);
-  const describeNode = (node: Target, hostNodes: string): Readonly<Record<string, string>> =>
-    describeLabels(authorizer.labels, node, hostNodes);
-  return handleUnary(TunnelService.storeAuditEvents, async ({ events }, { peer }) => {
-    const caller = authorise('/xylem.tunnel.v1.TunnelService/StoreAuditEvents', peer, guard);
+export function createAgentEventQuota(): RateQuota {
+  return new RateQuota(EVENTS_OF_A_SITE, MAX_SITES);
+}
+
+/** Adds events of the agent's own site to this root proxy's audit log. */
+export const STORE_AUDIT_EVENTS: Operation<AgentEventServices> = operation(TunnelService.storeAuditEvents, {
+  caller: 'agent',
+  handle: async ({ events }, { audit, authorizer, agentEvents: quota, caller }) => {
+    const describeNode = (node: Target, hostNodes: string): Readonly<Record<string, string>> =>
+      describeLabels(authorizer.labels, node, hostNodes);
     const entries: AuditEntry[] = [];
     let retryAfterMs = 0;
     for (const event of events.slice(0, MAX_AGENT_EVENTS_PER_CALL)) {
@@ -49,8 +51,8 @@ export function storeAuditEventsMethod({ guard, audit, authorizer }: AgentEvents
       throw new StatusError(status.UNAVAILABLE, 'the root proxy cannot write its audit file');
     });
     return { accepted: entries.length, retryAfterMs };
-  });
-}
+  },
+});
 
 /** Returns an upper bound of the entry's length in the audit file, which escapes everything but ASCII. */
 function measure(entry: AuditEntry): number {

@@ -8,8 +8,9 @@ import { identityUri } from '@xylem/pki';
 import type { Identity } from '@xylem/pki';
 import { ReleaseFileService, UpgradeService } from '@xylem/wire/upgrade';
 import type { Tunnel } from '../tunnels/tunnel.ts';
-import { peerUpgradeServices, publicUpgradeServices } from './agent-upgrades.ts';
-import type { AgentUpgradeDeps } from './agent-upgrades.ts';
+import { UPGRADE_OPERATIONS } from './agent-upgrades.ts';
+import type { UpgradeServices } from './agent-upgrades.ts';
+import { bindMethods } from '@xylem/proxy/operations/operation';
 
 const DOMAIN = 'xylem.internal';
 
@@ -37,16 +38,16 @@ function connect(methods: readonly MethodBinding[], caller: Identity) {
 function startProxies(catalog = new ExecutableCatalog({ directory: import.meta.dirname, onInvalid() {} })) {
   const sent: unknown[] = [];
   const tunnel = { hello: { agent: 'a1', software: '1.0.0' }, send: (message: unknown) => sent.push(message) };
-  const common = {
-    guard: { domain: DOMAIN, denied() {} },
-    authorizer: { isAdmin: (user: string) => user === 'root', mayAudit: (user: string) => user === 'root' },
-    catalog,
-    peers: { names: () => [], get: () => undefined },
-  };
+  const roles = { isAdmin: (user: string) => user === 'root', mayAudit: (user: string) => user === 'root' };
+  const bind = (port: 'public' | 'peer', services: Omit<UpgradeServices, 'catalog'>): readonly MethodBinding[] =>
+    bindMethods(UPGRADE_OPERATIONS, port, { ...services, catalog }, { domain: DOMAIN, roles, denied() {} });
   const leaves = new Map([['berlin', new Set([tunnel as unknown as Tunnel])]]);
-  const unary = connect(peerUpgradeServices({ ...common, leaves }), { kind: 'proxy', proxy: 'p1' });
-  const peers = { names: () => ['p2'], get: () => ({ unary }) } as unknown as AgentUpgradeDeps['peers'];
-  return { sent, methods: publicUpgradeServices({ ...common, leaves: new Map(), peers }) };
+  const unary = connect(bind('peer', { leaves, peers: { names: () => [], get: () => undefined } }), {
+    kind: 'proxy',
+    proxy: 'p1',
+  });
+  const peers = { names: () => ['p2'], get: () => ({ unary }) } as unknown as UpgradeServices['peers'];
+  return { sent, methods: bind('public', { leaves: new Map(), peers }) };
 }
 
 test('reaches an agent that has a tunnel only to another root proxy', async () => {

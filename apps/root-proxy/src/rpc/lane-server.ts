@@ -14,8 +14,8 @@ import { forwardEarlyData } from '../routing/early-data.ts';
 import type { RoutedDialResult } from '../routing/open-connection.ts';
 import type { DialRouter, DialHandle } from '../routing/router.ts';
 import type { RouterDialRequest } from '@xylem/proxy/routing/types';
-import { authoriseLane } from '../auth/roles.ts';
-import type { RoleGuard } from '../auth/roles.ts';
+import { authorizeLane } from '@xylem/proxy/operations/callers';
+import type { RoleGuard } from '@xylem/proxy/operations/callers';
 import type { RevocationChecker } from '../auth/revocation-checker.ts';
 import { CLIENT_TIMEOUT_MS, createClientTimeoutError } from '../net/client-timeout.ts';
 import type { AgentLanePool } from '../tunnels/lane-pool.ts';
@@ -123,7 +123,7 @@ export class ProxyLaneServer {
       lane.close();
       return undefined;
     }
-    const holder = authoriseLane(peer, guard);
+    const holder = authorizeLane(peer, guard);
     if (holder.kind === 'problem') {
       lane.fail('denied', holder.detail);
       return undefined;

@@ -104,12 +104,6 @@ export class MachineDirectory {
     caller: string,
     { users, ...request }: access.CheckMachineAccessRequest,
   ): Promise<access.CheckMachineAccessResponse> {
-    if (!this.#deps.authorizer.mayAudit(caller))
-      throw new StatusError(
-        Status.PERMISSION_DENIED,
-        'only administrators and auditors can see who can reach a machine',
-        { reason: 'role' },
-      );
     if (users.length > MAX_CHECKED_USERS) {
       const detail = `cannot check ${users.length} users in one call; send at most ${MAX_CHECKED_USERS}`;
       throw new StatusError(Status.INVALID_ARGUMENT, detail);

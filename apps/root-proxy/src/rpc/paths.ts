@@ -1,35 +1,30 @@
 /** Tells clients which root proxies can reach a site without forwarding. */
 import { isName, isPort, isTargetHost } from '@xylem/base';
-import { handleUnary } from '@xylem/grpc';
-import type { MethodBinding } from '@xylem/grpc';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
 import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
-import { authorise } from '../auth/roles.ts';
-import type { RoleGuard } from '../auth/roles.ts';
 import type { Tunnel } from '../tunnels/tunnel.ts';
 import type { DeploymentOverview } from './overview.ts';
+import { operation } from '@xylem/proxy/operations/operation';
+import type { Operation } from '@xylem/proxy/operations/operation';
 
 /** Users can cause at most one ping of a tunnel in this time. */
 const MEASURE_INTERVAL_MS = 600_000;
 const NO_PATH: access.FindPathResponse = { hasTunnel: false, holders: [], isOnAll: false };
 
-interface PathDeps {
-  readonly guard: RoleGuard;
+export interface PathServices {
   readonly authorizer: Pick<DialAuthorizer, 'denial'>;
   readonly leaves: ReadonlyMap<string, ReadonlySet<Tunnel>>;
   readonly overview: Pick<DeploymentOverview, 'findHolders'>;
 }
 
-export function findPathMethod(deps: PathDeps): MethodBinding {
-  return handleUnary(AccessService.findPath, async (request, { peer }) => {
-    const { user } = authorise('/xylem.access.v1.AccessService/FindPath', peer, deps.guard);
-    return Promise.resolve(findPath(deps, user, request));
-  });
-}
+export const FIND_PATH: Operation<PathServices> = operation(AccessService.findPath, {
+  caller: 'user',
+  handle: (request, context) => findPath(context, context.caller.user, request),
+});
 
 function findPath(
-  { authorizer, leaves, overview }: PathDeps,
+  { authorizer, leaves, overview }: PathServices,
   user: string,
   { target }: access.FindPathRequest,
 ): access.FindPathResponse {

@@ -1,32 +1,34 @@
 import { status } from '@grpc/grpc-js';
 import { errorMessage, isUserName, parseTarget } from '@xylem/base';
-import { handleUnary, StatusError } from '@xylem/grpc';
-import type { MethodBinding } from '@xylem/grpc';
+import { StatusError } from '@xylem/grpc';
 import { isWellFormedSegment, RECORDING_ID, signerOfId, timeOfId } from '@xylem/recordings';
 import { TunnelService } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
-import { authorise } from '../auth/roles.ts';
-import type { RoleGuard } from '../auth/roles.ts';
 import type { RecordingIntake } from '../recordings/intake.ts';
+import { operation } from '@xylem/proxy/operations/operation';
+import type { Operation } from '@xylem/proxy/operations/operation';
 
 /** Lists are ordered by ID, so an ID far in the future would stay at their top. */
 const MAX_AHEAD_MS = 86_400_000;
 const MAX_LOGIN_CHARACTERS = 256;
 
-/** Returns the method with which an agent stores the recordings of its own site. */
-export function storeRecordingMethod(guard: RoleGuard, intake: Pick<RecordingIntake, 'append'>): MethodBinding {
-  return handleUnary(TunnelService.storeRecording, async (request, { peer }) => {
-    const { leaf, agent } = authorise('/xylem.tunnel.v1.TunnelService/StoreRecording', peer, guard);
-    const problem = findProblem(request, leaf);
-    if (problem !== undefined) throw new StatusError(status.INVALID_ARGUMENT, problem);
-    const { id, user, login, address, firstSequence, segments, isLast } = request;
-    const header = { id, user, login, address, startedAtMs: Number(request.startedAtMs) };
-    await intake.append(`${leaf}/${agent}`, { header, firstSequence, segments, isLast }).catch((error: unknown) => {
-      throw new StatusError(status.FAILED_PRECONDITION, errorMessage(error));
-    });
-    return {};
-  });
-}
+/** Stores segments of a recording of the agent's own site. */
+export const STORE_RECORDING: Operation<{ readonly recordings: { readonly intake: RecordingIntake } }> = operation(
+  TunnelService.storeRecording,
+  {
+    caller: 'agent',
+    handle: async (request, { recordings: { intake }, caller: { leaf, agent } }) => {
+      const problem = findProblem(request, leaf);
+      if (problem !== undefined) throw new StatusError(status.INVALID_ARGUMENT, problem);
+      const { id, user, login, address, firstSequence, segments, isLast } = request;
+      const header = { id, user, login, address, startedAtMs: Number(request.startedAtMs) };
+      await intake.append(`${leaf}/${agent}`, { header, firstSequence, segments, isLast }).catch((error: unknown) => {
+        throw new StatusError(status.FAILED_PRECONDITION, errorMessage(error));
+      });
+      return {};
+    },
+  },
+);
 
 function findProblem(request: tunnel.StoreRecordingRequest, leaf: string): string | undefined {
   const { id, user, login, address, firstSequence, segments } = request;

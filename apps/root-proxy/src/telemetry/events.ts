@@ -41,15 +41,6 @@ export interface TunnelEnd {
 /** Why an HTTP client was rejected before it requested a connection. Used as a metric label. */
 export type HttpRejectionCause = 'deadline' | 'plaintext' | 'malformed' | 'method' | 'handshake';
 
-/** A request that the caller's role does not permit. */
-export interface DeniedRequest {
-  /** The identity in the caller's certificate, or `anonymous`. */
-  readonly actor: string;
-  readonly subject: string;
-  readonly source: string;
-  readonly detail: string;
-}
-
 /** How a relayed enrolment connection ended. */
 export type EnrolmentRelayResult = Pick<ConnectionResult, 'kind' | 'detail' | 'lostSide'>;
 

@@ -14,7 +14,6 @@ import type { DialContext, DialDetails, DialSummary } from '@xylem/proxy/routing
 import type {
   ConnectionRejectionCause,
   AuditedUser,
-  DeniedRequest,
   EnrolmentRelayResult,
   FileTransferEvent,
   HttpRejectionCause,
@@ -23,6 +22,7 @@ import type {
   TunnelSummary,
   TunnelEnd,
 } from './events.ts';
+import type { DeniedRequest } from '@xylem/proxy/operations/callers';
 
 /**
  * Marks audit events in which an agent claimed another agent's name in its hello or responded to another agent's dial.

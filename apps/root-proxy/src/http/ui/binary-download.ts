@@ -103,10 +103,6 @@ export class BinaryDownload {
     await sendStreamResponse(response, 200, [createReadStream(entry.file.path)], headers);
   }
 
-  close(): void {
-    this.#catalog.close();
-  }
-
   #isValid(secret: string): boolean {
     const [user, issuedAtMs, notAfterMs, root = ''] = this.#cipher.decrypt(secret, PURPOSE)?.split(' ') ?? [];
     const refusal = this.#refusal(`user/${user}`, Number(issuedAtMs)) ?? this.#refusal(root, 0);

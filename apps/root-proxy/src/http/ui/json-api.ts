@@ -1,5 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { JsonApiError, JsonGateway, ROOT_PROXY_ROUTES, writeJsonResponse, toJsonRequest } from '@xylem/grpc/json';
+import { JsonApiError, JsonGateway, writeJsonResponse, toJsonRequest } from '@xylem/grpc/json';
+import type { JsonRoute } from '@xylem/grpc/json';
 import type { UserPrincipal } from '@xylem/proxy/auth/principal';
 import { HttpStatusError } from '@xylem/proxy/http/http-error';
 import { readRequestBody } from '@xylem/proxy/http/respond';
@@ -12,9 +13,9 @@ export class RootProxyJsonApi {
   readonly #calls: BrowserRpcBridge;
   readonly #gateway: JsonGateway;
 
-  constructor(calls: BrowserRpcBridge, onError: (where: string, cause: unknown) => void) {
+  constructor(routes: readonly JsonRoute[], calls: BrowserRpcBridge, onError: (where: string, cause: unknown) => void) {
     this.#calls = calls;
-    this.#gateway = new JsonGateway({ routes: ROOT_PROXY_ROUTES, onError, notFound: ELSEWHERE });
+    this.#gateway = new JsonGateway({ routes, onError, notFound: ELSEWHERE });
   }
 
   /** @param enter Authenticates the user. Rejects with an HttpStatusError. */

@@ -10,8 +10,8 @@ import { HttpStatusError } from '@xylem/proxy/http/http-error';
 
 export interface BrowserRpcBridgeDeps {
   readonly domain: string;
-  /** The methods available to users, looked up by path. */
-  readonly methods: readonly MethodBinding[];
+  /** Looks up a method of the public port. */
+  readonly findMethod: (path: string) => MethodBinding | undefined;
   /** Forwards an AdminService call to a registry, which authorises it. Rejects with a StatusError. */
   readonly administer: (request: wire.AdministerRequest) => Promise<wire.AdministerResponse>;
 }
@@ -30,15 +30,15 @@ const MAX_WAITING_BYTES = 4_194_304;
 /** Exposes the unary gRPC methods to browsers, with the same messages and authorisation as for the CLI. */
 export class BrowserRpcBridge {
   readonly #domain: string;
-  readonly #methods: ReadonlyMap<string, MethodBinding>;
+  readonly #findMethod: BrowserRpcBridgeDeps['findMethod'];
   readonly #administer: BrowserRpcBridgeDeps['administer'];
   /** Number of subscriptions per user. */
   readonly #live = new Map<string, number>();
 
-  constructor({ domain, methods, administer }: BrowserRpcBridgeDeps) {
+  constructor({ domain, findMethod, administer }: BrowserRpcBridgeDeps) {
     this.#administer = administer;
     this.#domain = domain;
-    this.#methods = new Map(methods.map((method) => [method.path, method]));
+    this.#findMethod = findMethod;
   }
 
   /** Calls the method at `path` (`/package.Service/Method`). Rejects with a StatusError. */
@@ -47,7 +47,7 @@ export class BrowserRpcBridge {
       const { response } = await this.#administer({ accessToken: principal.token, method: path, request });
       return Buffer.from(response);
     }
-    const method = this.#methods.get(path);
+    const method = this.#findMethod(path);
     if (method?.call === undefined) throw new StatusError(Status.UNIMPLEMENTED, 'unknown method');
     return method.call(request, { peer: this.#peerOf(principal), metadata: () => undefined });
   }

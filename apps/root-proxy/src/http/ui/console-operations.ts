@@ -1,0 +1,93 @@
+/** The operations behind the web UI's console: the session, gRPC methods, web apps and downloads. */
+import { AdminService } from '@xylem/wire/admin';
+import * as z from 'zod';
+import type { WebAppProxy } from '../apps/apps.ts';
+import { readJsonBody, sendJsonResponse, sendResponse, withLargeBody } from '@xylem/proxy/http/respond';
+import type { BrowserSessions } from '../../auth/browser-sessions.ts';
+import type { BrowserRpcBridge } from './rpc-bridge.ts';
+import type { BinaryDownload } from './binary-download.ts';
+import { HttpStatusError } from '@xylem/proxy/http/http-error';
+import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
+import { countWaitingDevices } from './waiting-devices.ts';
+import { socketOperation, webOperation } from '@xylem/proxy/operations/operation';
+import type { Operation, UserWebCall } from '@xylem/proxy/operations/operation';
+
+/** The limit of the same methods over gRPC. */
+const MAX_CALL_BYTES = 131_072;
+const MAX_POLICY_CALL_BYTES = 1_048_576;
+
+const wantedApp = z.strictObject({ host: z.string() });
+
+export interface ConsoleServices {
+  readonly proxy: string;
+  readonly authorizer: Pick<DialAuthorizer, 'isAdmin' | 'mayAudit'>;
+  readonly apps: WebAppProxy;
+  readonly browsers: BrowserSessions;
+  readonly calls: BrowserRpcBridge;
+  readonly program: BinaryDownload;
+}
+
+export const CONSOLE_OPERATIONS: readonly Operation<ConsoleServices>[] = [
+  webOperation({
+    route: 'GET /api/session',
+    caller: 'user',
+    handle: ({ response, principal: { user, notAfterMs } }, { proxy, authorizer, apps }) => {
+      const rights = { isAdmin: authorizer.isAdmin(user), mayAudit: authorizer.mayAudit(user) };
+      sendJsonResponse(response, { user, notAfterMs, proxy, ...rights, apps: apps.of(user) });
+    },
+  }),
+  // The method that these three call checks the user again, here or at a registry.
+  webOperation({ route: 'POST /rpc/*', caller: 'user', handle: callMethod }),
+  socketOperation({
+    route: 'WEBSOCKET /live/*',
+    caller: 'user',
+    accept:
+      (method, { calls }) =>
+      (socket, authenticate) =>
+        calls.repeat(`/${method}`, socket, authenticate),
+  }),
+  webOperation({
+    route: 'GET /api/waiting-devices',
+    caller: 'user',
+    handle: async ({ response, principal }, { calls }) =>
+      sendJsonResponse(response, { count: await countWaitingDevices(calls, principal) }),
+  }),
+  webOperation({
+    route: 'POST /api/app',
+    caller: 'user',
+    handle: async ({ request, response, principal }, { apps }) => {
+      const parsed = wantedApp.safeParse(await readJsonBody(request));
+      sendJsonResponse(response, { pass: await apps.passFor(parsed.data?.host ?? '', principal) });
+    },
+  }),
+  webOperation({
+    route: 'GET /.well-known/jwks.json',
+    caller: 'anyone',
+    handle: ({ response }, { browsers }) =>
+      sendResponse(response, 200, browsers.keySet, { 'Content-Type': 'application/json' }),
+  }),
+  webOperation({
+    route: 'GET /api/program',
+    caller: 'user',
+    handle: async ({ response, principal }, { program }) =>
+      sendJsonResponse(response, await program.describe(principal)),
+  }),
+  webOperation({
+    route: 'GET,HEAD /xylem/*',
+    caller: 'anyone',
+    handle: ({ path, response }, { program }) => program.send(path, response),
+  }),
+];
+
+async function callMethod(
+  { rest, request, response, principal }: UserWebCall,
+  { calls }: ConsoleServices,
+): Promise<void> {
+  if (request.headers['content-type']?.includes('json'))
+    throw new HttpStatusError(415, 'This path takes protobuf. For JSON, use the API under /v1; see xylem api --help.');
+  const method = `/${rest}`;
+  const mostBytes = method === AdminService.setPolicy.path ? MAX_POLICY_CALL_BYTES : MAX_CALL_BYTES;
+  const limit = { caller: `user/${principal.user}`, mostBytes };
+  const body = await withLargeBody(request, limit, (sent) => calls.call(method, sent, principal));
+  sendResponse(response, 200, body, { 'Content-Type': 'application/octet-stream' });
+}

@@ -1,0 +1,71 @@
+/** Serves the web UI's static files. */
+import type { IncomingMessage } from 'node:http';
+import { gunzipSync } from 'node:zlib';
+import { loadWebAssets } from '@xylem/web';
+import type { WebAsset } from '@xylem/web';
+import { SIGN_ON_CALLBACK_PATH, cliCallbackUrl } from '@xylem/api';
+import type { WebAppProxy } from '../apps/apps.ts';
+import { contentSecurityPolicy, sendResponse } from '@xylem/proxy/http/respond';
+import { HttpStatusError } from '@xylem/proxy/http/http-error';
+import { webOperation } from '@xylem/proxy/operations/operation';
+import type { Operation, WebCall } from '@xylem/proxy/operations/operation';
+
+const OPEN = '/open/';
+const YEAR = 'public, max-age=31536000, immutable';
+
+export interface PageServices {
+  readonly apps: Pick<WebAppProxy, 'isApp'>;
+}
+
+export const PAGE_OPERATIONS: readonly Operation<PageServices>[] = [
+  webOperation({ route: 'GET,HEAD /*', caller: 'anyone', handle: sendFile }),
+  webOperation({
+    route: `GET ${SIGN_ON_CALLBACK_PATH}`,
+    caller: 'anyone',
+    // The identity provider's response is for `xylem login` on the browser's machine, or else for the web UI.
+    handle: (call, services) => {
+      const { url = '' } = call.request;
+      const location = cliCallbackUrl(new URLSearchParams(url.slice(url.indexOf('?') + 1)));
+      return location === undefined
+        ? sendFile(call, services)
+        : sendResponse(call.response, 303, '', { Location: location });
+    },
+  }),
+];
+
+/** Sends a static file. All client-side routes are served the same HTML document. */
+async function sendFile({ path, request, response }: WebCall, { apps }: PageServices): Promise<void> {
+  if (path.startsWith('/api/')) throw new HttpStatusError(404, 'Not found.');
+  const files = await loadWebAssets();
+  const isAsset = path.startsWith('/assets/');
+  const file = files.get(isAsset ? path : '/index.html');
+  if (file === undefined) throw new HttpStatusError(404, 'File not found.');
+  const isPacked = /\bgzip\b/.test(request.headers['accept-encoding']?.toString() ?? '');
+  sendResponse(response, 200, isPacked ? file.gzipped : contentOf(file), {
+    'Content-Type': file.type,
+    Vary: 'Accept-Encoding',
+    'Content-Security-Policy': contentSecurityPolicy(findFormAction(path, request, apps)),
+    ...(isPacked ? { 'Content-Encoding': 'gzip' } : {}),
+    ...(isAsset ? { 'Cache-Control': YEAR } : {}),
+  });
+}
+
+/**
+ * Returns the CSP `form-action` for a path. Only the app being opened, on the web UI's port, is allowed, because
+ * other ports may be untrusted.
+ */
+function findFormAction(path: string, { headers }: IncomingMessage, apps: PageServices['apps']): string {
+  const host = path.startsWith(OPEN) ? path.slice(OPEN.length) : '';
+  if (host.includes(':') || !apps.isApp(host)) return "'none'";
+  const [port = ''] = /:\d+$/.exec(headers.host ?? '') ?? [];
+  return `https://${host}${port} http://${host}${port}`;
+}
+
+const contents = new WeakMap<WebAsset, Buffer>();
+
+/** Returns the decompressed content, which is cached because unauthenticated clients can request it repeatedly. */
+function contentOf(file: WebAsset): Buffer {
+  const content = contents.get(file) ?? gunzipSync(file.gzipped);
+  contents.set(file, content);
+  return content;
+}

@@ -1,0 +1,32 @@
+import type { Operation } from '@xylem/proxy/operations/operation';
+import { SCIM_OPERATIONS } from './http/scim.ts';
+import { CONSOLE_OPERATIONS } from './http/ui/console-operations.ts';
+import { PAGE_OPERATIONS } from './http/ui/page-operations.ts';
+import { RECORDING_OPERATIONS } from './http/ui/recording-operations.ts';
+import { SIGN_IN_OPERATIONS } from './http/ui/sign-in-operations.ts';
+import { SSH_OPERATIONS } from './http/ui/ssh-operations.ts';
+import { STORE_AUDIT_EVENTS } from './rpc/agent-events.ts';
+import { AGENT_OPERATIONS } from './rpc/agent-operations.ts';
+import { UPGRADE_OPERATIONS } from './rpc/agent-upgrades.ts';
+import { DIAL } from './rpc/dial-operation.ts';
+import { FIND_PATH } from './rpc/paths.ts';
+import { STATUS_OPERATIONS } from './rpc/status-operations.ts';
+
+/**
+ * Every operation that a root proxy serves. docs/reference/permissions.md is generated from it. Health checks and
+ * reflection are open to every client that completes the TLS handshake.
+ */
+export const OPERATIONS = [
+  ...AGENT_OPERATIONS,
+  STORE_AUDIT_EVENTS,
+  DIAL,
+  FIND_PATH,
+  ...STATUS_OPERATIONS,
+  ...UPGRADE_OPERATIONS,
+  ...PAGE_OPERATIONS,
+  ...SIGN_IN_OPERATIONS,
+  ...CONSOLE_OPERATIONS,
+  ...SCIM_OPERATIONS,
+  ...RECORDING_OPERATIONS,
+  ...SSH_OPERATIONS,
+] as const satisfies readonly Operation<never>[];

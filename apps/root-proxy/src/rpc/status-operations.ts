@@ -1,0 +1,98 @@
+/** The operations with which users see the deployment, and those with which root proxies ask each other for them. */
+import { AccessService, selectPage } from '@xylem/wire/access';
+import { PeerService } from '@xylem/wire/peer';
+import type { ClusterAuditSearch } from './audit-search.ts';
+import type { DialRouter } from '../routing/router.ts';
+import type { DeploymentOverview } from './overview.ts';
+import type { LiveConnections } from './live-connections.ts';
+import type { MachineDirectory } from './machines.ts';
+import { withRequestableNodes } from './requestable-nodes.ts';
+import { withListedLabels } from './visible-labels.ts';
+import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
+import { VisibleNodes } from './visible-nodes.ts';
+import { operation } from '@xylem/proxy/operations/operation';
+import type { Operation } from '@xylem/proxy/operations/operation';
+
+/** The number of audit lines to look for when a request names none. */
+const DEFAULT_AUDIT_LINES = 100;
+
+export interface StatusServices {
+  readonly authorizer: DialAuthorizer;
+  readonly dials: DialRouter;
+  readonly overview: DeploymentOverview;
+  readonly machines: MachineDirectory;
+  readonly live: LiveConnections;
+  readonly trail: ClusterAuditSearch;
+}
+
+export const STATUS_OPERATIONS: readonly Operation<StatusServices>[] = [
+  operation(AccessService.listNodes, {
+    caller: 'user',
+    handle: async ({ leaf, includeRequestable }, { overview, authorizer, caller: { user } }) => {
+      const all = await overview.nodes(leaf);
+      const listed = withListedLabels(new VisibleNodes(authorizer, user).list(all), authorizer.labels);
+      return includeRequestable === true ? withRequestableNodes(listed, all, user, authorizer) : listed;
+    },
+  }),
+  operation(AccessService.getStatus, {
+    route: 'GET /v1/status',
+    caller: 'user',
+    handle: async (_request, { overview, authorizer, caller }) =>
+      new VisibleNodes(authorizer, caller.user).status(await overview.status()),
+  }),
+  operation(AccessService.listMachines, {
+    route: 'GET /v1/machines',
+    caller: 'user',
+    handle: (request, { machines, caller }) => machines.list(caller.user, request),
+  }),
+  operation(AccessService.getMachine, {
+    route: 'GET /v1/machines/{leaf}/{agent}',
+    caller: 'user',
+    handle: (request, { machines, caller }) => machines.get(caller.user, request),
+  }),
+  operation(AccessService.checkMachineAccess, {
+    route: 'GET /v1/machines/{leaf}/{agent}/access',
+    caller: 'auditor',
+    refusal: 'only administrators and auditors can see who can reach a machine',
+    handle: (request, { machines, caller }) => machines.checkAccess(caller.user, request),
+  }),
+  operation(AccessService.listConnections, {
+    route: 'GET /v1/connections',
+    caller: 'user',
+    handle: async (request, { live, authorizer, caller: { user } }) => {
+      const all = await live.list(authorizer.mayAudit(user) ? '' : user);
+      if (!request.pageSize) return all;
+      const { records, nextPageToken } = selectPage(all.connections, ({ id }) => id, request);
+      return { ...all, connections: records, nextPageToken };
+    },
+  }),
+  operation(AccessService.endConnection, {
+    route: 'DELETE /v1/connections/{id}',
+    caller: 'user',
+    handle: async ({ id }, { live, authorizer, caller: { user } }) => {
+      await live.end({ id, user, any: authorizer.isAdmin(user) });
+      return {};
+    },
+  }),
+  operation(AccessService.searchAudit, {
+    route: 'GET /v1/audit-events',
+    caller: 'auditor',
+    refusal: 'only administrators and auditors can read the audit log',
+    handle: (request, { trail }) => trail.search({ ...request, enough: request.enough || DEFAULT_AUDIT_LINES }),
+  }),
+  operation(PeerService.locate, { caller: 'root-proxy', handle: (request, { dials }) => dials.locate(request) }),
+  operation(PeerService.describe, {
+    caller: 'root-proxy',
+    handle: ({ leaf }, { overview }) => ({ status: overview.own(leaf) }),
+  }),
+  operation(PeerService.describeMachine, {
+    caller: 'root-proxy',
+    handle: (request, { machines }) => machines.own(request),
+  }),
+  operation(PeerService.listConnections, { caller: 'root-proxy', handle: ({ user }, { live }) => live.own(user) }),
+  operation(PeerService.endConnection, {
+    caller: 'root-proxy',
+    handle: (request, { live }) => ({ ended: live.endOwn(request) }),
+  }),
+  operation(PeerService.searchAudit, { caller: 'root-proxy', handle: (request, { trail }) => trail.own(request) }),
+];

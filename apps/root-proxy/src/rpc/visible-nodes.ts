@@ -1,0 +1,56 @@
+import type { tunnel } from '@xylem/wire';
+import type { access } from '@xylem/wire/access';
+import { withVisibleNetworks } from './visible-networks.ts';
+import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
+
+type Nodes = readonly tunnel.Node[];
+
+/** Filters status responses to the nodes and ports that a user may dial. Administrators see everything. */
+export class VisibleNodes {
+  readonly #authorizer: DialAuthorizer;
+  readonly #user: string;
+  readonly #all: boolean;
+
+  constructor(authorizer: DialAuthorizer, user: string) {
+    this.#authorizer = authorizer;
+    this.#user = user;
+    this.#all = authorizer.mayAudit(user);
+  }
+
+  list(list: access.ListNodesResponse): access.ListNodesResponse {
+    return { ...list, leaves: this.#visible(list.leaves), absent: this.#visible(list.absent) };
+  }
+
+  /** Omits the tunnels of leaf clusters in which the user may dial nothing, to hide their names and agents. */
+  status(whole: access.GetStatusResponse): access.GetStatusResponse {
+    if (this.#all) return whole;
+    const proxies = whole.proxies.map((proxy) => ({ ...proxy, tunnels: this.#visible(proxy.tunnels) }));
+    // Hide ACME errors, because they can name apps and published hosts that the user may not access.
+    const web = whole.control?.webCertificate;
+    const webCertificate = web && !this.#all ? { ...web, failures: [] } : web;
+    const control = whole.control && { ...whole.control, webCertificate };
+    return { ...whole, proxies, control, absent: this.#visible(whole.absent) };
+  }
+
+  /** Omits the entries in which the user may dial nothing. */
+  #visible<Entry extends { readonly leaf: string; readonly nodes: tunnel.Node[] }>(entries: readonly Entry[]): Entry[] {
+    if (this.#all) return [...entries];
+    return entries
+      .map((entry) => ({ ...entry, nodes: this.#nodes(entry.leaf, entry.nodes) }))
+      .map((entry) => withVisibleNetworks(this.#authorizer, this.#user, entry))
+      .filter(({ nodes, networks }) => nodes.length > 0 || networks !== undefined);
+  }
+
+  #nodes(leaf: string, nodes: Nodes): tunnel.Node[] {
+    return nodes
+      .map(({ sshPorts: _sshPorts, hasUnconfirmedRevocation: _unconfirmed, ...node }) => ({
+        ...node,
+        ports: node.ports.filter((port) => this.#mayDial(leaf, node, port)),
+      }))
+      .filter(({ ports }) => ports.length > 0);
+  }
+
+  #mayDial(leaf: string, { name: node, databaseProtocol }: tunnel.Node, port: number): boolean {
+    return this.#authorizer.mayDial({ user: this.#user, leaf, node, port, isDatabase: databaseProtocol !== undefined });
+  }
+}

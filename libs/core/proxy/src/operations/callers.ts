@@ -1,0 +1,92 @@
+/** Decides from a client certificate and the policy whether its holder is the caller that an operation declares. */
+import { status } from '@grpc/grpc-js';
+import type { StreamPeer } from '@xylem/connection';
+import { StatusError } from '@xylem/grpc';
+import { describeIdentity, identityUri, parseIdentity } from '@xylem/pki';
+import type { Identity } from '@xylem/pki';
+import type { DialAuthorizer } from '../auth/authorizer.ts';
+
+/** The type of certificate that each role needs. An `auditor` may also be an administrator. */
+const CERTIFICATE_OF_ROLE = {
+  agent: 'agent',
+  'root-proxy': 'proxy',
+  user: 'user',
+  auditor: 'user',
+  admin: 'user',
+} as const;
+
+export type Role = keyof typeof CERTIFICATE_OF_ROLE;
+export type Caller<Of extends Role> = Extract<Identity, { readonly kind: (typeof CERTIFICATE_OF_ROLE)[Of] }>;
+
+export interface Permission<Of extends Role = Role> {
+  readonly path: string;
+  readonly caller: Of;
+  /** Tells a user who is not an `auditor` or `admin` why the call is refused. */
+  readonly refusal?: string;
+}
+
+/** A request that the caller's role does not permit. */
+export interface DeniedRequest {
+  /** The identity in the caller's certificate, or `anonymous`. */
+  readonly actor: string;
+  readonly subject: string;
+  readonly source: string;
+  readonly detail: string;
+}
+
+export interface RoleGuard {
+  readonly domain: string;
+  readonly roles: Pick<DialAuthorizer, 'isAdmin' | 'mayAudit'>;
+  /** Audits a call with the wrong type of certificate. */
+  readonly denied: (denied: DeniedRequest) => void;
+}
+
+type Peer = Pick<StreamPeer, 'uris' | 'address'>;
+
+/** Returns the identity in the caller's verified certificate. Throws PERMISSION_DENIED unless it has the role. */
+export function authorize<Of extends Role>(
+  { path, caller: role, refusal = 'your role does not allow this' }: Permission<Of>,
+  peer: Peer,
+  { domain, roles, denied }: RoleGuard,
+): Caller<Of> {
+  const identity = parseIdentity(peer.uris, domain);
+  if (identity.kind !== 'problem' && hasCertificateOf(role, identity)) {
+    if (isListedAs(role, identity, roles)) return identity;
+    throw new StatusError(status.PERMISSION_DENIED, refusal, { reason: 'role' });
+  }
+  const detail =
+    identity.kind === 'problem'
+      ? identity.detail
+      : `${describeIdentity(identity)} may not call ${path}: the method requires a certificate of type ${CERTIFICATE_OF_ROLE[role]}`;
+  denied({ actor: actorOf(identity, domain), subject: path, source: peer.address, detail });
+  throw new StatusError(status.PERMISSION_DENIED, detail);
+}
+
+function hasCertificateOf<Of extends Role>(role: Of, identity: Identity): identity is Caller<Of> {
+  return identity.kind === CERTIFICATE_OF_ROLE[role];
+}
+
+function isListedAs(role: Role, identity: Identity, roles: RoleGuard['roles']): boolean {
+  if (role === 'admin') return identity.kind === 'user' && roles.isAdmin(identity.user);
+  return role !== 'auditor' || (identity.kind === 'user' && roles.mayAudit(identity.user));
+}
+
+export function isAgent({ uris }: Pick<StreamPeer, 'uris'>, domain: string): boolean {
+  return parseIdentity(uris, domain).kind === 'agent';
+}
+
+/** Identifies the agent, user or root proxy that opened a lane, and rejects all other identities. */
+export function authorizeLane(
+  peer: Peer,
+  { domain, denied }: RoleGuard,
+): Extract<Identity, { kind: 'agent' | 'user' | 'proxy' }> | { readonly kind: 'problem'; readonly detail: string } {
+  const identity = parseIdentity(peer.uris, domain);
+  if (identity.kind === 'agent' || identity.kind === 'user' || identity.kind === 'proxy') return identity;
+  const detail = identity.kind === 'problem' ? identity.detail : `${describeIdentity(identity)} may not open a lane`;
+  denied({ actor: actorOf(identity, domain), subject: 'lane', source: peer.address, detail });
+  return { kind: 'problem', detail };
+}
+
+function actorOf(identity: ReturnType<typeof parseIdentity>, domain: string): string {
+  return identity.kind === 'problem' ? 'anonymous' : identityUri(identity, domain).slice(`spiffe://${domain}/`.length);
+}
