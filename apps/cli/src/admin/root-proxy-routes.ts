@@ -1,9 +1,9 @@
-import type { JsonRoute } from './routes.ts';
+import type { JsonRoute } from '@xylem/grpc/json';
 
 const ACCESS = '/xylem.access.v1.AccessService';
 const UPGRADE = '/xylem.upgrade.v1.UpgradeService';
 
-/** The part of the JSON API that root proxies serve, because only they know the live state of the deployment. */
+/** The JSON routes in the root proxy's operation table. They are repeated here so that the CLI need not load it. */
 export const ROOT_PROXY_ROUTES: readonly JsonRoute[] = [
   { route: 'GET /v1/status', path: `${ACCESS}/GetStatus` },
   { route: 'GET /v1/machines', path: `${ACCESS}/ListMachines` },
