@@ -1,10 +1,9 @@
 import type { Operation } from '@xylem/proxy/operations/operation';
+import { FEATURE_OPERATIONS } from './features.ts';
 import { SCIM_OPERATIONS } from './http/scim.ts';
 import { CONSOLE_OPERATIONS } from './http/ui/console-operations.ts';
 import { PAGE_OPERATIONS } from './http/ui/page-operations.ts';
-import { RECORDING_OPERATIONS } from './http/ui/recording-operations.ts';
 import { SIGN_IN_OPERATIONS } from './http/ui/sign-in-operations.ts';
-import { SSH_OPERATIONS } from './http/ui/ssh-operations.ts';
 import { STORE_AUDIT_EVENTS } from './rpc/agent-events.ts';
 import { AGENT_OPERATIONS } from './rpc/agent-operations.ts';
 import { UPGRADE_OPERATIONS } from './rpc/agent-upgrades.ts';
@@ -27,6 +26,5 @@ export const OPERATIONS = [
   ...SIGN_IN_OPERATIONS,
   ...CONSOLE_OPERATIONS,
   ...SCIM_OPERATIONS,
-  ...RECORDING_OPERATIONS,
-  ...SSH_OPERATIONS,
+  ...FEATURE_OPERATIONS,
 ] as const satisfies readonly Operation<never>[];

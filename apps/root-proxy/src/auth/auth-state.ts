@@ -10,7 +10,6 @@ import { BrowserSessions } from './browser-sessions.ts';
 import { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import { RevocationChecker } from './revocation-checker.ts';
 import { TokenSessions } from './token-sessions.ts';
-import { SshCredentialProvider } from './ssh-credentials.ts';
 
 interface ProxyAuthStateDeps {
   readonly config: ProxyConfig;
@@ -25,7 +24,6 @@ export class ProxyAuthState {
   readonly authorizer: DialAuthorizer;
   readonly revoked: RevocationChecker;
   readonly sessions: TokenSessions;
-  readonly ssh: SshCredentialProvider;
   readonly browsers: BrowserSessions;
   readonly certificate: WebCertificateSource;
 
@@ -40,11 +38,6 @@ export class ProxyAuthState {
       trust,
       fetchStatement: (request, deadlineMs) => link.unary(RegistryService.getSession, request, deadlineMs),
       refusal: (identity, issuedAtMs) => this.revoked.refusalOf(identity, issuedAtMs),
-    });
-    this.ssh = new SshCredentialProvider({
-      domain,
-      trust,
-      fetchCertificate: (request, deadlineMs) => link.unary(RegistryService.getSshCertificate, request, deadlineMs),
     });
     this.browsers = new BrowserSessions(proxy);
     const { cert, key } = web;

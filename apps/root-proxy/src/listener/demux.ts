@@ -14,9 +14,8 @@ import type { PeerRelays } from '../peers/relays.ts';
 import { clientNetworkKey, extractHost } from '@xylem/proxy/net/clients';
 import { TcpListener } from '../net/tcp-listener.ts';
 import type { IncomingConnection } from '@xylem/proxy/net/clients';
-import type { SshGateway } from '../ssh/gateway.ts';
-import { greetSilentClient } from '../ssh/greeting.ts';
 import type { ConnectionRejectionCause } from '../telemetry/events.ts';
+import type { Gateway } from '@xylem/proxy/feature';
 
 export interface PublicPortDemuxDeps {
   /** The value of `limits.clientTimeoutMs`. */
@@ -30,8 +29,8 @@ export interface PublicPortDemuxDeps {
   /** Serves gRPC connections and lanes from agents and users. */
   readonly acceptor: MtlsAcceptor;
   readonly http: ProxyHttpServer;
-  /** Serves standard SSH clients. */
-  readonly ssh: SshGateway;
+  /** Serves the clients that speak neither TLS nor HTTP, such as those of SSH. */
+  readonly gateway: Gateway | undefined;
   readonly relays: PeerRelays;
   readonly enrolments: EnrolmentRelay;
   /** Returns the registries' enrolment addresses as host:port, in order of preference. */
@@ -52,8 +51,6 @@ const ACME_PROTOCOL = 'acme-tls/1';
 const HELLO_LIMITS = { deadlineMs: 5_000, maxBytes: MAX_CLIENT_HELLO_BYTES } as const;
 /** First byte of a TLS record that carries a handshake (RFC 8446, 5.1). No HTTP method starts with it. */
 const TLS_HANDSHAKE = 0x16;
-/** The start of an SSH client's identification string (RFC 4253, 4.2). */
-const SSH = Buffer.from('SSH-');
 const NOT_FOR_WEBSOCKETS = 'the WebSocket transport carries only the TLS connections of agents and the CLI';
 
 /** A TCP connection, or the stream inside a WebSocket. */
@@ -62,7 +59,7 @@ type PublicConnection = IncomingConnection<Socket | WebSocketStream>;
 type FirstBytes =
   | ({ readonly kind: 'tls' } & ClientHello)
   | { readonly kind: 'plaintext' }
-  | { readonly kind: 'ssh' }
+  | { readonly kind: 'gateway' }
   /** A PROXY header from an address that is not a configured load balancer. */
   | { readonly kind: 'proxy-header' };
 
@@ -117,18 +114,19 @@ export class PublicPortDemux {
 
   async #sort(incoming: IncomingConnection): Promise<void> {
     const { socket, source } = incoming;
-    const cancelGreeting = greetSilentClient(socket);
+    const { gateway } = this.#deps;
+    const cancelGreeting = gateway?.greet(socket);
     let receivedBytes = 0;
     const first = await peek(socket, HELLO_LIMITS, (bytes) => {
       receivedBytes = bytes.length;
-      cancelGreeting();
-      return readFirstBytes(bytes);
+      cancelGreeting?.();
+      return readFirstBytes(bytes, gateway?.prefix);
     });
-    cancelGreeting();
+    cancelGreeting?.();
     // A TCP health check, or a connection that was opened ahead of a dial and not needed.
     if (first.kind === 'gone' && receivedBytes === 0) return void socket.destroy();
     if (first.kind !== 'seen') return this.#refuse(incoming, first.kind, describe(first));
-    if (socket.bytesWritten > 0 && first.value.kind !== 'ssh')
+    if (socket.bytesWritten > 0 && first.value.kind !== 'gateway')
       return this.#refuse(
         incoming,
         'deadline',
@@ -139,9 +137,9 @@ export class PublicPortDemux {
         return this.#steer(incoming, first.value);
       case 'plaintext':
         return this.#deps.http.accept(incoming, 'plaintext');
-      case 'ssh':
-        // An SSH key exchange costs about as much as a TLS handshake without a client certificate.
-        if (await this.#turn(this.#deps.httpHandshakes, incoming)) await this.#deps.ssh.accept(incoming);
+      case 'gateway':
+        // A gateway's key exchange costs about as much as a TLS handshake without a client certificate.
+        if (await this.#turn(this.#deps.httpHandshakes, incoming)) await gateway?.accept(incoming);
         return;
       case 'proxy-header':
         return this.#refuse(
@@ -159,7 +157,7 @@ export class PublicPortDemux {
     );
     socket.once('close', leave);
     const incoming = { socket, source, leave };
-    const first = await peek(socket, HELLO_LIMITS, readFirstBytes);
+    const first = await peek(socket, HELLO_LIMITS, (bytes) => readFirstBytes(bytes, undefined));
     if (first.kind !== 'seen') return this.#refuse(incoming, first.kind, describe(first));
     if (first.value.kind !== 'tls') return this.#refuse(incoming, 'malformed', NOT_FOR_WEBSOCKETS);
     return this.#steer(incoming, first.value);
@@ -239,10 +237,11 @@ export class PublicPortDemux {
   }
 }
 
-function readFirstBytes(bytes: Buffer): PeekStep<FirstBytes> {
-  if (bytes[0] === SSH[0]) {
-    if (bytes.length < SSH.length) return { kind: 'more' };
-    return { kind: 'seen', value: { kind: bytes.subarray(0, SSH.length).equals(SSH) ? 'ssh' : 'plaintext' } };
+function readFirstBytes(bytes: Buffer, gatewayPrefix: Buffer | undefined): PeekStep<FirstBytes> {
+  if (gatewayPrefix !== undefined && bytes[0] === gatewayPrefix[0]) {
+    if (bytes.length < gatewayPrefix.length) return { kind: 'more' };
+    const isForGateway = bytes.subarray(0, gatewayPrefix.length).equals(gatewayPrefix);
+    return { kind: 'seen', value: { kind: isForGateway ? 'gateway' : 'plaintext' } };
   }
   if (bytes[0] !== TLS_HANDSHAKE) {
     return { kind: 'seen', value: { kind: startsLikeProxyHeader(bytes) ? 'proxy-header' : 'plaintext' } };

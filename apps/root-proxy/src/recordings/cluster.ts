@@ -7,15 +7,15 @@ import { groupRecordingFiles } from '@xylem/recordings/view';
 import type { RecordingFile } from '@xylem/recordings/view';
 import { RecordingPeerService } from '@xylem/wire/recording';
 import type { recording as wire } from '@xylem/wire/recording';
-import type { PeerPool } from '../peers/peers.ts';
 import { mergePages } from './filter.ts';
 import type { LocalRecordingFiles, RecordingViewer } from './local-files.ts';
 import { assertSearchText } from './search.ts';
+import type { FeatureHost } from '@xylem/proxy/feature';
 
 export interface ClusterRecordingsDeps {
   readonly proxy: string;
   readonly local: LocalRecordingFiles;
-  readonly peers: Pick<PeerPool, 'names' | 'get'>;
+  readonly peers: FeatureHost['peers'];
 }
 
 const PEER_MS = 5_000;

@@ -4,19 +4,19 @@ import type { Bucket } from '@xylem/net/s3';
 import type { DeploymentTrust } from '@xylem/recordings';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
-import type { RegistryChannel } from '../registry/link.ts';
 import { RecordingArchive } from './archive.ts';
 import { ClusterRecordings } from './cluster.ts';
 import type { ClusterRecordingsDeps } from './cluster.ts';
 import { LocalRecordingFiles } from './local-files.ts';
 import type { LocalRecordingFilesDeps } from './local-files.ts';
 import { SearchQueue } from './search.ts';
+import type { FeatureHost } from '@xylem/proxy/feature';
 
 export interface PlaybackDeps
   extends Omit<LocalRecordingFilesDeps, 'archive' | 'searches'>, Pick<ClusterRecordingsDeps, 'peers'> {
   readonly domain: string;
   readonly bucket: Bucket | undefined;
-  readonly link: Pick<RegistryChannel, 'unary'>;
+  readonly link: FeatureHost['link'];
   /** Returns the root CAs that this root proxy trusts now, as PEM. */
   readonly ownTrust: () => string;
 }

@@ -17,7 +17,15 @@ import { SearchIndex } from './search-index.ts';
 import type { RecordingExtent } from './search-index.ts';
 import type { SearchableRecordings } from './search.ts';
 import type { TextQuery } from '@xylem/recordings';
-import type { RecordedShell } from '../telemetry/events.ts';
+
+/** Metadata of a recorded shell session. */
+interface RecordedShell {
+  readonly user: string;
+  /** The user's name on the node. */
+  readonly login: string;
+  /** Node address, such as `web.berlin:22`. */
+  readonly address: string;
+}
 
 export interface RecordingStoreOptions {
   readonly directory: string;

@@ -20,6 +20,7 @@ import type { RegistryChannel } from '../registry/link.ts';
 import { readNetworkList, toNetworksField } from '../tunnels/offered-networks.ts';
 import { proxyToWire } from '../tunnels/tunnel.ts';
 import type { TunnelServer } from '../tunnels/tunnel-server.ts';
+import type { ProxyFeature } from '@xylem/proxy/feature';
 
 /** Timeout for a peer's status. A peer that misses it is reported as unresponsive. */
 const DESCRIBE_MS = 1_000;
@@ -38,7 +39,7 @@ export interface DeploymentOverviewDeps {
   readonly peers: PeerPool;
   readonly audit: Pick<AuditLog, 'healthy'>;
   readonly storage: Pick<BucketStorage, 'problems'> | undefined;
-  readonly recordings: { readonly problem: string | undefined };
+  readonly features: readonly ProxyFeature[];
   readonly tls: Pick<AutoRenewingIdentity, 'notAfterMs'>;
   /** Returns the validity period of the certificate in `web.cert`, if there is one. */
   readonly webValidity: () => { readonly notBeforeMs: number; readonly notAfterMs: number } | undefined;
@@ -85,13 +86,12 @@ export class DeploymentOverview {
   }
 
   #problems(): access.ProxyStatus['problems'] {
-    const { audit, storage, recordings } = this.#ports;
-    const { problem } = recordings;
+    const { audit, storage, features } = this.#ports;
     return [
       ...(audit.healthy ? [] : [AUDIT_PROBLEM]),
       ...(storage?.problems() ?? []),
       ...descriptorProblems(),
-      ...(problem === undefined ? [] : [{ component: 'recordings', detail: `refuses recorded sessions: ${problem}` }]),
+      ...features.flatMap((feature) => feature.listProblems?.() ?? []),
     ];
   }
 

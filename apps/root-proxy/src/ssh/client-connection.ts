@@ -24,14 +24,12 @@ import type { NodeLogin, NodeSshClient } from './node-ssh.ts';
 import { completeKeyLogin, renewSecondFactor } from './second-factor.ts';
 import type { SecondFactorDialogue } from './second-factor.ts';
 import type { UserPrincipal } from '@xylem/proxy/auth/principal';
-import type { RegistryChannel } from '../registry/link.ts';
-import type { TokenSessions } from '../auth/token-sessions.ts';
-import type { WebSignIn } from '../auth/sign-in.ts';
+import type { FeatureHost } from '@xylem/proxy/feature';
 
 export interface SshClientConnectionDeps {
-  readonly link: Pick<RegistryChannel, 'unary'>;
-  readonly sessions: Pick<TokenSessions, 'enter'>;
-  readonly signIn: Pick<WebSignIn, 'withLink' | 'secondFactor'>;
+  readonly link: FeatureHost['link'];
+  readonly sessions: FeatureHost['sessions'];
+  readonly signIn: FeatureHost['signIn'];
   readonly nodes: NodeSshClient;
   readonly audit: Pick<AuditLog, 'record'>;
   readonly transport: SshTransport;

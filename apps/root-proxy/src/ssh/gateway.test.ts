@@ -20,6 +20,7 @@ test(
     const refusals: string[] = [];
     const parts = {
       proxy: 'p1',
+      clientTimeoutMs: 300_000,
       onRelayRefused: () => undefined,
       link: { unary: () => Promise.resolve({ hostKey, root: '' }) },
       refused: (_source: string, _cause: string, detail: string) => void refusals.push(detail),

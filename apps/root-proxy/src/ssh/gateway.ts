@@ -3,22 +3,18 @@ import { sshString } from '@xylem/pki';
 import { errorMessage, PreAuthLimiter } from '@xylem/base';
 import { explainOversizedPackets, limitSshPeer, serverOptions, SshTransport } from '@xylem/ssh';
 import { RegistryService } from '@xylem/wire/registry';
-import { CLIENT_TIMEOUT_MS } from '../net/client-timeout.ts';
 import { extractHost, isLoopback } from '@xylem/proxy/net/clients';
 import type { IncomingConnection } from '@xylem/proxy/net/clients';
 import { SshClientConnection } from './client-connection.ts';
 import type { SshClientConnectionDeps } from './client-connection.ts';
-import { skipRepeatedGreeting, SSH_IDENTIFICATION } from './greeting.ts';
+import { greetSilentClient, skipRepeatedGreeting, SSH_IDENTIFICATION } from './greeting.ts';
 import type { NodeSshClientDeps } from './node-ssh.ts';
+import type { FeatureHost, Gateway } from '@xylem/proxy/feature';
 
-export interface SshGatewayDeps extends Pick<
-  SshClientConnectionDeps,
-  'link' | 'sessions' | 'signIn' | 'nodes' | 'audit'
-> {
-  readonly proxy: string;
-  /** How long a client may be unresponsive before it is disconnected (`limits.clientTimeoutMs`). */
-  readonly clientTimeoutMs?: number | undefined;
-  readonly refused: (source: string, cause: 'unreachable', detail: string) => void;
+export interface SshGatewayDeps
+  extends
+    Pick<SshClientConnectionDeps, 'link' | 'sessions' | 'signIn' | 'nodes' | 'audit'>,
+    Pick<FeatureHost, 'proxy' | 'clientTimeoutMs' | 'refused'> {
   readonly onRelayRefused: NodeSshClientDeps['onRelayRefused'];
 }
 
@@ -53,7 +49,10 @@ const MIN_KEEPALIVES = 4;
  * Serves standard SSH clients, as in `ssh web.berlin@root.example`. All root proxies share one host key, which is
  * fetched from a registry for each connection so that it is never stale.
  */
-export class SshGateway {
+export class SshGateway implements Gateway {
+  /** The start of a client's identification string (RFC 4253, 4.2). */
+  readonly prefix = Buffer.from('SSH-');
+  readonly greet = greetSilentClient;
   readonly #deps: SshGatewayDeps;
   readonly #clients = new Set<SshClientConnection>();
   /** Limits the number of authenticated clients. */
@@ -65,7 +64,7 @@ export class SshGateway {
 
   /** Serves one SSH connection. Never rejects. */
   async accept({ socket, source, leave }: IncomingConnection): Promise<void> {
-    const { proxy, link, refused, onRelayRefused, clientTimeoutMs = CLIENT_TIMEOUT_MS } = this.#deps;
+    const { proxy, link, refused, onRelayRefused, clientTimeoutMs } = this.#deps;
     skipRepeatedGreeting(socket);
     try {
       const { hostKey, root } = await link.unary(RegistryService.getSshGateway, {});

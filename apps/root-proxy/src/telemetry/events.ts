@@ -21,13 +21,6 @@ export type RouteSummary =
   | { readonly kind: 'tunnel'; readonly agent: string }
   | { readonly kind: 'peer'; readonly proxy: string };
 
-/** The user who performed an audited action. */
-export interface AuditedUser {
-  readonly user: string;
-  /** Client address as host:port. */
-  readonly source: string;
-}
-
 /** How a tunnel ended. */
 export interface TunnelEnd {
   /** Whether either side sent GOODBYE. */
@@ -57,32 +50,3 @@ export type ConnectionRejectionCause =
   /** The handshake rate limit was exceeded. */
   | 'busy'
   | 'unreachable';
-
-/** Metadata of a recorded shell session. */
-export interface RecordedShell {
-  readonly user: string;
-  /** The user's name on the node. */
-  readonly login: string;
-  /** Node address, such as `web.berlin:22`. */
-  readonly address: string;
-}
-
-/** A file transfer or change in the web UI that is about to start. */
-export interface FileTransferEvent {
-  readonly kind: 'file.uploaded' | 'file.downloaded' | 'file.deleted' | 'file.renamed' | 'directory.created';
-  /** The new path of a renamed entry. */
-  readonly to?: string;
-  /** Set if the event reports that a change has failed. */
-  readonly failure?: string;
-  /** Node address, such as `web.berlin:22`. */
-  readonly address: string;
-  /** The user's name on the node. */
-  readonly login: string;
-  /** Path on the node. A directory path ends in `/`. */
-  readonly path: string;
-  readonly bytes: number;
-  /** The details that tie the event to its session. */
-  readonly session: Readonly<Record<string, string>>;
-  /** Whether the policy requires session recording on the node. */
-  readonly isRecorded: boolean;
-}

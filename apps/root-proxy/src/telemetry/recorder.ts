@@ -5,7 +5,6 @@ import type { ServerFault } from '@xylem/grpc';
 import { ATTRIBUTE, EVENT, SPAN } from '@xylem/service';
 import type { SpanHandle, Telemetry, Tracing } from '@xylem/service';
 import type { ConnectionResult, DialOutcome } from '@xylem/connection';
-import type { RecordingMetadata } from '@xylem/web';
 import { now } from '@xylem/proxy/clock';
 import { createProxyCounters, PLANE_OF_PORT } from './counters.ts';
 import type { ProxyCounters } from './counters.ts';
@@ -13,11 +12,8 @@ import { describeDial } from '@xylem/proxy/routing/dial-details';
 import type { DialContext, DialDetails, DialSummary } from '@xylem/proxy/routing/dial-details';
 import type {
   ConnectionRejectionCause,
-  AuditedUser,
   EnrolmentRelayResult,
-  FileTransferEvent,
   HttpRejectionCause,
-  RecordedShell,
   RouteSummary,
   TunnelSummary,
   TunnelEnd,
@@ -258,44 +254,6 @@ export class ProxyRecorder {
       outcome: denied ? 'denied' : outcome === 'connected' ? 'done' : 'failed',
       details,
     });
-  }
-
-  recordingOpened(
-    { user, source, via }: AuditedUser & { readonly via?: string },
-    { id, user: of, address }: Pick<RecordingMetadata, 'id' | 'user' | 'address'>,
-  ): void {
-    const details = { source, of, address, ...(via && { via }) };
-    this.#audit.record({ kind: 'recording.opened', actor: `user/${user}`, subject: id, outcome: 'done', details });
-  }
-
-  /** Resolves when the event is on disk. The recording must not be deleted before. */
-  recordingRemoved(
-    proxy: string,
-    id: string,
-    { user, address, partOf }: RecordedShell & { readonly partOf?: string | undefined },
-    uploaded: boolean,
-  ): Promise<void> {
-    const details = { of: user, address, uploaded, ...(partOf && { part: id }) };
-    return this.#audit.commit({
-      kind: 'recording.removed',
-      actor: `proxy/${proxy}`,
-      subject: partOf ?? id,
-      outcome: 'done',
-      details,
-    });
-  }
-
-  /**
-   * Audits a file transfer. If recording is required, waits until the record is on disk and rejects if it cannot be
-   * written.
-   */
-  async fileTransferred({ user, source }: AuditedUser, move: FileTransferEvent): Promise<void> {
-    const { kind, address, path, login, bytes, isRecorded, to, failure, session } = move;
-    const details = { source, login, bytes, ...(to && { to }), ...(failure && { reason: failure }), ...session };
-    const outcome = failure === undefined ? 'done' : 'failed';
-    const entry = { kind, actor: `user/${user}`, subject: `${address}${path}`, outcome, details } as const;
-    if (isRecorded) await this.#audit.commit(entry);
-    else this.#audit.record(entry);
   }
 
   connectAnswered({ source }: { readonly source: string }, user: string, status: number, reason: string): void {

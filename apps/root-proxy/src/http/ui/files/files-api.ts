@@ -1,6 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { posix } from 'node:path';
 import { Readable } from 'node:stream';
+import type { AuditLog } from '@xylem/audit';
 import { errorMessage, parseTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import * as z from 'zod';
@@ -10,7 +11,6 @@ import { Archive } from './archive.ts';
 import { assertPathIsFree, DirectoryDeletion, resolveEntryPath } from './file-changes.ts';
 import type { SftpSessionPool } from './sftp-pool.ts';
 import type { RemoteFiles, Upload } from './remote-files.ts';
-import type { FileTransferEvent } from '../../../telemetry/events.ts';
 import type { UserPrincipal } from '@xylem/proxy/auth/principal';
 import { HttpStatusError } from '@xylem/proxy/http/http-error';
 
@@ -26,10 +26,29 @@ const logIn = z.strictObject({
 const whole = z.coerce.number().int().min(0);
 const upload = z.object({ path: z.string().min(1), bytes: whole, modified: z.coerce.number(), at: whole.default(0) });
 
+/** A file transfer or change in the web UI that is about to start. */
+interface FileTransferEvent {
+  readonly kind: 'file.uploaded' | 'file.downloaded' | 'file.deleted' | 'file.renamed' | 'directory.created';
+  /** The new path of a renamed entry. */
+  readonly to?: string;
+  /** Set if the event reports that a change has failed. */
+  readonly failure?: string;
+  /** Node address, such as `web.berlin:22`. */
+  readonly address: string;
+  /** The user's name on the node. */
+  readonly login: string;
+  /** Path on the node. A directory path ends in `/`. */
+  readonly path: string;
+  readonly bytes: number;
+  /** The details that tie the event to its session. */
+  readonly session: Readonly<Record<string, string>>;
+  /** Whether the policy requires session recording on the node. */
+  readonly isRecorded: boolean;
+}
+
 export interface FilesApiDeps {
   readonly logins: SftpSessionPool;
-  /** Audits a transfer or change. Rejects if auditing is required and fails. */
-  readonly onMove: (principal: UserPrincipal, move: FileTransferEvent) => Promise<void>;
+  readonly audit: Pick<AuditLog, 'record' | 'commit'>;
 }
 
 /** The context of one file request. */
@@ -120,17 +139,28 @@ export class FilesApi {
     const { url = '' } = request;
     const query = new URLSearchParams(url.slice(url.indexOf('?')));
     const path = query.get('path') ?? '';
-    const { logins, onMove } = this.#deps;
-    await logins.use(principal, parsed.target, ({ files, login, isRecorded, auditDetails: session }) => {
+    await this.#deps.logins.use(principal, parsed.target, ({ files, login, isRecorded, auditDetails: session }) => {
       const note: FileRequest['note'] = (kind, moved, bytes, more) =>
-        onMove(principal, { kind, address, login, path: moved, bytes, isRecorded, session, ...more }).catch(() => {
-          throw new HttpStatusError(
-            503,
-            'File operations on this node must be audited, but the audit log cannot be written.',
-          );
-        });
+        this.auditTransfer(principal, { kind, address, login, path: moved, bytes, isRecorded, session, ...more }).catch(
+          () => {
+            throw new HttpStatusError(
+              503,
+              'File operations on this node must be audited, but the audit log cannot be written.',
+            );
+          },
+        );
       return act({ files, request, response, query, path, note });
     });
+  }
+
+  /** Audits a transfer or change. On a recorded node, it waits for the disk, and rejects if that cannot be written. */
+  async auditTransfer({ user, source }: UserPrincipal, transfer: FileTransferEvent): Promise<void> {
+    const { kind, address, path, login, bytes, isRecorded, to, failure, session } = transfer;
+    const details = { source, login, bytes, ...(to && { to }), ...(failure && { reason: failure }), ...session };
+    const outcome = failure === undefined ? 'done' : 'failed';
+    const entry = { kind, actor: `user/${user}`, subject: `${address}${path}`, outcome, details } as const;
+    if (isRecorded) await this.#deps.audit.commit(entry);
+    else this.#deps.audit.record(entry);
   }
 
   async #logIn(

@@ -23,9 +23,9 @@ import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
 import type { Listing, UploadState } from '@xylem/web';
 import { AccessService } from '@xylem/wire/access';
-import { ProxyRecorder } from '../../../telemetry/recorder.ts';
 import { claimedBy, eventually, World } from '../../../testing/world.ts';
 import type { WorldProxy } from '../../../testing/world.ts';
+import { FilesApi } from './files-api.ts';
 
 const MEBIBYTE = 1_048_576;
 const POLICY = `rules:
@@ -96,7 +96,7 @@ describe('file transfers', { timeout: 60_000 }, () => {
       proxy.log.findLast((each) => each['kind'] === 'file.downloaded');
     assert.equal(await (await fetch(urlOf('file', 'seen'), { headers: headers() })).text(), 'seen');
     assert.deepEqual([line()?.['actor'], line()?.['subject']], ['user/alice', `web.berlin:80${join(folder, 'seen')}`]);
-    t.mock.method(ProxyRecorder.prototype, 'fileTransferred', () => Promise.reject(new Error('a full disk')));
+    t.mock.method(FilesApi.prototype, 'auditTransfer', () => Promise.reject(new Error('a full disk')));
     assert.equal((await fetch(urlOf('file', 'seen'), { headers: headers() })).status, 503);
   });
 
@@ -172,7 +172,7 @@ describe('file transfers', { timeout: 60_000 }, () => {
 
   test('changes nothing if a required audit record cannot be written', async (t) => {
     writeFileSync(join(folder, 'stays'), '');
-    t.mock.method(ProxyRecorder.prototype, 'fileTransferred', () => Promise.reject(new Error('a full disk')));
+    t.mock.method(FilesApi.prototype, 'auditTransfer', () => Promise.reject(new Error('a full disk')));
     const statuses = [change('delete', 'stays'), change('rename', 'stays', 'never'), change('new-folder', 'never')];
     assert.deepEqual(await Promise.all(statuses), [503, 503, 503]);
     assert.deepEqual([existsSync(join(folder, 'stays')), existsSync(join(folder, 'never'))], [true, false]);

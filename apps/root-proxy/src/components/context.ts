@@ -1,0 +1,140 @@
+/** Opens what every component of a root proxy needs: telemetry, the audit log and the credentials. */
+import { errorMessage } from '@xylem/base';
+import type { CloserStack, ProxyId } from '@xylem/base';
+import { openAudit } from '@xylem/audit';
+import type { AuditLog } from '@xylem/audit';
+import { openCredentials, openFileCredentials } from '@xylem/api';
+import type { ServiceCredentials } from '@xylem/api';
+import type { LivenessConfig } from '@xylem/discovery';
+import { parseHostPort } from '@xylem/net';
+import {
+  OperatingError,
+  auditHooks,
+  openBucketStorage,
+  startTelemetry,
+  credentialHooks,
+  observeFileCredentials,
+} from '@xylem/service';
+import type { BucketStorage, Telemetry } from '@xylem/service';
+import { VERSION } from '@xylem/service/version';
+import type { SessionLifetimeOptions } from '@xylem/grpc';
+import type { ProxyConfig } from '../config.ts';
+import { EnrolmentAddresses } from '../registry/enrolment-addresses.ts';
+import { ProxyRecorder } from '../telemetry/recorder.ts';
+
+/** Limits that tests can set but the configuration does not expose. */
+export interface ProxyTuning {
+  readonly liveness?: LivenessConfig;
+  /** Default 10_000. */
+  readonly dialTimeoutMs?: number;
+  /** Defaults to 20,000. Each tunnel uses about 130 KB. */
+  readonly maxTunnels?: number;
+  /** Defaults to 20,000. A connection can buffer about 3 MiB if both ends stop reading. */
+  readonly maxOpen?: number;
+  /** Timeout for an agent's TLS handshake and, separately, for its Attach call. Defaults to 10,000. */
+  readonly attachTimeoutMs?: number;
+  /** Controls how long a connection may outlive the certificate that authenticated it. */
+  readonly lifetime?: SessionLifetimeOptions;
+}
+
+export interface BuildContext {
+  readonly proxy: ProxyId;
+  readonly config: ProxyConfig;
+  readonly tuning: Required<ProxyTuning>;
+  readonly telemetry: Telemetry;
+  readonly audit: AuditLog;
+  readonly storage: BucketStorage | undefined;
+  readonly recorder: ProxyRecorder;
+  readonly tls: ServiceCredentials;
+  readonly enrolment: EnrolmentAddresses;
+}
+
+/** The PING interval and timeout that agents receive in the welcome message. */
+const LIVENESS: LivenessConfig = { intervalMs: 5_000, deadAfterMs: 10_000 };
+const ATTACH_TIMEOUT_MS = 10_000;
+const MAX_TUNNELS = 20_000;
+const MAX_OPEN = 20_000;
+const DEFAULT_TUNING: Required<ProxyTuning> = {
+  liveness: LIVENESS,
+  dialTimeoutMs: 10_000,
+  maxTunnels: MAX_TUNNELS,
+  maxOpen: MAX_OPEN,
+  attachTimeoutMs: ATTACH_TIMEOUT_MS,
+  lifetime: {},
+};
+
+/** Registers what it opens with `closers`. */
+export async function openContext(
+  { tuning, ...given }: Pick<BuildContext, 'proxy' | 'config' | 'telemetry'> & { readonly tuning: ProxyTuning },
+  closers: CloserStack,
+): Promise<BuildContext> {
+  const { config, telemetry } = given;
+  const storage = openBucketStorage('root-proxy', config, telemetry);
+  closers.push(() => storage?.close());
+  const audit = await openOwnAudit(config, telemetry, storage);
+  closers.push(() => audit.close());
+  const enrolment = new EnrolmentAddresses(config.registries, config.identity.enrol);
+  const tls = await openOwnCredentials(config, enrolment, telemetry);
+  closers.push(() => tls.close());
+  const recorder = new ProxyRecorder(telemetry, audit);
+  return { ...given, tuning: { ...DEFAULT_TUNING, ...tuning }, audit, storage, recorder, tls, enrolment };
+}
+
+export function openTelemetry(config: ProxyConfig): Promise<Telemetry> {
+  return startTelemetry({
+    service: 'root-proxy',
+    instance: config.id,
+    version: VERSION,
+    logLevel: config.log.level,
+    logFormat: config.log.format,
+    otlpEndpoint: config.telemetry.otlpEndpoint,
+    descriptorDemand: {
+      count: MAX_TUNNELS + 2 * MAX_OPEN,
+      cause: `${MAX_TUNNELS} tunnels and ${MAX_OPEN} connections`,
+    },
+  });
+}
+
+async function openOwnAudit(
+  { id, audit }: ProxyConfig,
+  telemetry: Telemetry,
+  storage?: BucketStorage,
+): Promise<AuditLog> {
+  const hooks = { ...auditHooks(telemetry), onOpened: storage?.uploadAudit };
+  return openAudit({ file: audit.file, service: 'root-proxy', instance: id, ...hooks }).catch(
+    rethrowForKey('audit.file'),
+  );
+}
+
+function rethrowForKey(key: string): (error: unknown) => never {
+  return (error) => {
+    throw new OperatingError(`${key}: ${errorMessage(error)}`, { cause: error });
+  };
+}
+
+/** Opens the configured credentials, enrolling first if necessary, and keeps them renewed. */
+async function openOwnCredentials(
+  config: ProxyConfig,
+  enrolment: EnrolmentAddresses,
+  telemetry: Telemetry,
+): Promise<ServiceCredentials> {
+  const { domain, id, identity } = config;
+  if (config.tls !== undefined) {
+    const options = { files: config.tls, domain, identity: { kind: 'proxy', proxy: id } } as const;
+    return observeFileCredentials(telemetry, (onEvent) => openFileCredentials({ ...options, onEvent }));
+  }
+  const hooks = credentialHooks(telemetry);
+  const credentials = await openCredentials({
+    domain,
+    identity: { kind: 'proxy', proxy: id },
+    folder: {
+      directory: identity.dir,
+      tokenFile: identity.tokenFile,
+      addresses: () => enrolment.list().flatMap((address) => parseHostPort(address) ?? []),
+      joinCommand: `xylem join --name ${id} --dir ${identity.dir}`,
+    },
+    onEvent: hooks.onEvent,
+  });
+  hooks.observe(credentials);
+  return credentials;
+}

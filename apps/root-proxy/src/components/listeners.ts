@@ -1,0 +1,197 @@
+/** Builds the servers that a client passes on its way from a port to an operation or a dial. Nothing listens yet. */
+import { formatTarget, PreAuthLimiter } from '@xylem/base';
+import { parseIdentity } from '@xylem/pki';
+import { EVENT } from '@xylem/service';
+import { GrpcServer } from '@xylem/grpc';
+import type { ServerFault } from '@xylem/grpc';
+import type { StreamPeer } from '@xylem/connection';
+import { MAX_ANSWER_BYTES } from '@xylem/wire';
+import type { ProxyConfig } from '../config.ts';
+import type { DialRouter } from '../routing/router.ts';
+import { MtlsAcceptor } from '../listener/mtls-acceptor.ts';
+import type { PortName } from '../listener/mtls-acceptor.ts';
+import { ConnectHandler } from '../http/connect/handler.ts';
+import { ProxyHttpServer } from '../http/server.ts';
+import { ProxyLaneServer } from '../rpc/lane-server.ts';
+import { PublicPortDemux } from '../listener/demux.ts';
+import type { PublicPortDemuxDeps } from '../listener/demux.ts';
+import { PublishedPorts } from '../published/ports.ts';
+import { EnrolmentRelay } from '../peers/enrolment-relay.ts';
+import { DEFAULT_HANDSHAKES_PER_SECOND, HandshakeLimiter, createLoopLoadMeter } from '../net/handshake-limiter.ts';
+import { PeerRelays } from '../peers/relays.ts';
+import type { ProxyAuthState } from '../auth/auth-state.ts';
+import { ForwardedForResolver } from '../net/forwarded-for.ts';
+import { extractHost } from '@xylem/proxy/net/clients';
+import { TcpListener } from '../net/tcp-listener.ts';
+import type { BuildContext } from './context.ts';
+import type { TunnelCore } from './tunnel-core.ts';
+import type { ProxyServices } from './services.ts';
+import type { Gateway } from '@xylem/proxy/feature';
+import type { RegistryChannel } from '../registry/link.ts';
+
+export interface Listeners {
+  readonly ports: { readonly public: PublicPortDemux; readonly peer: TcpListener };
+  readonly acceptor: MtlsAcceptor;
+  readonly servers: Readonly<Record<PortName, GrpcServer>>;
+  readonly lanes: ProxyLaneServer;
+  readonly frontDoor: ProxyHttpServer;
+  readonly gateway: Gateway | undefined;
+  readonly relays: PeerRelays;
+  readonly enrolments: EnrolmentRelay;
+  readonly published: PublishedPorts;
+}
+
+/** The rate limiters that incoming connections pass before their TLS handshake. */
+interface HandshakeLimiters {
+  readonly handshakes: HandshakeLimiter;
+  readonly laneHandshakes: HandshakeLimiter;
+  readonly httpHandshakes: HandshakeLimiter;
+}
+
+/** Twice the limit of a user's request, which a root proxy may pass on with additions. */
+const MAX_PEER_REQUEST_BYTES = 256 * 1_024;
+/** Maximum number of unauthenticated connections. Each uses a file descriptor. */
+const MAX_UNAUTHENTICATED = 4_096;
+/** HTTP handshake rate as a multiple of the gRPC rate. HTTP is cheaper: it has no certificate check or Attach call. */
+const HTTP_HANDSHAKES = 2;
+/** Lane handshake rate as a multiple of the gRPC rate. Dials wait for new lanes, and dial quotas already limit them. */
+const LANE_HANDSHAKES = 4;
+
+export function buildListeners(context: BuildContext, core: TunnelCore, services: ProxyServices): Listeners {
+  const { config, recorder, tls } = context;
+  const { attachTimeoutMs, lifetime } = context.tuning;
+  const { link, security, peers, lanePool, dials, tunnelServer } = core;
+  const { clientTimeoutMs } = config.limits;
+  const servers = makeServers(context, services.methods, security);
+  const { guard, features } = services;
+  const lanes = new ProxyLaneServer({ guard, dials, lanePool, revoked: security.revoked, lifetime, clientTimeoutMs });
+  const frontDoor = makeHttpServer(context, dials, security, services);
+  const limiters = makeHandshakeLimiters(config);
+  const acceptor = new MtlsAcceptor({
+    domain: config.domain,
+    tls,
+    handshakeTimeoutMs: attachTimeoutMs,
+    recorder,
+    servers,
+    lanes,
+    tickets: dials.sealed.tickets,
+    tunnelServer,
+    peers,
+    frontDoor,
+    ...limiters,
+  });
+  const relays = new PeerRelays(peers, recorder);
+  const enrolments = new EnrolmentRelay(recorder);
+  const [gateway] = features.flatMap((feature) => feature.gateway ?? []);
+  const behindPorts = { acceptor, frontDoor, gateway, relays, enrolments };
+  const ports = makePorts(context, { ...behindPorts, ...limiters }, link);
+  return { ...behindPorts, ports, servers, lanes, published: makePublished(context, dials, security) };
+}
+
+function makeHandshakeLimiters({ limits }: ProxyConfig): HandshakeLimiters {
+  const { handshakesPerSecond = DEFAULT_HANDSHAKES_PER_SECOND } = limits;
+  const load = (): ReturnType<typeof createLoopLoadMeter> | undefined =>
+    limits.handshakesPerSecond === undefined ? createLoopLoadMeter() : undefined;
+  return {
+    handshakes: new HandshakeLimiter(handshakesPerSecond, load()),
+    laneHandshakes: new HandshakeLimiter(LANE_HANDSHAKES * handshakesPerSecond, load()),
+    httpHandshakes: new HandshakeLimiter(HTTP_HANDSHAKES * handshakesPerSecond, load()),
+  };
+}
+
+function makeServers(
+  { config, tls, tuning, recorder }: BuildContext,
+  methods: ProxyServices['methods'],
+  { revoked }: ProxyAuthState,
+): Listeners['servers'] {
+  const base = (port: PortName) => ({
+    tls,
+    lifetime: tuning.lifetime,
+    admit: (peer: StreamPeer) => revoked.refusal(peer),
+    onError: (fault: ServerFault): void => recorder.fault(port, fault),
+  });
+  const publicServer = new GrpcServer({
+    ...base('public'),
+    endsWithCertificate: (certificate) => parseIdentity(certificate.uris, config.domain).kind === 'user',
+    maxAnswerBytes: MAX_ANSWER_BYTES,
+    takesPayload: true,
+    services: methods.public,
+  });
+  const peer = new GrpcServer({
+    ...base('peer'),
+    maxMessageBytes: MAX_ANSWER_BYTES,
+    maxRequestBytes: MAX_PEER_REQUEST_BYTES,
+    services: methods.peer,
+  });
+  return { public: publicServer, peer };
+}
+
+function makePorts(
+  { proxy, config, recorder, enrolment }: BuildContext,
+  components: Pick<Listeners, 'acceptor' | 'frontDoor' | 'gateway' | 'relays' | 'enrolments'> & HandshakeLimiters,
+  link: RegistryChannel,
+): Listeners['ports'] {
+  const { frontDoor, ...behind } = components;
+  const limiter = new PreAuthLimiter(MAX_UNAUTHENTICATED);
+  const refused: PublicPortDemuxDeps['refused'] = (source, cause, detail) =>
+    recorder.connectionRejected(source, cause, detail);
+  const publicPort = new PublicPortDemux({
+    clientTimeoutMs: config.limits.clientTimeoutMs,
+    limiter,
+    balancers: config.balancers,
+    ...behind,
+    http: frontDoor,
+    enrolmentAddresses: () => enrolment.list(),
+    proxy,
+    domain: config.domain,
+    isMember: (peer) => link.view()?.member(peer) !== undefined,
+    refused,
+  });
+  const peer = new TcpListener({
+    key: 'peer.listen',
+    gate: limiter,
+    balancers: [],
+    onArrival: (arrival) => void behind.acceptor.accept(arrival, 'peer'),
+    refused: (source, cause, detail) => recorder.connectionRejected(source, cause, detail, 'peer'),
+  });
+  return { public: publicPort, peer };
+}
+
+function makeHttpServer(
+  { config, tuning, recorder, tls, telemetry }: BuildContext,
+  dials: DialRouter,
+  { sessions, certificate }: ProxyAuthState,
+  { site, apps }: ProxyServices,
+): ProxyHttpServer {
+  const connectHandler = new ConnectHandler({ dials, sessions, recorder });
+  const { graceMs } = tuning.lifetime;
+  return new ProxyHttpServer({
+    tls,
+    ...(graceMs === undefined ? {} : { graceMs }),
+    onConnect: (request) => void connectHandler.serve(request),
+    onRefused: (source, cause, detail) => recorder.httpRejected(source, cause, detail),
+    forwardedFor: new ForwardedForResolver(config.http.balancers, (source, detail) =>
+      telemetry.log.warn(EVENT.forwardedForIgnored, { source, detail }),
+    ),
+    site,
+    apps,
+    certificate,
+  });
+}
+
+function makePublished(
+  { config, telemetry: { log } }: BuildContext,
+  dials: DialRouter,
+  { sessions }: ProxyAuthState,
+): PublishedPorts {
+  return new PublishedPorts({
+    host: extractHost(config.listen),
+    clientTimeoutMs: config.limits.clientTimeoutMs,
+    balancers: config.balancers,
+    dials,
+    sessions,
+    refused: (source, cause, detail) => log.debug(EVENT.handshakeFailed, { source, cause, detail }),
+    opened: ({ at, user, ...to }) => log.info(EVENT.publishOpened, { at, user, to: formatTarget(to) }),
+    failed: ({ at }, detail) => log.error(EVENT.publishFailed, { at, detail }),
+  });
+}

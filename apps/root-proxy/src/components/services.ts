@@ -1,0 +1,127 @@
+/** Builds the features and whatever else the operations need, and binds the operation table to them. */
+import { EVENT, observeWebCertificate } from '@xylem/service';
+import type { MethodBinding } from '@xylem/grpc';
+import { RegistryService } from '@xylem/wire/registry';
+import { ClusterAuditSearch } from '../rpc/audit-search.ts';
+import { WebAppProxy } from '../http/apps/apps.ts';
+import type { PortName } from '../listener/mtls-acceptor.ts';
+import { bindMethods } from '@xylem/proxy/operations/operation';
+import { OPERATIONS } from '../operation-table.ts';
+import { createRenewalQuota } from '../rpc/agent-operations.ts';
+import { createAgentEventQuota } from '../rpc/agent-events.ts';
+import { LiveConnections } from '../rpc/live-connections.ts';
+import { MachineDirectory } from '../rpc/machines.ts';
+import { DeploymentOverview } from '../rpc/overview.ts';
+import { BrowserRpcBridge } from '../http/ui/rpc-bridge.ts';
+import { PeerHttpForwarder } from '../http/ui/peer-forwarder.ts';
+import { BinaryDownload, openDownloadCatalog } from '../http/ui/binary-download.ts';
+import { WebSignIn } from '../auth/sign-in.ts';
+import { ScimEndpoint } from '../http/scim.ts';
+import { WebUiServer } from '../http/ui/web-ui.ts';
+import type { ExecutableCatalog } from '@xylem/service/executables';
+import type { ProxyFeature, FeatureHost } from '@xylem/proxy/feature';
+import { CLIENT_TIMEOUT_MS } from '../net/client-timeout.ts';
+import { startFeatures } from '../features.ts';
+import type { BuildContext } from './context.ts';
+import type { TunnelCore } from './tunnel-core.ts';
+import type { RoleGuard } from '@xylem/proxy/operations/callers';
+
+export interface ProxyServices {
+  readonly features: readonly ProxyFeature[];
+  readonly guard: RoleGuard;
+  readonly methods: Readonly<Record<PortName, readonly MethodBinding[]>>;
+  readonly site: Pick<WebUiServer, 'serve' | 'upgrade' | 'close'>;
+  readonly apps: WebAppProxy;
+  readonly machines: MachineDirectory;
+  readonly catalog: ExecutableCatalog;
+}
+
+export function buildServices(context: BuildContext, core: TunnelCore): ProxyServices {
+  const { proxy, config, telemetry, recorder } = context;
+  const { domain } = config;
+  const { authorizer, sessions } = core.security;
+  const catalog = openDownloadCatalog(config.downloads.dir, telemetry.log);
+  const findMethod = (wanted: string): MethodBinding | undefined => methods.public.find(({ path }) => path === wanted);
+  const web = buildWebServices(context, core, catalog, findMethod);
+  const host: FeatureHost = {
+    ...context,
+    ...core,
+    domain,
+    authorizer,
+    sessions,
+    signIn: web.signIn,
+    isAuditRequired: config.audit.required,
+    clientTimeoutMs: config.limits.clientTimeoutMs ?? CLIENT_TIMEOUT_MS,
+    refused: (...why) => recorder.connectionRejected(...why),
+  };
+  const byName = startFeatures(host, config);
+  const features: readonly ProxyFeature[] = Object.values(byName);
+  const services = {
+    ...core,
+    ...web,
+    ...buildStatusServices(context, core, features),
+    ...byName,
+    proxy,
+    audit: context.audit,
+    recorder,
+    authorizer,
+    sessions,
+    catalog,
+    renewals: createRenewalQuota(),
+    agentEvents: createAgentEventQuota(),
+  };
+  const guard: RoleGuard = { domain, roles: authorizer, denied: (denied) => recorder.requestDenied(denied) };
+  const methods: ProxyServices['methods'] = {
+    public: bindMethods(OPERATIONS, 'public', services, guard),
+    peer: bindMethods(OPERATIONS, 'peer', services, guard),
+  };
+  const { apps, machines } = services;
+  return { features, guard, methods, site: new WebUiServer(OPERATIONS, services), apps, machines, catalog };
+}
+
+function buildStatusServices(context: BuildContext, core: TunnelCore, features: readonly ProxyFeature[]) {
+  const { proxy, config, telemetry, storage } = context;
+  const { link, peers, dials, security } = core;
+  const webValidity = () => security.certificate.fileValidity();
+  observeWebCertificate(telemetry.metrics, webValidity);
+  const overview = new DeploymentOverview({ ...context, ...core, webValidity, features });
+  return {
+    overview,
+    machines: new MachineDirectory({ ...core, proxy, overview, authorizer: security.authorizer }),
+    live: new LiveConnections({ proxy, dials, peers }),
+    trail: new ClusterAuditSearch({ proxy, file: config.audit.file, bucket: storage?.bucket, link, peers }),
+  };
+}
+
+function buildWebServices(
+  { proxy, config, telemetry, recorder }: BuildContext,
+  { link, peers, dials, security }: TunnelCore,
+  catalog: ExecutableCatalog,
+  findMethod: (path: string) => MethodBinding | undefined,
+) {
+  const { authorizer, sessions, browsers, revoked } = security;
+  const onFault = (where: string, cause: unknown): void => recorder.fault('public', { kind: 'handler', where, cause });
+  const apps = new WebAppProxy({
+    browsers,
+    dials,
+    sessions,
+    authorizer,
+    onFault,
+    pinCertificate: (pin) => link.unary(RegistryService.pinAppCertificate, pin),
+    onFailure: (fields) => telemetry.log.warn(EVENT.appRequestFailed, fields),
+  });
+  return {
+    apps,
+    browsers,
+    signIn: new WebSignIn({ proxy, logIn: (...call) => link.unary(RegistryService.logIn, ...call) }),
+    calls: new BrowserRpcBridge({
+      domain: config.domain,
+      findMethod,
+      administer: (request) => link.unary(RegistryService.administer, request),
+    }),
+    elsewhere: new PeerHttpForwarder(peers),
+    scim: new ScimEndpoint((...call) => link.unary(RegistryService.scim, ...call)),
+    program: new BinaryDownload(catalog, (...credential) => revoked.refusalOf(...credential)),
+    onFault,
+  };
+}

@@ -1,0 +1,81 @@
+import { defaultRootConfig, ProxyRunner, RegistryLink, RootDiscovery } from '@xylem/discovery';
+import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/platform';
+import { METRIC } from '@xylem/service';
+import { RenewalService } from '@xylem/wire';
+import { SOFTWARE } from '../config.ts';
+import { DialRouter } from '../routing/router.ts';
+import type { DialRouterDeps } from '../routing/deps.ts';
+import { DialQuotas } from '../routing/quotas.ts';
+import { MachineHistory } from '../tunnels/machine-history.ts';
+import { PeerPool } from '../peers/peers.ts';
+import { RegistryChannel } from '../registry/link.ts';
+import { ProxyAuthState } from '../auth/auth-state.ts';
+import { TunnelServer } from '../tunnels/tunnel-server.ts';
+import { AgentLanePool } from '../tunnels/lane-pool.ts';
+import type { Tunnel } from '../tunnels/tunnel.ts';
+import type { BuildContext } from './context.ts';
+
+/** The components that accept tunnels and route connections through them. */
+export interface TunnelCore {
+  readonly runner: ProxyRunner;
+  readonly link: RegistryChannel;
+  readonly security: ProxyAuthState;
+  readonly peers: PeerPool;
+  /** Open tunnels by leaf cluster. */
+  readonly leaves: ReadonlyMap<string, ReadonlySet<Tunnel>>;
+  readonly lanePool: AgentLanePool;
+  readonly history: MachineHistory;
+  readonly dials: DialRouter;
+  readonly tunnelServer: TunnelServer;
+}
+
+export function buildTunnelCore(context: BuildContext): TunnelCore {
+  const { proxy, config, tuning, telemetry, audit, recorder, tls } = context;
+  const { domain } = config;
+  const { liveness, maxTunnels, attachTimeoutMs } = tuning;
+  const runner = makeRunner(context);
+  const link = new RegistryChannel(runner, config.registries);
+  tls.renewThrough((body) => link.unary(RenewalService.renew, { body, address: '' }));
+  const security = new ProxyAuthState({ config, link, tls, audit, log: telemetry.log });
+  const { authorizer, sessions, revoked } = security;
+  recorder.dialContext = authorizer;
+  const peers = new PeerPool({ self: proxy, domain, tls, revoked, recorder });
+  const leaves = new Map<string, Set<Tunnel>>();
+  const lanePool = new AgentLanePool();
+  const history = new MachineHistory();
+  const onTraffic = history.addTraffic.bind(history);
+  const dials = makeRouter(context, { authorizer, sessions, tunnels: leaves, runner, peers, lanePool, onTraffic });
+  const tunnelServer = new TunnelServer(
+    { proxy, software: SOFTWARE, liveness, maxTunnels, attachTimeoutMs },
+    { runner, lanePool, leaves, recorder, link, revoked: security.revoked },
+  );
+  authorizer.findIsCluster = (leaf) => tunnelServer.findIsCluster(leaf);
+  authorizer.findIsDatabase = (leaf, node) => tunnelServer.findIsDatabase(leaf, node);
+  tunnelServer.on('opened', (tunnel) => dials.rememberLeaves([tunnel.hello.leaf]));
+  tunnelServer.on('closed', (tunnel, end) => dials.tunnelClosed(tunnel, end));
+  tunnelServer.on('closed', (tunnel) => history.observe(tunnel));
+  telemetry.metrics.observe(METRIC.databasesUnconfirmed, () => tunnelServer.countUnconfirmedRevocations());
+  runner.serve(tunnelServer);
+  return { runner, link, security, peers, leaves, lanePool, history, dials, tunnelServer };
+}
+
+function makeRouter(
+  { proxy, config, tuning, telemetry, audit, recorder }: BuildContext,
+  deps: DialRouterDeps,
+): DialRouter {
+  const { maxOpen, dialTimeoutMs } = tuning;
+  const quotas = new DialQuotas(config.limits);
+  const limits = {
+    defaultTimeoutMs: dialTimeoutMs,
+    quotas,
+    maxOpen,
+    requiredAudit: config.audit.required ? audit : undefined,
+  };
+  return new DialRouter({ self: proxy, limits, deps, tracing: telemetry.tracing, recorder });
+}
+
+function makeRunner({ proxy, config }: BuildContext): ProxyRunner {
+  const now = SYSTEM_CLOCK.now();
+  const claims = new RootDiscovery(defaultRootConfig(proxy), SYSTEM_RANDOM, now);
+  return new ProxyRunner(claims, new RegistryLink(config.registries, SYSTEM_RANDOM, now), SYSTEM_CLOCK);
+}

@@ -1,0 +1,18 @@
+/** The features of a root proxy. No other file of this project imports one. */
+import type { FeatureHost } from '@xylem/proxy/feature';
+import { RECORDING_OPERATIONS, startRecordings } from './recordings/feature.ts';
+import { SSH_OPERATIONS, startSsh } from './ssh/feature.ts';
+import type { ProxyConfig } from './config.ts';
+
+export const FEATURE_OPERATIONS = [...RECORDING_OPERATIONS, ...SSH_OPERATIONS];
+
+/** An operation finds its feature under this name. */
+type Features = {
+  readonly recordings: ReturnType<typeof startRecordings>;
+  readonly ssh: ReturnType<typeof startSsh>;
+};
+
+export function startFeatures(host: FeatureHost, config: ProxyConfig): Features {
+  const recordings = startRecordings(host, config);
+  return { recordings, ssh: startSsh(host, recordings.intake) };
+}
