@@ -1,7 +1,7 @@
 /** The features of a root proxy. No other file of this project imports one. */
 import type { FeatureHost } from '@xylem/proxy/feature';
-import { RECORDING_OPERATIONS, startRecordings } from './recordings/feature.ts';
-import { SSH_OPERATIONS, startSsh } from './ssh/feature.ts';
+import { RECORDING_OPERATIONS, startRecordings } from '@xylem/recordings/proxy';
+import { SSH_OPERATIONS, startSsh } from '@xylem/ssh/proxy';
 import type { ProxyConfig } from './config.ts';
 
 export const FEATURE_OPERATIONS = [...RECORDING_OPERATIONS, ...SSH_OPERATIONS];

@@ -1,17 +1,7 @@
 import type { WebAsset } from './build.ts';
 
 export type { WebAsset };
-export type { FilesLogin, Listing, RemoteEntry, UploadState } from './files/messages.ts';
-export type { ArchiveListing, RecordingSearchResult, RecordingMetadata } from './recordings/messages.ts';
 export type { DownloadOffer } from './install/messages.ts';
-export type {
-  TerminalClientMessage,
-  TerminalServerMessage,
-  ShellSummary,
-  HopLatency,
-  NodeChallenge,
-  WatchedShell,
-} from './terminals/messages.ts';
 
 /** Injected by the bundler: the path, type and gzipped Base64 content of each file. Undefined when running from source. */
 declare const XYLEM_PAGE: readonly (readonly [path: string, type: string, content: string])[] | undefined;

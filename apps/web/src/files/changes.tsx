@@ -7,7 +7,7 @@ import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
 import { fileApiUrl, join } from './location.ts';
 import type { RemoteDirectory } from './location.ts';
-import type { RemoteEntry } from './messages.ts';
+import type { RemoteEntry } from '@xylem/ssh/proxy/files/messages';
 
 /** Slightly longer than the root proxy's limit for one deletion. */
 const DELETE_TIMEOUT_MS = 11 * 60_000;

@@ -8,7 +8,7 @@ import { ConfirmDialog } from '../ui/confirm.tsx';
 import { Icon } from '../ui/icon.tsx';
 import { Empty, LoadingIndicator } from '../ui/screen.tsx';
 import { confirmDeletion, deleteEntry, NameDialog } from './changes.tsx';
-import type { Listing, RemoteEntry, FilesLogin } from './messages.ts';
+import type { Listing, RemoteEntry, FilesLogin } from '@xylem/ssh/proxy/files/messages';
 import { join, linkTo, currentDirectory, fileApiUrl } from './location.ts';
 import type { RemoteDirectory } from './location.ts';
 import { Preview } from './preview.tsx';

@@ -1,7 +1,7 @@
 import { signal } from '@preact/signals';
 import { errorMessage } from '@xylem/base';
 import { apiRequest, RequestFailedError } from '../session.ts';
-import type { UploadState } from './messages.ts';
+import type { UploadState } from '@xylem/ssh/proxy/files/messages';
 import { join, fileApiUrl } from './location.ts';
 import type { RemoteDirectory } from './location.ts';
 

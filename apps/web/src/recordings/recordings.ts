@@ -5,7 +5,7 @@ import type { ListedRecording, MatchingLine, RecordingFile } from '@xylem/record
 import { requestFromAllProxies } from '../all-proxies.ts';
 import { proxyNames } from '../live.ts';
 import { apiRequest } from '../session.ts';
-import type { ArchiveListing, RecordingSearchResult, RecordingMetadata } from './messages.ts';
+import type { ArchiveListing, RecordingSearchResult, RecordingMetadata } from '@xylem/recordings/proxy/messages';
 
 const onRootProxies = signal<readonly RecordingFile[] | undefined>(undefined);
 /** The recordings in the bucket. Undefined while loading. */

@@ -1,5 +1,5 @@
 import { useEffect, useRef } from 'preact/hooks';
-import type { NodeChallenge } from './messages.ts';
+import type { NodeChallenge } from '@xylem/ssh/proxy/terminals/messages';
 import './login.css';
 
 interface ChallengeFormProps {

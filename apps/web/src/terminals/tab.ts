@@ -1,7 +1,7 @@
 import { signal } from '@preact/signals';
 import { nextBackoffMs } from '@xylem/base';
 import { askForSecondFactor, needsSecondFactor, sessionUrl } from '../session.ts';
-import type { TerminalClientMessage, TerminalServerMessage, NodeChallenge } from './messages.ts';
+import type { TerminalClientMessage, TerminalServerMessage, NodeChallenge } from '@xylem/ssh/proxy/terminals/messages';
 import type { TerminalView } from './terminal-view.ts';
 
 /** The credentials for logging in to a node. */

@@ -4,7 +4,7 @@ import { isLive, proxyNames } from '../live.ts';
 import { navigate, path } from '../route.ts';
 import { session } from '../session.ts';
 import { lastLogin } from './logins.ts';
-import type { ShellSummary } from './messages.ts';
+import type { ShellSummary } from '@xylem/ssh/proxy/terminals/messages';
 import { Tab } from './tab.ts';
 
 export const tabs = signal<readonly Tab[]>([]);

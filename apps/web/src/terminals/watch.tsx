@@ -3,7 +3,7 @@ import { useEffect, useRef } from 'preact/hooks';
 import { path } from '../route.ts';
 import { askForSecondFactor, needsSecondFactor, sessionUrl } from '../session.ts';
 import type { FixedScreen } from './fixed-screen.ts';
-import type { TerminalClientMessage, TerminalServerMessage } from './messages.ts';
+import type { TerminalClientMessage, TerminalServerMessage } from '@xylem/ssh/proxy/terminals/messages';
 import { createOutputAcknowledger } from './tab.ts';
 
 /** A read-only view of another user's session, at `/watch/p1/<code>`. */

@@ -66,7 +66,7 @@ function withFields<Type>(owner: unknown, name: string, fields: Record<keyof Typ
   const missing = Object.keys(fields).find((field) => !(field in Object(owner)));
   if (missing === undefined) return owner as Type;
   throw new Error(
-    `ssh2 internals have changed since 2.0.0: cannot find ${name}.${missing}; update apps/root-proxy/src/ssh/ssh2-internals`,
+    `ssh2 internals have changed since 2.0.0: cannot find ${name}.${missing}; update libs/features/ssh/src/ssh2-internals`,
   );
 }
 

@@ -1,0 +1,18 @@
+/** JSON messages of the session recording API. */
+import type { MatchingLine, RecordingFile } from '../view.ts';
+
+/** A file on the disk of the root proxy that answers. */
+export type RecordingMetadata = Omit<RecordingFile, 'proxy' | 'isArchived'>;
+
+/** The recordings that all root proxies have uploaded to the bucket. The list is empty if no bucket is configured. */
+export interface ArchiveListing {
+  readonly recordings: readonly (RecordingMetadata & { readonly proxy: string })[];
+  /** The reason why the list is incomplete, or an empty string if it is complete. */
+  readonly problem: string;
+}
+
+export interface RecordingSearchResult {
+  readonly recordings: readonly { readonly id: string; readonly lines: readonly MatchingLine[] }[];
+  /** False if the search stopped before the oldest recording, or could not read one. */
+  readonly isComplete: boolean;
+}

@@ -1,0 +1,143 @@
+import { errorMessage, parseTarget } from '@xylem/base';
+import type { TlsMaterial } from '@xylem/pki';
+import { createRecordingId, isEncryptedSegment, Recorder, SegmentsRefusedError } from '../../index.ts';
+import type { SegmentBatch, SessionRecording, TerminalSize } from '../../index.ts';
+import type { PartFile } from './part-file.ts';
+import type { OwnedShell, RecordingStore } from './recordings.ts';
+
+export interface RecordingIntakeDeps {
+  readonly store: Pick<RecordingStore, 'start'>;
+  readonly own: () => TlsMaterial;
+  readonly findIsDatabase?: (leaf: string, node: string) => boolean | undefined;
+  readonly onLost: (detail: string) => void;
+}
+
+/** What a root proxy knows of a session that it records itself. */
+interface OwnSession {
+  readonly userId: string | undefined;
+  readonly size: TerminalSize;
+}
+
+/** The file that holds this root proxy's segments of one recording. */
+interface Part {
+  readonly source: string;
+  readonly isEncrypted: boolean;
+  readonly file: Promise<PartFile>;
+  readonly idle: NodeJS.Timeout | undefined;
+  nextSequence: number;
+}
+
+/**
+ * An agent's part is closed after this time without a segment, because an idle session repeats one every minute. A later
+ * segment opens another part.
+ */
+const IDLE_MS = 180_000;
+/**
+ * Each part holds a file descriptor. An agent's SSH, kubectl and database sessions must fit together, or each of their
+ * segments would start another file and use up the quotas.
+ */
+const MAX_PARTS_OF_A_SOURCE = 1_024;
+const MAX_PARTS = 4_096;
+const DEFAULT_SIZE: TerminalSize = { columns: 80, rows: 24 };
+const OWN_SOURCE = '';
+/** A refusal closes the session. Each attempt to store what the user has already seen may start another file. */
+const OWN_LIMITS = { retryMs: 60_000 };
+
+/** Stores the recordings of this root proxy's own sessions, and the segments that agents send. */
+export class RecordingIntake {
+  readonly #deps: RecordingIntakeDeps;
+  /** By source and recording ID, least recently used first. */
+  readonly #parts = new Map<string, Part>();
+  readonly #recorders = new Set<Recorder>();
+
+  constructor(deps: RecordingIntakeDeps) {
+    this.#deps = deps;
+  }
+
+  /** Starts recording a session of the gateway or the web UI. Rejects with a user-facing message. */
+  async start(shell: OwnedShell, size: TerminalSize, recipients: () => readonly string[]): Promise<SessionRecording> {
+    const { own, onLost } = this.#deps;
+    const { user, userId, login, address } = shell;
+    const header = { id: createRecordingId(Date.now(), 'proxy'), user, login, address, startedAtMs: Date.now() };
+    const append = async (batch: SegmentBatch): Promise<void> => {
+      if (batch.isLast) this.#recorders.delete(recorder);
+      await this.append(OWN_SOURCE, batch, { userId, size });
+    };
+    const recorder: Recorder = new Recorder({ header, own, recipients, onLost, store: append, limits: OWN_LIMITS });
+    // With an event, the first segment shows whether the recording is encrypted.
+    recorder.resize(size.columns, size.rows);
+    const failure = await recorder.drained();
+    if (failure !== undefined) throw failure;
+    this.#recorders.add(recorder);
+    void recorder.failed.then(() => this.#recorders.delete(recorder));
+    return recorder;
+  }
+
+  /**
+   * Resolves when the segments are written. Those that are already stored are skipped. Rejects with a
+   * SegmentsRefusedError.
+   *
+   * @param source The sender as `site/agent`, which cannot add to the parts of another.
+   */
+  async append(source: string, batch: SegmentBatch, session?: OwnSession): Promise<void> {
+    const key = `${source} ${batch.header.id}`;
+    const isEncrypted = batch.segments.some(isEncryptedSegment);
+    const known = this.#parts.get(key);
+    // A file's header says whether it is encrypted, and the policy may gain recipients during a session.
+    if (known !== undefined && isEncrypted && !known.isEncrypted) void this.#close(key, known);
+    const part = this.#parts.get(key) ?? this.#open(key, source, batch, { ...session, isEncrypted });
+    this.#parts.delete(key);
+    this.#parts.set(key, part);
+    part.idle?.refresh();
+    try {
+      const file = await part.file;
+      // The part may have been closed meanwhile, and would ignore the lines.
+      if (!file.isRunning) throw new Error('the recording file was closed');
+      const fresh = batch.segments.slice(Math.max(0, part.nextSequence - batch.firstSequence));
+      part.nextSequence = Math.max(part.nextSequence, batch.firstSequence + batch.segments.length);
+      file.append(fresh.join(''));
+      const failure = await file.drained();
+      if (failure !== undefined) throw failure;
+      if (batch.isLast) await this.#close(key, part);
+    } catch (error) {
+      await this.#close(key, part);
+      throw new SegmentsRefusedError(errorMessage(error), { cause: error });
+    }
+  }
+
+  /** Completes the recordings of this root proxy's own sessions. Call it before the store is closed. */
+  async close(): Promise<void> {
+    await Promise.all([...this.#recorders].map((recorder) => Promise.race([recorder.end(), recorder.failed])));
+    for (const { idle } of this.#parts.values()) clearTimeout(idle);
+  }
+
+  #open(
+    key: string,
+    source: string,
+    { header }: SegmentBatch,
+    { size = DEFAULT_SIZE, ...more }: Partial<OwnSession> & { readonly isEncrypted: boolean },
+  ): Part {
+    // This root proxy's own parts end with their sessions, which have their own limits.
+    const sent = [...this.#parts].filter(([, part]) => part.source !== OWN_SOURCE);
+    const same = sent.filter(([, part]) => part.source === source);
+    const [oldest] = same.length >= MAX_PARTS_OF_A_SOURCE ? same : sent.length >= MAX_PARTS ? sent : [];
+    if (oldest !== undefined) void this.#close(...oldest);
+    const { id: partOf, user, login, address } = header;
+    const site = source === OWN_SOURCE ? undefined : source.split('/')[0];
+    const parsed = parseTarget(address);
+    const isDatabase = parsed.ok && this.#deps.findIsDatabase?.(parsed.target.leaf, parsed.target.node) === true;
+    const file = this.#deps.store.start(
+      { ...more, ...(isDatabase && { isDatabase }), user, partOf, site, login, address },
+      size,
+    );
+    const idle = site === undefined ? undefined : setTimeout(() => void this.#close(key, part), IDLE_MS).unref();
+    const part: Part = { source, isEncrypted: more.isEncrypted, file, idle, nextSequence: 0 };
+    return part;
+  }
+
+  async #close(key: string, part: Part): Promise<void> {
+    clearTimeout(part.idle);
+    if (this.#parts.get(key) === part) this.#parts.delete(key);
+    await part.file.then((file) => file.end()).catch(() => undefined);
+  }
+}

@@ -1,0 +1,528 @@
+import { existsSync } from 'node:fs';
+import { mkdir, open, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { errorMessage } from '@xylem/base';
+import { withDeadline } from '@xylem/net';
+import { createRecordingId, RECORDING_ID } from '../../index.ts';
+import type { TerminalSize, TextQuery } from '../../index.ts';
+import type { RecordingMetadata } from '../messages.ts';
+import * as z from 'zod';
+import { onDisk, probeDisk } from './disk.ts';
+import { isOwnedBy } from './ownership.ts';
+import type { RecordingOwner } from './ownership.ts';
+import { PartFile } from './part-file.ts';
+import { assertQuota, MAX_RECORDINGS, QuotaError, selectExpired } from './retention.ts';
+import type { Excess, RetainedRecording } from './retention.ts';
+import { SearchIndex } from './search-index.ts';
+import type { RecordingExtent } from './search-index.ts';
+import type { SearchableRecordings } from './search.ts';
+
+/** Metadata of a recorded shell session. */
+interface RecordedShell {
+  readonly user: string;
+  /** The user's name on the node. */
+  readonly login: string;
+  /** Node address, such as `web.berlin:22`. */
+  readonly address: string;
+}
+
+export interface RecordingStoreOptions {
+  readonly directory: string;
+  readonly maxBytes: number;
+  /** The location of the bucket to which recordings are uploaded, if there is one. */
+  readonly uploadsTo?: string | undefined;
+  /** Called when the disk becomes unwritable, and when a shell is refused or closed because it cannot be recorded. */
+  readonly onProblem: (detail: string) => void;
+  /** Called when `problem` has cleared. */
+  readonly onRecovered?: () => void;
+  /** Called when another program has deleted a recording that was waiting for its upload. */
+  readonly onLost?: (detail: string) => void;
+  /** Called with all recordings after each periodic check of the disk. */
+  readonly onChecked?: (kept: Iterable<RetainedRecording>) => void;
+  /** Writes the deletion of a recording to the audit log. The recording is deleted only if this resolves. */
+  readonly auditRemoval: (id: string, shell: OwnedShell, isUploaded: boolean) => Promise<void>;
+}
+
+/** A recorded shell and the ID of its user. Recordings of earlier releases have no ID. */
+export interface OwnedShell extends RecordedShell {
+  /** Set if the file holds segments: the ID of the recording of which it is a part. */
+  readonly partOf?: string | undefined;
+  /** Set if an agent sent the segments: its site. */
+  readonly site?: string | undefined;
+  readonly isDatabase?: boolean | undefined;
+  readonly isEncrypted?: boolean | undefined;
+  readonly userId?: string | undefined;
+}
+
+interface StoredRecording extends OwnedShell, RetainedRecording {
+  /** File size, which grows while the shell is open. */
+  bytes: number;
+  /** The recording in progress, or the metadata read from a file that was written before the last restart. */
+  recording: Pick<PartFile, 'durationMs' | 'activeMs' | 'isRunning' | 'extent'>;
+  readonly index: SearchIndex;
+  /** Whether the bucket has a complete copy. */
+  isUploaded: boolean;
+}
+
+/** A recording that has not been fully uploaded to the bucket. */
+export interface PendingRecording extends OwnedShell {
+  readonly id: string;
+  readonly startedAtMs: number;
+  readonly durationMs: number;
+  readonly path: string;
+  readonly extent: RecordingExtent;
+  readonly index: SearchIndex;
+}
+
+/** Interval at which a store that cannot record checks whether it can again. */
+const RECHECK_MS = 5_000;
+/** Interval at which the disk is checked otherwise, so that the alarm need not wait for a refused session. */
+const MONITOR_MS = 30_000;
+const AUDIT_TIMEOUT_MS = 30_000;
+const FULL_OF_OPEN = 'the recording storage is full of open sessions; end some, or raise recordings.maxBytes';
+const FULL_OF_PENDING =
+  'the recording storage is full of recordings that are not in the bucket yet; fix the uploads, or raise recordings.maxBytes';
+const FULL_UNAUDITED = 'the recording storage is full, and the deletion of old recordings cannot be audited';
+const MAX_HEADER_BYTES = 8_192;
+const EXTENSION = '.cast';
+/** The subdirectory with each recording's search index and upload marker. Both can be deleted without loss. */
+const INDEX_DIRECTORY = 'index';
+const SIDE_FILES = ['index', 'uploaded'] as const;
+const MS_PER_SECOND = 1_000;
+
+/** The asciicast v2 header. Players ignore unknown fields. */
+const header = z.object({
+  version: z.literal(2),
+  timestamp: z.number(),
+  xylem: z.object({
+    user: z.string(),
+    userId: z.string().optional(),
+    partOf: z.string().optional(),
+    site: z.string().optional(),
+    isDatabase: z.boolean().optional(),
+    isEncrypted: z.boolean().optional(),
+    login: z.string(),
+    address: z.string(),
+  }),
+});
+
+/**
+ * Stores this root proxy's session recordings, one asciicast v2 file each. It deletes a recording only to stay within its
+ * own limits, after the deletion is in the audit log and, if there is a bucket, after the upload. Otherwise, and on a
+ * full disk, it refuses to record.
+ */
+export class RecordingStore implements SearchableRecordings {
+  readonly searchConcurrency = 4;
+  readonly #options: RecordingStoreOptions;
+  /** Recordings by ID, oldest first. Loaded from the directory on first use. */
+  #stored: Promise<Map<string, StoredRecording>> | undefined;
+  #bytes = 0;
+  /** Background indexing, which handles one recording at a time. */
+  #indexing: Promise<void> = Promise.resolve();
+  /** The end of the queue of checks and deletions, which run one at a time. */
+  #turn: Promise<unknown> = Promise.resolve();
+  /** Why nothing can be recorded, and the room that was needed then. */
+  #alarm: { readonly detail: string; readonly neededBytes: number } | undefined;
+  #recheck: NodeJS.Timeout | undefined;
+  readonly #monitor: NodeJS.Timeout;
+  #isClosed = false;
+
+  constructor(options: RecordingStoreOptions) {
+    this.#options = options;
+    this.#monitor = setInterval(() => void this.#inTurn(() => this.#checkDisk()), MONITOR_MS).unref();
+  }
+
+  /** The cause and the remedy while no session can be recorded. */
+  get problem(): string | undefined {
+    return this.#alarm?.detail;
+  }
+
+  /** Creates a file for segments, and resolves once its header is written. Rejects with a user-facing message. */
+  async start(shell: OwnedShell, size: TerminalSize): Promise<PartFile> {
+    const { onProblem, maxBytes } = this.#options;
+    const earlierAlarm = this.#alarm;
+    try {
+      const [id, recording] = await this.#inTurn(async () => {
+        // On a disk that hangs, waiting sessions share one timeout.
+        if (this.#alarm !== undefined && this.#alarm !== earlierAlarm) throw new Error(this.#alarm.detail);
+        const kept = await onDisk(this.#known()).catch((error: unknown) => this.#raiseAndThrow(error, 0));
+        // A user without quota must not cause a deletion.
+        assertQuota(kept.values(), shell, 'recording', maxBytes);
+        await this.#assertWritable(shell.site);
+        return this.#create(kept, shell, size);
+      });
+      const failure = await recording.drained();
+      if (failure !== undefined) {
+        await recording.end();
+        // The session never started, so the file is empty.
+        if (recording.extent.bytes === 0) await onDisk(this.#remove(await this.#known(), id)).catch(() => undefined);
+        throw failure;
+      }
+      void recording.failed.then(onProblem);
+      return recording;
+    } catch (error) {
+      const detail = `Sessions on this node must be recorded, but this root proxy cannot record: ${errorMessage(error)}`;
+      onProblem(detail);
+      throw new Error(detail, { cause: error });
+    }
+  }
+
+  async #create(
+    kept: Map<string, StoredRecording>,
+    { user, userId, partOf, site, isDatabase, isEncrypted, login, address }: OwnedShell,
+    { columns: width, rows: height }: TerminalSize,
+  ): Promise<readonly [id: string, PartFile]> {
+    const shell = { user, userId, partOf, site, isDatabase, isEncrypted, login, address };
+    const startedAtMs = Date.now();
+    const id = createRecordingId(startedAtMs, 'nobody');
+    const file = await onDisk(open(this.pathOf(id), 'ax', 0o600)).catch((error: unknown) =>
+      this.#raiseAndThrow(error, 0),
+    );
+    const recording = new PartFile(
+      {
+        file,
+        reserve: (bytes) => this.#reserve(kept, id, bytes),
+        onWriteFailed: (detail, unusedBytes) => {
+          this.#account(kept.get(id), -unusedBytes);
+          this.#raise(detail, 0);
+        },
+        onClosed: () => this.#queueIndexing(kept, id),
+      },
+      {
+        version: 2,
+        width,
+        height,
+        timestamp: Math.floor(startedAtMs / MS_PER_SECOND),
+        title: `${login}@${address}`,
+        env: { TERM: 'xterm-256color' },
+        xylem: shell,
+      },
+    );
+    kept.set(id, {
+      ...shell,
+      startedAtMs,
+      bytes: 0,
+      recording,
+      index: this.#indexOf(id),
+      isUploaded: false,
+    });
+    return [id, recording];
+  }
+
+  /** Lists the recordings of `owner`, or of all users if it is undefined, newest first. */
+  async list(owner?: RecordingOwner): Promise<readonly RecordingMetadata[]> {
+    return [...(await this.#known())]
+      .filter(([, entry]) => owner === undefined || isOwnedBy(entry, owner))
+      .map(([id, entry]) => {
+        const { partOf, isEncrypted, login, address, startedAtMs, bytes } = entry;
+        const [durationMs, { isRunning }] = [durationOf(entry), entry.recording];
+        return {
+          id,
+          ...(partOf && { partOf }),
+          ...(isEncrypted && { isEncrypted }),
+          user: entry.user,
+          login,
+          address,
+          startedAtMs,
+          bytes,
+          durationMs,
+          isRunning,
+        };
+      })
+      .toReversed();
+  }
+
+  async *candidates(id: string, query: TextQuery, signal: AbortSignal): AsyncGenerator<Buffer> {
+    const kept = await this.#known();
+    const entry = kept.get(id);
+    try {
+      if (entry !== undefined) yield* entry.index.candidates(query, entry.recording.extent, signal);
+    } catch (error) {
+      if (existsSync(this.pathOf(id))) throw error;
+    }
+  }
+
+  /** Starts indexing the recordings that an earlier process left without an index, newest first. */
+  indexInBackground(): void {
+    const queueAll = (kept: ReadonlyMap<string, StoredRecording>): void => {
+      for (const id of [...kept.keys()].toReversed()) this.#queueIndexing(kept, id);
+    };
+    this.#existing().then(queueAll, (error: unknown) => this.#options.onProblem(errorMessage(error)));
+  }
+
+  /** Lists the recordings that have not been fully uploaded to the bucket, newest first. */
+  async pendingUploads(): Promise<readonly PendingRecording[]> {
+    return [...(await this.#existing())]
+      .filter(([, { isUploaded }]) => !isUploaded)
+      .map(([id, entry]) => {
+        const { partOf, isEncrypted, user, userId, login, address, startedAtMs, index } = entry;
+        const [durationMs, { extent }] = [durationOf(entry), entry.recording];
+        return {
+          id,
+          partOf,
+          isEncrypted,
+          user,
+          userId,
+          login,
+          address,
+          startedAtMs,
+          durationMs,
+          path: this.pathOf(id),
+          extent,
+          index,
+        };
+      })
+      .toReversed();
+  }
+
+  async markUploaded(id: string): Promise<void> {
+    const entry = (await this.#known()).get(id);
+    if (entry === undefined) return;
+    entry.isUploaded = true;
+    // Without the marker, the recording is merely uploaded again after a restart.
+    await writeFile(this.#sidePath(id, 'uploaded'), this.#options.uploadsTo ?? '', { mode: 0o600 }).catch(
+      () => undefined,
+    );
+  }
+
+  /** Stops tracking the finished recordings whose files another program has moved or deleted. */
+  forgetMissing(): Promise<void> {
+    return this.#inTurn(async () => this.#forgetMissing(await onDisk(this.#known())));
+  }
+
+  /** Path of a recording's file. */
+  pathOf(id: string): string {
+    return join(this.#options.directory, id + EXTENSION);
+  }
+
+  /** Completes the files of shells that are being recorded. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    clearInterval(this.#monitor);
+    clearTimeout(this.#recheck);
+    await this.#turn;
+    if (this.#stored === undefined) return;
+    const recordings = [...(await this.#stored.catch(() => new Map<string, StoredRecording>())).values()].map(
+      ({ recording }) => recording,
+    );
+    await Promise.all(recordings.filter((recording) => recording instanceof PartFile).map((each) => each.end()));
+    await this.#indexing;
+  }
+
+  /** Like `#known`, but does not create the directory on a root proxy that has never recorded anything. */
+  async #existing(): Promise<Map<string, StoredRecording>> {
+    return this.#stored !== undefined || existsSync(this.#options.directory) ? this.#known() : new Map();
+  }
+
+  #queueIndexing(kept: ReadonlyMap<string, StoredRecording>, id: string): void {
+    const mustStop = (): boolean => this.#isClosed || !kept.has(id);
+    this.#indexing = this.#indexing.then(async () => {
+      const entry = kept.get(id);
+      // An indexing failure only slows searches down, because they fall back to reading the recording itself.
+      await entry?.index.update(entry.recording.extent, mustStop).catch(() => undefined);
+      if (!kept.has(id)) await this.#removeSideFiles(id);
+    });
+  }
+
+  #indexOf(id: string): SearchIndex {
+    return new SearchIndex(this.pathOf(id), this.#sidePath(id, 'index'));
+  }
+
+  #sidePath(id: string, kind: (typeof SIDE_FILES)[number]): string {
+    return join(this.#options.directory, INDEX_DIRECTORY, `${id}.${kind}`);
+  }
+
+  async #removeSideFiles(id: string): Promise<void> {
+    await Promise.allSettled(SIDE_FILES.map((kind) => rm(this.#sidePath(id, kind), { force: true })));
+  }
+
+  #known(): Promise<Map<string, StoredRecording>> {
+    this.#stored ??= this.#read().catch((error: unknown) => {
+      this.#stored = undefined;
+      throw error;
+    });
+    return this.#stored;
+  }
+
+  async #read(): Promise<Map<string, StoredRecording>> {
+    const { directory, uploadsTo } = this.#options;
+    const kept = new Map<string, StoredRecording>();
+    await mkdir(directory, { recursive: true, mode: 0o700 });
+    const ids = (await readdir(directory))
+      .filter((name) => name.endsWith(EXTENSION))
+      .map((name) => name.slice(0, -EXTENSION.length))
+      .filter((id) => RECORDING_ID.test(id))
+      .toSorted();
+    for (const id of ids) {
+      const entry = await readEntry(this.pathOf(id));
+      if (entry === undefined) continue;
+      const marker = uploadsTo && (await readFile(this.#sidePath(id, 'uploaded'), 'utf8').catch(() => ''));
+      const isUploaded = uploadsTo !== undefined && marker === uploadsTo;
+      kept.set(id, { ...entry, index: this.#indexOf(id), isUploaded });
+      this.#bytes += entry.bytes;
+    }
+    // Remove index files whose recording was deleted by an operator or by an earlier release.
+    for (const name of await readdir(join(directory, INDEX_DIRECTORY)).catch(() => [])) {
+      const [id = ''] = name.split('.');
+      if (RECORDING_ID.test(id) && !kept.has(id)) await this.#removeSideFiles(id);
+    }
+    return kept;
+  }
+
+  async #reserve(kept: Map<string, StoredRecording>, id: string, bytes: number): Promise<void> {
+    const entry = kept.get(id);
+    if (entry !== undefined) assertQuota(kept.values(), entry, bytes, this.#options.maxBytes);
+    if (this.#bytes + bytes <= this.#options.maxBytes) return this.#account(entry, bytes);
+    await this.#inTurn(async () => {
+      await this.#makeRoom(kept, bytes, 0, entry?.site).catch((error: unknown) => this.#raiseAndThrow(error, bytes));
+      this.#account(entry, bytes);
+    });
+  }
+
+  #account(entry: StoredRecording | undefined, bytes: number): void {
+    if (entry !== undefined) entry.bytes += bytes;
+    this.#bytes += bytes;
+  }
+
+  #inTurn<Result>(work: () => Promise<Result>): Promise<Result> {
+    const result = this.#turn.then(work);
+    this.#turn = result.catch(() => undefined);
+    return result;
+  }
+
+  /** Checks that the disk and the limits allow another recording, and raises or clears the alarm. Call it in turn. */
+  async #assertWritable(site?: string): Promise<void> {
+    const neededBytes = this.#alarm?.neededBytes ?? 0;
+    try {
+      const kept = await onDisk(this.#known());
+      await onDisk(probeDisk(this.#options.directory));
+      await this.#makeRoom(kept, neededBytes, 1, site);
+    } catch (error) {
+      this.#raiseAndThrow(error, neededBytes);
+    }
+    if (this.#alarm === undefined) return;
+    this.#alarm = undefined;
+    clearTimeout(this.#recheck);
+    this.#options.onRecovered?.();
+  }
+
+  /** Raises the alarm if the disk is unwritable, unless this root proxy has never recorded. Call it in turn. */
+  async #checkDisk(): Promise<void> {
+    const { directory, onProblem } = this.#options;
+    if (this.#alarm !== undefined || (this.#stored === undefined && !existsSync(directory))) return;
+    try {
+      await onDisk(probeDisk(directory));
+      const kept = await onDisk(this.#known());
+      await this.#forgetMissing(kept);
+      this.#options.onChecked?.(kept.values());
+    } catch (error) {
+      this.#raise(errorMessage(error), 0);
+      onProblem(`This root proxy cannot record, and refuses sessions that must be recorded: ${errorMessage(error)}`);
+    }
+  }
+
+  /** Call it in turn, so that no recording is created while the directory is read. */
+  async #forgetMissing(kept: Map<string, StoredRecording>): Promise<void> {
+    const { directory, onLost } = this.#options;
+    const names = new Set(await onDisk(readdir(directory)));
+    for (const [id, { user, bytes, recording, isUploaded }] of kept) {
+      if (!recording.extent.isClosed || names.has(id + EXTENSION)) continue;
+      if (!isUploaded && bytes > 0) onLost?.(`recording ${id} of ${user} was moved or deleted before its upload`);
+      await onDisk(this.#forget(kept, id));
+    }
+  }
+
+  #raise(detail: string, neededBytes: number): void {
+    this.#alarm = { detail, neededBytes };
+    clearTimeout(this.#recheck);
+    if (this.#isClosed) return;
+    const recheck = (): void => void this.#inTurn(() => this.#assertWritable()).catch(() => undefined);
+    this.#recheck = setTimeout(recheck, RECHECK_MS).unref();
+  }
+
+  #raiseAndThrow(error: unknown, neededBytes: number): never {
+    // Others can still record.
+    if (!(error instanceof QuotaError)) this.#raise(errorMessage(error), neededBytes);
+    throw error;
+  }
+
+  /** Deletes recordings until the limits allow `bytes` and `recordings` more, for an agent's `site` if one is given. Call it in turn. */
+  async #makeRoom(
+    kept: Map<string, StoredRecording>,
+    bytes: number,
+    recordings: number,
+    site: string | undefined,
+  ): Promise<void> {
+    const { maxBytes, uploadsTo, auditRemoval } = this.#options;
+    const mayDelete = ({ recording, isUploaded }: StoredRecording): boolean =>
+      recording.extent.isClosed && (uploadsTo === undefined || isUploaded);
+    const findExcess = (): Excess | undefined => {
+      const excess = {
+        bytes: this.#bytes + bytes - maxBytes,
+        recordings: kept.size + recordings - MAX_RECORDINGS,
+      };
+      return excess.bytes > 0 || excess.recordings > 0 ? excess : undefined;
+    };
+    // An operator may already have made room.
+    if (findExcess() !== undefined) await this.#forgetMissing(kept);
+    // Other shells may use up the room meanwhile.
+    for (let excess = findExcess(); excess !== undefined; excess = findExcess()) {
+      const expired = selectExpired(kept, mayDelete, excess, maxBytes, site);
+      if (expired === undefined && site !== undefined && selectExpired(kept, mayDelete, excess, maxBytes) !== undefined)
+        throw new QuotaError(
+          `the recording storage is full, and site ${site} has no old recordings that may make room; raise recordings.maxBytes`,
+        );
+      if (expired === undefined) throw new Error(uploadsTo === undefined ? FULL_OF_OPEN : FULL_OF_PENDING);
+      const removals = [...expired].map(async ([id, entry]) => {
+        await withDeadline(auditRemoval(id, entry, entry.isUploaded), AUDIT_TIMEOUT_MS, () => {
+          throw new Error('the audit log does not respond; check the disk that holds audit.file');
+        }).catch((cause: unknown) => {
+          throw new Error(`${FULL_UNAUDITED}: ${errorMessage(cause)}`, { cause });
+        });
+        await onDisk(this.#remove(kept, id));
+      });
+      const failed = (await Promise.allSettled(removals)).find((result) => result.status === 'rejected');
+      if (failed !== undefined) throw failed.reason;
+    }
+  }
+
+  async #remove(kept: Map<string, StoredRecording>, id: string): Promise<void> {
+    await rm(this.pathOf(id), { force: true });
+    await this.#forget(kept, id);
+  }
+
+  async #forget(kept: Map<string, StoredRecording>, id: string): Promise<void> {
+    this.#bytes -= kept.get(id)?.bytes ?? 0;
+    kept.delete(id);
+    await this.#removeSideFiles(id);
+  }
+}
+
+/** A part stays open after its agent has switched to another root proxy. */
+function durationOf({ site, recording }: StoredRecording): number {
+  return site === undefined ? recording.durationMs : recording.activeMs;
+}
+
+/** Reads a recording's metadata. Returns undefined if the file is not a recording or has no header yet. */
+async function readEntry(path: string): Promise<Omit<StoredRecording, 'index' | 'isUploaded'> | undefined> {
+  const file = await open(path).catch(() => undefined);
+  if (file === undefined) return undefined;
+  try {
+    const { buffer, bytesRead } = await file.read(Buffer.alloc(MAX_HEADER_BYTES), 0, MAX_HEADER_BYTES, 0);
+    const { size: bytes, mtimeMs } = await file.stat();
+    const [line = ''] = buffer.subarray(0, bytesRead).toString('utf8').split('\n', 1);
+    const { timestamp, xylem } = header.parse(JSON.parse(line));
+    const startedAtMs = timestamp * MS_PER_SECOND;
+    const durationMs = Math.max(0, mtimeMs - startedAtMs);
+    return {
+      ...xylem,
+      startedAtMs,
+      bytes,
+      recording: { durationMs, activeMs: durationMs, isRunning: false, extent: { bytes, isClosed: true } },
+    };
+  } catch {
+    return undefined;
+  } finally {
+    await file.close();
+  }
+}

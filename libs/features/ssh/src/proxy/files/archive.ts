@@ -1,0 +1,110 @@
+import { posix } from 'node:path';
+import { PassThrough, Readable } from 'node:stream';
+import { ZipFile } from 'yazl';
+import type { RemoteEntry } from './messages.ts';
+import type { RemoteFiles } from './remote-files.ts';
+import { HttpStatusError } from '@xylem/proxy/http/http-error';
+
+/** Compression level. Higher levels take three times the CPU time and reduce the size by only a tenth. */
+const COMPRESSION = 1;
+/** Files near 4 GiB need ZIP64. */
+const ZIP64_BYTES = 0xf000_0000;
+/**
+ * Memory limit for the ZIP central directory, because a malicious node could list files forever. It allows 200,000
+ * files.
+ */
+const MAX_NAME_BYTES = 134_217_728;
+/** Memory per entry, excluding its name. */
+const ENTRY_BYTES = 500;
+/** Maximum number of files that are being read or queued. */
+const CONCURRENCY = 64;
+/** Files up to this size fit in one SFTP response and are prefetched. */
+const SMALL_BYTES = 65_536;
+const MISSING = 'FILES THAT ARE MISSING HERE.txt';
+/** Path and drive separators of other systems, and control characters. */
+const ODD = /[\\:\p{Cc}\p{Cf}]/gu;
+
+/**
+ * Streams a directory as a ZIP file. Unreadable files are listed in an extra entry. Symlinks to directories are
+ * skipped to avoid loops.
+ */
+export class Archive {
+  readonly output = new PassThrough().setMaxListeners(2 * CONCURRENCY);
+  readonly #files: RemoteFiles;
+  readonly #zip = new ZipFile();
+  readonly #missing: string[] = [];
+  readonly #adding = new Set<Promise<void>>();
+  #nameBytes = 0;
+
+  constructor(files: RemoteFiles, directory: string) {
+    this.#files = files;
+    this.#zip.on('error', (error: Error) => this.output.destroy(error));
+    this.#zip.outputStream.pipe(this.output);
+    this.#pack(directory).catch((error: unknown) =>
+      this.output.destroy(error instanceof Error ? error : new Error(String(error))),
+    );
+  }
+
+  async #pack(directory: string): Promise<void> {
+    await this.#addDirectory(directory, posix.basename(directory).replace(ODD, '_') || 'files');
+    await Promise.all(this.#adding);
+    if (this.#missing.length > 0) this.#zip.addBuffer(Buffer.from(`${this.#missing.join('\n')}\n`), MISSING);
+    this.#zip.end();
+  }
+
+  async #addDirectory(path: string, inside: string): Promise<void> {
+    const { entries, isCut } = await this.#files.list(path).catch(this.#leaveOut(path));
+    this.#nameBytes += (entries.length + 1) * (inside.length + ENTRY_BYTES);
+    if (isCut || this.#nameBytes > MAX_NAME_BYTES) throw new HttpStatusError(409, `${path} contains too many files.`);
+    this.#zip.addEmptyDirectory(inside);
+    for (const entry of entries) {
+      if (this.output.destroyed) return;
+      const [from, to] = [posix.join(path, entry.name), `${inside}/${entry.name.replace(ODD, '_')}`];
+      if (entry.kind === 'folder' && !entry.isLink) await this.#addDirectory(from, to);
+      if (entry.kind !== 'file') continue;
+      const adding: Promise<void> = this.#addFile(from, to, entry).then(() => void this.#adding.delete(adding));
+      this.#adding.add(adding);
+      if (this.#adding.size >= CONCURRENCY) await Promise.race(this.#adding);
+    }
+  }
+
+  /** Resolves when the file has been packed. */
+  #addFile(path: string, inside: string, { bytes, modifiedMs }: RemoteEntry): Promise<void> {
+    const options = {
+      mtime: new Date(modifiedMs),
+      compressionLevel: COMPRESSION,
+      forceZip64Format: bytes > ZIP64_BYTES,
+    };
+    // Virtual files, such as those in /proc, report a size of 0.
+    const content = Readable.from(this.#read(path, bytes || Infinity), { objectMode: false });
+    const stop = (): void => void content.destroy();
+    this.output.once('close', stop);
+    content.on('error', (error) => this.output.destroy(error));
+    // Prefetch small files, so that their round trips overlap.
+    if (bytes > 0 && bytes <= SMALL_BYTES) content.read(0);
+    this.#zip.addReadStreamLazy(inside, options, (take) => take(undefined, content));
+    return new Promise((resolve) => {
+      content.once('close', () => {
+        this.output.off('close', stop);
+        resolve();
+      });
+    });
+  }
+
+  async *#read(path: string, end: number): AsyncGenerator<Buffer> {
+    try {
+      yield* this.#files.read(path, 0, end);
+    } catch (error) {
+      this.#leaveOut(path)(error);
+    }
+  }
+
+  #leaveOut(path: string) {
+    return (error: unknown): { readonly entries: readonly RemoteEntry[]; readonly isCut: boolean } => {
+      // Skip files that were deleted after the listing or are not readable.
+      if (!(error instanceof HttpStatusError) || (error.status !== 403 && error.status !== 404)) throw error;
+      this.#missing.push(path);
+      return { entries: [], isCut: false };
+    };
+  }
+}

@@ -1,0 +1,220 @@
+import { errorMessage } from '@xylem/base';
+import type { Target } from '@xylem/base';
+import type { FilesLogin } from './messages.ts';
+import { InteractiveLogin } from '../../index.ts';
+import type { NodeCredential } from '../../index.ts';
+import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
+import { needsSecondFactor, NotConnectedError } from '@xylem/proxy/routing/in-process';
+import { LoginNameRequiredError } from '../node-ssh.ts';
+import type { NodeLogin, NodeSshClient, ReusedLogin } from '../node-ssh.ts';
+import { scheduleLoginExpiry } from '@xylem/proxy/auth/principal';
+import { RemoteFiles } from './remote-files.ts';
+import type { UserPrincipal } from '@xylem/proxy/auth/principal';
+import { HttpStatusError, SecondFactorRequiredError } from '@xylem/proxy/http/http-error';
+
+interface PooledSession extends ReusedLogin {
+  readonly files: RemoteFiles;
+  readonly auditDetails: Readonly<Record<string, string>>;
+  /** The accounts that the user may choose, and the policy epoch in which they were listed. */
+  accounts: { readonly logins: readonly string[]; readonly epoch: string };
+  /** The policy epoch in which the agent last allowed the session. */
+  epoch: string;
+  /** Number of requests in progress. */
+  uses: number;
+  idle: NodeJS.Timeout | undefined;
+}
+
+/** A request to log in to a node. The credentials in the request are never stored. */
+export interface FilesLoginRequest {
+  /** Login name on the node, or empty for the policy's default. */
+  readonly login: string;
+  /** A password or key for nodes that do not accept the certificate. */
+  readonly proof?: NodeCredential | undefined;
+  /** Answers to the challenge in the previous response. */
+  readonly answers?: readonly string[] | undefined;
+}
+
+/** A login in progress. */
+interface PendingLogin {
+  readonly login: InteractiveLogin<NodeLogin>;
+  /** `form` is set once the node has asked for a password or key. */
+  readonly state: { banner: string; form?: FilesLogin };
+}
+
+/** Idle timeout of a connection. */
+const IDLE_MS = 10 * 60_000;
+/** Maximum number of SFTP sessions. Each holds an SSH connection, and several megabytes during a transfer. */
+const MAX_LOGINS = 500;
+const MAX_LOGINS_OF_USER = 16;
+
+/** Pools the file browser's SFTP sessions, one per login and node. A login never uses another login's session. */
+export class SftpSessionPool {
+  readonly #ssh: Pick<NodeSshClient, 'connect' | 'confirmFileSession' | 'listAccounts'>;
+  readonly #gate: Pick<DialAuthorizer, 'epoch' | 'cutsOpenConnections'>;
+  /** Keyed by user, login and node address. */
+  readonly #pool = new Map<string, PooledSession>();
+  /**
+   * Logins that are waiting for the user's answers, keyed like `#pool`. An entry is removed when its login times out.
+   */
+  readonly #pending = new Map<string, PendingLogin>();
+
+  constructor(
+    ssh: Pick<NodeSshClient, 'connect' | 'confirmFileSession' | 'listAccounts'>,
+    gate: Pick<DialAuthorizer, 'epoch' | 'cutsOpenConnections'>,
+  ) {
+    this.#ssh = ssh;
+    this.#gate = gate;
+  }
+
+  /** Logs in to a node, or continues a login with answers. Rejects with HttpStatusError. */
+  async logIn(
+    principal: UserPrincipal,
+    target: Target,
+    request: FilesLoginRequest = { login: '' },
+  ): Promise<FilesLogin> {
+    const { login: wanted, proof, answers } = request;
+    const key = keyOf(principal, target);
+    const known = this.#pool.get(key);
+    if (known !== undefined && (proof ?? answers) === undefined && (wanted === '' || wanted === known.login)) {
+      await this.#confirm(key, principal);
+      return { kind: 'open', login: known.login, logins: await this.#listAccounts(known, principal) };
+    }
+    const { epoch } = this.#gate;
+    const waiting = this.#pending.get(key);
+    this.#pending.delete(key);
+    if (answers === undefined) waiting?.login.cancel();
+    else waiting?.login.answer(answers);
+    const pending = (answers && waiting) ?? this.#startLogin(principal, target, request);
+    const step = await pending.login.step();
+    const { banner, form } = pending.state;
+    if (step.kind === 'challenge') {
+      this.#pending.get(key)?.login.cancel();
+      this.#pending.set(key, pending);
+      return { ...step, banner };
+    }
+    if (step.kind === 'failed') {
+      if (step.error instanceof LoginNameRequiredError) return { kind: 'login', login: '', problem: '' };
+      if (form !== undefined) return form;
+      throw toRefusal(409, step.error);
+    }
+    const { client, login, logins, grant, isRecorded, auditDetails, end } = step.node;
+    const files = await RemoteFiles.open(client).catch((error: unknown) => {
+      end();
+      throw error instanceof HttpStatusError ? error : new HttpStatusError(409, errorMessage(error));
+    });
+    const accounts = { logins, epoch };
+    this.#keep(key, principal, { files, target, login, accounts, grant, isRecorded, auditDetails, epoch });
+    return { kind: 'open', login, logins };
+  }
+
+  #startLogin(principal: UserPrincipal, target: Target, { login: wanted, proof }: FilesLoginRequest): PendingLogin {
+    this.#check(principal);
+    const key = keyOf(principal, target);
+    const proofs = proof === undefined ? [] : [proof];
+    const state: PendingLogin['state'] = { banner: '' };
+    const credential = (name: string, problem: string): Promise<NodeCredential | undefined> => {
+      if (proofs.length === 0) state.form = { kind: 'login', login: name, problem, banner: state.banner };
+      return Promise.resolve(proofs.shift());
+    };
+    const notice = (text: string): void => void (state.banner += text);
+    const login = new InteractiveLogin((challenge) =>
+      this.#ssh
+        .connect(target, principal, { login: wanted, path: 'files' }, { credential, challenge, notice })
+        .finally(() => {
+          if (this.#pending.get(key)?.state === state) this.#pending.delete(key);
+        }),
+    );
+    return { login, state };
+  }
+
+  /**
+   * Runs an operation on the user's session, logging in by certificate if there is none. Rejects with HttpStatusError.
+   */
+  async use(
+    principal: UserPrincipal,
+    target: Target,
+    work: (open: Pick<PooledSession, 'files' | 'login' | 'isRecorded' | 'auditDetails'>) => Promise<void>,
+  ): Promise<void> {
+    const key = keyOf(principal, target);
+    await this.#confirm(key, principal);
+    if (!this.#pool.has(key) && !this.#pending.has(key)) await this.logIn(principal, target);
+    const pooled = this.#pool.get(key);
+    if (pooled === undefined) throw new HttpStatusError(409, `Log in to ${target.node}.${target.leaf} first.`);
+    clearTimeout(pooled.idle);
+    pooled.uses += 1;
+    try {
+      await work(pooled);
+    } finally {
+      pooled.uses -= 1;
+      if (pooled.uses === 0) this.#rest(pooled);
+    }
+  }
+
+  /**
+   * Each request is new access. The agent closes a session whose grant ends, unless the policy keeps open connections.
+   * In that case, it is asked again after each change.
+   */
+  async #confirm(key: string, principal: UserPrincipal): Promise<void> {
+    const pooled = this.#pool.get(key);
+    const { epoch, cutsOpenConnections } = this.#gate;
+    if (pooled === undefined || cutsOpenConnections || pooled.epoch === epoch) return;
+    try {
+      await this.#ssh.confirmFileSession(pooled, principal);
+      pooled.epoch = epoch;
+    } catch (error) {
+      // Transfers in progress may finish. The idle timer then closes the session.
+      if (
+        error instanceof NotConnectedError &&
+        error.outcome === 'denied' &&
+        !needsSecondFactor(error) &&
+        this.#pool.get(key) === pooled
+      )
+        this.#pool.delete(key);
+      throw toRefusal(409, error);
+    }
+  }
+
+  /** Lists the user's accounts again after a policy change, such as the approval of a request. */
+  async #listAccounts(pooled: PooledSession, principal: UserPrincipal): Promise<readonly string[]> {
+    const { epoch } = this.#gate;
+    const logins = pooled.accounts.epoch === epoch ? undefined : await this.#ssh.listAccounts(pooled.target, principal);
+    if (logins !== undefined) pooled.accounts = { logins, epoch };
+    return pooled.accounts.logins;
+  }
+
+  #check({ user }: UserPrincipal): void {
+    const keys = [...this.#pool.keys(), ...this.#pending.keys()];
+    const own = keys.filter((key) => key.startsWith(`${user} `)).length;
+    if (keys.length >= MAX_LOGINS || own >= MAX_LOGINS_OF_USER)
+      throw new HttpStatusError(429, 'Too many file sessions are open. Try again in ten minutes.');
+  }
+
+  #keep(key: string, { notAfterMs }: UserPrincipal, open: Omit<PooledSession, 'uses' | 'idle'>): void {
+    this.#pool.get(key)?.files.close();
+    const { files } = open;
+    const pooled: PooledSession = { ...open, uses: 0, idle: undefined };
+    this.#pool.set(key, pooled);
+    const stop = scheduleLoginExpiry(notAfterMs, () => files.close());
+    this.#rest(pooled);
+    void files.closed.then(() => {
+      stop();
+      clearTimeout(pooled.idle);
+      if (this.#pool.get(key) === pooled) this.#pool.delete(key);
+    });
+  }
+
+  #rest(pooled: PooledSession): void {
+    clearTimeout(pooled.idle);
+    pooled.idle = setTimeout(() => pooled.files.close(), IDLE_MS);
+  }
+}
+
+function keyOf({ user, token }: UserPrincipal, { node, leaf, port }: Target): string {
+  return `${user} ${token} ${node}.${leaf}:${port}`;
+}
+
+function toRefusal(status: number, error: unknown): HttpStatusError {
+  return needsSecondFactor(error)
+    ? new SecondFactorRequiredError(error.message)
+    : new HttpStatusError(status, errorMessage(error));
+}

@@ -1,0 +1,42 @@
+/**
+ * Supports SSH clients such as ssh-keyscan, which wait for the server to send its identification first. The public port
+ * recognizes every other client by the first bytes that it sends.
+ */
+import type { Socket } from 'node:net';
+import { SSH_SOFTWARE_VERSION } from '../../index.ts';
+
+/** The gateway's identification string (RFC 4253, 4.2). */
+export const SSH_IDENTIFICATION = `SSH-2.0-${SSH_SOFTWARE_VERSION}\r\n`;
+/**
+ * Precedes the greeting, because the silent client may be a browser that connected ahead of a request. A browser
+ * retries on a new connection after a 408, and SSH clients skip lines before the identification (RFC 4253, 4.2).
+ */
+const HTTP_TIMEOUT = 'HTTP/1.1 408 Request Timeout\r\nConnection: close\r\nContent-Length: 0\r\n\r\n';
+/**
+ * How long to wait for the client's first bytes. This allows several ClientHello retransmissions, and is below the
+ * default 5 s timeout of ssh-keyscan.
+ */
+const SILENCE_MS = 3_000;
+
+/** Sends the identification string unless the client sends something in time. Returns a function that cancels this. */
+export function greetSilentClient(socket: Socket): () => void {
+  let isCancelled = false;
+  const greet = (): void => {
+    if (!isCancelled && socket.writable) socket.write(HTTP_TIMEOUT + SSH_IDENTIFICATION);
+  };
+  // After a stall of the event loop, timers fire before the bytes that arrived meanwhile are read.
+  const timer = setTimeout(() => setImmediate(greet), SILENCE_MS);
+  return () => {
+    isCancelled = true;
+    clearTimeout(timer);
+  };
+}
+
+/**
+ * Avoids sending the identification string twice: if it was already sent, the next write to the socket is dropped. The
+ * caller must ensure that the next write is the identification string.
+ */
+export function skipRepeatedGreeting(socket: Socket): void {
+  if (socket.bytesWritten === 0) return;
+  socket.write = () => Reflect.deleteProperty(socket, 'write');
+}
