@@ -32,6 +32,7 @@ import { LabelStore } from './labels/label-store.ts';
 import { DeviceLoginService } from './login/device-logins.ts';
 import { openLogins } from './login/logins.ts';
 import { WorkloadLoginService } from './login/workload-logins.ts';
+import { RootProxyApiCalls } from './membership/api-calls.ts';
 import { MembershipSigner, startReattesting } from './membership/attestor.ts';
 import { RegistryInventory, describeKnownAgent } from './membership/inventory.ts';
 import type { ReplicaObserver } from './membership/observer.ts';
@@ -205,7 +206,7 @@ async function openFeatures(
     ...own,
     pin: () => formatCaPin(keyring.rootPem),
     rotation: new CaRotation({ ...shared, identities, describeAgent: describeKnownAgent }),
-    inventory: core.inventory,
+    apiCalls: new RootProxyApiCalls(),
     labels: new LabelStore(store, audit),
     deviceLogins: new DeviceLoginService({
       ...shared,

@@ -32,7 +32,9 @@ async function listRoutes({ wire }: PermissionBench): Promise<readonly string[]>
   const served: string[] = [];
   for (const path of paths)
     for (const body of [undefined, {}]) {
-      const { status } = await wire.json(path, body);
+      const { status, body: answer } = await wire.json(path, body);
+      // A route that asks for a client certificate is that of a gRPC method, which has its own rows.
+      if (answer['code'] === 'unauthenticated') continue;
       if (status !== 404 && status !== 405) served.push(formatRoute(body ? { path, body: () => body } : { path }));
     }
   return served;

@@ -120,6 +120,7 @@ function buildComponents(context: BuildContext): ProxyComponents {
     ...context,
     ...core,
     ...listeners,
+    calls: services.calls,
     domain: context.config.domain,
   });
   return { ...core, ...services, ...listeners, registryUpdates };

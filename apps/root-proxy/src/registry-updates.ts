@@ -17,6 +17,8 @@ import { LabelUpdateAssembler } from './auth/label-updates.ts';
 import { EVERY_LEAF, isListedInLeafPolicies, LeafPolicyTracker } from './auth/leaf-policy-changes.ts';
 import type { ProxyAuthState } from './auth/auth-state.ts';
 import type { TunnelServer } from './tunnels/tunnel-server.ts';
+import { answerApiCall } from './registry/api-calls.ts';
+import type { UserMethods } from './registry/api-calls.ts';
 import type { EnrolmentAddresses } from './registry/enrolment-addresses.ts';
 import type { RegistryChannel, SilenceReason } from './registry/link.ts';
 import { parseSessionReply } from './registry/messages.ts';
@@ -40,6 +42,7 @@ export interface RegistryUpdateHandlerDeps {
   readonly peers: PeerPool;
   readonly security: ProxyAuthState;
   readonly enrolment: EnrolmentAddresses;
+  readonly calls: UserMethods;
   readonly recorder: ProxyRecorder;
 }
 
@@ -90,7 +93,13 @@ export class RegistryUpdateHandler implements SessionHost {
   }
 
   async #read(session: RegistrySession, number: number, hello: RegistryHello): Promise<void> {
-    const detail = await session.run(hello, (message) => this.#received(number, session.registry, message));
+    const { calls, recorder } = this.#deps;
+    const onError = (where: string, cause: unknown): void =>
+      recorder.fault('public', { kind: 'handler', where, cause });
+    const detail = await session.run(hello, (message) => {
+      if (message.kind?.$case === 'apiCall') void answerApiCall(message.kind.value, session, calls, onError);
+      else this.#received(number, session.registry, message);
+    });
     if (detail === undefined) return;
     this.#failed(session.registry, detail);
     this.#deps.runner.sessionEnded(number, detail);

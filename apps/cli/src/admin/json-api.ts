@@ -4,7 +4,7 @@ import type { IncomingMessage } from 'node:http';
 import { errorMessage } from '@xylem/base';
 import { HTTP1_PROTOCOL, openMutualTls } from '@xylem/connection';
 import { encodedMethod } from '@xylem/grpc';
-import { JsonGateway } from '@xylem/grpc/json';
+import { JsonGateway, ROOT_PROXY_ROUTES } from '@xylem/grpc/json';
 import { clientTransport, readBody } from '@xylem/net';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { parseTimeout, toAdminError } from '@xylem/client/admin/admin-client';
@@ -12,7 +12,6 @@ import { openAdminRoute } from '@xylem/client/admin/admin-route';
 import type { AdminFlags } from '@xylem/client/admin/admin-route';
 import { withRootProxy } from '@xylem/client/cluster/root-proxy-client';
 import { selectAdminClient } from './local-admin.ts';
-import { ROOT_PROXY_ROUTES } from './root-proxy-routes.ts';
 
 export interface ApiRequest {
   readonly method: string;

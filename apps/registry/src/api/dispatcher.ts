@@ -1,22 +1,23 @@
 import type { StreamPeer } from '@xylem/connection';
 import { handleUnreadUnary } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
-import type { EncodedCall, JsonRoute } from '@xylem/grpc/json';
-import { parseHostPort } from '@xylem/net';
+import type { EncodedCall, JsonResponse, JsonRoute } from '@xylem/grpc/json';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import type {
   EnrolmentCall,
   EnrolmentOperation,
   EnrolmentResponse,
   Relay,
+  Role,
   RootProxyAccess,
   StreamOperation,
   UnaryOperation,
 } from '@xylem/operations/operation';
 import { bodyTooLarge, parseRequestJson } from '@xylem/operations/request-body';
-import { unmapIpv4Address } from '@xylem/service';
 import { BACKDATE_MS, identityUri } from '@xylem/pki';
+import type { registry } from '@xylem/wire/registry';
 import { toRequestError, toStatusError } from '../error-mapping.ts';
+import { readIpAddress } from '../membership/peer-address.ts';
 import { isRecentLogin } from '../users/login-times.ts';
 import { withExplainedDeadline } from '../store/waits.ts';
 import { RegistryAuthorizer } from './authorizer.ts';
@@ -74,7 +75,7 @@ export class Dispatcher implements Relay {
    * Names the quota for a large body: one for each role that operations require. Administrators have their own, because
    * `xylem apply` starts with a diff, which auditors could otherwise block.
    */
-  chooseQuota({ caller }: UnaryOperation<RegistryServices>, peer: StreamPeer): string {
+  chooseQuota({ caller }: { readonly caller: Role }, peer: StreamPeer): string {
     return this.#authorizer.isAdmin(peer) ? `${caller}/admin` : caller;
   }
 
@@ -99,6 +100,29 @@ export class Dispatcher implements Relay {
     } catch (error) {
       throw toStatusError(error);
     }
+  }
+
+  /**
+   * Like `open`, for a method of root proxies. Any logged-in user may call, and the root proxy applies its own permission.
+   *
+   * @param relay The IP address from which the connection came.
+   */
+  openLive(
+    path: string,
+    peer: StreamPeer,
+    relay: string | undefined,
+  ): (request: Pick<registry.ApiCall, 'method' | 'url' | 'body'>) => Promise<JsonResponse> {
+    const method = { path, caller: 'user' } as const;
+    try {
+      this.#authorizer.authorize(method, peer);
+    } catch (error) {
+      throw toStatusError(error);
+    }
+    return (request) =>
+      withStatusErrors(() => {
+        const user = this.#authorizer.identify(method, peer).callerName;
+        return this.#services.apiCalls.send({ ...request, user, source: peer.address }, relay);
+      });
   }
 
   /** Calls a method for a user who is signed in to a root proxy's web UI. */
@@ -198,7 +222,7 @@ export class Dispatcher implements Relay {
   }
 
   #authorize(operation: Exclude<Operation, { kind: 'enrolment' }>, peer: StreamPeer): CallContext {
-    const address = unmapIpv4Address(parseHostPort(peer.address)?.host ?? '');
+    const address = readIpAddress(peer.address);
     return { ...this.#services, ...this.#authorizer.authorize(operation, peer), peer, address, relay: this };
   }
 

@@ -22,26 +22,25 @@ const MAX_LARGE_BYTES_PER_ROLE = 32 * MIB;
  */
 type ReserveBody = (quota: string, bytes: number) => void;
 
-/** Counts the bodies above the default size that are being received or handled. */
+/** Counts the bodies above the default size that are being received, handled or passed on. */
 export class LargeBodyQuota {
   readonly #bytes = new CountQuota(MAX_LARGE_BYTES_PER_ROLE);
 
   /** Holds what `work` reserves until it settles. */
   async during<Result>(work: (reserve: ReserveBody) => Promise<Result>): Promise<Result> {
-    const held: (readonly [quota: string, bytes: number])[] = [];
+    const releases: (() => void)[] = [];
     try {
-      return await work((quota, bytes) => {
-        if (bytes <= DEFAULT_BODY_BYTES.unary) return;
-        if (this.#bytes.acquire(quota, bytes).kind === 'refused')
-          throw toStatusError(
-            new RegistryRequestError('too-many', 'too many large requests are in progress', 'try again', {
-              reason: 'too-many',
-            }),
-          );
-        held.push([quota, bytes]);
-      });
+      return await work((quota, bytes) => void releases.push(this.hold(quota, bytes)));
     } finally {
-      for (const each of held) this.#bytes.release(...each);
+      for (const release of releases) release();
     }
+  }
+
+  /** Reserves memory until the returned function is called. */
+  hold(quota: string, bytes: number): () => void {
+    if (bytes <= DEFAULT_BODY_BYTES.unary) return () => undefined;
+    if (this.#bytes.acquire(quota, bytes).kind !== 'refused') return () => this.#bytes.release(quota, bytes);
+    const message = 'too many large requests are in progress';
+    throw toStatusError(new RegistryRequestError('too-many', message, 'try again', { reason: 'too-many' }));
   }
 }

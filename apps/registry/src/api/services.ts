@@ -18,6 +18,7 @@ import type { LabelStore } from '../labels/label-store.ts';
 import type { DeviceLoginService } from '../login/device-logins.ts';
 import type { LoginService } from '../login/logins.ts';
 import type { WorkloadLoginService } from '../login/workload-logins.ts';
+import type { RootProxyApiCalls } from '../membership/api-calls.ts';
 import type { RegistryInventory } from '../membership/inventory.ts';
 import type { SecurityBroadcaster } from '../membership/security-broadcaster.ts';
 import type { AppPinStore } from '../publish/app-pins.ts';
@@ -46,6 +47,7 @@ export interface RegistryServices {
   readonly verifier: StatementVerifier;
   readonly replica: RegistryRunner;
   readonly inventory: RegistryInventory;
+  readonly apiCalls: RootProxyApiCalls;
   readonly broadcaster: SecurityBroadcaster;
   readonly access: AccessServices;
   readonly accessReports: AccessReports;

@@ -2,7 +2,7 @@ import { searchAudit } from '@xylem/audit';
 import { operation } from '@xylem/operations/operation';
 import { RegistryService } from '@xylem/wire/registry';
 import type { Operation } from '../api/services.ts';
-import { KIB, MIB } from '../api/request-limits.ts';
+import { KIB, MAX_MESSAGE_BYTES, MIB } from '../api/request-limits.ts';
 
 const MAX_REPORTED = 500;
 
@@ -44,6 +44,15 @@ export const ROOT_PROXY_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'never',
     maxBodyBytes: 256 * KIB,
     handle: (request, { settings }) => searchAudit(settings.id, settings.audit.file, request),
+  }),
+  operation(RegistryService.answerApiCall, {
+    caller: 'root-proxy',
+    viaRootProxy: 'never',
+    maxBodyBytes: MAX_MESSAGE_BYTES,
+    handle: (answer, { apiCalls, callerName }) => {
+      apiCalls.answer(callerName, answer);
+      return {};
+    },
   }),
   operation(RegistryService.administer, {
     caller: 'root-proxy',

@@ -9,6 +9,7 @@ import { ATTRIBUTE, SPAN } from '@xylem/service';
 import type { SpanHandle } from '@xylem/service';
 import { isFormat1Certificate } from '@xylem/pki';
 import type { Operation, RegistryServices } from '../api/services.ts';
+import { readIpAddress } from './peer-address.ts';
 import { replyToWire, requestFromWire } from './session-messages.ts';
 
 type SessionStream = MessageStream<registry.SessionResponse, registry.SessionRequest>;
@@ -33,7 +34,7 @@ export function identifySession(caller: SessionIdentity, certificate: Uint8Array
 async function serveSession(stream: SessionStream, caller: SessionIdentity, services: RegistryServices): Promise<void> {
   const { replica } = services;
   const identity = identifySession(caller, stream.peer.certificate);
-  const port = new StreamPort(stream, services, () => replica.flowing(session));
+  const port = new StreamPort(stream, identity, services, () => replica.flowing(session));
   const session = replica.open({ identity, address: stream.peer.address, since: new Date().toISOString() }, port);
   try {
     for await (const message of stream) {
@@ -41,7 +42,7 @@ async function serveSession(stream: SessionStream, caller: SessionIdentity, serv
       // Ignore unknown messages, which newer root proxies may send.
       if (request === undefined) continue;
       if (message.kind?.$case === 'acquire') port.recording(message.kind.value);
-      if (message.kind?.$case === 'hello') port.capabilities = message.kind.value.capabilities?.names ?? [];
+      if (message.kind?.$case === 'hello') port.hello = message.kind.value;
       replica.received(session, request);
     }
   } finally {
@@ -50,10 +51,10 @@ async function serveSession(stream: SessionStream, caller: SessionIdentity, serv
   }
 }
 
-/** Writes the replica's replies to the stream and, after the welcome, security updates as well. */
+/** Writes the replica's replies to the stream and, after the welcome, security updates and API calls as well. */
 class StreamPort implements SessionTransport {
-  /** What the root proxy's hello announced. */
-  capabilities: readonly string[] = [];
+  hello: registry.ProxyHello | undefined;
+  readonly #identity: SessionIdentity;
   readonly #stream: SessionStream;
   readonly #deps: RegistryServices;
   readonly #onFlowing: () => void;
@@ -62,7 +63,8 @@ class StreamPort implements SessionTransport {
   /** Spans of pending claim requests, by request number. */
   readonly #spans = new Map<number, SpanHandle>();
 
-  constructor(stream: SessionStream, deps: RegistryServices, onFlowing: () => void) {
+  constructor(stream: SessionStream, identity: SessionIdentity, deps: RegistryServices, onFlowing: () => void) {
+    this.#identity = identity;
     this.#stream = stream;
     this.#deps = deps;
     this.#onFlowing = onFlowing;
@@ -101,7 +103,19 @@ class StreamPort implements SessionTransport {
   }
 
   #subscribe(): () => void {
-    return this.#deps.broadcaster.subscribe((message) => void this.#stream.send(message), this.capabilities);
+    const { broadcaster, apiCalls } = this.#deps;
+    const send = (message: registry.SessionResponse): void => void this.#stream.send(message);
+    const unsubscribe = broadcaster.subscribe(send, this.hello?.capabilities?.names ?? []);
+    if (this.#identity.kind !== 'proxy' || this.hello?.answersApiCalls !== true) return unsubscribe;
+    const detach = apiCalls.attach({
+      proxy: this.#identity.proxy,
+      address: readIpAddress(this.#stream.peer.address),
+      send: (value) => send({ kind: { $case: 'apiCall', value } }),
+    });
+    return () => {
+      unsubscribe();
+      detach();
+    };
   }
 
   close(reason: CloseReason, detail: string): void {

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
-import { RegistryRequestError } from '@xylem/operations/errors';
 import { parseAddressLabel } from '@xylem/base';
+import { RegistryRequestError } from '@xylem/operations/errors';
 import { POLICY_KEY, USERS_PREFIX } from '@xylem/pki';
 import {
   encodeAppsWithOptions,

@@ -2,12 +2,21 @@ import { isUtf8 } from 'node:buffer';
 import { STATUS_CODES, createServer } from 'node:http';
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
+import { finished } from 'node:stream';
 import type { StreamPeer } from '@xylem/connection';
-import { JSON_ERROR_STATUS, JsonApiError, JsonGateway, writeJsonResponse, toJsonRequest } from '@xylem/grpc/json';
+import {
+  JSON_ERROR_STATUS,
+  JsonApiError,
+  JsonGateway,
+  ROOT_PROXY_ROUTES,
+  writeJsonResponse,
+  toJsonRequest,
+} from '@xylem/grpc/json';
 import type { JsonResponse } from '@xylem/grpc/json';
 import { readBody } from '@xylem/net';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import type { JoinOrigin } from '@xylem/operations/operation';
+import { DEFAULT_BODY_BYTES } from '@xylem/operations/operation';
 import { bodyTooLarge, parseRequestJson } from '@xylem/operations/request-body';
 import type { Dispatcher } from '../api/dispatcher.ts';
 
@@ -19,7 +28,7 @@ const MAX_HEADERS = 32;
 const LINGER_MS = 1_000;
 /** A 401 needs a challenge (RFC 9110, section 15.5.2). No registered scheme stands for a TLS client certificate. */
 const CHALLENGE = { 'www-authenticate': 'ClientCertificate' };
-const NOT_FOUND = "path not found; live state, such as /v1/machines, is served at the web UI's address";
+const NOT_FOUND = 'path not found';
 
 /** Who is at the other end of a connection. */
 export interface HttpClient {
@@ -33,6 +42,7 @@ export interface HttpClient {
 export class RegistryHttpServer {
   readonly #dispatcher: Dispatcher;
   readonly #gateway: JsonGateway;
+  readonly #liveGateway: JsonGateway;
   readonly #server: Server;
   readonly #clients = new Map<Socket, HttpClient>();
   /** Connections whose request has reached a handler, which alone may respond. */
@@ -42,6 +52,7 @@ export class RegistryHttpServer {
   constructor(dispatcher: Dispatcher, onError: (where: string, cause: unknown) => void) {
     this.#dispatcher = dispatcher;
     this.#gateway = new JsonGateway({ routes: dispatcher.routes, onError, notFound: NOT_FOUND });
+    this.#liveGateway = new JsonGateway({ routes: ROOT_PROXY_ROUTES, onError, notFound: NOT_FOUND });
     // An error, even in a callback, affects only this request.
     const serve = (request: IncomingMessage, response: ServerResponse): void =>
       void this.#answer(request, response).then(
@@ -94,30 +105,57 @@ export class RegistryHttpServer {
     const { method = '', url = '', socket } = request;
     this.#dispatched.add(socket);
     const { peer = 'the connection has closed', origin } = this.#clients.get(socket) ?? {};
-    const isEnrolment = typeof peer === 'string' ? !this.#gateway.serves(url) : this.#dispatcher.servesEnrolment(url);
-    if (origin === undefined || !isEnrolment) {
-      const answer = await this.#dispatcher.largeBodies.during((reserve) =>
-        this.#gateway.answer(
-          toJsonRequest(request, (path) => {
-            const operation = this.#dispatcher.findUnary(path);
-            const quota = this.#dispatcher.chooseQuota(operation, requireCertificate(peer));
-            return readApiBody(request, response, operation.maxBodyBytes, (bytes) => reserve(quota, bytes));
-          }),
-          (path) => {
-            const call = this.#dispatcher.open(path, requireCertificate(peer));
-            return (bytes) => {
-              requireCertificate(peer);
-              return call(bytes);
-            };
-          },
-        ),
-      );
+    const isLive = this.#liveGateway.serves(url);
+    const isApi = typeof peer === 'string' ? this.#gateway.serves(url) : !this.#dispatcher.servesEnrolment(url);
+    if (origin === undefined || isLive || isApi) {
+      const answer = await (isLive
+        ? this.#askRootProxy(request, response, peer, origin)
+        : this.#call(request, response, peer));
       return answer.status === 401 ? { ...answer, headers: { ...answer.headers, ...CHALLENGE } } : answer;
     }
     const body = (maxBytes: number): Promise<unknown> => readJson(request, maxBytes);
     const from = { address: origin.client ?? origin.peer, origin, isReadableByRootProxy: false };
     const { status, retryAfter, text } = await this.#dispatcher.answer({ method, path: url, ...from, body });
     return { status, text, headers: retryAfter === undefined ? {} : { 'retry-after': String(retryAfter) } };
+  }
+
+  /** Answers a route of the registry's own operations. */
+  #call(request: IncomingMessage, response: ServerResponse, peer: HttpClient['peer']): Promise<JsonResponse> {
+    return this.#dispatcher.largeBodies.during((reserve) =>
+      this.#gateway.answer(
+        toJsonRequest(request, (path) => {
+          const operation = this.#dispatcher.findUnary(path);
+          const quota = this.#dispatcher.chooseQuota(operation, requireCertificate(peer));
+          return readApiBody(request, response, operation.maxBodyBytes, (bytes) => reserve(quota, bytes));
+        }),
+        (path) => {
+          const call = this.#dispatcher.open(path, requireCertificate(peer));
+          return (bytes) => {
+            requireCertificate(peer);
+            return call(bytes);
+          };
+        },
+      ),
+    );
+  }
+
+  /** Answers a route for live state. No other request reaches a root proxy, because its body may hold a secret. */
+  #askRootProxy(
+    request: IncomingMessage,
+    response: ServerResponse,
+    peer: HttpClient['peer'],
+    origin: JoinOrigin | undefined,
+  ): Promise<JsonResponse> {
+    const json = toJsonRequest(request, () => readApiBody(request, response, DEFAULT_BODY_BYTES.unary));
+    return this.#liveGateway.dispatch(json, async ({ path }) => {
+      const call = this.#dispatcher.openLive(path, requireCertificate(peer), origin?.peer);
+      const body = await json.body(path);
+      const quota = this.#dispatcher.chooseQuota({ caller: 'user' }, requireCertificate(peer));
+      const answer = await call({ method: json.method, url: json.url, body });
+      // The root proxy chose the size, and the client chooses how long the answer stays in memory.
+      finished(response, this.#dispatcher.largeBodies.hold(quota, Buffer.byteLength(answer.text)));
+      return answer;
+    });
   }
 }
 
@@ -135,12 +173,12 @@ async function readApiBody(
   request: IncomingMessage,
   response: ServerResponse,
   maxBodyBytes: number,
-  reserve: (bytes: number) => void,
+  reserve?: (bytes: number) => void,
 ): Promise<Buffer> {
   const tooLarge = new JsonApiError('too-large', `the body must be at most ${maxBodyBytes} bytes`);
   const { 'content-length': length = 0, 'transfer-encoding': encoding } = request.headers;
   if (Number(length) > maxBodyBytes) throw tooLarge;
-  reserve(encoding === undefined ? Number(length) : maxBodyBytes);
+  reserve?.(encoding === undefined ? Number(length) : maxBodyBytes);
   if (request.headers.expect?.toLowerCase() === '100-continue') response.writeContinue();
   return readBody(request, maxBodyBytes, () => tooLarge).catch((error: unknown) => {
     throw error === tooLarge ? tooLarge : new JsonApiError('invalid', 'the body ended early');

@@ -2,15 +2,15 @@
 import { errorMessage, upgradeRequiredMessage } from '@xylem/base';
 import { GrpcServer } from '@xylem/grpc';
 import type { ServerFault } from '@xylem/grpc';
-import { parseHostPort } from '@xylem/net';
 import type { TlsSource } from '@xylem/pki';
-import { EVENT, METRIC, unmapIpv4Address } from '@xylem/service';
+import { EVENT, METRIC } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import { Dispatcher } from '../api/dispatcher.ts';
 import type { DispatcherHooks } from '../api/dispatcher.ts';
 import { MAX_MESSAGE_BYTES, MAX_STREAM_MESSAGE_BYTES } from '../api/request-limits.ts';
 import type { RegistryServices } from '../api/services.ts';
 import { OPERATIONS } from '../api/table.ts';
+import { readIpAddress } from '../membership/peer-address.ts';
 import { RemoteAdminServer } from './admin-listener.ts';
 import { RegistryHttpServer } from './http-server.ts';
 import { EnrolmentListener, USER_CONNECTION_MS } from './listener.ts';
@@ -56,7 +56,7 @@ export function openServers(
   });
   const admin = new RemoteAdminServer(domain, { ...common, services: dispatcher.bind('public') });
   const isRootProxy = (address: string): boolean =>
-    replica.status().sessions.some((each) => unmapIpv4Address(parseHostPort(each.address)?.host ?? '') === address);
+    replica.status().sessions.some((each) => readIpAddress(each.address) === address);
   const { onError } = hooks;
   const enrolment = new EnrolmentListener({
     domain,

@@ -32,6 +32,7 @@ export interface ProxyServices {
   readonly methods: Readonly<Record<PortName, readonly MethodBinding[]>>;
   readonly site: Pick<WebUiServer, 'serve' | 'upgrade' | 'close'>;
   readonly apps: WebAppProxy;
+  readonly calls: BrowserRpcBridge;
   readonly machines: MachineDirectory;
   readonly catalog: ExecutableCatalog;
 }
@@ -75,8 +76,8 @@ export function buildServices(context: BuildContext, core: TunnelCore): ProxySer
     public: bindMethods(OPERATIONS, 'public', services, guard),
     peer: bindMethods(OPERATIONS, 'peer', services, guard),
   };
-  const { apps, machines } = services;
-  return { features, guard, methods, site: new WebUiServer(OPERATIONS, services), apps, machines, catalog };
+  const { apps, calls, machines } = services;
+  return { features, guard, methods, site: new WebUiServer(OPERATIONS, services), apps, calls, machines, catalog };
 }
 
 function buildStatusServices(context: BuildContext, core: TunnelCore, features: readonly ProxyFeature[]) {

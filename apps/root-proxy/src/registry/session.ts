@@ -171,7 +171,8 @@ export class RegistrySession implements ProxySession {
       RegistryService.session,
     );
     this.#stream = stream;
-    stream.send({ kind: { $case: 'hello', value: { ...hello, capabilities: { names: [...CAPABILITIES] } } } });
+    const offers = { capabilities: { names: [...CAPABILITIES] }, answersApiCalls: true };
+    stream.send({ kind: { $case: 'hello', value: { ...hello, ...offers } } });
     for await (const message of stream) {
       this.#heardAt = now();
       if (!this.#over) received(message);

@@ -4,3 +4,4 @@ export { JsonGateway, writeJsonResponse, toJsonRequest } from './json/gateway.ts
 export type { EncodedCall, JsonResponse, JsonRequest } from './json/gateway.ts';
 export { JSON_PAGE_SIZE, parseRoute } from './json/routes.ts';
 export type { JsonRoute, RoutePattern } from './json/routes.ts';
+export { ROOT_PROXY_ROUTES } from './json/root-proxy-routes.ts';

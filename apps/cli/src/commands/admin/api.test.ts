@@ -146,10 +146,29 @@ describe('the JSON API', { timeout: 170_000 }, () => {
     }
   });
 
-  it('says where live state is served, and does not tell a user without a role to log in again', async () => {
-    const { status, body } = await curl('reporter', '/v1/machines');
-    assert.deepEqual([status, body.code], [404, 'not-found']);
-    assert.match(body.error, /web UI's address/);
+  it('serves every documented route at one address, to one client certificate', async () => {
+    const routes = Object.entries<Record<string, { description: string; requestBody?: object }>>(OPENAPI.paths).flatMap(
+      ([path, verbs]) => Object.entries(verbs).map(([verb, rest]) => ({ ...rest, verb: verb.toUpperCase(), path })),
+    );
+    assert.ok(routes.length >= 60);
+    for (const { verb, path, description, requestBody } of routes) {
+      // Only the server of a route knows its fields, and it checks them only for a caller whom it admits.
+      const probe = requestBody === undefined ? ['-G', '-d', 'probe=1'] : ['--json', '{"probe": 1}'];
+      const { status, body } = await curl('alice', path.replaceAll(/\{\w+\}/g, '1'), '-X', verb, ...probe);
+      const isLocal = description.endsWith('Callers: the local administrator.');
+      assert.equal(status, isLocal ? 403 : 400, `${verb} ${path}: ${body.error}`);
+      assert.match(body.error, isLocal ? /local administrator/ : /unknown field "probe"/, `${verb} ${path}`);
+    }
+  });
+
+  it("shows live state at that address as the root proxy's permissions allow", async () => {
+    assert.equal((await curl('bob', '/v1/status')).body.proxies.length, 1);
+    assert.ok((await curl('reporter', '/v1/audit-events?user=bob')).body.lines.length > 0);
+    assert.equal((await curl('bob', '/v1/audit-events')).status, 403);
+    assert.equal((await curl('reporter', '/v1/agent-upgrades', '--json', '{}')).status, 403);
+  });
+
+  it('does not tell a user without a role to log in again', async () => {
     const { err } = await server.runAs('bob', 'audit');
     assert.match(err, /only administrators and auditors can read the audit log; xylem whoami shows your login/);
   });
@@ -199,6 +218,7 @@ describe('the JSON API', { timeout: 170_000 }, () => {
       () => 'the machine is listed',
     );
     assert.equal((await api('reporter', '/v1/machines')).machines[0].leaf, 'first');
+    assert.equal((await curl('reporter', '/v1/machines')).body.machines[0].leaf, 'first');
     assert.match(
       (await api('reporter', 'GET', '/v1/audit-events', '-f', 'words[]=reporter')).lines.join(),
       /user\/reporter/,
@@ -218,7 +238,8 @@ describe('the JSON API', { timeout: 170_000 }, () => {
     const [host, port] = server.root.split(':');
     const env = { PATH: process.env['PATH'], HOME: join(server.directory, 'reporter') };
     const shell = example('sh', '--connect-to').replace('xylem.example.com:443', server.root);
-    assert.equal(JSON.parse((await run('sh', ['-c', shell], { env })).stdout).users[0].name, 'alice');
+    const [users, machines] = JSON.parse(`[${(await run('sh', ['-c', shell], { env })).stdout.replace('}{', '},{')}]`);
+    assert.deepEqual([users.users[0].name, machines.machines[0].leaf], ['alice', 'first']);
     const python = example('python', 'ssl').replace('"xylem.example.com", 443', `"${host}", ${port}`);
     assert.equal((await run('python3', ['-c', python], { env })).stdout, 'alice\nbob\nreporter\n');
   });

@@ -27,6 +27,7 @@ export interface Caller {
 
 export interface PermissionBench {
   readonly wire: RegistryWire;
+  readonly ports: { readonly port: number; readonly enrolPort: number };
   readonly callers: readonly Caller[];
   /** The local administrator's channel, for creating what a request needs. */
   readonly local: GrpcChannel;
@@ -112,5 +113,5 @@ export async function openPermissionBench(t: TestContext): Promise<PermissionBen
   const signal = AbortSignal.timeout(DEADLINE_MS);
   while ((await wire.json('/v1/logins', { accessToken: removed.accessToken })).status === 200)
     await delay(10, undefined, { signal });
-  return { wire, callers, local, proxy: wire.channel(proxy.tls, 'direct') };
+  return { wire, ports: registry, callers, local, proxy: wire.channel(proxy.tls, 'direct') };
 }

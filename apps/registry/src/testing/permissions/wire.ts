@@ -4,6 +4,7 @@ import type { MethodDefinition } from '@grpc/grpc-js';
 import { GrpcChannel, StatusError } from '@xylem/grpc';
 import type { TlsMaterial } from '@xylem/pki';
 import { RegistryService } from '@xylem/wire/registry';
+import { MAX_MESSAGE_BYTES } from '../../api/request-limits.ts';
 import { DOMAIN } from '../enrolment.ts';
 import { post, sendRaw } from '../raw-enrolment.ts';
 
@@ -34,6 +35,7 @@ export class RegistryWire {
       // `memoryTlsSource` would reject the anonymous caller, which has no certificate.
       tls: { current: () => material, onChange: () => () => undefined },
       timeoutMs: DEADLINE_MS,
+      maxMessageBytes: MAX_MESSAGE_BYTES,
     });
     this.#t.after(() => channel.close());
     return channel;

@@ -16,6 +16,8 @@ export interface BrowserRpcBridgeDeps {
   readonly administer: (request: wire.AdministerRequest) => Promise<wire.AdministerResponse>;
 }
 
+type AuthenticatedCaller = Pick<UserPrincipal, 'user' | 'source'> & { readonly notAfterMs?: number };
+
 /** The registry decides which methods of these services the web UI may call. */
 const ADMIN = /^\/xylem\.admin\.v1\.(?:Admin|Resource|User|Workload)Service\//;
 
@@ -47,9 +49,14 @@ export class BrowserRpcBridge {
       const { response } = await this.#administer({ accessToken: principal.token, method: path, request });
       return Buffer.from(response);
     }
+    return this.callAs(principal, path, request);
+  }
+
+  /** Calls one of the root proxy's own methods for a user who has been authenticated. Rejects with a StatusError. */
+  async callAs(caller: AuthenticatedCaller, path: string, request: Buffer): Promise<Buffer> {
     const method = this.#findMethod(path);
     if (method?.call === undefined) throw new StatusError(Status.UNIMPLEMENTED, 'unknown method');
-    return method.call(request, { peer: this.#peerOf(principal), metadata: () => undefined });
+    return method.call(request, { peer: this.#peerOf(caller), metadata: () => undefined });
   }
 
   /**
@@ -82,8 +89,8 @@ export class BrowserRpcBridge {
     }
   }
 
-  /** Presents a token-authenticated user to the handlers as a certificate-authenticated peer with the same identity. */
-  #peerOf({ user, source, notAfterMs }: UserPrincipal): StreamPeer {
+  /** Presents a user to the handlers as a certificate-authenticated peer with the same identity. */
+  #peerOf({ user, source, notAfterMs }: AuthenticatedCaller): StreamPeer {
     return {
       address: source,
       uris: [identityUri({ kind: 'user', user }, this.#domain)],

@@ -47,15 +47,9 @@ export class JsonGateway {
    *
    * @param authorize Returns the call of a gRPC method for this caller, or throws a StatusError or a JsonApiError.
    */
-  async answer(
-    request: JsonRequest,
-    authorize: (path: string) => EncodedCall | Promise<EncodedCall>,
-  ): Promise<JsonResponse> {
-    let where = 'the JSON API';
-    try {
+  answer(request: JsonRequest, authorize: (path: string) => EncodedCall | Promise<EncodedCall>): Promise<JsonResponse> {
+    return this.dispatch(request, async (route, values) => {
       const [path = ''] = request.url.split('?', 1);
-      const { route, values } = this.#find(request.method, path);
-      where = route.route;
       const call = await authorize(route.path);
       const sent = await request.body(route.path);
       const body = parseRoute(route.route).hasBody ? sent : undefined;
@@ -77,6 +71,19 @@ export class JsonGateway {
         return { status: 400, headers: {}, text: JSON.stringify({ code: 'invalid', error, problems }) };
       }
       return { status: route.creates === true ? 201 : 200, headers: {}, text: JSON.stringify(response) };
+    });
+  }
+
+  /** Finds a request's route and passes it to `respond`, whose errors become responses. Never rejects. */
+  async dispatch(
+    { method, url }: JsonRequest,
+    respond: (route: JsonRoute, values: ReadonlyMap<string, string>) => Promise<JsonResponse>,
+  ): Promise<JsonResponse> {
+    let where = 'the JSON API';
+    try {
+      const { route, values } = this.#find(method, url.split('?', 1)[0] ?? '');
+      where = route.route;
+      return await respond(route, values);
     } catch (error) {
       const known = toJsonApiError(error);
       if (known === undefined) this.#options.onError(where, error);

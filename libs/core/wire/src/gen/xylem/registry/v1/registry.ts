@@ -134,6 +134,9 @@ export interface SessionResponse {
     | //
     /** Trusted labels. All of them are sent before the first `security`, and after that only the changes. */
     { $case: "labels"; value: LabelUpdate }
+    | //
+    /** Sent only if the hello had `answers_api_calls`. */
+    { $case: "apiCall"; value: ApiCall }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -165,7 +168,11 @@ export interface ProxyHello {
     | string
     | undefined;
   /** The root proxy can route dials without the claims of the others. With `tunnelsPerAgent` it receives only its own. */
-  locatesSites?: boolean | undefined;
+  locatesSites?:
+    | boolean
+    | undefined;
+  /** The root proxy answers `api_call`. */
+  answersApiCalls?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -701,6 +708,37 @@ export interface AdministerResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+/**
+ * A request for live state that reached the registry's JSON API. The registry has authenticated the user, and passes on
+ * no header and no credential.
+ */
+export interface ApiCall {
+  id: string;
+  user: string;
+  /** The client's address, as host:port. */
+  source: string;
+  /** The HTTP method. */
+  method: string;
+  /** The path and the query. */
+  url: string;
+  body: Buffer;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface AnswerApiCallRequest {
+  /** The `id` of the call. */
+  id: string;
+  /** The HTTP status. */
+  status: number;
+  /** The response as JSON, which the registry passes on without parsing it. */
+  text: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface AnswerApiCallResponse {
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 function createBaseSessionRequest(): SessionRequest {
   return { kind: undefined, _unknownFields: {} };
 }
@@ -909,6 +947,9 @@ export const SessionResponse: MessageFns<SessionResponse> = {
       case "labels":
         LabelUpdate.encode(message.kind.value, writer.uint32(162).fork()).join();
         break;
+      case "apiCall":
+        ApiCall.encode(message.kind.value, writer.uint32(170).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1030,6 +1071,14 @@ export const SessionResponse: MessageFns<SessionResponse> = {
             message.kind = { $case: "labels", value: LabelUpdate.decode(reader, reader.uint32()) };
             continue;
           }
+          case 21: {
+            if (tag !== 170) {
+              break;
+            }
+
+            message.kind = { $case: "apiCall", value: ApiCall.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1128,6 +1177,12 @@ export const SessionResponse: MessageFns<SessionResponse> = {
         }
         break;
       }
+      case "apiCall": {
+        if (object.kind?.value !== undefined && object.kind?.value !== null) {
+          message.kind = { $case: "apiCall", value: ApiCall.fromPartial(object.kind.value) };
+        }
+        break;
+      }
     }
     return message;
   },
@@ -1147,6 +1202,7 @@ function createBaseProxyHello(): ProxyHello {
     capabilities: undefined,
     zone: undefined,
     locatesSites: undefined,
+    answersApiCalls: undefined,
     _unknownFields: {},
   };
 }
@@ -1194,6 +1250,9 @@ export const ProxyHello: MessageFns<ProxyHello> = {
     }
     if (message.locatesSites !== undefined) {
       writer.uint32(120).bool(message.locatesSites);
+    }
+    if (message.answersApiCalls !== undefined) {
+      writer.uint32(128).bool(message.answersApiCalls);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1315,6 +1374,14 @@ export const ProxyHello: MessageFns<ProxyHello> = {
             message.locatesSites = reader.bool();
             continue;
           }
+          case 16: {
+            if (tag !== 128) {
+              break;
+            }
+
+            message.answersApiCalls = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1358,6 +1425,7 @@ export const ProxyHello: MessageFns<ProxyHello> = {
       : undefined;
     message.zone = object.zone ?? undefined;
     message.locatesSites = object.locatesSites ?? undefined;
+    message.answersApiCalls = object.answersApiCalls ?? undefined;
     return message;
   },
 };
@@ -6687,6 +6755,291 @@ export const AdministerResponse: MessageFns<AdministerResponse> = {
   },
 };
 
+function createBaseApiCall(): ApiCall {
+  return { id: "", user: "", source: "", method: "", url: "", body: Buffer.alloc(0), _unknownFields: {} };
+}
+
+export const ApiCall: MessageFns<ApiCall> = {
+  encode(message: ApiCall, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== "") {
+      writer.uint32(10).string(message.id);
+    }
+    if (message.user !== "") {
+      writer.uint32(18).string(message.user);
+    }
+    if (message.source !== "") {
+      writer.uint32(26).string(message.source);
+    }
+    if (message.method !== "") {
+      writer.uint32(34).string(message.method);
+    }
+    if (message.url !== "") {
+      writer.uint32(42).string(message.url);
+    }
+    if (message.body.length !== 0) {
+      writer.uint32(50).bytes(message.body);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): ApiCall {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseApiCall();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.user = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.source = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.method = reader.string();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.url = reader.string();
+            continue;
+          }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.body = Buffer.from(reader.bytes());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<ApiCall>, I>>(base?: I): ApiCall {
+    return ApiCall.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<ApiCall>, I>>(object: I): ApiCall {
+    const message = createBaseApiCall();
+    message.id = object.id ?? "";
+    message.user = object.user ?? "";
+    message.source = object.source ?? "";
+    message.method = object.method ?? "";
+    message.url = object.url ?? "";
+    message.body = object.body ?? Buffer.alloc(0);
+    return message;
+  },
+};
+
+function createBaseAnswerApiCallRequest(): AnswerApiCallRequest {
+  return { id: "", status: 0, text: "", _unknownFields: {} };
+}
+
+export const AnswerApiCallRequest: MessageFns<AnswerApiCallRequest> = {
+  encode(message: AnswerApiCallRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.id !== "") {
+      writer.uint32(10).string(message.id);
+    }
+    if (message.status !== 0) {
+      writer.uint32(16).uint32(message.status);
+    }
+    if (message.text !== "") {
+      writer.uint32(26).string(message.text);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AnswerApiCallRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAnswerApiCallRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.id = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.status = reader.uint32();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.text = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<AnswerApiCallRequest>, I>>(base?: I): AnswerApiCallRequest {
+    return AnswerApiCallRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<AnswerApiCallRequest>, I>>(object: I): AnswerApiCallRequest {
+    const message = createBaseAnswerApiCallRequest();
+    message.id = object.id ?? "";
+    message.status = object.status ?? 0;
+    message.text = object.text ?? "";
+    return message;
+  },
+};
+
+function createBaseAnswerApiCallResponse(): AnswerApiCallResponse {
+  return { _unknownFields: {} };
+}
+
+export const AnswerApiCallResponse: MessageFns<AnswerApiCallResponse> = {
+  encode(message: AnswerApiCallResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AnswerApiCallResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAnswerApiCallResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<AnswerApiCallResponse>, I>>(base?: I): AnswerApiCallResponse {
+    return AnswerApiCallResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<AnswerApiCallResponse>, I>>(_: I): AnswerApiCallResponse {
+    const message = createBaseAnswerApiCallResponse();
+    return message;
+  },
+};
+
 /** Served by registry replicas to root proxies: membership and claims. The registry is the only client of etcd. */
 export type RegistryServiceService = typeof RegistryServiceService;
 export const RegistryServiceService = {
@@ -6867,6 +7220,17 @@ export const RegistryServiceService = {
     responseSerialize: (value: ScimResponse): Buffer => Buffer.from(ScimResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ScimResponse => ScimResponse.decode(value),
   },
+  /** Answers an `api_call` that the calling root proxy received in its session. */
+  answerApiCall: {
+    path: "/xylem.registry.v1.RegistryService/AnswerApiCall" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: AnswerApiCallRequest): Buffer => Buffer.from(AnswerApiCallRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): AnswerApiCallRequest => AnswerApiCallRequest.decode(value),
+    responseSerialize: (value: AnswerApiCallResponse): Buffer =>
+      Buffer.from(AnswerApiCallResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): AnswerApiCallResponse => AnswerApiCallResponse.decode(value),
+  },
 } as const;
 
 export interface RegistryServiceServer extends UntypedServiceImplementation {
@@ -6908,6 +7272,8 @@ export interface RegistryServiceServer extends UntypedServiceImplementation {
   getUserId: handleUnaryCall<GetUserIdRequest, GetUserIdResponse>;
   /** Answers an identity provider's request to `/scim/v2`. It can only take access away. */
   scim: handleUnaryCall<ScimRequest, ScimResponse>;
+  /** Answers an `api_call` that the calling root proxy received in its session. */
+  answerApiCall: handleUnaryCall<AnswerApiCallRequest, AnswerApiCallResponse>;
 }
 
 export interface RegistryServiceClient extends Client {
@@ -7157,6 +7523,22 @@ export interface RegistryServiceClient extends Client {
     metadata: Metadata,
     options: Partial<CallOptions>,
     callback: (error: ServiceError | null, response: ScimResponse) => void,
+  ): ClientUnaryCall;
+  /** Answers an `api_call` that the calling root proxy received in its session. */
+  answerApiCall(
+    request: AnswerApiCallRequest,
+    callback: (error: ServiceError | null, response: AnswerApiCallResponse) => void,
+  ): ClientUnaryCall;
+  answerApiCall(
+    request: AnswerApiCallRequest,
+    metadata: Metadata,
+    callback: (error: ServiceError | null, response: AnswerApiCallResponse) => void,
+  ): ClientUnaryCall;
+  answerApiCall(
+    request: AnswerApiCallRequest,
+    metadata: Metadata,
+    options: Partial<CallOptions>,
+    callback: (error: ServiceError | null, response: AnswerApiCallResponse) => void,
   ): ClientUnaryCall;
 }
 

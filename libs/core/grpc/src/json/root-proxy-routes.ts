@@ -1,9 +1,12 @@
-import type { JsonRoute } from '@xylem/grpc/json';
+import type { JsonRoute } from './routes.ts';
 
 const ACCESS = '/xylem.access.v1.AccessService';
 const UPGRADE = '/xylem.upgrade.v1.UpgradeService';
 
-/** The JSON routes in the root proxy's operation table. They are repeated here so that the CLI need not load it. */
+/**
+ * The JSON routes in the root proxy's operation table, which serve live state. They are repeated here for the CLI and
+ * the registry, which pass requests for them on to a root proxy.
+ */
 export const ROOT_PROXY_ROUTES: readonly JsonRoute[] = [
   { route: 'GET /v1/status', path: `${ACCESS}/GetStatus` },
   { route: 'GET /v1/machines', path: `${ACCESS}/ListMachines` },
