@@ -47,14 +47,14 @@ export function addNamesCommand(program: Command, terminal: Terminal): void {
   const print = ({ json }: JsonFlag, value: object, text: string): void =>
     terminal.out(json === true ? formatJsonOutput(value) : text);
   add('install', 'install and start the name helper (needs root)').action(async (flags: JsonFlag) => {
-    const { installNameHelper } = await import('../helper/install.ts');
+    const { installNameHelper } = await import('../privileged/install.ts');
     if (process.platform !== 'linux') terminal.note('warning: names are experimental on macOS and Windows\n');
     const resolver = await asAdministrator('install', installNameHelper);
     print(flags, { resolver }, `names resolve through ${resolver}\nnext, in your own account: xylem up\n`);
   });
   add('uninstall', 'remove the name helper and undo its changes (needs root)').action(async (flags: JsonFlag) => {
-    const { hasNameHelper } = await import('../helper/installation.ts');
-    const { removeNameHelper } = await import('../helper/install.ts');
+    const { hasNameHelper } = await import('../privileged/installation.ts');
+    const { removeNameHelper } = await import('../privileged/install.ts');
     const removed = hasNameHelper();
     if (removed) await asAdministrator('uninstall', removeNameHelper);
     print(flags, { removed }, removed ? 'removed the name helper\n' : 'the name helper is not installed\n');
@@ -63,7 +63,7 @@ export function addNamesCommand(program: Command, terminal: Terminal): void {
     .command('serve')
     .description('run the name helper in the foreground, in a pod or without systemd (needs root)')
     .action(async () => {
-      const { serveNames } = await import('../helper/serve.ts');
+      const { serveNames } = await import('../privileged/serve.ts');
       await asAdministrator('serve', () => serveNames((text) => terminal.note(`${text}\n`)));
     });
   add('add <name>', 'list a host of a large network, if names resolve through /etc/hosts').action(

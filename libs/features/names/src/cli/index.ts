@@ -2,11 +2,11 @@
 import type { CliFeature } from '@xylem/client/feature';
 import { addNamesCommand } from './commands.ts';
 import { diagnoseNames } from './doctor.ts';
-import { hasNameHelper } from '../helper/installation.ts';
+import { hasNameHelper } from '../privileged/installation.ts';
 
 const REMOVAL = {
   what: 'the name helper',
-  run: async () => (await import('../helper/install.ts')).removeNameHelper(),
+  run: async () => (await import('../privileged/install.ts')).removeNameHelper(),
 };
 
 export const FEATURE: CliFeature = {
