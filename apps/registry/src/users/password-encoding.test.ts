@@ -12,7 +12,11 @@ test('a request that has timed out gets no hash to store', async (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const hasher = new PasswordHasher({ N: 16, r: 1, p: 1 });
   let hashed: Promise<unknown> = Promise.resolve();
-  const request = withExplainedDeadline(() => (hashed = hasher.hash('a new password')), 5_000, assert.fail);
+  const request = withExplainedDeadline(
+    () => (hashed = hasher.hash('a new password')),
+    5_000,
+    (problem) => assert.fail(problem),
+  );
   t.mock.timers.tick(5_000);
   await Promise.all([
     assert.rejects(request, /did not finish the request/),

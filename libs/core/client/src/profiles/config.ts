@@ -17,8 +17,6 @@ import { clientFile, peekSettings } from './client-file.ts';
 import { DEFAULT_PROFILE, listProfiles, missingProfileError, permanentDirectory, selectLogin } from './profiles.ts';
 import type { Profile, ProfileFlags } from './profiles.ts';
 
-export { configDirectory } from './profiles.ts';
-
 /** Options shared by all commands that connect to a root proxy. */
 export interface ConnectionFlags extends ProfileFlags {
   readonly domain?: string;

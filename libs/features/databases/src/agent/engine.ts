@@ -13,7 +13,6 @@ import { DatabaseCredentials } from './credentials.ts';
 export { MIN_SECRET_CHARACTERS } from './credentials.ts';
 export { findStatusFile, parseStatus } from './status-file.ts';
 export type { DatabaseStatus } from './status-file.ts';
-export { databaseSchema } from '@xylem/agent/config-keys/databases';
 export type { DatabaseEntry } from '@xylem/agent/nodes/list';
 
 export interface DatabaseEngineOptions extends Partial<Pick<DatabaseServer, 'password' | 'onAccountChange'>> {
