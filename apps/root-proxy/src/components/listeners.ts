@@ -149,7 +149,7 @@ function makePorts(
   });
   const peer = new TcpListener({
     key: 'peer.listen',
-    gate: limiter,
+    limiter,
     balancers: [],
     onArrival: (arrival) => void behind.acceptor.accept(arrival, 'peer'),
     refused: (source, cause, detail) => recorder.connectionRejected(source, cause, detail, 'peer'),

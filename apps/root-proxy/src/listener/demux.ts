@@ -96,7 +96,7 @@ export class PublicPortDemux {
     const { limiter, balancers, refused, clientTimeoutMs } = this.#deps;
     const port = new TcpListener({
       key,
-      gate: limiter,
+      limiter,
       balancers,
       refused,
       clientTimeoutMs,

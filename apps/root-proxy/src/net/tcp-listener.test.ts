@@ -23,7 +23,7 @@ async function listening(t: TestContext, balancers: readonly string[], places = 
   let wake = (): void => undefined;
   const port = new TcpListener({
     key: 'listen',
-    gate: new PreAuthLimiter(places),
+    limiter: new PreAuthLimiter(places),
     balancers,
     onArrival: (arrival) => {
       arrivals.push(arrival);
@@ -115,7 +115,7 @@ test('accepts several connections in one turn of the event loop', { skip: proces
   };
   const port = new TcpListener({
     key: 'listen',
-    gate: new PreAuthLimiter(100),
+    limiter: new PreAuthLimiter(100),
     balancers: [],
     onArrival,
     refused: () => undefined,
@@ -136,7 +136,7 @@ test('listening fails on a port that another listener uses', async (t) => {
   const { port } = await listening(t, []);
   const second = new TcpListener({
     key: 'listen',
-    gate: new PreAuthLimiter(1),
+    limiter: new PreAuthLimiter(1),
     balancers: [],
     onArrival: () => undefined,
     refused: () => undefined,

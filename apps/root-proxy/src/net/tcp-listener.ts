@@ -19,7 +19,7 @@ import type { IncomingConnection } from '@xylem/proxy/net/clients';
 export interface TcpListenerOptions {
   /** The configuration key of the address, for error messages. */
   readonly key: string;
-  readonly gate: PreAuthLimiter;
+  readonly limiter: PreAuthLimiter;
   /** Networks (CIDR) of balancers, which begin each connection with a PROXY header. */
   readonly balancers: readonly string[];
   /** How long a client may be unresponsive before it is disconnected (`limits.clientTimeoutMs`). */
@@ -71,7 +71,7 @@ export class TcpListener {
 
   async #accept(socket: Socket): Promise<void> {
     socket.on('error', ignore);
-    const { balancers, gate, refused, onArrival, turnAway, clientTimeoutMs = CLIENT_TIMEOUT_MS } = this.#options;
+    const { balancers, limiter, refused, onArrival, turnAway, clientTimeoutMs = CLIENT_TIMEOUT_MS } = this.#options;
     enforceClientTimeout(socket, clientTimeoutMs);
     const { remoteAddress = '' } = socket;
     const behindBalancer =
@@ -86,7 +86,7 @@ export class TcpListener {
     if (addresses === undefined || socket.destroyed) return;
     if (shortage !== undefined) return turnAway?.(socket);
     const { source, destination } = addresses;
-    const leave = gate.acquire(clientNetworkKey(source), () => {
+    const leave = limiter.acquire(clientNetworkKey(source), () => {
       refused(source, 'limit', 'too many unauthenticated connections; closed the oldest one from this network');
       socket.destroy();
     });

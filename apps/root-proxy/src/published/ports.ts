@@ -110,7 +110,7 @@ export class PublishedPorts {
     const { host, balancers, refused, clientTimeoutMs } = this.#deps;
     const port = new TcpListener({
       key: 'published',
-      gate: this.#clients,
+      limiter: this.#clients,
       balancers,
       refused,
       clientTimeoutMs,

@@ -114,7 +114,11 @@ export class ProxyLaneServer {
   }
 
   /** Takes ownership of a lane. Returns its stream if the peer turns the lane into a relay. */
-  async serve(lane: Lane, peer: SecuredConnection['peer'], isRelayed: boolean): Promise<RelayedStream | undefined> {
+  async serve(
+    lane: Lane,
+    peer: SecuredConnection['peer'],
+    arrivedViaPeer: boolean,
+  ): Promise<RelayedStream | undefined> {
     const { guard, revoked, lanePool } = this.#deps;
     const refusal = revoked.refusal(peer);
     if (refusal !== undefined) {
@@ -129,8 +133,8 @@ export class ProxyLaneServer {
       return undefined;
     }
     this.#keep(lane, peer, holder.kind);
-    if (holder.kind !== 'agent') return this.#serveDials(lane, peer, holder, isRelayed);
-    lanePool.opened(holder.leaf, holder.agent, lane, isRelayed);
+    if (holder.kind !== 'agent') return this.#serveDials(lane, peer, holder, arrivedViaPeer);
+    lanePool.opened(holder.leaf, holder.agent, lane, arrivedViaPeer);
     return undefined;
   }
 
@@ -139,12 +143,12 @@ export class ProxyLaneServer {
     lane: Lane,
     peer: StreamPeer,
     holder: Extract<Identity, { kind: 'user' | 'proxy' }>,
-    isRelayed: boolean,
+    arrivedViaPeer: boolean,
   ): Promise<RelayedStream | undefined> {
     const name = peer.uris.join();
     for (let message = await this.#whileFree(lane, name); message; message = await this.#whileFree(lane, name)) {
       // Reject nested relays, which could otherwise stack TLS layers without limit.
-      if (holder.kind === 'proxy' && message.$case === 'relay' && !isRelayed)
+      if (holder.kind === 'proxy' && message.$case === 'relay' && !arrivedViaPeer)
         return { stream: lane.release(), via: holder.proxy, relay: message.value };
       const done = lane.done();
       const open = readOpenRequest(lane, message);

@@ -47,14 +47,14 @@ export interface DeploymentOverviewDeps {
 
 /** Collects the status of this root proxy and its peers, for the matrix of agents and proxies. */
 export class DeploymentOverview {
-  readonly #ports: DeploymentOverviewDeps;
+  readonly #deps: DeploymentOverviewDeps;
   /** The fan-outs in progress by leaf cluster, which concurrent callers share. */
   readonly #pendingQueries = new Map<string, Promise<readonly access.ProxyStatus[]>>();
   /** Limits how many responses are sent per event loop iteration. */
   readonly #answers = new FairScheduler(START_BUDGET);
 
-  constructor(ports: DeploymentOverviewDeps) {
-    this.#ports = ports;
+  constructor(deps: DeploymentOverviewDeps) {
+    this.#deps = deps;
   }
 
   /** Returns this root proxy's status, truncated to fit in one response. */
@@ -66,8 +66,8 @@ export class DeploymentOverview {
 
   /** @param leaf The leaf cluster whose tunnels are listed, or empty for all. */
   #own(leaf: string): access.ProxyStatus {
-    const { tunnelServer, dials, link } = this.#ports;
-    const web = this.#ports.webValidity();
+    const { tunnelServer, dials, link } = this.#deps;
+    const web = this.#deps.webValidity();
     const tunnels = tunnelServer
       .status()
       .tunnels.flatMap((status) => (leaf === '' || status.leaf === leaf ? this.#tunnelStatus(status) : []));
@@ -79,14 +79,14 @@ export class DeploymentOverview {
       openConnections: dials.openConnections,
       registryConnected: link.status().state === 'connected',
       clockMs: BigInt(Date.now()),
-      notAfterMs: BigInt(Math.round(this.#ports.tls.notAfterMs())),
+      notAfterMs: BigInt(Math.round(this.#deps.tls.notAfterMs())),
       problems: this.#problems(),
       webCertificate: web && { notBeforeMs: BigInt(web.notBeforeMs), notAfterMs: BigInt(web.notAfterMs), failures: [] },
     };
   }
 
   #problems(): access.ProxyStatus['problems'] {
-    const { audit, storage, features } = this.#ports;
+    const { audit, storage, features } = this.#deps;
     return [
       ...(audit.healthy ? [] : [AUDIT_PROBLEM]),
       ...(storage?.problems() ?? []),
@@ -96,7 +96,7 @@ export class DeploymentOverview {
   }
 
   async status(): Promise<access.GetStatusResponse> {
-    const { proxy, link, tunnelServer } = this.#ports;
+    const { proxy, link, tunnelServer } = this.#deps;
     const [all, { answer, agents }] = await Promise.all([this.#all(), tunnelServer.inventory.describe(DESCRIBE_MS)]);
     const { state, revision } = link.status();
     return {
@@ -115,13 +115,13 @@ export class DeploymentOverview {
    * Returns the tunnels of all root proxies and the offline agents. The result is not truncated to the response limit.
    */
   async fleet(): Promise<Pick<access.GetStatusResponse, 'proxies' | 'absent'>> {
-    const { inventory } = this.#ports.tunnelServer;
+    const { inventory } = this.#deps.tunnelServer;
     const [proxies, { agents }] = await Promise.all([this.#all(), inventory.describe(DESCRIBE_MS)]);
     return { proxies: [...proxies], absent: [...absentFrom(proxies, agents)] };
   }
 
   #control(answer: registry.DescribeResponse | undefined): access.ControlPlane {
-    const { link, tunnelServer } = this.#ports;
+    const { link, tunnelServer } = this.#deps;
     const { silentMs, why, reason = '' } = link.silence();
     return {
       registry: answer?.registry ?? '',
@@ -146,7 +146,7 @@ export class DeploymentOverview {
     const leaves = new Map<string, Map<string, wire.Node>>();
     const [all, { agents }] = await Promise.all([
       this.#all(leaf),
-      this.#ports.tunnelServer.inventory.describe(DESCRIBE_MS),
+      this.#deps.tunnelServer.inventory.describe(DESCRIBE_MS),
     ]);
     for (const { tunnels } of all) {
       for (const status of tunnels) {
@@ -174,7 +174,7 @@ export class DeploymentOverview {
   }
 
   findHolders(leaf: string): Pick<access.FindPathResponse, 'holders' | 'isOnAll'> {
-    const view = this.#ports.link.view();
+    const view = this.#deps.link.view();
     const names = new Set(view?.holdersOf(leaf, '').map(({ proxy }) => proxy));
     const ready = (view?.members() ?? []).filter(({ record }) => record.state === 'ready');
     const holders = ready.filter(({ record }) => names.has(record.id)).map(({ tunnelAddress }) => tunnelAddress);
@@ -183,7 +183,7 @@ export class DeploymentOverview {
 
   /** Returns the public host:port of every root proxy that accepts new connections. */
   #rootProxies(): string[] {
-    const members = this.#ports.link.view()?.members() ?? [];
+    const members = this.#deps.link.view()?.members() ?? [];
     return members.filter(({ record }) => record.state === 'ready').map(({ tunnelAddress }) => tunnelAddress);
   }
 
@@ -198,14 +198,14 @@ export class DeploymentOverview {
   }
 
   async #queryPeers(leaf: string): Promise<readonly access.ProxyStatus[]> {
-    const { peers } = this.#ports;
+    const { peers } = this.#deps;
     const others = peers.names().map((name) => this.#describe(name, leaf));
     const all = [this.#own(leaf), ...(await Promise.all(others))];
     return all.toSorted((a, b) => ((a.proxy?.id ?? '') < (b.proxy?.id ?? '') ? -1 : 1));
   }
 
   async #describe(name: string, leaf: string): Promise<access.ProxyStatus> {
-    const { peers, link } = this.#ports;
+    const { peers, link } = this.#deps;
     try {
       const peer = peers.get(name);
       if (peer === undefined) throw new Error(`root proxy ${name} has left the root cluster`);
@@ -222,7 +222,7 @@ export class DeploymentOverview {
   }
 
   #ownRecord(view: RegistryView | undefined): wire.ProxyInfo {
-    const { proxy, tunnelServer } = this.#ports;
+    const { proxy, tunnelServer } = this.#deps;
     const { incarnation, draining } = tunnelServer.status();
     const record = view?.members().find((member) => member.record.id === proxy)?.record;
     if (record !== undefined && record.incarnation === incarnation && !draining) return proxyToWire(record);
@@ -231,7 +231,7 @@ export class DeploymentOverview {
   }
 
   #tunnelStatus(status: RootTunnelStatus): access.TunnelStatus[] {
-    const live = this.#ports.tunnelServer.tunnel(status.tunnel);
+    const live = this.#deps.tunnelServer.tunnel(status.tunnel);
     if (live === undefined) return [];
     return [
       {

@@ -27,7 +27,7 @@ export class VisibleNodes {
     const proxies = whole.proxies.map((proxy) => ({ ...proxy, tunnels: this.#visible(proxy.tunnels) }));
     // Hide ACME errors, because they can name apps and published hosts that the user may not access.
     const web = whole.control?.webCertificate;
-    const webCertificate = web && !this.#all ? { ...web, failures: [] } : web;
+    const webCertificate = web && { ...web, failures: [] };
     const control = whole.control && { ...whole.control, webCertificate };
     return { ...whole, proxies, control, absent: this.#visible(whole.absent) };
   }

@@ -18,7 +18,7 @@ export class AgentLanePool {
   /** Keyed by `leaf/agent`. */
   readonly #agents = new Map<string, Agent>();
   /** Lanes that are relayed through another root proxy. */
-  readonly #relayed = new WeakSet<Lane>();
+  readonly #viaPeer = new WeakSet<Lane>();
 
   tunnelOpened(tunnel: Tunnel): void {
     const name = agentOf(tunnel);
@@ -78,8 +78,8 @@ export class AgentLanePool {
   }
 
   /** Adds a lane that an agent has opened. */
-  opened(leaf: string, agent: string, lane: Lane, isRelayed: boolean): void {
-    if (isRelayed) this.#relayed.add(lane);
+  opened(leaf: string, agent: string, lane: Lane, arrivedViaPeer: boolean): void {
+    if (arrivedViaPeer) this.#viaPeer.add(lane);
     this.#put(`${leaf}/${agent}`, lane);
   }
 
@@ -88,7 +88,7 @@ export class AgentLanePool {
     if (agent === undefined || agent.idle.size >= MAX_FREE) return lane.close();
     const [next] = agent.waiting;
     if (next !== undefined && lane.isOpen) next(lane);
-    else agent.idle.put(lane, !this.#relayed.has(lane));
+    else agent.idle.put(lane, !this.#viaPeer.has(lane));
   }
 }
 

@@ -66,7 +66,7 @@ export interface NodeSshClientDeps {
   readonly recordings: Pick<RecordingIntake, 'start'>;
   readonly audit: ForwardAuthorizerDeps['audit'];
   /** Whether to reject requests while the audit log cannot be written (`audit.required`). */
-  readonly isAuditRequired?: boolean;
+  readonly isAuditRequired: boolean;
   /** Logs why a request was refused, or a channel or connection was closed. */
   readonly onRelayRefused: (fields: Readonly<Record<string, string>>) => void;
 }
@@ -138,7 +138,7 @@ export class NodeSshClient {
     { login: wanted, path }: { readonly login: string; readonly path: AccessPath },
     dialogue: LoginDialogue,
   ): Promise<NodeLogin> {
-    const { logins: authority, gate, recordings, isAuditRequired = false } = this.#deps;
+    const { logins: authority, gate, recordings, isAuditRequired } = this.#deps;
     const { user, source, lastMfaAt } = principal;
     // Fetch the latest second-factor proof for the dial below. The result is ignored, because the agent enforces it.
     await checkSecondFactor(gate, principal, target);
