@@ -39,6 +39,33 @@ const VIOLATIONS: readonly ViolationCase[] = [
     reported: /^libs\/core\/link\/src\/index\.ts:1: @fixture\/pool\/src\/size\.ts reaches inside @fixture\/pool/m,
   },
   {
+    what: 'a core library that imports a feature',
+    changes: { 'libs/core/pool/package.json': manifest('pool', [], 'feature') },
+    reported:
+      /^libs\/core\/link\/src\/index\.ts:3: layer:core must not import @fixture\/pool, which is layer:feature$/m,
+  },
+  {
+    what: 'a feature that imports another feature',
+    changes: {
+      'libs/core/pool/package.json': manifest('pool', [], 'feature'),
+      'libs/core/link/package.json': manifest('link', ['@fixture/pool', 'ws'], 'feature'),
+    },
+    reported: /^libs\/core\/link\/src\/index\.ts:3: layer:feature must not import @fixture\/pool/m,
+  },
+  {
+    what: 'a service that imports a feature outside its list of features',
+    changes: {
+      'libs/core/link/package.json': manifest('link', ['@fixture/pool', 'ws'], 'feature'),
+      'apps/agent/src/features.ts': "export { link } from '@fixture/link';\n",
+    },
+    reported: /^apps\/agent\/src\/main\.ts:1: [^\n]* only apps\/agent\/src\/features\.ts lists the features$/,
+  },
+  {
+    what: 'a project without a layer',
+    changes: { 'libs/core/other/package.json': manifest('other', [], 'misc') },
+    reported: /^libs\/core\/other\/package\.json: "nx\.tags" must hold one of layer:core, /m,
+  },
+  {
     what: 'a library that the docs do not list',
     changes: { 'libs/new/package.json': manifest('new') },
     reported: /^docs\/internals\/architecture\.md: the table "Projects" must list libs\/new$/m,

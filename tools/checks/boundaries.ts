@@ -6,6 +6,7 @@ import { toCheckOutcome, type Check, type CheckOutcome, type Problem } from './c
 import { cycleProblems } from './cycles.ts';
 import { readImports, packageName, type Import } from './imports.ts';
 import { layerProblems } from './layers.ts';
+import { tagProblems } from './tags.ts';
 import { isCode, isTestCode, listFiles, readWorkspace, type Project, type Workspace } from './workspace.ts';
 
 const ARCHITECTURE = 'docs/internals/architecture.md';
@@ -14,7 +15,7 @@ const PROJECT_ROW = /^\| `([\w/-]+)` \|/gm;
 /** Checks that a project imports only earlier projects in the "Projects" table, by package name, and declares them. */
 export const boundaries: Check = {
   name: 'boundaries',
-  purpose: `imports follow the order of projects in ${ARCHITECTURE}, and form no cycle`,
+  purpose: `imports follow the projects' tags and their order in ${ARCHITECTURE}, and form no cycle`,
   run: checkBoundaries,
 };
 
@@ -29,6 +30,7 @@ function checkBoundaries(root: string): Promise<CheckOutcome> {
     toCheckOutcome([
       ...orderProblems(workspace),
       ...sourceProblems(workspace, imports),
+      ...tagProblems(workspace, imports),
       ...layerProblems(workspace),
       ...cycleProblems(imports),
     ]),

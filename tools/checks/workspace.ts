@@ -12,6 +12,8 @@ export interface Project {
   readonly entries: ReadonlySet<string>;
   /** The directories and files directly under `src`, lowest first. Empty if the project declares no order. */
   readonly layers: readonly string[];
+  /** The project's nx tags. */
+  readonly tags: readonly string[];
 }
 
 /** The repository as its package.json files describe it. */
@@ -28,6 +30,7 @@ interface PackageJson {
   readonly dependencies?: Readonly<Record<string, string>>;
   readonly devDependencies?: Readonly<Record<string, string>>;
   readonly layers?: readonly string[];
+  readonly nx?: { readonly tags?: readonly string[] };
   readonly exports?: Readonly<Record<string, string>>;
 }
 
@@ -51,11 +54,12 @@ export function readWorkspace(root: string): Workspace {
 }
 
 function readProject(root: string, directory: string): Project {
-  const { name, dependencies, devDependencies, exports, layers = [] } = readPackage(root, directory);
+  const { name, dependencies, devDependencies, exports, nx, layers = [] } = readPackage(root, directory);
   return {
     name: name ?? directory,
     directory,
     layers,
+    tags: nx?.tags ?? [],
     dependencies: new Set(Object.keys(dependencies ?? {})),
     devDependencies: new Set(Object.keys(devDependencies ?? {})),
     entries: new Set(Object.keys(exports ?? {}).map((path) => `${name ?? directory}${path.slice(1)}`)),

@@ -24,18 +24,19 @@ const VALID_WORKSPACE: Readonly<Record<string, string>> = {
     "import 'node:net';\nimport 'ws';\nexport { size as linkSize } from '@fixture/pool';\nexport const link = 1;\n",
   'libs/core/other/package.json': manifest('other'),
   'libs/core/other/src/index.ts': 'export const other = 1;\n',
-  'apps/agent/package.json': manifest('agent', ['@fixture/link']),
+  'apps/agent/package.json': manifest('agent', ['@fixture/link'], 'process'),
   'apps/agent/src/main.ts': "import { link } from '@fixture/link';\nlink.toFixed();\n",
 };
 
 /** Returns the package.json text for a fixture project. */
-export function manifest(name: string, dependencies: readonly string[] = []): string {
+export function manifest(name: string, dependencies: readonly string[] = [], layer = 'core'): string {
   return JSON.stringify({
     name: `@fixture/${name}`,
     version: '0.0.0',
     type: 'module',
     exports: { '.': './src/index.ts' },
     dependencies: Object.fromEntries(dependencies.map((dependency) => [dependency, '*'])),
+    nx: { tags: [`layer:${layer}`] },
   });
 }
 
