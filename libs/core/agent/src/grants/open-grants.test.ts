@@ -228,6 +228,15 @@ test('a connection is cut when its node, port or address is withdrawn, whatever 
   assert.deepEqual(late, ssh);
 });
 
+test('a forwarded connection is cut when its node becomes the Kubernetes API server', async () => {
+  const node = { name: 'xylem-kubernetes', ports: [{ port: 443, address: '10.9.0.5:443' }] };
+  const bench = new GrantBench([node]);
+  await bench.sign({ rules: [{ ...DB, nodes: ['xylem-kubernetes'] }], ...KEEPS_OPEN });
+  const cuts = await bench.open({ node: 'xylem-kubernetes', port: 443 });
+  bench.offer([{ ...node, isCluster: true }]);
+  assert.deepEqual(cuts, ["the agent's address for xylem-kubernetes.berlin:443 has changed; connect again"]);
+});
+
 test('a connection is cut when its part of a network is withdrawn', async () => {
   const offer = (subnet: string, ports = [22, 80]) =>
     networksSchema.parse([{ subnets: [subnet], dnsSuffixes: ['corp'], ports }]);

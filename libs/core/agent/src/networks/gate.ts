@@ -14,7 +14,7 @@ import {
   portNumber,
   isExtendedNetworkPattern,
 } from '@xylem/base';
-import { isRestrictingRule, listAliasRules } from '@xylem/policy';
+import { isRestrictingRule, KUBERNETES_NODE, listAliasRules } from '@xylem/policy';
 import type { GrantRequest, Policy, Rule, TargetAlias } from '@xylem/policy';
 import type { tunnel } from '@xylem/wire';
 import type { NodeDialFailure } from '../nodes/connect.ts';
@@ -81,9 +81,11 @@ export class NetworkGate {
   findWithdrawal(request: GrantRequest, { address }: DialledHost): string | undefined {
     const target = this.find(request.node, request.port);
     if (target.kind !== 'listed') return `the agent no longer offers ${formatTarget(request)}`;
+    const { databases, offersCluster } = this.#deps.nodes;
     const isSameKind =
       (target.networks === undefined) === (request.isListedNode === true) &&
-      this.#deps.nodes.databases.has(request.node) === (request.isDatabase === true);
+      (offersCluster && request.node === KUBERNETES_NODE) === (request.isCluster === true) &&
+      databases.has(request.node) === (request.isDatabase === true);
     if (!isSameKind || formatAddress(target.address) !== formatAddress(address))
       return `the agent's address for ${formatTarget(request)} has changed; connect again`;
     if (target.networks === undefined || !('host' in address)) return undefined;
