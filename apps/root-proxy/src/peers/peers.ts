@@ -1,3 +1,4 @@
+import type { MethodDefinition } from '@grpc/grpc-js';
 import type { Lane, StreamPeer } from '@xylem/connection';
 import { Peer } from './peer.ts';
 import type { PeerAddress, PeerDeps } from './peer.ts';
@@ -73,4 +74,15 @@ export class PeerPool {
     this.#peers.clear();
     this.#retired.clear();
   }
+}
+
+/** Calls every other root proxy. Those that are unreachable or too old for the method are left out. */
+export async function callPeers<Request, Response>(
+  peers: Pick<PeerPool, 'names' | 'get'>,
+  method: MethodDefinition<Request, Response>,
+  request: Request,
+  deadlineMs: number,
+): Promise<Response[]> {
+  const calls = peers.names().flatMap((name) => peers.get(name)?.unary(method, request, deadlineMs) ?? []);
+  return (await Promise.allSettled(calls)).flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));
 }

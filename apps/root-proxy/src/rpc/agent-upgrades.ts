@@ -4,7 +4,6 @@
  */
 import { open } from 'node:fs/promises';
 import { status } from '@grpc/grpc-js';
-import type { MethodDefinition } from '@grpc/grpc-js';
 import type { StreamPeer } from '@xylem/connection';
 import { StatusError, TransferWindow } from '@xylem/grpc';
 import type { ExecutableCatalog } from '@xylem/service/executables';
@@ -15,6 +14,7 @@ import type { PeerPool } from '../peers/peers.ts';
 import type { Tunnel } from '../tunnels/tunnel.ts';
 import { operation } from '@xylem/proxy/operations/operation';
 import type { Operation } from '@xylem/proxy/operations/operation';
+import { callPeers } from '../peers/peers.ts';
 
 /** A chunk is one message, which agents of every release must accept. */
 const MAX_CHUNK_BYTES = 65_536;
@@ -41,7 +41,7 @@ export const UPGRADE_OPERATIONS: readonly Operation<UpgradeServices>[] = [
       const own = describeOwn(context, request);
       const missing = request.agents.filter((name) => !own.some(({ agent }) => agent === name));
       if (missing.length === 0) return { agents: own };
-      const others = await callPeers(context, UpgradePeerService.describeAgents, { agents: missing });
+      const others = await callPeers(context.peers, UpgradePeerService.describeAgents, { agents: missing }, PEER_MS);
       const byName = new Map(others.flatMap(({ agents }) => agents.map((entry) => [entry.agent, entry] as const)));
       return { agents: [...own, ...byName.values()] };
     },
@@ -52,7 +52,7 @@ export const UPGRADE_OPERATIONS: readonly Operation<UpgradeServices>[] = [
     refusal: ONLY_ADMINISTRATORS,
     handle: async (request, context) => {
       if (deliverOwn(context, request)) return { delivered: true };
-      const others = await callPeers(context, UpgradePeerService.deliverOrder, request);
+      const others = await callPeers(context.peers, UpgradePeerService.deliverOrder, request, PEER_MS);
       return { delivered: others.some(({ delivered }) => delivered) };
     },
   }),
@@ -101,16 +101,6 @@ function deliverOwn(deps: UpgradeServices, { agent, order }: upgrade.DeliverOrde
   const tunnel = findTunnel(deps, agent);
   tunnel?.send({ $case: 'upgradeOrder', value: { statement: order } });
   return tunnel !== undefined;
-}
-
-/** Calls every other root proxy. Those that are unreachable or too old for the method are left out. */
-async function callPeers<Request, Response>(
-  { peers }: UpgradeServices,
-  method: MethodDefinition<Request, Response>,
-  request: Request,
-): Promise<Response[]> {
-  const calls = peers.names().flatMap((name) => peers.get(name)?.unary(method, request, PEER_MS) ?? []);
-  return (await Promise.allSettled(calls)).flatMap((result) => (result.status === 'fulfilled' ? [result.value] : []));
 }
 
 async function readReleaseFile(

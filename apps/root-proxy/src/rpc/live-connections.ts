@@ -1,5 +1,4 @@
 import { status as Status } from '@grpc/grpc-js';
-import type { MethodDefinition } from '@grpc/grpc-js';
 import { StatusError } from '@xylem/grpc';
 import { PeerService } from '@xylem/wire/peer';
 import type { peer as wire } from '@xylem/wire/peer';
@@ -7,6 +6,7 @@ import type { access } from '@xylem/wire/access';
 import type { DialRouter } from '../routing/router.ts';
 import type { TrackedConnection } from '@xylem/proxy/routing/types';
 import type { PeerPool } from '../peers/peers.ts';
+import { callPeers } from '../peers/peers.ts';
 
 /** Timeout for a peer's response. The connections of a peer that times out are missing from the list. */
 const PEER_MS = 1_000;
@@ -40,7 +40,7 @@ export class LiveConnections {
   }
 
   async list(user: string): Promise<access.ListConnectionsResponse> {
-    const others = await this.#queryPeers(PeerService.listConnections, { user });
+    const others = await callPeers(this.#peers, PeerService.listConnections, { user }, PEER_MS);
     const answers = [this.own(user), ...others];
     const leftOut = answers.reduce((total, answer) => total + answer.leftOut, 0);
     const all = answers.flatMap(({ connections }) => connections);
@@ -60,19 +60,10 @@ export class LiveConnections {
   /** Closes a connection on any root proxy. Rejects with NOT_FOUND if there is none. */
   async end(request: wire.EndConnectionRequest): Promise<void> {
     if (this.endOwn(request)) return;
-    const answers = await this.#queryPeers(PeerService.endConnection, request);
+    const answers = await callPeers(this.#peers, PeerService.endConnection, request, PEER_MS);
     if (answers.some(({ ended }) => ended)) return;
     const remedy = request.any ? 'see: xylem top' : "only administrators can end other users' connections";
     throw new StatusError(Status.NOT_FOUND, `you have no open connection with ID ${request.id}; ${remedy}`);
-  }
-
-  async #queryPeers<Request, Response>(
-    method: MethodDefinition<Request, Response>,
-    request: Request,
-  ): Promise<readonly Response[]> {
-    const peers = this.#peers.names().flatMap((name) => this.#peers.get(name) ?? []);
-    const settled = await Promise.allSettled(peers.map((peer) => peer.unary(method, request, PEER_MS)));
-    return settled.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []));
   }
 }
 

@@ -2,7 +2,7 @@ import { promisify } from 'node:util';
 import { gunzip } from 'node:zlib';
 import { BucketError, coveringSegments, mapConcurrently } from '@xylem/net/s3';
 import type { Bucket, BucketObject } from '@xylem/net/s3';
-import { RECORDING_ID } from '../../index.ts';
+import { RECORDING_ID, extractVisibleText, NO_PARTIAL_LINE } from '../../index.ts';
 import {
   CATALOG_PREFIX,
   dataKey,
@@ -20,7 +20,6 @@ import type { RecordingManifest } from './bucket-layout.ts';
 import { BLOCK_BYTES, decompressBlock } from './search-index.ts';
 import type { SearchableRecordings } from './search.ts';
 import type { TextQuery } from '../../index.ts';
-import { extractVisibleText, NO_PARTIAL_LINE } from '../../index.ts';
 
 /** The newest recordings in the bucket. */
 export interface ArchiveCatalog {

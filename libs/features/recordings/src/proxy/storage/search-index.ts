@@ -6,10 +6,8 @@ import { promisify } from 'node:util';
 import { constants as zlibConstants, crc32, zstdCompress, zstdDecompress } from 'node:zlib';
 import { mapConcurrently } from '@xylem/net/s3';
 import * as z from 'zod';
-import { buildGramFilter } from '../../index.ts';
-import type { TextQuery } from '../../index.ts';
-import { extractVisibleText, NO_PARTIAL_LINE } from '../../index.ts';
-import type { PartialLine } from '../../index.ts';
+import { buildGramFilter, extractVisibleText, NO_PARTIAL_LINE } from '../../index.ts';
+import type { TextQuery, PartialLine } from '../../index.ts';
 
 /** The length of a recording's file up to its last complete event, and whether the file can still grow. */
 export interface RecordingExtent {

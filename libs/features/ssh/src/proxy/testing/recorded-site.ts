@@ -13,8 +13,14 @@ import { requestSshCertificate } from '@xylem/api';
 import type { SshCertificateResponse } from '@xylem/api';
 import { formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import { Connection, ControlLane, openSealedLane, PreambleEndpoint } from '@xylem/connection';
-import { ResumableEndpoint, SocketEndpoint } from '@xylem/connection';
+import {
+  Connection,
+  ControlLane,
+  openSealedLane,
+  PreambleEndpoint,
+  ResumableEndpoint,
+  SocketEndpoint,
+} from '@xylem/connection';
 import type { Endpoint, Lane } from '@xylem/connection';
 import { GrpcChannel } from '@xylem/grpc';
 import { installIssuedCertificate, memoryTlsSource, readIdentityDirectory, verifyHostKey } from '@xylem/pki';
