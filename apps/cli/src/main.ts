@@ -1,9 +1,10 @@
 /**
  * The `xylem` command: the client, the administration tool and the launcher for the three services.
  *
- * It is the tunnel's core and knows no protocol: features.ts lists the features, and libs/core/client has what they
- * share with it. Each directory imports only those listed before it: admin/ (clients of a registry), login/, proxy/
- * (SOCKS and HTTP), background/ (`xylem up`), host/ (services on this machine) and commands/ (flags and actions).
+ * Features add the commands for SSH, databases and kubectl: features.ts lists them, and libs/core/client has what they
+ * share with the CLI. Each directory imports only those listed before it: admin/ (clients of a registry), login/,
+ * proxy/ (SOCKS and HTTP), background/ (`xylem up`), host/ (services on this machine) and commands/ (flags and
+ * actions).
  */
 import { writeSync } from 'node:fs';
 import { VERSION } from '@xylem/service/version';
