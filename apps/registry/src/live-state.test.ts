@@ -76,17 +76,19 @@ test('a registry passes requests for live state on to a root proxy', { timeout: 
     await answer(id, 429);
     const { status, headers } = await sent;
     assert.deepEqual([status, headers['retry-after'], headers['content-type']], [429, '1', 'application/json']);
+    assert.equal(headers['xylem-root-proxy'], 'proxy');
   });
 
   await t.test('and holds only a few large answers that nobody reads', async () => {
     const large = 'x'.repeat(15 * 1_024 * 1_024);
-    const ask = async (url: string) => {
-      const responded = once(start('user', url).end(), 'response');
+    const ask = async (url: string, caller = 'user') => {
+      const responded = once(start(caller, url).end(), 'response');
       await answer((await nextCall(url)).id, 200, large);
       return (await responded)[0];
     };
     const unread = [await ask('/v1/status?1'), await ask('/v1/status?2')];
     assert.equal((await ask('/v1/status?3')).resume().statusCode, 429);
+    assert.ok((await text(await ask('/v1/status?auditor', 'auditor'))) === large, "a user blocked an auditor's answer");
     for (const response of unread) response.destroy();
     let attempt = 3;
     await eventually(async () => (await text(await ask(`/v1/status?${++attempt}`))) === large);

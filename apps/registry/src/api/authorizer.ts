@@ -83,9 +83,9 @@ export class RegistryAuthorizer {
   }
 
   /** Checks only the role, and audits nothing. */
-  isAdmin(peer: StreamPeer): boolean {
+  hasRole(peer: StreamPeer, role: Role): boolean {
     const identity = parseIdentity(peer.uris, this.#deps.domain);
-    return identity.kind !== 'problem' && this.#findName(identity, 'admin') !== undefined;
+    return identity.kind !== 'problem' && this.#findName(identity, role) !== undefined;
   }
 
   /** Returns the caller's name if it has the role. */

@@ -15,6 +15,7 @@ import type {
 } from '@xylem/operations/operation';
 import { bodyTooLarge, parseRequestJson } from '@xylem/operations/request-body';
 import { BACKDATE_MS, identityUri } from '@xylem/pki';
+import { RegistryService } from '@xylem/wire/registry';
 import type { registry } from '@xylem/wire/registry';
 import { toRequestError, toStatusError } from '../error-mapping.ts';
 import { readIpAddress } from '../membership/peer-address.ts';
@@ -75,8 +76,15 @@ export class Dispatcher implements Relay {
    * Names the quota for a large body: one for each role that operations require. Administrators have their own, because
    * `xylem apply` starts with a diff, which auditors could otherwise block.
    */
-  chooseQuota({ caller }: { readonly caller: Role }, peer: StreamPeer): string {
-    return this.#authorizer.isAdmin(peer) ? `${caller}/admin` : caller;
+  chooseQuota({ caller, path }: { readonly caller: Role; readonly path: string }, peer: StreamPeer): string {
+    // Any user can cause these, and must not block a root proxy's own requests with them.
+    if (path === RegistryService.answerApiCall.path) return path;
+    return this.#authorizer.hasRole(peer, 'admin') ? `${caller}/admin` : caller;
+  }
+
+  /** Names the quota for a root proxy's answer that the user has yet to read. */
+  chooseAnswerQuota(path: string, peer: StreamPeer): string {
+    return this.chooseQuota({ path, caller: this.#authorizer.hasRole(peer, 'auditor') ? 'auditor' : 'user' }, peer);
   }
 
   /** The routes of the public JSON API. */

@@ -75,6 +75,7 @@ export class RootProxyApiCalls {
     const call = this.#waiting.get(id);
     if (call?.session.proxy !== proxy) return;
     if (!STATUSES.has(status)) throw new RegistryRequestError('invalid', `the JSON API has no status ${status}`);
-    call.resolve({ status, text, headers: status === 429 || status === 503 ? { 'retry-after': '1' } : {} });
+    const retry = (status === 429 || status === 503) && { 'retry-after': '1' };
+    call.resolve({ status, text, headers: { 'xylem-root-proxy': proxy, ...retry } });
   }
 }

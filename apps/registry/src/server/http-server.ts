@@ -150,7 +150,7 @@ export class RegistryHttpServer {
     return this.#liveGateway.dispatch(json, async ({ path }) => {
       const call = this.#dispatcher.openLive(path, requireCertificate(peer), origin?.peer);
       const body = await json.body(path);
-      const quota = this.#dispatcher.chooseQuota({ caller: 'user' }, requireCertificate(peer));
+      const quota = this.#dispatcher.chooseAnswerQuota(path, requireCertificate(peer));
       const answer = await call({ method: json.method, url: json.url, body });
       // The root proxy chose the size, and the client chooses how long the answer stays in memory.
       finished(response, this.#dispatcher.largeBodies.hold(quota, Buffer.byteLength(answer.text)));
