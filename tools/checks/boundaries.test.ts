@@ -67,8 +67,8 @@ const VIOLATIONS: readonly ViolationCase[] = [
   },
   {
     what: 'a library that the docs do not list',
-    changes: { 'libs/new/package.json': manifest('new') },
-    reported: /^docs\/internals\/architecture\.md: the table "Projects" must list libs\/new$/m,
+    changes: { 'libs/core/new/package.json': manifest('new') },
+    reported: /^docs\/internals\/architecture\.md: the table "Projects" must list libs\/core\/new$/m,
   },
 ];
 

@@ -122,9 +122,9 @@ test("accepts private interfaces in their directories and in tests, and a stream
 });
 
 test('reports a library without an index.ts', async (t) => {
-  const outcome = await tidy.run(makeFixture(t, { 'libs/empty/package.json': '{ "name": "@fixture/empty" }' }));
+  const outcome = await tidy.run(makeFixture(t, { 'libs/core/empty/package.json': '{ "name": "@fixture/empty" }' }));
   assert.deepEqual(outcome, {
     kind: 'failed',
-    output: 'libs/empty/src/index.ts: missing; every library needs an index.ts',
+    output: 'libs/core/empty/src/index.ts: missing; every library needs an index.ts',
   });
 });
