@@ -157,6 +157,9 @@ before(async () => {
   mkdirSync(join(deployment.directory, '.kube'));
   kubeconfig = join(deployment.directory, '.kube', 'config');
   copyFileSync(cluster.kubeconfig, kubeconfig);
+  // The tunnel of `entry` is relayed, so on a busy machine the client would measure a shorter path and leave `entry`.
+  const paths = [['berlin', { measuredAtMs: Date.now() + 540_000 }]];
+  writeFileSync(join(deployment.userDir, 'paths.json'), JSON.stringify(paths));
   const added = await xylem('kubeconfig', 'berlin', '--namespace', 'shop', '--kubeconfig', kubeconfig);
   assert.match(added.out, /^added context xylem-berlin/, added.err);
 }, LONG);
@@ -392,6 +395,9 @@ test('a watch outlives a killed root proxy', LONG, async (t) => {
   t.after(() => watch.child.kill());
   assert.match(await kubectl('create', 'configmap', 'before'), /^0 /);
   await watch.waitFor(/"name":"before"/);
+  const [, session] = await findAuditLine(/kubernetes\.request(?=.*configmaps.*watch=1).*("session":"[^"]+")/);
+  const [, used] = await findAuditLine(new RegExp(`dial\\.allowed(?=.*${session}).*proxy/(p\\d)`));
+  assert.equal(used, 'p1');
   entry.service.kill('SIGKILL');
   await entry.service.exited;
   await cluster.kubectl('create', '--namespace=shop', 'configmap', 'after');
