@@ -1,0 +1,13 @@
+/** Signatures by people's SSH keys, which a locked site requires in addition to those of the registry. */
+export { findSignerProblem, isSignerUsable, parseAllowedSigners, parseRevokedKeys } from './signers/allowed-signers.ts';
+export type { AllowedSigner, SignerList } from './signers/allowed-signers.ts';
+export { formatSshFingerprint } from './signers/public-key.ts';
+export { readSshSignature } from './signers/signature.ts';
+export {
+  LOGIN_NAMESPACE,
+  RELEASE_NAMESPACE,
+  findReleaseProblem,
+  formatSignedLogin,
+  verifySignedLogin,
+} from './signers/subjects.ts';
+export type { LoginSubject, SignedLogin, VerifiedLogin } from './signers/subjects.ts';

@@ -1,0 +1,39 @@
+/** The signatures of `ssh-keygen -Y sign` (OpenSSH's PROTOCOL.sshsig). */
+import { hash } from 'node:crypto';
+import { errorMessage } from '@xylem/base';
+import { WireReader, sshString } from '../ssh/wire.ts';
+import { parseSshKey, verifyWithSshKey } from './public-key.ts';
+import type { SshKey } from './public-key.ts';
+
+/** A signature that `key` has made. Whether that key is trusted is a separate question. */
+export interface SshSignature {
+  readonly key: SshKey;
+  readonly namespace: string;
+  readonly isUserVerified: boolean;
+}
+
+const ARMOR = /^-----BEGIN SSH SIGNATURE-----([A-Za-z0-9+/=\s]*)-----END SSH SIGNATURE-----/;
+const MAGIC = Buffer.from('SSHSIG');
+const VERSION = 1;
+
+/** Verifies an armored signature with the key that it contains. Returns the cause if that fails. */
+export function readSshSignature(
+  armored: string,
+  namespace: string,
+  message: string | Uint8Array,
+): SshSignature | string {
+  try {
+    const blob = Buffer.from(ARMOR.exec(armored)?.[1] ?? '', 'base64');
+    if (!blob.subarray(0, MAGIC.length).equals(MAGIC)) return 'it is not an SSH signature';
+    const reader = new WireReader(blob.subarray(MAGIC.length));
+    if (reader.bytes(4).readUInt32BE() !== VERSION) return 'its format is not supported';
+    const key = parseSshKey(reader.string());
+    if (reader.string().toString() !== namespace) return `its namespace is not ${namespace}`;
+    const [_reserved, digest, signature] = [reader.string(), reader.string().toString(), reader.string()];
+    if (!reader.isDone || (digest !== 'sha256' && digest !== 'sha512')) return 'its format is not supported';
+    const signed = Buffer.concat([MAGIC, ...[namespace, '', digest, hash(digest, message, 'buffer')].map(sshString)]);
+    return { key, namespace, ...verifyWithSshKey(key, signed, signature) };
+  } catch (error) {
+    return errorMessage(error);
+  }
+}

@@ -1,0 +1,64 @@
+/** What SSH keys sign for a locked site: logins and releases (docs/reference/protocol.md, "SSH signatures"). */
+import { findSignerProblem } from './allowed-signers.ts';
+import type { SignerList } from './allowed-signers.ts';
+import { readSshSignature } from './signature.ts';
+import type { SshSignature } from './signature.ts';
+
+export const LOGIN_NAMESPACE = 'xylem-login';
+export const RELEASE_NAMESPACE = 'xylem-release';
+/** A day more than the longest login. The registry chooses the expiry, and must not obtain a lasting signature. */
+const MAX_LOGIN_MS = 31 * 86_400_000;
+
+/** The facts of a login's certificate. */
+export interface LoginSubject {
+  /** The revocation name of the root CA, which identifies the deployment. */
+  readonly root: string;
+  readonly user: string;
+  /** The fingerprint of the login's public key. */
+  readonly key: string;
+  readonly notAfterMs: number;
+}
+
+/** A login whose key its holder has proved in TLS, with the unverified signature that the holder presented. */
+export interface SignedLogin extends LoginSubject {
+  readonly signature: string;
+}
+
+export interface VerifiedLogin {
+  readonly signature: SshSignature | undefined;
+  /** Returns the reason why the list does not accept the login, or undefined if it does. */
+  findProblem(list: SignerList, atMs: number): string | undefined;
+}
+
+export function formatSignedLogin({ root, user, key, notAfterMs }: LoginSubject): string {
+  return `xylem-login-v1\n${root}\n${user}\n${key}\n${notAfterMs}\n`;
+}
+
+/** Does the expensive part of the check, which depends on neither the list nor the time. */
+export function verifySignedLogin(login: SignedLogin): VerifiedLogin {
+  const signature = readSshSignature(login.signature, LOGIN_NAMESPACE, formatSignedLogin(login));
+  if (typeof signature === 'string')
+    return { signature: undefined, findProblem: () => `the login's SSH signature is invalid (${signature})` };
+  return {
+    signature,
+    findProblem: (list, atMs) =>
+      login.notAfterMs > atMs + MAX_LOGIN_MS
+        ? 'the login lasts more than 31 days'
+        : findSignerProblem(list, signature, login.user, atMs),
+  };
+}
+
+/** Returns the reason why signed checksums do not vouch for a release file, or undefined if they do. */
+export function findReleaseProblem(
+  list: SignerList,
+  { checksums, signature: armored }: { readonly checksums: Buffer; readonly signature: string },
+  { version, platform, sha256 }: Readonly<Record<'version' | 'platform' | 'sha256', string>>,
+): string | undefined {
+  const signature = readSshSignature(armored, RELEASE_NAMESPACE, checksums);
+  if (typeof signature === 'string') return `the release's SSH signature is invalid (${signature})`;
+  const name = `xylem-${version}-${platform}.gz`;
+  const lines = checksums.toString().matchAll(/^([0-9a-f]{64}) [ *](?:.*\/)?(.*)$/gim);
+  if (![...lines].some(([, sum, file]) => sum?.toLowerCase() === sha256 && file === name))
+    return `the signed checksums do not list ${name} with the ordered hash`;
+  return findSignerProblem(list, signature, undefined, Date.now());
+}
