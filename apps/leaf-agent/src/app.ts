@@ -7,6 +7,7 @@
  */
 import { join } from 'node:path';
 import type { AgentConfig } from '@xylem/agent/config';
+import { SITE_REPORT_PATH, deriveSiteAuthorization } from '@xylem/agent/owner/report';
 import { errorMessage } from '@xylem/base';
 import { openAudit } from '@xylem/audit';
 import type { AuditLog } from '@xylem/audit';
@@ -19,7 +20,7 @@ import type { ConfigResult, RunningService, Telemetry, TelemetryOptions } from '
 import { VERSION } from '@xylem/service/version';
 import { AuditReporter } from './audit/reporter.ts';
 import { createAgent } from './components.ts';
-import type { ComponentOverrides } from './components.ts';
+import type { AgentComponents, ComponentOverrides } from './components.ts';
 import { openAgentCredentials } from './credentials.ts';
 import type { DiscoveryAgent } from './discovery/agent.ts';
 import { resolveFleetIdentity } from './fleet-identity.ts';
@@ -43,8 +44,10 @@ export interface RunningAgent extends RunningService {
   status(): LeafStatus;
   /** Parks the connections for the next process, or drains like `stop` if it cannot. The process must then exit. */
   handOver(): Promise<void>;
-  /** Applies the nodes, networks and databases of a reloaded configuration. An invalid one is logged and ignored. */
+  /** Applies the nodes, networks, databases and lock of a reloaded configuration. An invalid one is logged and ignored. */
   reconfigure(outcome: ConfigResult<AgentConfig>): void;
+  /** Applies changes to the files of the switch and the lock, and the end of a timed opening. */
+  pollOwnerFiles(): void;
 }
 
 /**
@@ -67,8 +70,8 @@ function resolveNames(config: AgentConfig, { logDestination, readHardware }: Age
   return resolveFleetIdentity(config, { addresses, log, readHardware });
 }
 
-async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): Promise<RunningAgent> {
-  const telemetry = await startTelemetry({
+function startAgentTelemetry(config: AgentConfig, overrides: AgentOverrides): Promise<Telemetry> {
+  return startTelemetry({
     service: 'leaf-agent',
     instance: `${config.leaf}/${config.agent}`,
     version: VERSION,
@@ -81,24 +84,34 @@ async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): 
     },
     ...(overrides.logDestination === undefined ? {} : { logDestination: overrides.logDestination }),
   });
+}
+
+async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): Promise<RunningAgent> {
+  const telemetry = await startAgentTelemetry(config, overrides);
   const ownAudit = await openAgentAudit(config, telemetry);
   const proxy = await openHttpProxy(config);
   const transport = createTransportSelector(config, telemetry);
   const tls = await openAgentCredentials(config, { via: proxy, transport }, telemetry);
   const audit: AuditReporter = createAuditReporter(config, ownAudit, () => agent, telemetry);
   const shared = { telemetry, audit, proxy, transport };
-  const { agent, handover, features } = createAgent(config, overrides, shared, tls);
+  const { agent, handover, features, owner, site } = createAgent(config, overrides, shared, tls);
   tls.renewThrough((body) => agent.renew(body));
   const ops = await serveOps({
     listen: config.ops.listen,
     ready: () => readinessProblems(agent.status()),
     metrics: () => telemetry.metrics.render(),
+    privateReport: {
+      path: SITE_REPORT_PATH,
+      authorization: () => deriveSiteAuthorization(tls.current().key),
+      read: () => site.report(),
+    },
   }).catch((error: unknown) => {
     tls.close();
     throw error instanceof Error ? new OperatingError(error.message, { cause: error }) : error;
   });
   for (const feature of features) await feature.start?.();
-  const upgrader = overrides.supervision && (await acceptUpgrades(config, agent, telemetry, overrides.supervision));
+  const upgrader =
+    overrides.supervision && (await acceptUpgrades(config, { agent, owner }, telemetry, overrides.supervision));
   for (const feature of features) feature.reload?.();
   agent.start();
   telemetry.log.info(EVENT.serviceReady, { root: config.root, nodes: config.nodes.map(({ name }) => name) });
@@ -111,6 +124,7 @@ async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): 
     await closeConnections();
     for (const feature of features) await feature.close?.();
     tls.close();
+    site.flush();
     audit.close();
     await ownAudit.close();
     await ops.close();
@@ -126,9 +140,11 @@ async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): 
       if (outcome.kind !== 'loaded') return;
       const nodes = features.reduce((all, feature) => feature.addNodes?.(all) ?? all, outcome.config.nodes);
       agent.offer(nodes, outcome.config.networks);
+      owner.reload({ ...outcome.config, identity: config.identity });
       for (const feature of features) feature.reload?.();
       telemetry.log.info(EVENT.nodesOffered, { nodes: nodes.map(({ name }) => name) });
     },
+    pollOwnerFiles: () => owner.reload(),
     stop: () => (stopped ??= leave(() => drain(agent, handover, config.drain.deadlineMs))),
     handOver: () => (stopped ??= leave(() => handOver(agent, handover, config.drain.deadlineMs))),
   };
@@ -151,7 +167,7 @@ async function handOver(agent: DiscoveryAgent, handover: AgentHandover | undefin
 /** Makes the agent carry out signed upgrade orders. */
 async function acceptUpgrades(
   config: AgentConfig,
-  agent: DiscoveryAgent,
+  { agent, owner }: Pick<AgentComponents, 'agent' | 'owner'>,
   { log }: Telemetry,
   supervision: NonNullable<AgentOverrides['supervision']>,
 ): Promise<AgentUpgrader> {
@@ -162,6 +178,7 @@ async function acceptUpgrades(
     agent: config.agent,
     identityDirectory: config.identity.dir,
     verifier: agent.verifier,
+    owner,
     log,
     tunnels: () => agent.openTunnels,
     isServing: () => agent.hasPolicy && readinessProblems(agent.status()).length === 0,

@@ -8,6 +8,7 @@ import { OpenGrants } from '@xylem/agent/grants/open-grants';
 import { NetworkGate } from '@xylem/agent/networks/gate';
 import { NodeList } from '@xylem/agent/nodes/list';
 import { machineFingerprint } from '@xylem/agent/nodes/machine';
+import { OwnerGate } from '@xylem/agent/owner/gate';
 import { PLAIN_PROTOCOL } from '@xylem/agent/protocols/plain';
 import { DialAuthenticator } from '@xylem/agent/trust/dial-admission';
 import { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
@@ -30,6 +31,7 @@ import type { HandoverSocket } from './handover/socket.ts';
 import type { DeploymentIdentity } from './handover/state.ts';
 import { listRegistries } from './outbound.ts';
 import { DialTelemetry } from './telemetry/dial-telemetry.ts';
+import { SiteObserver } from './telemetry/site-observer.ts';
 import type { AttachScheduler } from './tunnel/attach.ts';
 import { SpareLanePool } from './tunnel/lanes.ts';
 import { OpenConnections } from './tunnel/open-connections.ts';
@@ -48,10 +50,12 @@ export interface ComponentOverrides {
   readonly handoverSocket?: HandoverSocket | undefined;
 }
 
-interface AgentComponents {
+export interface AgentComponents {
   readonly agent: DiscoveryAgent;
   readonly handover: AgentHandover | undefined;
   readonly features: readonly AgentFeature[];
+  readonly owner: OwnerGate;
+  readonly site: SiteObserver;
 }
 
 interface AgentServices {
@@ -73,6 +77,25 @@ function startFeatures(
   return features.map((start) => start({ ...parts, log, audit, registries, ask, resolve }));
 }
 
+/** Creates what this machine's own files decide: the nodes and networks, and the conditions of their owner. */
+function createSite(
+  config: AgentConfig,
+  { resolve }: ComponentOverrides,
+  { log }: Telemetry,
+): Pick<AgentComponents, 'owner' | 'site'> & { readonly nodes: NodeList; readonly networks: NetworkGate } {
+  const nodes = new NodeList(config.nodes, machineFingerprint());
+  const opsPort = parseHostPort(config.ops.listen)?.port ?? 0;
+  const networks = new NetworkGate(config.networks, { nodes, resolve, opsPort });
+  const owner = new OwnerGate(config, { nodes, networks });
+  const site = new SiteObserver(config.identity.dir, owner, log);
+  nodes.setRestrictions(owner.describeNodes());
+  owner.onChanged = () => {
+    site.changed();
+    nodes.onChanged();
+  };
+  return { nodes, networks, owner, site };
+}
+
 /** Creates the discovery agent and the components that serve dials. */
 export function createAgent(
   config: AgentConfig,
@@ -87,14 +110,12 @@ export function createAgent(
   const trust = (): string => tls.current().ca;
   const verifier = new StatementVerifier({ domain, trust, hasExternalCa: config.tls !== undefined });
   const policy: LeafPolicyCache = new LeafPolicyCache({ domain, leaf, verifier, tls });
-  const nodes = new NodeList(config.nodes, machineFingerprint());
-  const opsPort = parseHostPort(config.ops.listen)?.port ?? 0;
-  const networks = new NetworkGate(config.networks, { nodes, resolve: overrides.resolve, opsPort });
+  const { nodes, networks, owner, site } = createSite(config, overrides, telemetry);
   const authenticator = new DialAuthenticator({ domain, leaf, trust, verifier, policy });
-  const grants = new OpenGrants({ policy, networks, nodes });
+  const grants = new OpenGrants({ policy, networks, nodes, owner });
   const resumable = new ResumableConnections({ maxDetachedPerOwner: config.maxConnectionsPerTunnel });
   const connections = new OpenConnections(grants, resumable);
-  const tables = { grants, resumable, connections, telemetry: new DialTelemetry(telemetry, audit) };
+  const tables = { grants, resumable, connections, telemetry: new DialTelemetry(telemetry, audit, site) };
   const own = { agent: `${leaf}/${agent}`, identityDirectory: config.identity.dir, dials: authenticator.seen };
   const isRemoved = (node: string, port: number): boolean =>
     networks.find(node, port).kind !== 'listed' && !nodes.mayReturn(node);
@@ -123,7 +144,8 @@ export function createAgent(
         agent,
         nodes,
         networks,
-        issuer: new GrantIssuer({ leaf, authenticator, policy, networks, nodes }),
+        owner,
+        issuer: new GrantIssuer({ leaf, authenticator, policy, networks, nodes, owner }),
         ...tables,
         ...shared,
         admitsDials: handover && (() => handover.admitsDials()),
@@ -134,7 +156,7 @@ export function createAgent(
       },
     },
   );
-  return { agent: discovery, handover, features };
+  return { agent: discovery, handover, features, owner, site };
 }
 
 function identifyDeployment(domain: string, ca: string): DeploymentIdentity {

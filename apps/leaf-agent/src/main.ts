@@ -16,6 +16,7 @@ import { ENDED_VARIABLE, SUPERVISED_VARIABLE } from './upgrade/variables.ts';
 /** Time allowed after the drain deadline for sending GOODBYE and flushing telemetry. */
 const STOP_MARGIN_MS = 10_000;
 const POLL_INTERVAL_MS = 1_000;
+const OWNER_POLL_MS = 500;
 
 const input = { argv: process.argv.slice(2), env: process.env };
 const role = process.env[SUPERVISED_VARIABLE];
@@ -23,10 +24,12 @@ const handoverSocket = findHandoverSocket(process.env);
 const isDiscarding = process.env[HANDOVER_VARIABLE] === 'discard';
 const load = (): ConfigResult<AgentConfig> => loadAgentConfig(input);
 
-/** Reloads `nodes`, `networks` and `databases` whenever the configuration file changes. Other keys require a restart. */
-function watchNodes(agent: RunningAgent): void {
+/** Reloads `nodes`, `networks`, `databases` and `lock` when the configuration file changes. Other keys require a restart. */
+function watchConfig(agent: RunningAgent, startedWith: AgentConfig): void {
   const outcome = load();
   if (outcome.kind !== 'loaded' || outcome.file === undefined) return;
+  // Starting can take long, and the owner may have locked the site meanwhile.
+  if (JSON.stringify(outcome.config) !== JSON.stringify(startedWith)) agent.reconfigure(outcome);
   watchFile(outcome.file, { persistent: false, interval: POLL_INTERVAL_MS }, () => agent.reconfigure(load()));
 }
 
@@ -85,7 +88,8 @@ async function startAgent(config: AgentConfig): Promise<RunningService> {
     if (new ParkedMarker(config.identity.dir).leftMs === 0) await discard(config);
     throw error;
   });
-  watchNodes(agent);
+  watchConfig(agent, config);
+  setInterval(() => agent.pollOwnerFiles(), OWNER_POLL_MS).unref();
   reclaimWhenQuiet();
   return agent;
 }

@@ -1,9 +1,10 @@
 /** Reads the hashes of a release from the administrator's own files. Root proxies are never asked for them. */
 import { createHash } from 'node:crypto';
-import { createReadStream } from 'node:fs';
-import { readdir, stat } from 'node:fs/promises';
-import { basename, join } from 'node:path';
+import { createReadStream, existsSync } from 'node:fs';
+import { readFile, readdir, stat } from 'node:fs/promises';
+import { basename, dirname, join } from 'node:path';
 import { errorMessage } from '@xylem/base';
+import type { tunnel } from '@xylem/wire';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { readInputFile } from '@xylem/client/terminal/text-file';
 
@@ -11,6 +12,8 @@ export interface AgentRelease {
   readonly version: string;
   /** SHA-256 of the release file for each platform. */
   readonly hashes: ReadonlyMap<string, string>;
+  /** The checksums with their SSH signature, if the release has one. */
+  readonly signed?: tunnel.SignedRelease;
 }
 
 interface Candidate {
@@ -46,12 +49,22 @@ export async function readAgentRelease(path: string, wanted: string | undefined)
       throw new Error(`it has no version ${JSON.stringify(wanted)}, only ${versions.join(', ')}`);
     const hashes = new Map<string, string>();
     for (const file of files) if (file.version === version) hashes.set(file.platform, await file.hash());
-    return { version, hashes };
+    const signed = await readSignedChecksums(path);
+    return { version, hashes, ...(signed && { signed }) };
   } catch (cause) {
     const reason =
       cause instanceof Error && 'code' in cause && cause.code === 'ENOENT' ? 'it does not exist' : errorMessage(cause);
     throw new CommandError(STATUS.usage, `cannot read a release from ${path}: ${reason}; ${REMEDY}`, { cause });
   }
+}
+
+async function readSignedChecksums(path: string): Promise<tunnel.SignedRelease | undefined> {
+  const place = path.endsWith('.gz') ? dirname(path) : path;
+  const file = (await stat(place)).isDirectory() ? join(place, 'SHA256SUMS') : place;
+  if (!existsSync(`${file}.sig`)) return undefined;
+  const signature = await readFile(`${file}.sig`, 'latin1');
+  // A signature of another kind, such as GnuPG's, may have the same name.
+  return signature.startsWith('-----BEGIN SSH SIGNATURE') ? { checksums: await readFile(file), signature } : undefined;
 }
 
 async function listCandidates(path: string): Promise<readonly Candidate[]> {

@@ -11,7 +11,7 @@ export interface RolloutClient {
   /** Returns the given agents that are connected. */
   describe(agents: readonly string[]): Promise<ReadonlyMap<string, upgrade.ConnectedAgent>>;
   /** Has the registry sign an order and delivers it. Resolves with false if the agent is not connected. */
-  order(request: upgrade.SignOrderRequest): Promise<boolean>;
+  order(request: upgrade.SignOrderRequest, signed: AgentRelease['signed']): Promise<boolean>;
 }
 
 export interface RolloutOptions {
@@ -181,7 +181,7 @@ class UpgradeWave {
     const { nonce, platform } = connected.status;
     const [leaf = '', agent = ''] = name.split('/');
     const file = { version: release.version, platform, sha256: release.hashes.get(platform) ?? '' };
-    if (!(await this.#client.order({ leaf, agent, nonce, reconnectTimeoutMs, ...file })))
+    if (!(await this.#client.order({ leaf, agent, nonce, reconnectTimeoutMs, ...file }, release.signed)))
       return this.#finish(name, 'skipped', 'offline');
     const hadRefused = connected.status.phase === 'refused';
     this.#pending.set(name, {

@@ -4,6 +4,7 @@ import { readHostPort } from '@xylem/net';
 import { KeyFileError, hasIdentity, readIdentityDirectory } from '@xylem/pki';
 import type { ClientConfig } from '@xylem/client/profiles/config';
 import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
+import { signWithRememberedKey } from '../login/signing-key.ts';
 import { changeProfiles } from '../login/standard-directory.ts';
 
 export interface StoredLoginFacts {
@@ -30,6 +31,7 @@ export async function renewLogin(config: ClientConfig, proof: LoginProof): Promi
   const { identityDir: directory, root, domain } = config;
   const addresses = root.map((address) => ({ ...readHostPort(address), via: proxyTo(address) }));
   const trust = readIdentityDirectory(directory).material.ca;
-  const store = await authenticate({ directory, addresses, domain, trust, proof });
+  const sign = signWithRememberedKey(directory, (text) => void process.stderr.write(text));
+  const store = await authenticate({ directory, addresses, domain, trust, proof, sign });
   await changeProfiles(() => store(config.identityDir));
 }

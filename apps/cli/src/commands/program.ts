@@ -37,6 +37,7 @@ import { addResourceCommands } from './resources/commands.ts';
 import { addRestoreCommand } from './host/restore.ts';
 import { addServerCommand } from './host/server.ts';
 import { addServiceAccountsCommand } from './admin/service-accounts.ts';
+import { addSiteCommand } from './site/commands.ts';
 import { addSitesCommand } from './admin/sites.ts';
 import { addStatusCommand } from './doctor/status.ts';
 import { addTokensCommand } from './admin/tokens.ts';
@@ -57,6 +58,7 @@ const GROUPS = new Map([
       'server',
       'join',
       'nodes',
+      'site',
       'uninstall',
       'login',
       'logout',
@@ -131,6 +133,7 @@ const COMMANDS: readonly ((program: Command, terminal: Terminal, features: reado
   addRestoreCommand,
   addServerCommand,
   addServiceAccountsCommand,
+  addSiteCommand,
   addSitesCommand,
   addStatusCommand,
   addTopCommands,

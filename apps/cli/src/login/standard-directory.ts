@@ -8,7 +8,7 @@
 import { existsSync, renameSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ACCESS_TOKEN_FILE, readMfaProof, storeMfaProof } from '@xylem/api';
+import { ACCESS_TOKEN_FILE, readLoginSignature, readMfaProof, storeLoginSignature, storeMfaProof } from '@xylem/api';
 import { parseHostPort } from '@xylem/net';
 import { deleteIdentity, deleteInactiveKeys, hasIdentity, installIdentity } from '@xylem/pki';
 import { makePrivateDirectory, readIdentityDirectory, writeKeyFile } from '@xylem/pki';
@@ -166,6 +166,7 @@ function copyProfile(from: string, to: string, identityDir = to): void {
 function copyCredentials(from: string, to: string): void {
   if (hasSameCredentials(from, to)) return;
   if (!hasIdentity(from)) return deleteCredentials(to);
+  storeLoginSignature(to, readLoginSignature(from));
   installIdentity(to, readIdentityDirectory(from));
   deleteInactiveKeys(to);
   const token = readForeignFile(join(from, ACCESS_TOKEN_FILE));
@@ -177,6 +178,7 @@ function copyCredentials(from: string, to: string): void {
 function deleteCredentials(directory: string): void {
   rmSync(join(directory, ACCESS_TOKEN_FILE), { force: true });
   storeMfaProof(directory, undefined);
+  storeLoginSignature(directory, undefined);
   if (hasIdentity(directory)) deleteIdentity(directory);
 }
 

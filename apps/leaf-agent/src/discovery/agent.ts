@@ -58,7 +58,7 @@ export interface DiscoveryAgentDeps {
 /** Receives the upgrade orders of an agent that has opted in. */
 interface UpgradeHandler {
   readonly status: wire.UpgradeStatus;
-  receive(statement: string): Promise<void>;
+  receive(order: wire.UpgradeOrder): Promise<void>;
 }
 
 const NOT_OPTED_IN: wire.UpgradeStatus = {
@@ -144,7 +144,9 @@ export class DiscoveryAgent implements AgentHost {
   }
 
   #offerChanged(): void {
-    this.#deps.dialDeps.grants.decideAll();
+    const { grants, nodes, owner } = this.#deps.dialDeps;
+    grants.decideAll();
+    nodes.setRestrictions(owner.describeNodes());
     const offer = this.#describeOffer();
     for (const tunnel of this.#tunnels.values()) tunnel.offer(offer);
   }
@@ -227,8 +229,8 @@ export class DiscoveryAgent implements AgentHost {
     for (const tunnel of this.#tunnels.values()) tunnel.reportUpgrade(status);
   }
 
-  async upgradeOrdered(statement: string): Promise<void> {
-    await this.upgrades?.receive(statement);
+  async upgradeOrdered(order: wire.UpgradeOrder): Promise<void> {
+    await this.upgrades?.receive(order);
   }
 
   settled(status: LeafStatus): void {

@@ -1,6 +1,7 @@
 /** Turns the agent's connections into parked sockets and their state, and back. */
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import { GrantOnlyEndpoint, NodeEndpoint } from '@xylem/agent/nodes/endpoints';
+import { formatPort } from '@xylem/base';
 import { AgentStandbyChannel, SocketEndpoint } from '@xylem/connection';
 import type { Endpoint, ResumableSnapshot } from '@xylem/connection';
 import type { ParkedSocket, SocketParker } from '@xylem/net/node-internals';
@@ -97,7 +98,11 @@ export function restoreConnection(
   }
   const { id, owner } = snapshot;
   const user = resumable.restore(snapshot);
-  const observer = telemetry.restore(open.identity);
+  const { request, issuedAtMs } = open.grant;
+  // An agent of 0.4 hands over no description of the session.
+  const since = new Date(issuedAtMs).toISOString();
+  const session = { user: request.user, target: `${request.node}:${formatPort(request.port)}`, since };
+  const observer = telemetry.restore({ session, ...open.identity });
   const holder = connections.start({ id, owner, user, node, observer, isKnownSsh: open.isSsh, endsInAgent: false });
   grants.restore(id, open.grant, holder);
   if (user.isReset) return false;

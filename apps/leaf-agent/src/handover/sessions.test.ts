@@ -15,6 +15,7 @@ import { ResumableConnections, SocketEndpoint } from '@xylem/connection';
 import { bindWithoutAccepting } from '@xylem/net/node-internals';
 import { startTelemetry } from '@xylem/service';
 import { DialTelemetry } from '../telemetry/dial-telemetry.ts';
+import { SiteObserver } from '../telemetry/site-observer.ts';
 import { OpenConnections } from '../tunnel/open-connections.ts';
 import { AgentHandover } from './handover.ts';
 
@@ -33,7 +34,8 @@ async function setUp(t: TestContext, recordingsFinished = () => Promise.resolve(
   const [bench, resumable] = [new GrantBench([]), new ResumableConnections()];
   const { grants, policy } = bench;
   const connections = new OpenConnections(grants, resumable);
-  const tables = { grants, resumable, connections, telemetry: new DialTelemetry(telemetry, { record() {} }) };
+  const site = new SiteObserver(identityDirectory, bench.owner, telemetry.log);
+  const tables = { grants, resumable, connections, telemetry: new DialTelemetry(telemetry, { record() {} }, site) };
   const dials = new DialReplayCache({ now: Date.now, wallNow: Date.now });
   const own = { agent: 'a1', deployment: () => ({ domain: 'test', roots: [] }), isRemoved: () => false };
   const parts = { tables, policy, dials, telemetry, recordingsFinished };

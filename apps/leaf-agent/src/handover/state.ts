@@ -75,6 +75,10 @@ const requesterSchema = z.object({
   issued: z.array(z.tuple([z.string(), z.number()])),
   only: z.string().optional(),
   mfaAtMs: z.number(),
+  signed: z
+    .object({ root: z.string(), user: z.string(), key: z.string(), signature: z.string() })
+    .extend({ notAfterMs: z.number(), presentedAtMs: z.number() })
+    .optional(),
 });
 
 const requestSchema = z.object({
@@ -138,6 +142,10 @@ const openSchema = z.object({
   }),
   identity: z.object({
     fields: z.record(z.string(), z.union([z.string(), z.number()])),
+    session: z
+      .object({ user: z.string(), target: z.string(), since: z.string() })
+      .extend({ account: z.string().optional(), signedBy: z.string().optional() })
+      .optional(),
     upBytes: count,
     downBytes: count,
   }),

@@ -8,10 +8,13 @@ import { DIAL_OUTCOMES, RESET_REASONS, USER_ERROR_OUTCOMES, isStandbyRequest } f
 import type { Connection, ConnectionResult, DialOutcome } from '@xylem/connection';
 import { formatTarget, portNumber, formatPort } from '@xylem/base';
 import type { carry } from '@xylem/wire';
+import type { SessionFacts, SiteObserver } from './site-observer.ts';
 
 /** What the logs say about a connection, for the agent's next process. */
 export interface ConnectionIdentity {
   readonly fields: Readonly<Record<string, string | number>>;
+  /** Undefined for a standby channel. */
+  readonly session?: SessionFacts | undefined;
   readonly upBytes: number;
   readonly downBytes: number;
 }
@@ -28,7 +31,7 @@ export interface DialObserver extends ConnectionObserver {
   /** Trace context of the dial's span. */
   readonly traceparent: string;
   /** Records the authorization result. Called before `outcome`, and only if the dial reached authorization. */
-  judged(verdict: DialRequester | DialRefusal): void;
+  judged(verdict: DialRequester | DialRefusal, port: number): void;
   /** Records the outcome. `cancelled` means that the dial was aborted before it completed. */
   outcome(outcome: DialOutcome | 'cancelled', detail: string, grant?: carry.Grant): void;
 }
@@ -39,13 +42,15 @@ type AuditFields = Readonly<Record<string, string | boolean>>;
 export class DialTelemetry {
   readonly #telemetry: Telemetry;
   readonly #audit: Pick<AuditLog, 'record'>;
+  readonly #site: SiteObserver;
   readonly #unauthenticatedDials: CounterBy<DialDenialCause>;
   readonly #counters: ReturnType<typeof createCounters>;
   readonly #open = new Set<Connection>();
   #endedUpBytes = 0;
   #endedDownBytes = 0;
 
-  constructor(telemetry: Telemetry, audit: Pick<AuditLog, 'record'>) {
+  constructor(telemetry: Telemetry, audit: Pick<AuditLog, 'record'>, site: SiteObserver) {
+    this.#site = site;
     this.#telemetry = telemetry;
     this.#audit = audit;
     this.#unauthenticatedDials = telemetry.metrics.counterBy(METRIC.dialsUnproven, DIAL_DENIAL_CAUSES);
@@ -74,19 +79,20 @@ export class DialTelemetry {
     let log = this.#telemetry.log.child(fields);
     // Attribute the dial to the root proxy until the user has been authenticated.
     let actor = `proxy/${proxy}`;
-    let by = 'nobody';
+    let admitted: { readonly requester: DialRequester; readonly target: string } | undefined;
+    let session: SessionFacts | undefined;
     return {
       traceparent: span.traceparent,
-      judged: (verdict) => {
-        const { user } = verdict;
-        if (verdict.kind === 'refused') this.#refused(connection, proxy, verdict);
+      judged: (verdict, resolvedPort) => {
+        const [{ user }, address] = [verdict, `${node}:${formatPort(resolvedPort)}`];
+        if (verdict.kind === 'refused') this.#refused(connection, proxy, verdict, address);
+        else admitted = { requester: verdict, target: address };
         if (verdict.kind === 'refused' && verdict.cause === 'stale') {
           log.warn(EVENT.connectionRefused, { outcome: 'denied', cause: verdict.cause, detail: verdict.detail });
         } else if (verdict.kind === 'refused' && user === undefined)
           this.#recordUnauthenticated(request, proxy, verdict);
         if (user === undefined) return;
         actor = `user/${user}`;
-        if (verdict.kind === 'requester') by = verdict.by;
         span.setAttribute(ATTRIBUTE.user, user);
         log = log.child({ user });
         fields['user'] = user;
@@ -99,28 +105,34 @@ export class DialTelemetry {
         this.#counters.dials.add(outcome);
         this.#counters.dialSeconds.record({ outcome }, (performance.now() - startedAt) / 1_000);
         if (outcome !== 'connected') log.debug(EVENT.connectionRefused, { outcome, detail });
+        else if (admitted !== undefined && request.resume === undefined)
+          session = this.#site.connected(admitted.requester, admitted.target, grant?.account);
         this.#auditDial(request, proxy, actor, {
           outcome,
           detail,
-          by,
+          by: admitted?.requester.by ?? 'nobody',
           ...(isSealed && { sealed: true }),
           ...(request.grantOnly === true && { grantOnly: true }),
           ...(isStandbyRequest(request.resume) && { standby: true }),
           ...describeGrant(grant),
         });
       },
-      ...this.#observe({ fields, upBytes: 0, downBytes: 0 }, () => log),
+      ...this.#observe({ fields, upBytes: 0, downBytes: 0 }, () => ({ log, session }), true),
     };
   }
 
   /** Continues the record of a connection that the agent's previous process opened. */
   restore(identity: ConnectionIdentity): ConnectionObserver {
     const log = this.#telemetry.log.child(identity.fields);
-    return { ...this.#observe(identity, () => log), opened: (carried) => void this.#open.add(carried) };
+    return this.#observe(identity, () => ({ log, session: identity.session }), false);
   }
 
   /** @param before The bytes in it were forwarded by previous processes, so they appear in logs but not in metrics. */
-  #observe(before: ConnectionIdentity, log: () => Telemetry['log']): ConnectionObserver {
+  #observe(
+    before: ConnectionIdentity,
+    known: () => { readonly log: Telemetry['log']; readonly session: SessionFacts | undefined },
+    isNew: boolean,
+  ): ConnectionObserver {
     const total = ({ upBytes, downBytes }: Pick<Connection, 'upBytes' | 'downBytes'>) => ({
       upBytes: before.upBytes + upBytes,
       downBytes: before.downBytes + downBytes,
@@ -128,24 +140,28 @@ export class DialTelemetry {
     return {
       opened: (carried) => {
         this.#open.add(carried);
-        log().debug(EVENT.connectionOpened);
+        const { log, session } = known();
+        if (session !== undefined) this.#site.follow(carried, () => ({ ...session, ...total(carried) }));
+        if (isNew) log.debug(EVENT.connectionOpened);
       },
       closed: (carried, end) => {
         this.#open.delete(carried);
         this.#counters.ends.add(end.reason ?? 'clean');
         this.#endedUpBytes += end.upBytes;
         this.#endedDownBytes += end.downBytes;
-        log().debug(EVENT.connectionClosed, { reason: end.reason ?? end.kind, detail: end.detail, ...total(end) });
+        this.#site.ended(carried, { ...total(end), detail: end.detail });
+        known().log.debug(EVENT.connectionClosed, {
+          reason: end.reason ?? end.kind,
+          detail: end.detail,
+          ...total(end),
+        });
       },
-      identify: (carried) => ({ fields: before.fields, ...total(carried) }),
+      identify: (carried) => ({ fields: before.fields, session: known().session, ...total(carried) }),
     };
   }
 
-  #refused(
-    connection: string,
-    proxy: string,
-    refusal: { readonly cause: DialDenialCause; readonly detail: string },
-  ): void {
+  #refused(connection: string, proxy: string, refusal: DialRefusal, target: string): void {
+    this.#site.refused(refusal, target);
     if (refusal.cause === 'stale') return;
     const cause = refusal.cause === 'unasked' ? 'missing' : refusal.cause;
     this.#counters.grantsRefused.add(cause);

@@ -40,7 +40,7 @@ export interface TunnelOwner {
   rejected(tunnel: AgentTunnel, detail: string): void;
   renewalDue(trustGeneration: number): void;
   policyReceived(tunnel: AgentTunnel, message: PolicyMessage): Promise<void>;
-  upgradeOrdered(statement: string): Promise<void>;
+  upgradeOrdered(order: tunnel.UpgradeOrder): Promise<void>;
   pinged(roundTripMs: number): void;
   silent(tunnel: AgentTunnel, silentMs: number): void;
   ended(tunnel: AgentTunnel, end: TunnelCloseInfo): void;
@@ -257,7 +257,7 @@ export class AgentTunnel implements PingHost {
       case 'renewalDue':
         return this.#agent.renewalDue(Number(kind.value.trustGeneration));
       case 'upgradeOrder':
-        return this.#agent.upgradeOrdered(kind.value.statement);
+        return this.#agent.upgradeOrdered(kind.value);
       case 'discoveryRequest':
         this.#gossip.keep(kind.value);
         return this.#agent.received(this, kind);

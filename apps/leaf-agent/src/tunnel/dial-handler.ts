@@ -13,6 +13,7 @@ import { checkDescriptorsForDial, nodeDialFailure } from '@xylem/agent/nodes/con
 import type { NodeDialFailure } from '@xylem/agent/nodes/connect';
 import { GrantOnlyEndpoint, NodeEndpoint } from '@xylem/agent/nodes/endpoints';
 import type { NodeList } from '@xylem/agent/nodes/list';
+import type { OwnerGate } from '@xylem/agent/owner/gate';
 import type { NodeProtocol, OpenedNode } from '@xylem/agent/protocols/protocol';
 import { assert, isPort, isUdp } from '@xylem/base';
 import {
@@ -42,6 +43,7 @@ export interface DialHandlerDeps {
   readonly networks: NetworkGate;
   /** Whether the agent has stopped offering a node's port for good. */
   readonly isRemoved: (node: string, port: number) => boolean;
+  readonly owner: OwnerGate;
   readonly issuer: GrantIssuer;
   readonly grants: OpenGrants;
   readonly telemetry: DialTelemetry;
@@ -295,7 +297,7 @@ export class TunnelDialHandler {
     const id = idOf(resume?.connection ?? userRequest?.signature?.nonce);
     const issued = await issuer.issue({ ...request, target, resumed: resume && grants.get(id), signal });
     if (issued.kind === 'failed') return issued;
-    observer.judged(issued.kind === 'granted' ? issued.requester : issued);
+    observer.judged(issued.kind === 'granted' ? issued.requester : issued, target.port);
     if (issued.kind === 'refused') {
       const isTransient = issued.cause === 'full' || issued.cause === 'no-policy';
       return { ...nodeDialFailure(isTransient ? 'overloaded' : 'denied', issued.detail), reason: issued.reason };

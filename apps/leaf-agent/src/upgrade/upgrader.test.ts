@@ -7,11 +7,13 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
+import { GrantBench } from '@xylem/agent/testing/grants';
 import type { GrpcChannel } from '@xylem/grpc';
 import { CertificateIssuer, createRootCa } from '@xylem/pki';
 import { StatementSigner, StatementVerifier } from '@xylem/pki/statements';
 import type { UpgradeOrderStatement } from '@xylem/pki/statements';
 import { VERSION } from '@xylem/service/version';
+import { SshKeys } from '@xylem/testkit';
 import type { tunnel } from '@xylem/wire';
 import type { upgrade } from '@xylem/wire/upgrade';
 import { startProbation } from './probation.ts';
@@ -36,6 +38,7 @@ function startUpgrader(t: TestContext, served: Buffer = FILE) {
     agent: 'a1',
     identityDirectory,
     isTrial: false,
+    owner: new GrantBench([]).owner,
     verifier: new StatementVerifier({ domain: DOMAIN, trust: () => root.pem }),
     log: { info() {}, warn() {} },
     tunnels: () => [{ proxy: 'p1', channel: { unary: unary as GrpcChannel['unary'] } }],
@@ -51,9 +54,9 @@ function startUpgrader(t: TestContext, served: Buffer = FILE) {
     const order = { leaf: 'berlin', agent: 'a1', nonce, reconnectTimeoutMs: 1_000, ...file, ...changes };
     return new StatementSigner({ issuer: () => issuer, now: () => nowMs }).upgradeOrder(order);
   };
-  const deliver = async (order: string): Promise<string> => {
+  const deliver = async (statement: string, release?: tunnel.SignedRelease): Promise<string> => {
     settled = Promise.withResolvers();
-    await upgrader.receive(order);
+    await upgrader.receive({ statement, release });
     const { phase, detail } = await settled.promise;
     return `${phase}: ${detail}`;
   };
@@ -74,7 +77,7 @@ test('stores the signed build for the supervisor to try', async (t) => {
 test('the next process reports a download that a restart interrupted, or why it had failed', async (t) => {
   const { sign, deliver, upgrader, deps } = startUpgrader(t, Buffer.alloc(0));
   const { nonce } = upgrader.status;
-  await upgrader.receive(sign());
+  await upgrader.receive({ statement: sign() });
   const { orderNonce, phase, detail } = new AgentUpgrader(deps).status;
   assert.deepEqual([orderNonce, phase, detail], [nonce, 'failed', 'the agent restarted during the download']);
   while (upgrader.status.phase === 'downloading') await delay(10);
@@ -130,4 +133,38 @@ test('A86: an order cannot be replayed, delayed, or redirected to another agent 
   }
   const late = startUpgrader(t);
   assert.match(await late.deliver(late.sign({}, root, Date.now() - 3_600_000)), /^refused: .*expired/);
+});
+
+test('A240: a locked agent installs only a release that a listed key has signed', async (t) => {
+  const [{ sign, deliver, files, deps, upgrader }, keys] = [startUpgrader(t), new SshKeys()];
+  t.after(() => keys.close());
+  const lines = `vendor ${keys.create('vendor')}\nalice namespaces="xylem-login" ${keys.create('alice')}\n# ${keys.create('thief')}`;
+  deps.owner.reload({ identity: { dir: keys.directory }, lock: { signersFile: keys.write('signers', lines) } });
+  const sums = ['0.4.0', '2.0.0']
+    .map((version) => `${hash('sha256', FILE)}  xylem-${version}-${upgrader.status.platform}.gz\n`)
+    .join('');
+  const by = (key, namespace = 'xylem-release') => ({
+    checksums: Buffer.from(sums),
+    signature: keys.sign(key, namespace, sums),
+  });
+  assert.match(await deliver(sign()), /^failed: the site is locked .*no SSH signature/);
+  assert.match(await deliver(sign(), by('thief')), /^failed: .*is not listed/);
+  assert.match(await deliver(sign(), by('alice')), /^failed: .*not for the namespace xylem-release/);
+  assert.match(await deliver(sign(), by('vendor', 'xylem-login')), /^failed: .*namespace is not/);
+  assert.match(await deliver(sign(), { ...by('vendor'), checksums: Buffer.from(sums + sums) }), /does not match/);
+  for (const change of [{ sha256: 'a'.repeat(64) }, { version: '3.0.0' }])
+    assert.match(await deliver(sign(change), by('vendor')), /^failed: .*checksums do not list/);
+  assert.match(await deliver(sign({ version: '0.4.0' }), by('vendor')), /^failed: .*no downgrade/);
+  assert.deepEqual(files(), []);
+  assert.match(await deliver(sign(), by('vendor')), /^restarting/);
+});
+
+test('a site that closes during a download does not install it', async (t) => {
+  const { sign, upgrader, directory, deps } = startUpgrader(t);
+  await upgrader.receive({ statement: sign() });
+  writeFileSync(join(deps.identityDirectory, 'site-closed'), '');
+  deps.owner.reload({ identity: { dir: deps.identityDirectory } });
+  while (upgrader.status.phase === 'downloading') await delay(10);
+  assert.match(upgrader.status.detail, /closed by its owner/);
+  assert.equal(directory.read().trial, undefined);
 });

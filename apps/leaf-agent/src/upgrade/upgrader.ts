@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { mkdirSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
+import type { OwnerGate } from '@xylem/agent/owner/gate';
 import { errorMessage } from '@xylem/base';
 import type { GrpcChannel } from '@xylem/grpc';
 import { EVENT } from '@xylem/service';
@@ -23,6 +24,7 @@ export interface UpgraderDeps {
   /** Whether this process is a new build that has yet to prove that it can connect. */
   readonly isTrial: boolean;
   readonly verifier: Pick<StatementVerifier, 'upgradeOrder'>;
+  readonly owner: Pick<OwnerGate, 'findUpgradeRefusal'>;
   readonly log: Pick<Telemetry['log'], 'info' | 'warn'>;
   readonly tunnels: () => readonly { readonly proxy: string; readonly channel: Pick<GrpcChannel, 'unary'> }[];
   /** Reports whether the agent has a tunnel and a verified policy, which it needs to serve users. */
@@ -68,7 +70,7 @@ export class AgentUpgrader {
   }
 
   /** Verifies an order and starts the upgrade in the background. Never rejects. */
-  async receive(statement: string): Promise<void> {
+  async receive({ statement, release }: tunnel.UpgradeOrder): Promise<void> {
     if (this.#isBusy() || this.#backoff.ignores(performance.now())) return;
     const order = await this.#deps.verifier.upgradeOrder(statement);
     // Another root proxy may have delivered the same order during verification.
@@ -78,7 +80,7 @@ export class AgentUpgrader {
     if (mismatch !== undefined) return this.#refuse(mismatch);
     this.#backoff.accepted();
     this.#update({ nonce: createNonce(), orderNonce: order.content.nonce, phase: 'downloading', detail: '' });
-    void this.#install(order.content).catch((error: unknown) => this.#fail(error));
+    void this.#install(order.content, release).catch((error: unknown) => this.#fail(error));
   }
 
   stop(): void {
@@ -117,7 +119,12 @@ export class AgentUpgrader {
     this.#directory.write({ ...this.#directory.read(), outcome });
   }
 
-  async #install(order: UpgradeOrderStatement): Promise<void> {
+  async #install(order: UpgradeOrderStatement, release: tunnel.SignedRelease | undefined): Promise<void> {
+    const checkOwner = (): void => {
+      const refusal = this.#deps.owner.findUpgradeRefusal(order, release);
+      if (refusal !== undefined) throw new Error(refusal);
+    };
+    checkOwner();
     const directory = this.#directory;
     mkdirSync(directory.path, { recursive: true, mode: 0o700 });
     this.#storeFailure('the agent restarted during the download');
@@ -137,6 +144,8 @@ export class AgentUpgrader {
       .catch((cause: unknown) => {
         throw late.signal.aborted ? new Error('the download advanced by less than 10% in an hour', { cause }) : cause;
       });
+    // A download can take hours.
+    checkOwner();
     const { nonce, reconnectTimeoutMs } = order;
     const trial = { build, nonce, reconnectTimeoutMs, isStarted: false };
     directory.write({ ...directory.read(), trial, outcome: undefined });

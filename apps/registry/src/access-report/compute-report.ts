@@ -23,6 +23,8 @@ export interface ReportQuestion extends ReportFilter {
   readonly period: Period;
   /** An external CA issues certificates to users who need no record. */
   readonly hasExternalCa: boolean;
+  /** The nodes that their owners restrict. The history does not hold them, so a report of the past has none. */
+  readonly restricted: readonly { readonly leaf: string; readonly name: string; readonly restriction: string }[];
 }
 
 export interface ReportNotice {
@@ -33,7 +35,9 @@ export interface ReportNotice {
     | 'no-such-user'
     | 'no-such-target'
     | 'external-ca'
-    | 'unknown-addresses';
+    | 'unknown-addresses'
+    | 'closed-nodes'
+    | 'locked-nodes';
   readonly message: string;
 }
 
@@ -45,6 +49,11 @@ export interface ComputedReport {
 }
 
 const MAX_NAMED_RULES = 10;
+const MAX_NAMED_NODES = 50;
+const RESTRICTIONS = [
+  ['closed', 'admit nobody until they are opened'],
+  ['locked', 'admit only those users below whose logins a listed SSH key has signed'],
+] as const;
 
 /** Answers a question from the changes of facts. It yields after each small step. */
 export function* computeReport(
@@ -145,5 +154,21 @@ function listNotices(
     const message = `these hosts may have names or addresses that agents have not reported, and that these rules allow: ${rules.join(', ')}; a report of the whole site lists their users`;
     notices.push({ code: 'unknown-addresses', message });
   }
-  return notices;
+  return [...notices, ...describeRestrictions(sites, question)];
+}
+
+/** The rows still list these nodes, because an owner can lift a restriction without the registry. */
+function describeRestrictions(sites: Timeline['sites'], question: ReportQuestion): readonly ReportNotice[] {
+  const bySite = Map.groupBy(question.restricted, ({ leaf }) => leaf);
+  const selected = sites.flatMap(
+    (site) => bySite.get(site.leaf)?.filter(({ name }) => selectsHost(question, site, name)) ?? [],
+  );
+  return RESTRICTIONS.flatMap(([wanted, effect]) => {
+    const names = [
+      ...new Set(selected.flatMap(({ leaf, name, restriction }) => (restriction === wanted ? `${name}.${leaf}` : []))),
+    ];
+    const more = names.length > MAX_NAMED_NODES ? ` and ${names.length - MAX_NAMED_NODES} more` : '';
+    const message = `these nodes are ${wanted} by their owners, and ${effect}: ${names.slice(0, MAX_NAMED_NODES).join(', ')}${more}`;
+    return names.length === 0 ? [] : { code: `${wanted}-nodes` as const, message };
+  });
 }

@@ -5,6 +5,7 @@ import { AccessReportTooLargeError } from '@xylem/policy/report';
 import type { admin } from '@xylem/wire/admin';
 import { accessHistoryKeys } from '../config/access-history-settings.ts';
 import type { AccessHistorySettings } from '../config/access-history-settings.ts';
+import { listRestrictedNodes } from '../membership/inventory.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { computeReport } from './compute-report.ts';
 import { HistoryRecorder } from './history-recorder.ts';
@@ -131,8 +132,9 @@ export class AccessReports {
       input.period === undefined && isNew
         ? readPresent(this.#recorder, atMs)
         : await readPast(store, this.#recorder, input.period ?? { fromMs: atMs, untilMs: atMs + 1 });
+    const restricted = input.period === undefined ? listRestrictedNodes(store.mirror) : [];
     try {
-      const report = await runInSlices(computeReport(changes, { ...input, period, hasExternalCa }), signal);
+      const report = await runInSlices(computeReport(changes, { ...input, period, hasExternalCa, restricted }), signal);
       const coverage = { period, isMoment: input.isMoment, historySinceMs, isComplete: notices.length === 0 };
       return { ...report, ...coverage, notices: [...notices, ...report.notices] };
     } catch (error) {

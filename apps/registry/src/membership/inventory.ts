@@ -17,6 +17,7 @@ const record = z.object({
       ports: z.array(z.int()),
       isCluster: z.boolean().optional(),
       databaseProtocol: z.string().optional(),
+      restriction: z.string().optional(),
       sshPorts: z.object({ ports: z.array(z.int()) }).optional(),
     }),
   ),
@@ -118,11 +119,12 @@ export class RegistryInventory {
           index < MAX_NODES ||
           (index < MAX_ADDRESS_NODES && ((isCluster ?? databaseProtocol) !== undefined || parseAddressLabel(name))),
       )
-      .map(({ name, ports, isCluster, sshPorts, databaseProtocol }) => ({
+      .map(({ name, ports, isCluster, sshPorts, databaseProtocol, restriction }) => ({
         name,
         ports: ports.slice(0, MAX_PORTS),
         ...(isCluster !== undefined && { isCluster }),
         ...(databaseProtocol !== undefined && isName(databaseProtocol) && { databaseProtocol }),
+        ...(restriction !== undefined && isName(restriction) && { restriction }),
         ...(sshPorts && { sshPorts: { ports: sshPorts.ports.slice(0, MAX_PORTS) } }),
       }));
     const detail =
@@ -137,6 +139,18 @@ export class RegistryInventory {
     }
     return entry;
   }
+}
+
+/** Returns the nodes that were closed or locked when their agents were last seen. */
+export function listRestrictedNodes(
+  mirror: RegistryStore['mirror'],
+): readonly Readonly<Record<'leaf' | 'name' | 'restriction', string>>[] {
+  return mirror
+    .under(INVENTORY_PREFIX)
+    .flatMap((text) => (text.includes('"restriction"') ? (decodeInventoryEntry(text) ?? []) : []))
+    .flatMap(({ leaf, nodes }) =>
+      nodes.flatMap(({ name, restriction }) => (restriction ? { leaf, name, restriction } : [])),
+    );
 }
 
 /** Describes an agent as root proxies last reported it. An agent with no reported disconnect counts as connected. */

@@ -21,6 +21,7 @@ const MAX_CHUNK_BYTES = 65_536;
 
 const PEER_MS = 2_000;
 const MAX_ORDER_CHARACTERS = 4_096;
+const MAX_SIGNED_RELEASE_BYTES = 16_384;
 const ONLY_ADMINISTRATORS = 'only administrators can manage agent upgrades';
 
 const downloads = new WeakMap<StreamPeer, { readonly window: TransferWindow; answeredAt?: number }>();
@@ -95,11 +96,18 @@ function describeOwn(deps: UpgradeServices, { agents }: upgrade.DescribeAgentsRe
   });
 }
 
-function deliverOwn(deps: UpgradeServices, { agent, order }: upgrade.DeliverOrderRequest): boolean {
+function deliverOwn(deps: UpgradeServices, { agent, order, release }: upgrade.DeliverOrderRequest): boolean {
   if (order.length > MAX_ORDER_CHARACTERS)
     throw new StatusError(status.INVALID_ARGUMENT, `the order is longer than ${MAX_ORDER_CHARACTERS} characters`);
+  if (
+    release !== undefined &&
+    Math.max(release.checksums.length, release.signature.length) > MAX_SIGNED_RELEASE_BYTES
+  ) {
+    const detail = `the checksums or their signature exceed ${MAX_SIGNED_RELEASE_BYTES} bytes; sign a file with one release`;
+    throw new StatusError(status.INVALID_ARGUMENT, detail);
+  }
   const tunnel = findTunnel(deps, agent);
-  tunnel?.send({ $case: 'upgradeOrder', value: { statement: order } });
+  tunnel?.send({ $case: 'upgradeOrder', value: { statement: order, release } });
   return tunnel !== undefined;
 }
 

@@ -271,10 +271,12 @@ function merge(leaves: Map<string, Map<string, wire.Node>>, { leaf, nodes }: acc
     const earlier = known.get(node.name);
     // An older root proxy does not report the protocol.
     const databaseProtocol = earlier?.databaseProtocol ?? node.databaseProtocol;
+    const restriction = earlier?.restriction ?? node.restriction;
     known.set(node.name, {
       ...node,
       ...earlier,
       ...(databaseProtocol !== undefined && { databaseProtocol }),
+      ...(restriction !== undefined && { restriction }),
       ports: [...new Set([...(earlier?.ports ?? []), ...node.ports])],
     });
   }

@@ -130,6 +130,7 @@ export function parseOfferedNodes(
         ...(name === KUBERNETES_NODE && { isCluster }),
         ...(databaseProtocol !== undefined && { databaseProtocol }),
         ...(rest.hasUnconfirmedRevocation === true && { hasUnconfirmedRevocation: true }),
+        ...(isName(rest.restriction ?? '') && { restriction: rest.restriction }),
         ...encodeReportedLabels(formatLabels(parseLabels(listReportedLabels(rest)))),
       }))
     );

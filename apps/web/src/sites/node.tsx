@@ -54,10 +54,13 @@ export function PortList({ ports, networkPorts, databaseProtocol }: SiteNode) {
 /** The buttons that open a node. Pressing one adds the node's site to the list of recent sites. */
 export function NodeActions({ site, node }: NodeProps) {
   const host = `${node.name}.${site}`;
-  const shell = node.ports.find((port) => wellKnownService(port) === 'ssh');
+  // A browser can reach neither a closed node nor a locked one.
+  const { restriction } = node;
+  const shell = restriction ? undefined : node.ports.find((port) => wellKnownService(port) === 'ssh');
   return (
     <span class="actions" onClick={() => markAsRecent(site)}>
-      {appsAt(host).map((app) => (
+      {restriction && <span class="restriction">{restriction} by its owner</span>}
+      {(restriction ? [] : appsAt(host)).map((app) => (
         <a key={app} class="button" href={addressOf(app)} target="_blank" rel="noreferrer" aria-label={`Open ${app}`}>
           Open
         </a>
@@ -105,11 +108,11 @@ export function ConnectDialog() {
   const host = `${node.name}.${site}`;
   return (
     <Dialog title={`Connect to ${host}`} onClose={close}>
-      <p class="dim">On a machine where you have run xylem login:</p>
+      <LoginHint {...node} />
       {node.ports.map((port) => (
         <Copyable key={port} label={`the command for port ${formatPort(port)}`} text={commandFor(host, port)} />
       ))}
-      {node.ports.includes(SSH_PORT) && (
+      {node.ports.includes(SSH_PORT) && !node.restriction && (
         <>
           <p class="dim">Without xylem:</p>
           <Copyable
@@ -122,6 +125,12 @@ export function ConnectDialog() {
   );
 }
 
+function LoginHint({ restriction }: SiteNode) {
+  return (
+    <p class="dim">On a machine where you have run xylem login{restriction === 'locked' && ' --sign-with KEY'}:</p>
+  );
+}
+
 function DatabaseDialog({ site, node, onClose }: NodeProps & { readonly onClose: () => void }) {
   const host = `${node.name}.${site}`;
   const [port = 0] = node.ports;
@@ -129,7 +138,7 @@ function DatabaseDialog({ site, node, onClose }: NodeProps & { readonly onClose:
   const user = session.value?.user ?? '';
   return (
     <Dialog title={`Connect to ${host}`} onClose={onClose}>
-      <p class="dim">On a machine where you have run xylem login:</p>
+      <LoginHint {...node} />
       <Copyable label="the command" text={`xylem db connect ${host}`} />
       <p class="dim">
         For any other program, after sudo xylem names install and xylem up. It needs no password. Append a database's

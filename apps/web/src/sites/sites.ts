@@ -10,6 +10,8 @@ export interface SiteNode {
   readonly networkPorts?: readonly string[];
   /** `postgres` or `mysql` if the agent logs users in to a database. */
   readonly databaseProtocol?: string | undefined;
+  /** `closed` or `locked`, if the site's owner restricts the node. */
+  readonly restriction?: string | undefined;
   /** The trusted labels that the node has in addition to those of its site, as `key=value`. */
   readonly labels?: readonly string[] | undefined;
   readonly reportedLabels?: readonly string[] | undefined;
@@ -129,9 +131,11 @@ export function mergeNodes(
   const trusted = new Map<string, readonly string[]>();
   const reported = new Map<string, readonly string[]>();
   const databases = new Map<string, string>();
+  const restrictions = new Map<string, string>();
   for (const { nodes, labels } of machines) {
     for (const own of labels?.nodes ?? []) trusted.set(own.node, own.labels);
-    for (const { name, ports, databaseProtocol, reportedLabels, extendedLabels } of nodes) {
+    for (const { name, ports, databaseProtocol, restriction, reportedLabels, extendedLabels } of nodes) {
+      if (restriction) restrictions.set(name, restriction);
       if (databaseProtocol) databases.set(name, databaseProtocol);
       // Importing `listReportedLabels` would add the label parser to the first screen.
       const pairs = [reportedLabels, extendedLabels].flatMap((each) => each?.pairs ?? []);
@@ -142,11 +146,20 @@ export function mergeNodes(
   }
   const nodes = Array.from(merged, ([name, ports]) => {
     const databaseProtocol = databases.get(name);
-    let keywords = name;
+    const restriction = restrictions.get(name);
+    let keywords = restriction ? `${name} ${restriction}` : name;
     for (const port of ports) keywords += ` ${formatPort(port)}`;
     const [labels, reportedLabels] = [trusted.get(name), reported.get(name)];
     for (const label of [...(labels ?? []), ...(reportedLabels ?? [])]) keywords += ` ${label}`;
-    return { name, ports: ports.toSorted((a, b) => a - b), databaseProtocol, labels, reportedLabels, keywords };
+    return {
+      name,
+      ports: ports.toSorted((a, b) => a - b),
+      databaseProtocol,
+      ...(restriction && { restriction }),
+      labels,
+      reportedLabels,
+      keywords,
+    };
   });
   const offered = machines.flatMap(({ networks }) => networks?.entries ?? []);
   const networks = Array.from(

@@ -86,6 +86,25 @@ const schema = z.strictObject({
   discover: serviceDiscoverySchema,
   kubernetes: kubernetesSchema,
   sshAccounts: sshAccountsSchema,
+  switchDir: z
+    .string()
+    .min(1)
+    .optional()
+    .describe('directory of the file site-closed, which xylem site close writes (default: identity.dir)'),
+  lock: z
+    .strictObject({
+      signersFile: z
+        .string()
+        .min(1)
+        .describe("SSH keys in OpenSSH's allowed_signers format; logins and upgrades need the signature of one"),
+      revokedKeysFile: z.string().min(1).optional().describe('public keys whose signatures are refused, one per line'),
+      nodes: z
+        .array(dnsLabelSchema('node name'))
+        .min(1)
+        .optional()
+        .describe('lock only the hosts of these nodes (default: everything that the agent offers)'),
+    })
+    .optional(),
   upgrade: z
     .strictObject({
       enabled: z

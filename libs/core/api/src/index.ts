@@ -64,7 +64,8 @@ export {
   formatCaPin,
   fetchLoginMethods,
 } from './users/login.ts';
-export type { LoginProof, StoredLogin } from './users/login.ts';
+export type { LoginProof, LoginSigner, StoredLogin } from './users/login.ts';
+export { readLoginSignature, storeLoginSignature } from './users/login-signature.ts';
 export { MFA_PATH, mfaAnswerSchema, mfaChallengeSchema, readMfaProof, storeMfaProof } from './users/mfa.ts';
 export type { MfaAnswer, MfaChallenge, MfaPrompt } from './users/mfa.ts';
 export { APPROVE_PASSKEY_PATH, approvePasskey } from './users/passkeys.ts';

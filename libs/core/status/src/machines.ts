@@ -48,11 +48,12 @@ export function summarizeMachines({
 }
 
 function withoutMachineIds(nodes: readonly tunnel.Node[]): tunnel.Node[] {
-  return nodes.map(({ name, ports, reportedLabels, extendedLabels, databaseProtocol }) => ({
+  return nodes.map(({ name, ports, reportedLabels, extendedLabels, databaseProtocol, restriction }) => ({
     name,
     ports,
     machine: '',
     ...(databaseProtocol !== undefined && { databaseProtocol }),
+    ...(restriction !== undefined && { restriction }),
     ...(reportedLabels && { reportedLabels }),
     ...(extendedLabels && { extendedLabels }),
   }));

@@ -40,3 +40,4 @@ export { WinePrefix } from './wine.ts';
 export type { WineProcess } from './wine.ts';
 export { LocalWorkloadIssuer } from './workload-issuer.ts';
 export { startPgBouncer } from './pgbouncer.ts';
+export { FIDO_PROVIDER, SshKeys } from './ssh-keys.ts';

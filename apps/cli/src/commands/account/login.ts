@@ -1,11 +1,11 @@
 import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { parseHostPort } from '@xylem/net';
 import { formatApproximateDuration } from '@xylem/status';
 import { EnrolmentError, ACCESS_TOKEN_FILE, authenticate, logOut, formatCaPin, fetchLoginMethods } from '@xylem/api';
 import { KeyFileError, hasIdentity } from '@xylem/pki';
 import type { EnrolmentAddress, Secret } from '@xylem/pki';
-import type { LoginMethods, LoginProof, MfaPrompt, StoredLogin } from '@xylem/api';
+import type { LoginMethods, LoginProof, LoginSigner, MfaPrompt, StoredLogin } from '@xylem/api';
 import { IdTokenError } from '@xylem/api/workloads';
 import { Option } from 'commander';
 import type { Command } from 'commander';
@@ -29,6 +29,7 @@ import { withProgress } from '@xylem/client/terminal/progress';
 import { promptSecret, canPrompt, canPromptSecret, readSecretInput } from '@xylem/client/terminal/prompt';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { githubActionsEnvironment, lacksLocalBrowser } from '@xylem/client/terminal/config';
+import { rememberSigningKey, signWithNewKey, signWithRememberedKey } from '../../login/signing-key.ts';
 import { changeProfiles, updateStandardDirectory } from '../../login/standard-directory.ts';
 import { approvalInBrowser } from './device-login.ts';
 import { chooseDestination, confirmDestination, exposeLogin, saveLogin, selectOwnLogin } from './login-destination.ts';
@@ -54,6 +55,7 @@ interface LoginPrompts {
   readonly note: (text: string) => void;
   readonly password: () => Promise<Secret<string>>;
   readonly secondFactor: MfaPrompt;
+  readonly sign: LoginSigner | undefined;
   readonly workload: () => Promise<LoginProof>;
   readonly singleSignOn: (provider: NonNullable<LoginMethods['oidc']>) => LoginProof;
   /** Whether single sign-on should be approved on another device, because this machine has no browser. */
@@ -79,8 +81,13 @@ async function loginUser(
     await progress;
     return ports.secondFactor(...args);
   };
+  const sign: LoginSigner = async (login) => {
+    challenged.resolve();
+    await progress;
+    return ports.sign?.(login);
+  };
   const attempt = (chosen: LoginProof) =>
-    authenticate({ directory, addresses, domain, trust, proof: chosen, promptMfa });
+    authenticate({ directory, addresses, domain, trust, proof: chosen, promptMfa, sign });
   const pending =
     proof.kind === 'singleSignOn' && ports.prefersDevice
       ? attempt(approvalInBrowser(options.root[0] ?? '', undefined, ports.note)).catch((error: unknown) => {
@@ -203,6 +210,8 @@ interface LoginFlags extends WorkloadLoginFlags, ConnectionFlags {
   readonly pin?: string;
   readonly passwordFile?: string;
   readonly codeFile?: string;
+  readonly signWith?: string;
+  readonly sign: boolean;
   readonly replace?: boolean;
   /** Renews the login for another command, whose addresses and transport are not saved. */
   readonly renew?: boolean;
@@ -246,6 +255,11 @@ export function addLoginCommands(program: Command, terminal: Terminal): void {
     .option('--pin <pin>', 'CA pin (sha256:...) printed by xylem users add; required only for the first login')
     .option('--password-file <file>', 'read the password from a file with mode 0600, or - for standard input')
     .option('--code-file <file>', CODE_FILE_HELP)
+    .option(
+      '--sign-with <file>',
+      'sign this and later logins for locked nodes with an SSH key, its .pub file or its certificate',
+    )
+    .addOption(new Option('--no-sign', 'stop signing logins').conflicts('signWith'))
     .addOption(
       workloadOption(
         '--id-token-file <file>',
@@ -302,6 +316,8 @@ async function runLogin(flags: LoginFlags, terminal: Terminal): Promise<void> {
       confirmDestination(planned, deployment) ?? (await chooseDestination(selected, deployment, flags));
     const login = store(destination.directory);
     const changes = saveLogin(selected, destination, { root: saved, domain, ...how, pin: formatCaPin(trust) });
+    if (flags.signWith !== undefined || !flags.sign)
+      rememberSigningKey(destination.directory, flags.signWith && resolve(flags.signWith));
     if (flags.renew === true) return { destination, login, changes, location: destination.directory };
     if (flags.transport !== undefined) saveTransportMode(destination.directory, flags.transport);
     return { destination, login, changes, location: exposeLogin(selected, destination, note) };
@@ -356,11 +372,13 @@ function trustDeployment(
 
 function createLoginPrompts(
   flags: LoginFlags,
-  { user, root }: LoginCommandOptions,
+  { user, root, directory }: LoginCommandOptions,
   note: (text: string) => void,
 ): LoginPrompts {
+  const remembered = flags.sign ? signWithRememberedKey(directory, note) : undefined;
   return {
     note,
+    sign: flags.signWith === undefined ? remembered : signWithNewKey(resolve(flags.signWith), note),
     password: () => readLoginPassword(flags, user ?? '', note),
     workload: () => obtainWorkloadProof(flags, root[0] ?? ''),
     secondFactor: createMfaPrompt(note, flags.codeFile),

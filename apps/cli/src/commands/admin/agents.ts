@@ -131,11 +131,11 @@ export function createRolloutClient({ admin, root }: FleetAccess): RolloutClient
         }
         return found;
       }),
-    async order(request) {
+    async order(request, release) {
       const { order } = await withRegistry(admin, ({ channel, deadlineMs }) =>
         channel.unary(UpgradeSigningService.signOrder, request, deadlineMs),
       );
-      const delivery = { agent: `${request.leaf}/${request.agent}`, order };
+      const delivery = { agent: `${request.leaf}/${request.agent}`, order, release };
       const { delivered } = await withRootProxy(root, (channel) =>
         channel.unary(UpgradeService.deliverOrder, delivery, root.timeoutMs),
       );

@@ -89,13 +89,16 @@ function listJson(
 ): string {
   const groups = Map.groupBy(selected, ({ leaf, offline }) => `${leaf}/${offline?.agent ?? ''}`);
   const describe = (leaf: string, agent: string): readonly object[] =>
-    (groups.get(`${leaf}/${agent}`) ?? []).map(({ name, ports, databaseProtocol, labels, reportedLabels }) => ({
-      name,
-      ports: ports.map(formatPort),
-      databaseProtocol,
-      labels,
-      reportedLabels,
-    }));
+    (groups.get(`${leaf}/${agent}`) ?? []).map(
+      ({ name, ports, databaseProtocol, restriction, labels, reportedLabels }) => ({
+        name,
+        ports: ports.map(formatPort),
+        databaseProtocol,
+        restriction,
+        labels,
+        reportedLabels,
+      }),
+    );
   const isListed = ({ nodes }: { readonly nodes: readonly object[] }): boolean =>
     selector.length === 0 || nodes.length > 0;
   const leaves = response.leaves.map(({ leaf, networks }) => ({
@@ -130,17 +133,18 @@ function listJson(
 function listText(response: access.ListNodesResponse, nodes: readonly LabelledNode[]): string {
   const formatEnd = createAccessEndFormatter(response);
   const rows = nodes
-    .map(({ leaf, name, ports, databaseProtocol, labels, reportedLabels, offline }) => [
+    .map(({ leaf, name, ports, databaseProtocol, restriction, labels, reportedLabels, offline }) => [
       escapeUnprintable(`${name}.${leaf}`),
       ports.map(formatPort).join(' '),
       escapeUnprintable(databaseProtocol ?? ''),
       formatLabels(labels).join(','),
       formatLabels(reportedLabels).join(','),
       formatEnd({ leaf, name, ports }),
+      restriction === undefined ? '' : `${escapeUnprintable(restriction)} by its owner`,
       offline === undefined ? '' : `OFFLINE for ${formatApproximateDuration(offline.absentMs)}`,
     ])
     .toSorted(([a = ''], [b = '']) => a.localeCompare(b, 'en', { numeric: true }));
-  const headings = ['NODE', 'PORTS', 'DATABASE', 'LABELS', 'SELF-REPORTED', 'ACCESS ENDS', ''];
+  const headings = ['NODE', 'PORTS', 'DATABASE', 'LABELS', 'SELF-REPORTED', 'ACCESS ENDS', '', ''];
   const isUsed = headings.map((_, column) => column < 2 || rows.some((row) => row[column] !== ''));
   const table = [headings, ...rows].map((row) => row.filter((_, column) => isUsed[column]));
   return `${formatColumns(table).join('\n')}\n`;

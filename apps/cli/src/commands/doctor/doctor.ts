@@ -28,6 +28,7 @@ import type { Finding } from '@xylem/client/terminal/finding';
 import { diagnoseMesh } from './mesh.ts';
 import { diagnoseRegistry } from './registry.ts';
 import { readAgentStatus } from '../../host/agent-status.ts';
+import { diagnoseSite } from '../site/state.ts';
 import { diagnoseAgent, probeNodes } from './agent.ts';
 import { readRootProxyStatus } from '../../host/root-proxy-status.ts';
 import { diagnoseRootProxy } from './root-proxy.ts';
@@ -228,6 +229,7 @@ async function diagnoseLocalServices(
     const config = await readAgentConfig(directory).catch(reportAs('configuration'));
     if (config === undefined) continue;
     for (const finding of diagnoseAgent(await readAgentStatus(directory, config), Date.now())) found(finding);
+    for (const finding of await diagnoseSite(config)) found(finding);
     for (const finding of await probeNodes(config)) found(finding);
     for (const feature of features)
       for (const finding of (await feature.diagnoseAgent?.(directory, config)) ?? []) found(finding);

@@ -21,6 +21,7 @@ type Found = (finding: Finding) => void;
  * renew halfway through the lifetime.
  */
 const RENEWAL_OVERDUE_MS = 2 * 60_000;
+const MAX_RESTRICTED_NODES = 10;
 
 /**
  * Checks the registry, store, clocks, certificates, root proxies and sites, using one root proxy's status report.
@@ -32,6 +33,7 @@ export function diagnoseMesh(status: access.GetStatusResponse, aheadMs: number, 
   const ends = certificateExpiries(status);
   checkControl(status, ends, found);
   for (const finding of findWriteFailures(status)) found(finding);
+  listRestrictedNodes(status, found);
   for (const finding of checkClocks(status, aheadMs)) found(finding);
   checkCertificates(ends, found);
   const now = Number(status.clockMs);
@@ -143,5 +145,20 @@ function checkLeaves({ leaves, absences, conflicts }: StatusMatrix, found: Found
       what: escapeUnprintable(`node ${node}.${leaf}`),
       text: escapeUnprintable(`${text}; ${remedy}`),
     });
+  }
+}
+
+/** A closed or locked node is its owner's choice and no fault, but it explains a refusal. */
+function listRestrictedNodes({ proxies }: access.GetStatusResponse, found: Found): void {
+  const offered = proxies
+    .flatMap(({ tunnels }) => tunnels)
+    .flatMap(({ leaf, nodes }) => nodes.map((node) => ({ ...node, leaf })));
+  for (const [restriction, nodes] of Map.groupBy(offered, (node) => node.restriction)) {
+    if (restriction === undefined) continue;
+    const names = [...new Set(nodes.map(({ name, leaf }) => `${name}.${leaf}`))];
+    const more =
+      names.length > MAX_RESTRICTED_NODES ? ` and ${names.length - MAX_RESTRICTED_NODES} more; see: xylem ls` : '';
+    const text = `${restriction} by their owners: ${names.slice(0, MAX_RESTRICTED_NODES).join(', ')}${more}`;
+    found({ state: 'ok', what: 'nodes', text: escapeUnprintable(text) });
   }
 }

@@ -1,5 +1,6 @@
 import { existsSync, rmSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
+import { findSwitchFile, isOpen, readSwitch } from '@xylem/agent/owner/switch';
 import { isName, isProxyName } from '@xylem/base';
 import { parseHostPort, formatHostPort, setClientTransport, TransportSelector } from '@xylem/net';
 import type { TransportMode } from '@xylem/net';
@@ -39,6 +40,7 @@ import { awaitReady } from '../../host/readiness.ts';
 import { chooseRunMode } from '../../host/run-mode.ts';
 import type { RunMode } from '../../host/run-mode.ts';
 import { startService } from '../../host/services.ts';
+import { writeSwitch } from '../../host/site-files.ts';
 import { AGENT_DESCRIPTION, assertUpdateServiceAlone, updateAgentServices } from './update-service.ts';
 import { readIdTokenJoin, withWorkloadJoinOptions } from './workload-join.ts';
 import type { IdTokenJoin, WorkloadJoinFlags } from './workload-join.ts';
@@ -54,6 +56,7 @@ export interface JoinFlags extends NetworkFlags, WorkloadJoinFlags {
   readonly yes?: boolean;
   readonly allowUpgrades?: boolean;
   readonly metered?: boolean;
+  readonly closed?: boolean;
   readonly updateService?: boolean;
   readonly start: boolean;
 }
@@ -121,6 +124,7 @@ interface Member {
   /** Path of the configuration file. */
   readonly file: string;
   readonly ops: string;
+  readonly isClosed: boolean;
 }
 
 function obtainIdentity(
@@ -159,11 +163,13 @@ async function enrolAndConfigure(
     ...plan.network,
     ...(role === 'agent' && flags.allowUpgrades === true && { upgrade: { enabled: true } }),
     ...(flags.metered === true && { metered: true }),
+    ...(flags.closed === true && { switchDir: before?.switchDir ?? directory }),
     domain,
     identity: { dir: directory, ...('workload' in line && line.identityKeys) },
     ops: { listen: ops },
     log: before?.log ?? { level: 'warn' },
   };
+  if (flags.closed === true) writeSwitch(settings, []);
   writeConfig(file, 'xylem join', settings);
   note(replacedText(before?.nodes ?? [], nodes, file));
   if (role === 'agent') {
@@ -176,7 +182,7 @@ async function enrolAndConfigure(
       if (keys !== undefined) writeConfig(file, 'xylem join', Object.assign(settings, keys), false);
     }
   }
-  return { role, file, ops };
+  return { role, file, ops, isClosed: !isOpen(readSwitch(findSwitchFile(settings))) };
 }
 
 /**
@@ -211,8 +217,9 @@ async function readLine(note: Note): Promise<FullJoinToken> {
 
 async function planJoin(line: JoinPlan['line'], flags: JoinFlags, note: Note): Promise<JoinPlan> {
   const { role } = line;
-  if (role !== 'agent' && flags.metered === true)
-    throw new CommandError(STATUS.usage, '--metered applies only to agents, but this token is for a root proxy');
+  const misplaced = (['metered', 'closed'] as const).find((flag) => role !== 'agent' && flags[flag] === true);
+  if (misplaced !== undefined)
+    throw new CommandError(STATUS.usage, `--${misplaced} applies only to agents, but this token is for a root proxy`);
   const address = withProxy(enrolmentAddress(line, flags.root?.[0]), note);
   const directory = resolve(flags.dir ?? join(stateDirectory(), SERVICES[role]));
   assertDirectoryUsable(directory, role);
@@ -311,6 +318,7 @@ interface EarlierConfig extends NetworkSettings {
   readonly nodes?: readonly NodeEntry[];
   readonly ops?: { readonly listen?: string };
   readonly log?: object;
+  readonly switchDir?: string;
   readonly peer?: object;
 }
 
@@ -361,7 +369,8 @@ function proxyConfig({ address, name }: JoinPlan, before: EarlierConfig | null, 
   return { id: name, registries: [registry], peer: { ...before?.peer, advertise } };
 }
 
-async function start({ role, file, ops }: Member, plan: JoinPlan, flags: JoinFlags, note: Note): Promise<void> {
+async function start(member: Member, plan: JoinPlan, flags: JoinFlags, note: Note): Promise<void> {
+  const { role, file } = member;
   const { runner, directory, nodes, earlierNodes, databases } = plan;
   const service = SERVICES[role];
   const args = [service, '--config', file];
@@ -385,7 +394,7 @@ async function start({ role, file, ops }: Member, plan: JoinPlan, flags: JoinFla
     return note(`to apply the new configuration: ${BOOT_SERVICES.startCommand(directory, 'restart')}\n`);
   }
   if (runner === 'none') return note(`start it: xylem ${shellCommand(args)}\n`);
-  const connected = async (): Promise<void> => note(await readyText(role, ops));
+  const connected = async (): Promise<void> => note(await readyText(member));
   if (runner === 'unit') {
     noteSockets();
     await BOOT_SERVICES.start(unit);
@@ -398,11 +407,11 @@ async function start({ role, file, ops }: Member, plan: JoinPlan, flags: JoinFla
   await startService(service, args.slice(1));
 }
 
-async function readyText(role: Member['role'], ops: string): Promise<string> {
+async function readyText({ role, ops, isClosed }: Member): Promise<string> {
   const lacking = await withProgress('connecting', awaitReady(ops, READY_DEADLINE_MS));
   const [service, then] = READY[role];
   return lacking === undefined
-    ? `${service} is ready, and ${then}\n`
+    ? `${service} is ready, and ${isClosed ? 'the site is closed until you run: xylem site open --for 2h' : then}\n`
     : `${service} is not ready (${lacking}); it will keep retrying; check its log for the cause\n`;
 }
 
@@ -448,6 +457,7 @@ export function addJoinCommand(program: Command, terminal: Terminal, features: r
   command
     .option('--allow-upgrades', 'let administrators upgrade this agent with xylem machines upgrade')
     .option('--metered', 'minimize idle traffic, for an agent on a mobile or satellite data plan')
+    .option('--closed', 'refuse all connections until you run xylem site open')
     .option('--no-start', 'join and write the configuration, but do not start the service')
     .option('--update-service', 'instead of joining, update and restart the systemd unit of an agent that has joined')
     .action(async (_: unknown, self: Command) => {

@@ -58,6 +58,12 @@ const ADAPTATIONS: readonly (readonly [Selector, Partial<Omit<Example, 'command'
   [/: xylem (?:backup|restore) /, { before: 'mkdir -p /srv/backups', add: '--passphrase-file /run/password' }],
   [/: xylem login (?:\.\.\.|.*--user root)/, { before: 'cp /var/lib/xylem/server/first-password /run/password' }],
 
+  [/customer-sites\.md: ssh-keygen/, { before: 'mkdir -p ~/.ssh', add: "-N ''" }],
+  [
+    /xylem site lock/,
+    { before: 'echo "alice $(cat ~/.ssh/xylem.pub)" > allowed_signers; xylem ssh web.berlin true', add: '--yes' },
+  ],
+
   // Servers and agents.
   [/: xylem server --(?!yes)/, { startsDeployment: true, keepsRunning: true, output: /more machines/ }],
   [/\| xylem join --node/, { keepsRunning: true, output: /the agent is ready/ }],

@@ -10,6 +10,7 @@ import type { DialledHost } from '../networks/address-checker.ts';
 import type { NetworkGate } from '../networks/gate.ts';
 import type { NodeDialFailure } from '../nodes/connect.ts';
 import type { NodeList } from '../nodes/list.ts';
+import type { OwnerGate } from '../owner/gate.ts';
 import type { DialAuthenticator, DialRefusal, DialRequester } from '../trust/dial-admission.ts';
 import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
 
@@ -22,6 +23,7 @@ export interface GrantIssuerDeps {
   readonly policy: Pick<LeafPolicyCache, 'current' | 'signer' | 'currentTimeMs' | 'waitForUpdate' | 'findRevocation'>;
   readonly networks: Pick<NetworkGate, 'resolve' | 'findDatabases'>;
   readonly nodes: Pick<NodeList, 'book'>;
+  readonly owner: OwnerGate;
 }
 
 /** A dial to a target that the agent's own configuration offers. */
@@ -72,12 +74,50 @@ export class GrantIssuer {
 
   /** Authenticates and decides a dial. DNS is queried only for a name that the policy allows. Never rejects. */
   async issue(dial: OfferedDial): Promise<IssuedGrant | DialRefusal | NodeDialFailure> {
-    const { leaf, authenticator, policy, networks } = this.#deps;
-    const { open, purpose, node, target, proxy, isOnSealedLane, resumed } = dial;
-    const { userRequest, resume: resumes, recorded: isRecorded = false } = open;
-    const { port } = target;
-    const requester = await authenticator.check({ userRequest, proxy, node, port, resumes, isOnSealedLane });
+    const { open, node, target, proxy, isOnSealedLane } = dial;
+    const asked = {
+      userRequest: open.userRequest,
+      proxy,
+      node,
+      port: target.port,
+      resumes: open.resume,
+      isOnSealedLane,
+    };
+    const requester = await this.#deps.authenticator.check(asked);
     if (requester.kind === 'refused') return requester;
+    const issued = await this.#applyPolicy(dial, requester);
+    return issued.kind === 'granted' ? this.#narrow(dial, issued) : issued;
+  }
+
+  /** Applies the conditions of the site's owner to what the policy has granted. */
+  async #narrow(dial: OfferedDial, issued: IssuedGrant): Promise<IssuedGrant | DialRefusal | NodeDialFailure> {
+    const { owner } = this.#deps;
+    const { requester, host } = issued;
+    const refuse = (denial: Denial): DialRefusal => ({
+      kind: 'refused',
+      cause: 'owner',
+      ...denial,
+      user: requester.user,
+    });
+    // A sealed lane leads to no node by itself, and the login's signature is presented on it.
+    const isLane = dial.purpose.kind === 'sealed-lane';
+    const denial = isLane ? owner.findClosure(dial.node) : owner.findDenial(dial.node, requester);
+    if (denial !== undefined) return refuse(denial);
+    if (isLane || !owner.needsHostCheck(requester)) return issued;
+    const deadline = AbortSignal.any([dial.signal, AbortSignal.timeout(dial.timeoutMs)]);
+    const address = await owner.checkHost(host.address, requester, deadline);
+    if ('reason' in address) return refuse(address);
+    return 'kind' in address ? address : { ...issued, host: { ...host, address } };
+  }
+
+  async #applyPolicy(
+    dial: OfferedDial,
+    requester: DialRequester,
+  ): Promise<IssuedGrant | DialRefusal | NodeDialFailure> {
+    const { leaf, policy, networks } = this.#deps;
+    const { open, purpose, node, target, isOnSealedLane, resumed } = dial;
+    const { userRequest, recorded: isRecorded = false } = open;
+    const { port } = target;
     // A metered agent's policy is sent with the dial, but on the control stream, so it may arrive second.
     if (policy.current() === undefined) await policy.waitForUpdate(POLICY_WAIT_MS);
     const request: GrantRequest = {

@@ -4,6 +4,7 @@ import { evaluateGrant, findPrivilegeExpiry, formatAccessEnd } from '@xylem/poli
 import type { Policy, Privilege } from '@xylem/policy';
 import type { NetworkGate } from '../networks/gate.ts';
 import type { NodeList } from '../nodes/list.ts';
+import type { OwnerGate } from '../owner/gate.ts';
 import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
 import type { IssuedGrant } from './issuer.ts';
 
@@ -17,6 +18,7 @@ export interface OpenGrantsDeps {
   >;
   readonly networks: Pick<NetworkGate, 'resolve' | 'needsAliases' | 'findWithdrawal'>;
   readonly nodes: Pick<NodeList, 'addresses' | 'mayReturn'>;
+  readonly owner: OwnerGate;
 }
 
 /** The connection that holds a grant. */
@@ -57,9 +59,9 @@ const CONCURRENT_REFRESHES = 256;
  * expires, and ends those that no longer hold. It uses only the last signed policy, so it needs neither a registry nor a
  * root proxy.
  *
- * A revocation, the withdrawal of the target and the end of temporary access always close a connection. Other changes do
- * so unless the policy sets `cutOpenConnections: false`, which does not protect a connection that only a distrusted
- * root's policy has allowed.
+ * A revocation, the withdrawal of the target, the owner's switch and lock, and the end of temporary access always close
+ * a connection. Other changes do so unless the policy sets `cutOpenConnections: false`, which does not protect a
+ * connection that only a distrusted root's policy has allowed.
  */
 export class OpenGrants {
   readonly #deps: OpenGrantsDeps;
@@ -73,7 +75,7 @@ export class OpenGrants {
     deps.policy.onUpdate(() => this.decideAll());
   }
 
-  /** Decides every grant again. Call it when the agent's nodes or networks have changed. */
+  /** Decides every grant again. Call it when the agent's nodes, networks, switch or lock have changed. */
   decideAll(): void {
     this.#decide([...this.#open.values()]);
   }
@@ -90,10 +92,11 @@ export class OpenGrants {
     const privileges = new Map(used.map((one) => [one, findPrivilegeExpiry(policy, request.user, grant, one)]));
     const open = { id, holder, issued, untilMs: grant.untilMs, privileges };
     this.#open.set(id, open);
-    // The policy or the offer may have changed while the agent was connecting to the node.
-    if (policy === this.#deps.policy.latest()?.policy && this.#findWithdrawnTarget(open) === undefined)
-      this.#awaitExpiry(open);
-    else this.#decide([open]);
+    // The policy, the offer or the owner's conditions may have changed while the agent was connecting to the node.
+    if (policy !== this.#deps.policy.latest()?.policy || this.#findLocalCause(open) !== undefined)
+      return this.#decide([open]);
+    this.#awaitExpiry(open);
+    void this.#checkLockedHosts([open]);
   }
 
   /** Replaces the privileges that a connection depends on. The caller has checked them against the current policy. */
@@ -151,8 +154,23 @@ export class OpenGrants {
 
   #decide(grants: readonly OpenGrant[]): void {
     for (const open of grants) this.#reevaluate(open);
+    void this.#checkLockedHosts(grants);
     const policy = this.#deps.policy.latest()?.policy;
     if (policy !== undefined) void this.#refreshAliases(grants, policy);
+  }
+
+  /** Closes the unsigned connections that may reach a locked host under another name. */
+  async #checkLockedHosts(grants: readonly OpenGrant[]): Promise<void> {
+    const { owner } = this.#deps;
+    const due = grants.filter(({ issued }) => owner.needsHostCheck(issued.requester));
+    const check = async (open: OpenGrant): Promise<void> => {
+      const { host, requester } = open.issued;
+      const found = await owner.checkHost(host.address, requester, AbortSignal.timeout(RESOLVE_TIMEOUT_MS));
+      if (!('detail' in found) || this.#open.get(open.id) !== open) return;
+      this.#open.delete(open.id);
+      open.holder.cut(found.detail);
+    };
+    while (due.length > 0) await Promise.all(due.splice(0, CONCURRENT_REFRESHES).map(check));
   }
 
   /** Looks up the names that a new policy restricts. A newer policy takes over the grants that are left. */
@@ -174,14 +192,17 @@ export class OpenGrants {
   #reevaluate(open: OpenGrant): void {
     const policy = this.#deps.policy.latest()?.policy;
     const detail =
-      this.#findWithdrawnTarget(open) ?? (policy && (this.#findRevocation(open) ?? this.#findWithdrawal(open, policy)));
+      this.#findLocalCause(open) ?? (policy && (this.#findRevocation(open) ?? this.#findWithdrawal(open, policy)));
     if (detail === undefined) return this.#awaitExpiry(open);
     this.#open.delete(open.id);
     open.holder.cut(detail);
   }
 
-  #findWithdrawnTarget({ issued: { request, host } }: OpenGrant): string | undefined {
-    const { nodes, networks } = this.#deps;
+  /** Returns a message for the user if this machine's own settings end the connection. */
+  #findLocalCause({ issued: { request, requester, host } }: OpenGrant): string | undefined {
+    const { nodes, networks, owner } = this.#deps;
+    const denial = owner.findDenial(request.node, requester);
+    if (denial !== undefined) return denial.detail;
     const isAwaited =
       request.isListedNode === true && !nodes.addresses.has(request.node) && nodes.mayReturn(request.node);
     return isAwaited ? undefined : networks.findWithdrawal(request, host);

@@ -91,6 +91,23 @@ export class AddressChecker {
     return candidates.filter((_, index) => matches[index] === true);
   }
 
+  /** Reports whether an address may be on the host of one of the nodes, and pins the IP addresses that were compared. */
+  async compareHosts(
+    address: NodeAddress,
+    nodes: readonly string[],
+    signal: AbortSignal,
+  ): Promise<{ readonly address: NodeAddress; readonly mayBeSame: boolean } | NodeDialFailure> {
+    const hostOf = (each: NodeAddress): string => ('path' in each ? 'localhost' : foldCase(each.host));
+    const resolved = 'path' in address ? ['127.0.0.1'] : await resolveChecked(address, this.#resolve, signal);
+    if ('kind' in resolved) return resolved;
+    const all = [...resolved, ...(address.undialled ?? [])];
+    const hosts = new Set(
+      nodes.flatMap((name) => [...(this.#deps.nodes.addresses.get(name)?.values() ?? [])].map(hostOf)),
+    );
+    const matches = await Promise.all([...hosts].map((host) => this.#aliases.mayBeHost(host, all)));
+    return { address: { ...address, resolved }, mayBeSame: hosts.has(hostOf(address)) || matches.includes(true) };
+  }
+
   /** Refuses an address that is a database's own. Otherwise, returns it with the IP addresses that were checked. */
   async excludeDatabases(
     address: NodeAddress,

@@ -131,6 +131,10 @@ export class NetworkGate {
     return this.#deps.nodes.databases.size === 0 ? [] : (await this.#loadChecker()).findDatabases(addresses);
   }
 
+  async compareHosts(...args: Parameters<AddressChecker['compareHosts']>): ReturnType<AddressChecker['compareHosts']> {
+    return (await this.#loadChecker()).compareHosts(...args);
+  }
+
   /** Resolves the names of the nodes, unless no rule and no network can give a node another name that matters. */
   async refreshAddresses({ rules }: Policy): Promise<void> {
     const { nodes, resolve = systemResolver } = this.#deps;

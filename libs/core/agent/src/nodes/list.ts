@@ -61,6 +61,8 @@ export type NodeLookup =
 
 /** Root proxies accept an agent's hello up to 128 KiB; its other fields take less than 512 bytes. */
 export const MAX_NODE_LIST_BYTES = 128 * 1_024 - 512;
+/** Leaves room for the networks. A longer list is advertised without restrictions, which apply nevertheless. */
+const MAX_RESTRICTED_LIST_BYTES = 110 * 1_024;
 const SSH_PORT = 22;
 const LOOPBACK = /^(?:localhost|127\.[\d.]+|::1)$/;
 
@@ -149,6 +151,14 @@ export class NodeList {
       node.name === name ? { ...node, hasUnconfirmedRevocation: isUnconfirmed } : node,
     );
     this.onChanged();
+  }
+
+  /** Advertises which nodes the site's owner has closed or locked, until the nodes are replaced. */
+  setRestrictions(describe: (node: string) => string | undefined): void {
+    if (this.offered.every(({ name, restriction }) => restriction === describe(name))) return;
+    const nodes = this.offered.map((node) => ({ ...node, restriction: describe(node.name) }));
+    const fits = tunnel.Offer.encode({ nodes }).finish().length <= MAX_RESTRICTED_LIST_BYTES;
+    this.offered = fits ? nodes : nodes.map((node) => ({ ...node, restriction: undefined }));
   }
 
   #withSshPorts(node: tunnel.Node): tunnel.Node {

@@ -14,6 +14,7 @@ import { NetworkGate } from '../networks/gate.ts';
 import type { OfferedNetwork } from '../networks/schema.ts';
 import { NodeList } from '../nodes/list.ts';
 import type { ListedNode } from '../nodes/list.ts';
+import { OwnerGate } from '../owner/gate.ts';
 import type { Resolver } from '../dns/resolve.ts';
 import type { DialRequester } from '../trust/dial-admission.ts';
 import { LeafPolicyCache } from '../trust/leaf-policy.ts';
@@ -60,6 +61,7 @@ export class GrantBench {
   readonly grants: OpenGrants;
   whileDialWaits = (): Promise<void> => Promise.resolve();
   readonly nodes: NodeList;
+  readonly owner: OwnerGate;
   readonly #networks: NetworkGate;
   readonly #trustListeners: (() => void)[] = [];
   #ca = authority.ca;
@@ -79,7 +81,10 @@ export class GrantBench {
     });
     this.nodes = new NodeList(nodes, '');
     this.#networks = new NetworkGate(networks, { nodes: this.nodes, resolve, opsPort });
-    this.grants = new OpenGrants({ policy: this.policy, networks: this.#networks, nodes: this.nodes });
+    const parts = { networks: this.#networks, nodes: this.nodes };
+    this.owner = new OwnerGate({ identity: { dir: '/nonexistent' } }, parts);
+    this.owner.onChanged = () => this.grants.decideAll();
+    this.grants = new OpenGrants({ ...parts, policy: this.policy, owner: this.owner });
   }
 
   /** Replaces what the agent offers. */
@@ -164,6 +169,7 @@ export class GrantBench {
       },
       networks: this.#networks,
       nodes: this.nodes,
+      owner: this.owner,
     });
     const listed = this.#networks.find(node, port);
     assert.ok(listed.kind === 'listed');

@@ -10,6 +10,7 @@ import {
 } from '@xylem/pki/statements';
 import type { MfaStatement, StatementVerifier, SignedDialFields, VerifiedStatement } from '@xylem/pki/statements';
 import { describeIdentity, keyFingerprint, loginId } from '@xylem/pki';
+import type { SignedLogin } from '@xylem/pki/signers';
 import type { DenialReason } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
 import type { LeafPolicyCache } from './leaf-policy.ts';
@@ -44,6 +45,8 @@ export interface DialRequester {
   readonly only?: string | undefined;
   /** When the login last presented a second factor, in Unix milliseconds, or 0. */
   readonly mfaAtMs: number;
+  /** Set only on a sealed lane, because a root proxy can take over any other stream. */
+  readonly signed?: (SignedLogin & { readonly presentedAtMs: number }) | undefined;
 }
 
 export interface DialRefusal {
@@ -52,7 +55,7 @@ export interface DialRefusal {
   readonly detail: string;
   /** Undefined if no user was authenticated, in which case the audit log names the root proxy. */
   readonly user: string | undefined;
-  /** Set if the cause is `policy`. */
+  /** Set if the cause is `policy` or `owner`. */
   readonly reason?: DenialReason;
 }
 
@@ -63,11 +66,21 @@ export interface DialRefusal {
  * - `invalid`: the credential or signature fails verification, or is for a different dial.
  * - `full`: the replay cache is full.
  * - `no-policy`: the agent has no unexpired policy signed by a registry.
+ * - `owner`: the site is closed, or the node is locked.
  * - `stale`: the credential is authentic but too old or too new by the agent's clock. A paused agent or clock skew can
  *   cause this even with an honest root proxy.
  */
 export type DialDenialCause = (typeof DIAL_DENIAL_CAUSES)[number] | 'stale';
-export const DIAL_DENIAL_CAUSES = ['unasked', 'invalid', 'revoked', 'replay', 'full', 'no-policy', 'policy'] as const;
+export const DIAL_DENIAL_CAUSES = [
+  'unasked',
+  'invalid',
+  'revoked',
+  'replay',
+  'full',
+  'no-policy',
+  'policy',
+  'owner',
+] as const;
 
 /** A dial to be authenticated. */
 export interface RequestedDial {
@@ -90,6 +103,8 @@ export interface RequestedDial {
 interface AuthenticatedUser extends Omit<DialRequester, 'mfaAtMs'> {
   /** Public key that verifies the user's dial signatures. */
   readonly key: KeyObject;
+  /** Undefined for a session. */
+  readonly certificate?: Pick<SignedLogin, 'root' | 'notAfterMs'>;
 }
 
 interface KnownSession {
@@ -100,6 +115,8 @@ interface KnownSession {
 
 /** Size limit of the certificate cache and of the session cache. */
 const MAX_USERS = 1_024;
+/** Each connection keeps its login's signature. This is enough for a certificate with two RSA keys of 8,192 bits. */
+const MAX_SIGNATURE_CHARACTERS = 8_192;
 /** Interval at which cached sessions are verified again, to detect an expired registry certificate or a removed CA. */
 const RECHECK_MS = 60_000;
 
@@ -144,7 +161,8 @@ export class DialAuthenticator {
     const issued = [...requester.issued, ...dependOnRoot(proof?.root)];
     const revoked = policy.findRevocation(issued);
     if (revoked !== undefined) return refused('revoked', revoked, user);
-    return { ...requester, issued, mfaAtMs: proof?.content.verifiedAtMs ?? 0 };
+    const signed = isOnSealedLane ? describeSignedLogin(requester, userRequest?.loginSignature) : undefined;
+    return { ...requester, issued, mfaAtMs: proof?.content.verifiedAtMs ?? 0, ...(signed && { signed }) };
   }
 
   /** Returns the proof of the login's last second-factor verification, if a registry signed it for this login and key. */
@@ -174,7 +192,7 @@ export class DialAuthenticator {
     const verified = this.#certificates.verify(der, this.#options.trust(), Date.now());
     if (verified.kind === 'problem')
       return refused(verified.isUntimely ? 'stale' : 'invalid', `invalid user certificate: ${verified.detail}`);
-    const { identity, publicKey: key, issuedAtMs } = verified;
+    const { identity, publicKey: key, issuedAtMs, notAfterMs, root = '' } = verified;
     if (identity.kind !== 'user') {
       return refused('invalid', `the certificate belongs to ${describeIdentity(identity)}; only users can dial`);
     }
@@ -182,7 +200,16 @@ export class DialAuthenticator {
     const own = `user/${user}`;
     const login = loginId(user, issuedAtMs);
     const issued = [[own, issuedAtMs] as const, ...dependOnRoot(verified.root)];
-    return { kind: 'requester', user, login, by: 'certificate', owner: own, key, issued };
+    return {
+      kind: 'requester',
+      user,
+      login,
+      by: 'certificate',
+      owner: own,
+      key,
+      issued,
+      certificate: { root, notAfterMs },
+    };
   }
 
   async #session(text: string): Promise<AuthenticatedUser | DialRefusal> {
@@ -237,6 +264,11 @@ export class DialAuthenticator {
         return refused('full', "too many dials: the agent's replay cache is full; try again later");
     }
   }
+}
+
+function describeSignedLogin({ user, key, certificate }: AuthenticatedUser, signature = ''): DialRequester['signed'] {
+  if (certificate === undefined || signature === '' || signature.length > MAX_SIGNATURE_CHARACTERS) return undefined;
+  return { ...certificate, user, key: keyFingerprint(key), signature, presentedAtMs: Date.now() };
 }
 
 function dependOnRoot(root: string | undefined): DialRequester['issued'] {

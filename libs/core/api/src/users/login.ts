@@ -14,8 +14,11 @@ import {
   writeKeyFile,
   pemToDer,
   signRequest,
+  keyFingerprint,
+  verifyCertificate,
 } from '@xylem/pki';
 import type { KeyWithCsr, EnrolmentAddress, StoredIdentity, Secret, TlsMaterial } from '@xylem/pki';
+import type { LoginSubject } from '@xylem/pki/signers';
 import { connectVerified, fetchRoot, fetchSuccessor } from '../joining/enrolment-connection.ts';
 import { EnrolmentError } from '../joining/enrolment-error.ts';
 import { ENROLMENT_RESPONSE_SCHEMAS, sendEnrolmentRequest } from '../joining/enrolment-exchange.ts';
@@ -30,6 +33,7 @@ import {
 import type { HttpProxyResolver } from '../joining/enrolment.ts';
 import { SIGN_ON_FINISH_PATH, SIGN_ON_TIMEOUT_MS, signOnStartedSchema } from './sign-on.ts';
 import type { SignOnTransport } from './sign-on.ts';
+import { storeLoginSignature } from './login-signature.ts';
 import { MFA_PATH, mfaAnswerSchema, readMfaChallenge, storeMfaProof } from './mfa.ts';
 import type { MfaPrompt } from './mfa.ts';
 
@@ -67,6 +71,9 @@ interface SignOnRegistry {
   readonly finish: SignOnTransport<LoginResponseBody>;
 }
 
+/** Resolves with an SSH key's signature of a new login, or with undefined to leave it unsigned. */
+export type LoginSigner = (login: LoginSubject) => Promise<string | undefined>;
+
 export interface LoginOptions {
   /** The identity directory, created if missing. */
   readonly directory: string;
@@ -78,6 +85,7 @@ export interface LoginOptions {
   readonly proof: LoginProof;
   /** Called if the registry asks for a second factor. Without it, such a login fails. */
   readonly promptMfa?: MfaPrompt;
+  readonly sign?: LoginSigner | undefined;
 }
 
 /** The result of a successful login. */
@@ -188,7 +196,16 @@ export async function authenticate(options: LoginOptions): Promise<(directory: s
     });
     return ENROLMENT_RESPONSE_SCHEMAS.loggedIn.parse(answered);
   });
-  return (destination) => storeLogin({ ...options, directory: destination }, answer, csr);
+  const login = verifyLogin(options, answer, csr);
+  const signature = await options.sign?.(login);
+  return (destination) => {
+    prepareIdentityDirectory(destination);
+    storeLoginSignature(destination, signature);
+    const stored = storeIssuedCertificate(destination, addresses, answer, csr);
+    writeKeyFile(join(destination, ACCESS_TOKEN_FILE), `${answer.accessToken}\n`);
+    storeMfaProof(destination, answer.mfaProof);
+    return { ...stored, user: login.user, accessTokenNotAfterMs: answer.accessTokenNotAfterMs };
+  };
 }
 
 async function presentFirstFactor(options: LoginOptions, request: string): Promise<LoginResponseBody> {
@@ -253,6 +270,7 @@ export async function logOut(directory: string, proxyFor: HttpProxyResolver = ()
   const unconfirmed = stored === undefined ? undefined : await endLogin(stored, proxyFor);
   rmSync(join(directory, ACCESS_TOKEN_FILE), { force: true });
   storeMfaProof(directory, undefined);
+  storeLoginSignature(directory, undefined);
   const wasThere = deleteIdentity(directory);
   return unconfirmed ?? { kind: wasThere ? 'ended' : 'nobody' };
 }
@@ -286,19 +304,18 @@ function buildDeviceProof(directory: string, request: string): object {
   return { device: { certificate, signature } };
 }
 
-function storeLogin(
-  { directory, addresses, domain, proof }: LoginOptions,
-  answer: LoginResponseBody,
-  csr: KeyWithCsr,
-): StoredLogin {
+/** Checks that the certificate is for this process's own key, so that a registry cannot have another one signed. */
+function verifyLogin({ domain, proof }: LoginOptions, answer: LoginResponseBody, csr: KeyWithCsr): LoginSubject {
   const identity = verifyIssuedCertificate(answer, csr, domain);
   const expected = proof.kind === 'singleSignOn' ? undefined : proof.user;
-  if (identity.kind !== 'user' || identity.user !== (expected ?? identity.user))
+  const issued = verifyCertificate(pemToDer(answer.certificate)[0], answer.trust, Date.now(), {
+    domain,
+    eku: 'client',
+  });
+  if (issued.kind === 'problem' || identity.kind !== 'user' || identity.user !== (expected ?? identity.user))
     throw new EnrolmentError(`the registry issued a certificate for an unexpected identity: ${answer.identity}`, {
       stage: 'http',
     });
-  const stored = storeIssuedCertificate(directory, addresses, answer, csr);
-  writeKeyFile(join(directory, ACCESS_TOKEN_FILE), `${answer.accessToken}\n`);
-  storeMfaProof(directory, answer.mfaProof);
-  return { ...stored, user: identity.user, accessTokenNotAfterMs: answer.accessTokenNotAfterMs };
+  const { root = '', publicKey, notAfterMs } = issued;
+  return { root, user: identity.user, key: keyFingerprint(publicKey), notAfterMs };
 }

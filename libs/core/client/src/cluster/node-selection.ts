@@ -18,6 +18,8 @@ export interface LabelledNode {
   readonly ports: readonly number[];
   /** Set if the node is a database to which its agent logs users in. */
   readonly databaseProtocol?: string;
+  /** `closed` or `locked`, if the site's owner restricts the node. */
+  readonly restriction?: string;
   /** The labels from join tokens and administrators, including those of the site. */
   readonly labels: Labels;
   /** The labels from the agent's own configuration. */
@@ -66,11 +68,15 @@ function listLabelledNodes({
 }: access.ListNodesResponse): readonly LabelledNode[] {
   const encoded = [...(labels?.sites ?? []), ...(extendedLabels?.sites ?? [])];
   const sites = new Map(encoded.map((site) => [site.leaf, decodeSiteLabels(site)]));
-  const describe = (leaf: string, { name, ports, databaseProtocol, ...rest }: tunnel.Node): LabelledNode => ({
+  const describe = (
+    leaf: string,
+    { name, ports, databaseProtocol, restriction, ...rest }: tunnel.Node,
+  ): LabelledNode => ({
     leaf,
     name,
     ports,
     ...(databaseProtocol !== undefined && { databaseProtocol }),
+    ...(restriction !== undefined && { restriction }),
     labels: getNodeLabels(sites.get(leaf), name),
     reportedLabels: parseLabels(listReportedLabels(rest)),
   });

@@ -9,9 +9,9 @@ import {
   WrongSealedPeerError,
 } from '@xylem/connection';
 import type { Lane, ResumePath, ResumeRequest, ResumeResult } from '@xylem/connection';
-import type { FileTlsSource } from '@xylem/pki';
+import type { FileTlsSource, TlsMaterial } from '@xylem/pki';
 import { createSignedDialRequest, unsignedDial } from '@xylem/pki/statements';
-import { readMfaProof } from '@xylem/api';
+import { readLoginSignature, readMfaProof } from '@xylem/api';
 import type { SignedDialFields } from '@xylem/pki/statements';
 import type { carry } from '@xylem/wire';
 import { assertLoggedIn } from '../cluster/root-proxy-client.ts';
@@ -43,6 +43,7 @@ export class DialRequests {
   readonly #reusesLanes: boolean;
   /** The latest token of the agent at the other end of each sealed lane. */
   readonly #earlyDataTokens = new WeakMap<Lane, string | undefined>();
+  #signed: { readonly login: TlsMaterial; readonly signature: string | undefined } | undefined;
 
   constructor({ config, tls, lanes, downgrades, reusesLanes }: DialRequestsDeps) {
     this.#config = config;
@@ -50,15 +51,16 @@ export class DialRequests {
     this.#lanes = lanes;
     this.#downgrades = downgrades;
     this.#reusesLanes = reusesLanes;
+    this.#readSignature();
   }
 
   /**
    * Requests a new connection. SSH traffic is already encrypted end to end, so an SSH connection uses a sealed lane
-   * only if the policy requires one.
+   * only if the policy requires one, or if the login is signed for locked nodes.
    */
   async exchange(dial: DialAttempt): Promise<Exchange> {
     assertLoggedIn(this.#tls, this.#config.identityDir);
-    if (dial.wantsHostKey === true) {
+    if (dial.wantsHostKey === true && this.#readSignature() === undefined) {
       const plain = await this.#request(dial);
       if (!isDeniedFor(plain.answer, 'seal-required')) return plain;
       this.#lanes.put(plain.lane);
@@ -137,12 +139,21 @@ export class DialRequests {
     const credentials = {
       signature: unsignedDial('', dial.target.port),
       mfaProof: readMfaProof(this.#config.identityDir),
+      loginSignature: this.#readSignature(),
     };
     const sealedTo = this.#lanes.sealed.agentOf(lane) ?? '';
     const exchange = await sendOpen(lane, dial, credentials, this.#earlyDataTokens.get(lane));
     if (exchange.answer?.$case === 'outcome' && dial.resume === undefined)
       this.#earlyDataTokens.set(lane, exchange.answer.value.earlyDataToken);
     return { ...exchange, sealedTo };
+  }
+
+  /** Reads the file once for each login, because a new login's signature appears before this process has its key. */
+  #readSignature(): string | undefined {
+    const login = this.#tls.current();
+    if (this.#signed?.login !== login)
+      this.#signed = { login, signature: readLoginSignature(this.#config.identityDir) };
+    return this.#signed.signature;
   }
 
   /** Returns the way to ask the agent, through any root proxy, to resume a connection that lost its lane. */

@@ -22,6 +22,7 @@ const DEPLOYMENT_FILES = [
   'nodes',
   'paths.json',
   'root-proxies',
+  'signing-key',
   'ssh',
   'transport.json',
   'unsealed-targets',

@@ -23,7 +23,7 @@ export function appendItems(text: string, collection: YamlCollection, items: obj
 }
 
 /** Removes an item of a list. Comments on the lines before and after it are kept. */
-export function removeItem(text: string, list: YAMLSeq.Parsed, index: number): string {
+export function removeItem(text: string, list: YamlCollection, index: number): string {
   const [previous, item, next] = [list.items[index - 1], list.items[index], list.items[index + 1]];
   if (item === undefined) return text;
   const start = startOf(list, index);

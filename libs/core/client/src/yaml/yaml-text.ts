@@ -68,6 +68,15 @@ export class YamlText {
     return this.#verify(removeItem(own.text, list, index), path, rest);
   }
 
+  /** Removes a top-level key, if it is there. */
+  delete(key: string): YamlText {
+    const map = this.#document.contents;
+    if (this.get([key]) === undefined || !isMap(map)) return this;
+    const rest = Object.entries(this.#values as object).filter(([each]) => each !== key);
+    const index = map.items.findIndex((pair) => String(pair.key) === key);
+    return this.#verify(removeItem(this.text, map, index), [], Object.fromEntries(rest));
+  }
+
   /**
    * Marks a block scalar that ends the file without a line break as having none. Otherwise go-yaml would add one to
    * its value when lines are appended.

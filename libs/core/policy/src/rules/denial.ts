@@ -10,6 +10,8 @@ const DENIAL_REASONS = [
   'recording-required',
   'approval-required',
   'account-not-granted',
+  'closed',
+  'locked',
   'policy',
   'other',
 ] as const;

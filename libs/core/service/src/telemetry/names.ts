@@ -425,6 +425,10 @@ export const EVENT = {
   serviceReady: 'service.ready',
   /** A leaf agent reloaded its configuration or discovered a change, and now offers the listed nodes. */
   nodesOffered: 'nodes.offered',
+  /** The owner of a site has opened, closed, locked or unlocked it, or a timed opening has ended. */
+  siteChanged: 'site.changed',
+  /** A leaf agent cannot use its switch, its lock or its site log, for the reason in `detail`. */
+  siteProblem: 'site.problem',
   /** A leaf agent left `connections` to its next process, and closed the `closed` ones that cannot be handed over. */
   handoverParked: 'handover.parked',
   /** A leaf agent took over `connections` from its previous process, which parked them `parkedMs` ago, and `reset` others. */

@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto';
 import { createServer } from 'node:http';
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
@@ -15,6 +16,8 @@ export interface OpsOptions {
   readonly writeProblems?: () => readonly string[];
   /** Returns the metrics in Prometheus text format. */
   readonly metrics: () => string;
+  /** JSON that is served only to a request with this Authorization header. */
+  readonly privateReport?: { readonly path: string; authorization(): string; read(): object };
 }
 
 export interface OpsServer {
@@ -86,6 +89,13 @@ async function answer(request: IncomingMessage, options: OpsOptions): Promise<An
   const [path, query] = request.url?.split('?', 2) ?? [];
   if (request.method !== 'GET' && request.method !== 'HEAD')
     return { status: 405, type: TEXT, body: 'method not allowed; use GET or HEAD\n' };
+  const { privateReport: report } = options;
+  if (report !== undefined && path === report.path) {
+    // Comparing hashes reveals nothing about the expected header through timing.
+    return hash('sha256', request.headers.authorization ?? '') === hash('sha256', report.authorization())
+      ? { status: 200, type: 'application/json', body: JSON.stringify(report.read()) }
+      : { status: 403, type: TEXT, body: 'forbidden\n' };
+  }
   switch (path) {
     case '/metrics':
       return { status: 200, type: PROMETHEUS, body: options.metrics() };

@@ -14,6 +14,8 @@ const MESSAGES: Readonly<Record<string, string>> = {
   [EVENT.serviceStarted]: 'started',
   [EVENT.serviceReady]: 'ready',
   [EVENT.nodesOffered]: 'node list updated',
+  [EVENT.siteChanged]: 'the switch or the lock has changed',
+  [EVENT.siteProblem]: 'cannot use a setting or the log of the site',
   [EVENT.configurationRefused]: 'invalid configuration, keeping the previous node list',
   [EVENT.serviceStopping]: 'shutting down',
   [EVENT.serviceStopped]: 'stopped',

@@ -653,8 +653,8 @@ export interface AccessReportSummary {
 
 export interface AccessReportNotice {
   /**
-   * `before-history`, `history-gap`, `history-unreadable`, `no-such-user`, `no-such-target`, `external-ca` or
-   * `unknown-addresses`.
+   * `before-history`, `history-gap`, `history-unreadable`, `no-such-user`, `no-such-target`, `external-ca`,
+   * `unknown-addresses`, `closed-nodes` or `locked-nodes`.
    */
   code: string;
   message: string;

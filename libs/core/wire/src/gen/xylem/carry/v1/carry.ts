@@ -387,7 +387,11 @@ export interface UserRequest {
     | SshLogin
     | undefined;
   /** A registry's statement of when this login last presented a second factor (docs/reference/protocol.md). */
-  mfaProof?: string | undefined;
+  mfaProof?:
+    | string
+    | undefined;
+  /** An SSH key's signature of the login, for locked nodes (docs/reference/protocol.md). It counts only on a sealed lane. */
+  loginSignature?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2420,6 +2424,7 @@ function createBaseUserRequest(): UserRequest {
     wantsHostKey: undefined,
     sshLogin: undefined,
     mfaProof: undefined,
+    loginSignature: undefined,
     _unknownFields: {},
   };
 }
@@ -2445,6 +2450,9 @@ export const UserRequest: MessageFns<UserRequest> = {
     }
     if (message.mfaProof !== undefined) {
       writer.uint32(74).string(message.mfaProof);
+    }
+    if (message.loginSignature !== undefined) {
+      writer.uint32(82).string(message.loginSignature);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2518,6 +2526,14 @@ export const UserRequest: MessageFns<UserRequest> = {
             message.mfaProof = reader.string();
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.loginSignature = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2565,6 +2581,7 @@ export const UserRequest: MessageFns<UserRequest> = {
       ? SshLogin.fromPartial(object.sshLogin)
       : undefined;
     message.mfaProof = object.mfaProof ?? undefined;
+    message.loginSignature = object.loginSignature ?? undefined;
     return message;
   },
 };

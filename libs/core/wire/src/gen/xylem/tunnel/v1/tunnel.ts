@@ -250,7 +250,11 @@ export interface Node {
     | LabelList
     | undefined;
   /** Set while a database's server has not confirmed the end of a personal account's access. */
-  hasUnconfirmedRevocation?: boolean | undefined;
+  hasUnconfirmedRevocation?:
+    | boolean
+    | undefined;
+  /** `closed` or `locked`, if the site's owner restricts the node. It is only displayed, because the agent decides. */
+  restriction?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -514,6 +518,16 @@ export interface PolicyWanted {
 export interface UpgradeOrder {
   /** Compact JWS, signed by a registry. */
   statement: string;
+  /** A locked agent requires it. */
+  release?: SignedRelease | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface SignedRelease {
+  /** The release's SHA256SUMS file, at most 16 KiB. */
+  checksums: Buffer;
+  /** Its signature from `ssh-keygen -Y sign -n xylem-release`, at most 16 KiB. */
+  signature: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2251,6 +2265,7 @@ function createBaseNode(): Node {
     databaseProtocol: undefined,
     extendedLabels: undefined,
     hasUnconfirmedRevocation: undefined,
+    restriction: undefined,
     _unknownFields: {},
   };
 }
@@ -2287,6 +2302,9 @@ export const Node: MessageFns<Node> = {
     }
     if (message.hasUnconfirmedRevocation !== undefined) {
       writer.uint32(120).bool(message.hasUnconfirmedRevocation);
+    }
+    if (message.restriction !== undefined) {
+      writer.uint32(130).string(message.restriction);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2394,6 +2412,14 @@ export const Node: MessageFns<Node> = {
             message.hasUnconfirmedRevocation = reader.bool();
             continue;
           }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.restriction = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2434,6 +2460,7 @@ export const Node: MessageFns<Node> = {
       ? LabelList.fromPartial(object.extendedLabels)
       : undefined;
     message.hasUnconfirmedRevocation = object.hasUnconfirmedRevocation ?? undefined;
+    message.restriction = object.restriction ?? undefined;
     return message;
   },
 };
@@ -5209,13 +5236,16 @@ export const PolicyWanted: MessageFns<PolicyWanted> = {
 };
 
 function createBaseUpgradeOrder(): UpgradeOrder {
-  return { statement: "", _unknownFields: {} };
+  return { statement: "", release: undefined, _unknownFields: {} };
 }
 
 export const UpgradeOrder: MessageFns<UpgradeOrder> = {
   encode(message: UpgradeOrder, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.statement !== "") {
       writer.uint32(10).string(message.statement);
+    }
+    if (message.release !== undefined) {
+      SignedRelease.encode(message.release, writer.uint32(18).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -5249,6 +5279,14 @@ export const UpgradeOrder: MessageFns<UpgradeOrder> = {
             message.statement = reader.string();
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.release = SignedRelease.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5275,6 +5313,92 @@ export const UpgradeOrder: MessageFns<UpgradeOrder> = {
   fromPartial<I extends Exact<DeepPartial<UpgradeOrder>, I>>(object: I): UpgradeOrder {
     const message = createBaseUpgradeOrder();
     message.statement = object.statement ?? "";
+    message.release = (object.release !== undefined && object.release !== null)
+      ? SignedRelease.fromPartial(object.release)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseSignedRelease(): SignedRelease {
+  return { checksums: Buffer.alloc(0), signature: "", _unknownFields: {} };
+}
+
+export const SignedRelease: MessageFns<SignedRelease> = {
+  encode(message: SignedRelease, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.checksums.length !== 0) {
+      writer.uint32(10).bytes(message.checksums);
+    }
+    if (message.signature !== "") {
+      writer.uint32(18).string(message.signature);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SignedRelease {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSignedRelease();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.checksums = Buffer.from(reader.bytes());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.signature = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<SignedRelease>, I>>(base?: I): SignedRelease {
+    return SignedRelease.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<SignedRelease>, I>>(object: I): SignedRelease {
+    const message = createBaseSignedRelease();
+    message.checksums = object.checksums ?? Buffer.alloc(0);
+    message.signature = object.signature ?? "";
     return message;
   },
 };

@@ -18,7 +18,7 @@ import {
   type ServiceError,
   type UntypedServiceImplementation,
 } from "@grpc/grpc-js";
-import { UpgradeStatus } from "../../tunnel/v1/tunnel.ts";
+import { SignedRelease, UpgradeStatus } from "../../tunnel/v1/tunnel.ts";
 
 export const protobufPackage = "xylem.upgrade.v1";
 
@@ -69,6 +69,8 @@ export interface DeliverOrderRequest {
   /** Written as `leaf/agent`. */
   agent: string;
   order: string;
+  /** A locked agent requires it. */
+  release?: SignedRelease | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -555,7 +557,7 @@ export const ConnectedAgent: MessageFns<ConnectedAgent> = {
 };
 
 function createBaseDeliverOrderRequest(): DeliverOrderRequest {
-  return { agent: "", order: "", _unknownFields: {} };
+  return { agent: "", order: "", release: undefined, _unknownFields: {} };
 }
 
 export const DeliverOrderRequest: MessageFns<DeliverOrderRequest> = {
@@ -565,6 +567,9 @@ export const DeliverOrderRequest: MessageFns<DeliverOrderRequest> = {
     }
     if (message.order !== "") {
       writer.uint32(18).string(message.order);
+    }
+    if (message.release !== undefined) {
+      SignedRelease.encode(message.release, writer.uint32(26).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -606,6 +611,14 @@ export const DeliverOrderRequest: MessageFns<DeliverOrderRequest> = {
             message.order = reader.string();
             continue;
           }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.release = SignedRelease.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -633,6 +646,9 @@ export const DeliverOrderRequest: MessageFns<DeliverOrderRequest> = {
     const message = createBaseDeliverOrderRequest();
     message.agent = object.agent ?? "";
     message.order = object.order ?? "";
+    message.release = (object.release !== undefined && object.release !== null)
+      ? SignedRelease.fromPartial(object.release)
+      : undefined;
     return message;
   },
 };

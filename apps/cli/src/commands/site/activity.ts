@@ -1,0 +1,78 @@
+/** `xylem site sessions` and `xylem site log`. */
+import { readSiteLog } from '@xylem/agent/owner/log';
+import type { SiteLogEntry } from '@xylem/agent/owner/log';
+import { escapeUnprintable, truncateToSeconds } from '@xylem/base';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { formatJsonOutput } from '@xylem/client/terminal/json';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { fetchSiteReport } from '../../host/site-files.ts';
+import { formatTable } from '../admin/agents.ts';
+import { findSite, readDuration } from './state.ts';
+import type { SiteFlags } from './state.ts';
+
+export interface LogFlags extends SiteFlags {
+  readonly since?: string;
+}
+
+const DEFAULT_ENTRIES = 100;
+
+export async function printSessions(flags: SiteFlags, terminal: Terminal): Promise<void> {
+  const { config } = await findSite(flags);
+  const { sessions } = (await fetchSiteReport(config)) ?? {};
+  if (sessions === undefined)
+    throw new CommandError(STATUS.unavailable, `no agent listens at ${config.ops.listen}; see: xylem status`);
+  if (flags.json === true) return terminal.out(formatJsonOutput({ sessions }));
+  const rows = sessions.map((each) => [
+    truncateToSeconds(each.since),
+    each.user,
+    describeTarget(each),
+    describeBytes(each),
+    each.signedBy ?? '',
+  ]);
+  terminal.out(
+    rows.length === 0
+      ? 'nobody is connected\n'
+      : formatTable([['SINCE', 'USER', 'TARGET', 'BYTES', 'SIGNED BY'], ...rows]),
+  );
+}
+
+export async function printLog(flags: LogFlags, terminal: Terminal): Promise<void> {
+  const { config } = await findSite(flags);
+  const sinceMs = flags.since === undefined ? undefined : Date.now() - readDuration('--since', flags.since);
+  // The agent writes its pending lines when it is asked. The files can be read without it.
+  const report = await fetchSiteReport(config).catch(() => undefined);
+  const { entries: all, damagedLines } = readSiteLog(config.identity.dir);
+  const entries =
+    sinceMs === undefined ? all.slice(-DEFAULT_ENTRIES) : all.filter(({ time }) => Date.parse(time) >= sinceMs);
+  const rows = entries.map((each) => [
+    truncateToSeconds(each.time),
+    each.event,
+    each.user ?? '',
+    describeTarget(each),
+    describeEntry(each),
+  ]);
+  if (flags.json === true) terminal.out(formatJsonOutput({ entries }));
+  else
+    terminal.out(
+      rows.length === 0 ? 'no entries\n' : formatTable([['TIME', 'EVENT', 'USER', 'TARGET', 'DETAIL'], ...rows]),
+    );
+  if (sinceMs === undefined && entries.length < all.length)
+    terminal.note(`${all.length - entries.length} earlier entries are not shown; add --since, such as --since 30d\n`);
+  if (damagedLines > 0)
+    terminal.note(`xylem: the logs in ${config.identity.dir} have damaged lines: ${damagedLines}\n`);
+  for (const problem of report?.problems ?? []) terminal.note(`xylem: ${escapeUnprintable(problem)}\n`);
+}
+
+function describeTarget({ account, target = '' }: Pick<SiteLogEntry, 'account' | 'target'>): string {
+  return account === undefined ? target : `${account}@${target}`;
+}
+
+function describeBytes({ upBytes, downBytes }: Pick<SiteLogEntry, 'upBytes' | 'downBytes'>): string {
+  return `${upBytes} in, ${downBytes} out`;
+}
+
+function describeEntry(entry: SiteLogEntry): string {
+  const { event, signedBy, detail = '' } = entry;
+  if (event === 'ended') return `bytes: ${describeBytes(entry)}${detail && `; ${detail}`}`;
+  return signedBy === undefined ? detail : `signed by ${signedBy}`;
+}

@@ -1,0 +1,54 @@
+import type { Command } from 'commander';
+import { AGENT_DIR_OPTION } from '@xylem/client/host/installations';
+import { addCommandGroup } from '@xylem/client/options/common';
+import { JSON_OPTION } from '@xylem/client/terminal/json';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { printLog, printSessions } from './activity.ts';
+import type { LogFlags } from './activity.ts';
+import { lockSite, unlockSite } from './lock.ts';
+import type { LockFlags } from './lock.ts';
+import { printState } from './state.ts';
+import type { SiteFlags } from './state.ts';
+import { closeSite, openSite } from './switch.ts';
+import type { OpenFlags } from './switch.ts';
+
+const EXAMPLES = `
+Run these commands on the agent's machine. They apply whatever the policy says.
+
+Examples:
+  xylem site close                            cut all connections and refuse new ones
+  xylem site open web --for 2h                open one node of a closed site for two hours
+  xylem site lock --signers allowed_signers   admit only logins that a listed SSH key has signed`;
+
+/** Registers `xylem site`. */
+export function addSiteCommand(program: Command, terminal: Terminal): void {
+  const group = addCommandGroup(program, 'site', "close, open or lock this machine's agent, and see who connects");
+  group.addHelpText('after', EXAMPLES);
+  const command = (usage: string, description: string): Command =>
+    group
+      .command(usage)
+      .description(description)
+      .option(...AGENT_DIR_OPTION)
+      .option(...JSON_OPTION);
+  command('status', 'show what is closed or locked').action((flags: SiteFlags) => printState(flags, terminal));
+  command('close [node]', 'cut open connections and refuse new ones; with a node, end only its opening').action(
+    (node: string | undefined, flags: SiteFlags) => closeSite(node, flags, terminal),
+  );
+  command('open [node]', 'open the site, or one node of a closed site')
+    .option('--for <duration>', 'close it again after this time, such as 30m or 2h')
+    .action((node: string | undefined, flags: OpenFlags) => openSite(node, flags, terminal));
+  command('sessions', 'list the open connections').action((flags: SiteFlags) => printSessions(flags, terminal));
+  command('log', 'show who connected to what, and who was refused')
+    .option('--since <duration>', 'show every entry of this period, such as 7d (default: the last 100 entries)')
+    .action((flags: LogFlags) => printLog(flags, terminal));
+  command('lock [node...]', 'admit only logins that a listed SSH key has signed, to all nodes or to the hosts of some')
+    .option('--signers <file>', "keys in OpenSSH's allowed_signers format (default: those of the present lock)")
+    .option('--revoked <file>', 'public keys to refuse, one per line')
+    .option('--all', 'lock every node again, after only some were locked')
+    .option('--force', 'lock although no listed key has signed a recent connection')
+    .option('--yes', 'do not ask for confirmation')
+    .action((nodes: readonly string[], flags: LockFlags) => lockSite(nodes, flags, terminal));
+  command('unlock', 'remove the lock, so that the policy alone decides')
+    .option('--yes', 'do not ask for confirmation')
+    .action((flags: LockFlags) => unlockSite(flags, terminal));
+}

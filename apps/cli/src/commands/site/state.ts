@@ -1,0 +1,99 @@
+/** Describes the switch and the lock of an agent on this machine, for `xylem site` and `xylem doctor`. */
+import type { AgentConfig } from '@xylem/agent/config';
+import type { OwnerState } from '@xylem/agent/owner/gate';
+import { readLock } from '@xylem/agent/owner/lock';
+import { findSwitchFile, isOpen, readSwitch } from '@xylem/agent/owner/switch';
+import { errorMessage, escapeUnprintable, foldCase, isName, parseDuration, truncateToSeconds } from '@xylem/base';
+import { formatSuggestion } from '@xylem/client/cluster/name-cache';
+import { findAgentDirectory, readAgentConfig } from '@xylem/client/host/installations';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import type { Finding } from '@xylem/client/terminal/finding';
+import { formatJsonOutput } from '@xylem/client/terminal/json';
+import type { JsonFlag } from '@xylem/client/terminal/json';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { fetchSiteReport } from '../../host/site-files.ts';
+
+export interface SiteFlags extends JsonFlag {
+  readonly dir?: string;
+}
+
+const MAX_DURATION_MS = 3_650 * 86_400_000;
+
+export async function findSite({
+  dir,
+}: SiteFlags): Promise<{ readonly directory: string; readonly config: AgentConfig }> {
+  const directory = findAgentDirectory(dir);
+  return { directory, config: await readAgentConfig(directory) };
+}
+
+export function readDuration(flag: string, text: string): number {
+  const ms = parseDuration(text) ?? 0;
+  if (ms > 0 && ms <= MAX_DURATION_MS) return ms;
+  throw new CommandError(
+    STATUS.usage,
+    `invalid ${flag} ${JSON.stringify(text)}; write a duration such as 30m, 2h or 7d`,
+  );
+}
+
+/** Returns the name without its site. Throws a CommandError if the agent cannot be offering it. */
+export function readNodeName(text: string, config: AgentConfig, isAlsoKnown?: (name: string) => boolean): string {
+  const { leaf, nodes, discover } = config;
+  const name = foldCase(text).replace(new RegExp(`\\.${leaf}$`), '');
+  const known = nodes.map((node) => node.name);
+  const mayBeDiscovered = isName(name) && (discover.docker.enabled || discover.kubernetes.enabled);
+  if (known.includes(name) || mayBeDiscovered || isAlsoKnown?.(name) === true) return name;
+  const suggestion = formatSuggestion(name, known, 'xylem nodes ls');
+  throw new CommandError(STATUS.noHost, `no such node: ${JSON.stringify(name)}${suggestion}`);
+}
+
+function readFiles(config: AgentConfig): OwnerState {
+  const [{ open, problem }, { lock }] = [readSwitch(findSwitchFile(config)), config];
+  return { open, lock, problems: [problem ?? [], (lock && readLock(lock).problem) ?? []].flat() };
+}
+
+/** Resolves with what the files say, once a running agent enforces the same. */
+async function confirmState(config: AgentConfig): Promise<OwnerState & { readonly isRunning: boolean }> {
+  const identify = ({ open, lock }: OwnerState): string => JSON.stringify([open, lock]);
+  const report = await fetchSiteReport(config, (applied) => identify(applied) === identify(readFiles(config)));
+  return { ...(report ?? readFiles(config)), isRunning: report !== undefined };
+}
+
+function describeSwitch({ open }: OwnerState): string {
+  const until = (time?: string): string => (time === undefined ? '' : ` until ${truncateToSeconds(time)}`);
+  const site = open.find(({ node }) => node === undefined);
+  const nodes = open.flatMap((each) => (each.node === undefined ? [] : `; ${each.node} is open${until(each.until)}`));
+  return `${site === undefined ? 'closed' : `open${until(site.until)}`}${nodes.join('')}`;
+}
+
+function describeLock({ lock }: OwnerState): string {
+  if (lock === undefined) return 'no node is locked';
+  const what = lock.nodes === undefined ? 'all nodes are' : `every node on the host of ${lock.nodes.join(' or ')} is`;
+  return `${what} locked to the keys in ${lock.signersFile}`;
+}
+
+export async function printState(flags: SiteFlags, terminal: Terminal): Promise<void> {
+  const { config } = await findSite(flags);
+  const state = await confirmState(config);
+  const { open, lock = null, problems, isRunning } = state;
+  const text = [`site ${config.leaf} is ${describeSwitch(state)}`, describeLock(state)].map(escapeUnprintable);
+  const json = { site: config.leaf, closed: !isOpen(state), open, lock, problems, running: isRunning };
+  terminal.out(flags.json === true ? formatJsonOutput(json) : `${text.join('\n')}\n`);
+  if (!isRunning) terminal.note(`no agent listens at ${config.ops.listen}; this applies when it starts\n`);
+  for (const problem of problems) terminal.note(`xylem: ${escapeUnprintable(problem)}\n`);
+}
+
+/** Returns no finding for a site that is neither closed nor locked. */
+export async function diagnoseSite(config: AgentConfig): Promise<readonly Finding[]> {
+  const files = readFiles(config);
+  if (files.lock === undefined && describeSwitch(files) === 'open') return [];
+  const state = await confirmState(config).catch((error: unknown) => ({ ...files, problems: [errorMessage(error)] }));
+  const finding = (level: Finding['state'], text: string): Finding => ({
+    state: level,
+    what: 'site',
+    text: escapeUnprintable(text),
+  });
+  return [
+    finding('ok', `${describeSwitch(state)}; ${describeLock(state)}`),
+    ...state.problems.map((problem) => finding('fail', problem)),
+  ];
+}

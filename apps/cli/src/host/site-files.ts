@@ -1,0 +1,94 @@
+/** Writes the files of the owner's switch and lock, and asks the running agent what it enforces. */
+import { rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { AgentConfig } from '@xylem/agent/config';
+import { SITE_REPORT_PATH, deriveSiteAuthorization } from '@xylem/agent/owner/report';
+import type { SiteReport } from '@xylem/agent/owner/report';
+import { findSwitchFile } from '@xylem/agent/owner/switch';
+import type { Opening, SwitchSettings } from '@xylem/agent/owner/switch';
+import { errorMessage } from '@xylem/base';
+import { directFetch, formatHostPort, localHostFor, readHostPort } from '@xylem/net';
+import { isMissingFile, writeCertificateFile } from '@xylem/pki';
+import { replaceFile } from '@xylem/platform';
+import { AGENT_CONFIG_FILE } from '@xylem/client/host/installations';
+import { editConfig } from '@xylem/client/host/service-directory';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { readInputFile } from '@xylem/client/terminal/text-file';
+import { YamlText } from '@xylem/client/yaml/yaml-text';
+
+/** The agent notices a change of its configuration within a second. */
+const CONFIRM_MS = 10_000;
+const RETRY_MS = 100;
+
+/** Replaces a file atomically with one that the agent's account can read. */
+export function writeAgentFile(file: string, text: string): void {
+  const mask = process.umask(0o022);
+  try {
+    writeCertificateFile(file, text);
+  } finally {
+    process.umask(mask);
+  }
+}
+
+/** Closes the site except for the openings. Returns false if the disk had no room for them, so that nothing is open. */
+export function writeSwitch(settings: SwitchSettings, open: readonly Opening[]): boolean {
+  const file = findSwitchFile(settings);
+  try {
+    writeAgentFile(file, open.length === 0 ? '' : `${JSON.stringify({ open })}\n`);
+    return true;
+  } catch {
+    rmSync(`${file}.new`, { force: true });
+    writeFileSync(`${file}.new`, '', { flag: 'wx' });
+    replaceFile(`${file}.new`, file);
+    return open.length === 0;
+  }
+}
+
+/** Sets a top-level key of the agent's configuration, or removes it if the value is undefined. */
+export function setAgentKey(directory: string, key: 'lock' | 'switchDir', value: unknown): void {
+  editConfig(join(directory, AGENT_CONFIG_FILE), (text) => {
+    const yaml = new YamlText(text);
+    return (value === undefined ? yaml.delete(key) : yaml.set([key], value)).text;
+  });
+}
+
+/**
+ * Resolves with the agent's report once `isApplied` accepts it, or with undefined if nothing listens at the agent's
+ * address. Rejects with a CommandError if the agent gives no such report.
+ */
+export async function fetchSiteReport(
+  { ops, tls, identity }: AgentConfig,
+  isApplied: (report: SiteReport) => boolean = () => true,
+): Promise<SiteReport | undefined> {
+  const { host, port } = readHostPort(ops.listen);
+  const url = `http://${formatHostPort({ host: localHostFor(host), port })}${SITE_REPORT_PATH}`;
+  const [keyFile, signal] = [tls?.key ?? join(identity.dir, 'key.pem'), AbortSignal.timeout(CONFIRM_MS)];
+  let problem = 'it does not respond';
+  for (; !signal.aborted; await delay(RETRY_MS)) {
+    // A renewal replaces the key.
+    const headers = { authorization: isMissingFile(keyFile) ? '' : deriveSiteAuthorization(readInputFile(keyFile)) };
+    try {
+      const response = await directFetch(url, { headers, signal });
+      const text = await response.text();
+      const report = response.ok ? (JSON.parse(text) as SiteReport) : undefined;
+      if (report !== undefined && isApplied(report)) return report;
+      problem = report ? 'it uses other settings' : `${url} answers with status ${response.status}`;
+      if (response.status !== 404) continue;
+      problem += ', as agents before 0.5 do';
+      break;
+    } catch (error) {
+      if (isRefused(error)) return undefined;
+      if (!signal.aborted) problem = errorMessage(error);
+    }
+  }
+  const remedy = 'until it is restarted, assume that it is neither closed nor locked';
+  throw new CommandError(
+    STATUS.unavailable,
+    `the running agent does not confirm the site's state: ${problem}; ${remedy}`,
+  );
+}
+
+function isRefused(error: unknown): boolean {
+  return error instanceof Error && (Reflect.get(error, 'code') === 'ECONNREFUSED' || isRefused(error.cause));
+}

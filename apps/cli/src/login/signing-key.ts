@@ -1,0 +1,81 @@
+/** Has `ssh-keygen` sign logins for locked nodes, so that ssh-agent, passphrases and FIDO keys work as they do in ssh. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { isatty } from 'node:tty';
+import type { LoginSigner } from '@xylem/api';
+import { errorMessage, escapeUnprintable } from '@xylem/base';
+import { isMissingFile, sshKeyLine, writeKeyFile } from '@xylem/pki';
+import { LOGIN_NAMESPACE, formatSignedLogin, formatSshFingerprint, readSshSignature } from '@xylem/pki/signers';
+import type { LoginSubject } from '@xylem/pki/signers';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import type { Note } from '@xylem/client/terminal/terminal';
+import { readInputFile } from '@xylem/client/terminal/text-file';
+
+/** Holds the key's path. It is not a key of client.yaml, because earlier releases would reject that file. */
+const SIGNING_KEY_FILE = 'signing-key';
+/** Time allowed for typing a passphrase or touching a key. */
+const SIGN_TIMEOUT_MS = 120_000;
+
+/** Makes later logins use this key, or none. */
+export function rememberSigningKey(directory: string, key: string | undefined): void {
+  if (key === undefined) rmSync(join(directory, SIGNING_KEY_FILE), { force: true });
+  else writeKeyFile(join(directory, SIGNING_KEY_FILE), `${key}\n`);
+}
+
+/** Signs with a key that the user has just named, and prints its line for `allowed_signers`. A failure fails the login. */
+export function signWithNewKey(key: string, note: Note): LoginSigner {
+  if (isMissingFile(key)) {
+    const remedy = 'name an SSH key, or create one: ssh-keygen -t ed25519 -f ~/.ssh/xylem';
+    throw new CommandError(STATUS.usage, `invalid --sign-with ${key}: no such file; ${remedy}`);
+  }
+  return async (login) => {
+    const text = await sign(key, login);
+    const signature = readSshSignature(text, LOGIN_NAMESPACE, formatSignedLogin(login));
+    if (typeof signature === 'string') throw new CommandError(STATUS.usage, `agents cannot use ${key}: ${signature}`);
+    const authority = signature.key.certificate?.authority;
+    const options = `${authority ? 'cert-authority,' : ''}namespaces="${LOGIN_NAMESPACE}"`;
+    const line = `${login.user} ${options} ${sshKeyLine((authority ?? signature.key).blob, '').trim()}`;
+    const signed = `signed the login with ${formatSshFingerprint(signature.key)}`;
+    note(`${signed}; the owner of a locked site needs this line:\n  ${escapeUnprintable(line)}\n`);
+    return text;
+  };
+}
+
+/** Signs with the key of an earlier login, if there is one. After a failure, the login still reaches unlocked nodes. */
+export function signWithRememberedKey(directory: string, note: Note): LoginSigner {
+  const file = join(directory, SIGNING_KEY_FILE);
+  return async (login) => {
+    try {
+      return isMissingFile(file) ? undefined : await sign(readInputFile(file).trim(), login);
+    } catch (error) {
+      note(`xylem: ${errorMessage(error)}; locked nodes will refuse this login\n`);
+      return undefined;
+    }
+  };
+}
+
+async function sign(key: string, login: LoginSubject): Promise<string> {
+  // The text goes into a file, because ssh-keygen prompts on the terminal only if that is its standard input.
+  const directory = mkdtempSync(join(tmpdir(), 'xylem-sign-'));
+  const file = join(directory, 'login');
+  try {
+    writeFileSync(file, formatSignedLogin(login));
+    const child = spawn('ssh-keygen', ['-q', '-Y', 'sign', '-n', LOGIN_NAMESPACE, '-f', key, file], {
+      stdio: [isatty(0) ? 'inherit' : 'ignore', 'ignore', 'inherit'],
+      timeout: SIGN_TIMEOUT_MS,
+      windowsHide: !isatty(0),
+    });
+    await once(child, 'exit').catch((cause: unknown) => {
+      throw new Error(`${errorMessage(cause)}; install OpenSSH 8.2 or later`, { cause });
+    });
+    if (child.exitCode === 0) return readFileSync(`${file}.sig`, 'utf8');
+    throw new Error(child.killed ? 'ssh-keygen did not finish within 2 minutes' : 'ssh-keygen failed, and printed why');
+  } catch (cause) {
+    throw new CommandError(STATUS.failed, `cannot sign the login with ${key}: ${errorMessage(cause)}`, { cause });
+  } finally {
+    rmSync(directory, { recursive: true, force: true });
+  }
+}

@@ -1,0 +1,172 @@
+/**
+ * The conditions that a site's owner sets on this machine: the switch and the lock. They can only narrow a grant, and
+ * depend on nothing that a registry or a root proxy can sign.
+ */
+import { statSync } from 'node:fs';
+import { BoundedMap } from '@xylem/base';
+import { expandHome } from '@xylem/pki';
+import { findReleaseProblem, formatSignedLogin, formatSshFingerprint, verifySignedLogin } from '@xylem/pki/signers';
+import type { SignedLogin, VerifiedLogin } from '@xylem/pki/signers';
+import type { UpgradeOrderStatement } from '@xylem/pki/statements';
+import type { Denial } from '@xylem/policy';
+import { VERSION } from '@xylem/service/version';
+import type { tunnel } from '@xylem/wire';
+import type { NetworkGate } from '../networks/gate.ts';
+import type { NodeDialFailure } from '../nodes/connect.ts';
+import type { NodeAddress, NodeList } from '../nodes/list.ts';
+import type { DialRequester } from '../trust/dial-admission.ts';
+import { readLock } from './lock.ts';
+import type { LockSettings, SiteLock } from './lock.ts';
+import { findSwitchFile, isOpen, readSwitch } from './switch.ts';
+import type { SiteSwitch, SwitchSettings } from './switch.ts';
+
+export interface OwnerSettings extends SwitchSettings {
+  readonly lock?: LockSettings | undefined;
+}
+
+/** What the agent enforces at present. */
+export interface OwnerState {
+  readonly open: SiteSwitch['open'];
+  readonly lock: LockSettings | undefined;
+  readonly problems: readonly string[];
+}
+
+interface OwnerGateDeps {
+  readonly nodes: Pick<NodeList, 'addresses' | 'book'>;
+  readonly networks: Pick<NetworkGate, 'compareHosts'>;
+}
+
+const MAX_LOGINS = 256;
+const CLOSED: Denial = {
+  reason: 'closed',
+  detail: 'the site is closed by its owner; ask them to run: xylem site open',
+};
+const UNSIGNED =
+  'it admits only the xylem command, with a login that an SSH key has signed: xylem login --sign-with KEY';
+const UNUSABLE =
+  "its list of keys is malformed or unreadable; xylem site status on the agent's machine has the details";
+
+export class OwnerGate {
+  /** Called when the switch or the lock has changed. */
+  onChanged: () => void = () => undefined;
+  readonly #deps: OwnerGateDeps;
+  readonly #logins = new BoundedMap<string, VerifiedLogin & { readonly text: string }>(MAX_LOGINS);
+  #settings: OwnerSettings;
+  #switch: SiteSwitch = { open: [] };
+  #lock: SiteLock | undefined;
+  #version = '';
+
+  constructor(settings: OwnerSettings, deps: OwnerGateDeps) {
+    this.#deps = deps;
+    this.#settings = settings;
+    this.reload();
+  }
+
+  get state(): OwnerState {
+    const missing = this.#listMissingNodes().map((name) => `the locked node ${name} is not offered, so all are locked`);
+    const problems = [this.#switch.problem ?? [], this.#lock?.problem ?? [], missing].flat();
+    return { open: this.#switch.open, lock: this.#settings.lock, problems };
+  }
+
+  /** Applies changed settings and files, and the end of an opening. It is cheap enough to poll. */
+  reload(settings = this.#settings): void {
+    const { lock } = (this.#settings = settings);
+    this.#switch = readSwitch(findSwitchFile(settings));
+    const files = [lock?.signersFile, lock?.revokedKeysFile].map((file) => file && identifyVersion(file));
+    const [version, problem] = [JSON.stringify([this.#switch, lock, files]), this.#lock?.problem];
+    // A file that could not be read may become readable without changing.
+    if (version !== this.#version || problem !== undefined) this.#lock = lock && readLock(lock);
+    if (version === this.#version && problem === this.#lock?.problem) return;
+    this.#version = version;
+    this.onChanged();
+  }
+
+  findClosure(node: string): Denial | undefined {
+    return isOpen(this.#switch, node) ? undefined : CLOSED;
+  }
+
+  /** Decides by the dialled name. `checkHost` covers the other names of a locked host. */
+  findDenial(node: string, requester: DialRequester): Denial | undefined {
+    return this.findClosure(node) ?? (this.#isLockedByName(node) ? this.#findLockDenial(requester) : undefined);
+  }
+
+  /** Whether the requester may reach only hosts that are not locked. */
+  needsHostCheck(requester: DialRequester): boolean {
+    return this.#settings.lock?.nodes !== undefined && this.#findLockDenial(requester) !== undefined;
+  }
+
+  /** Refuses an address that may be a locked node's host. Otherwise returns it with the IP addresses that were checked. */
+  async checkHost(
+    address: NodeAddress,
+    requester: DialRequester,
+    signal: AbortSignal,
+  ): Promise<NodeAddress | NodeDialFailure | Denial> {
+    const compared = await this.#deps.networks.compareHosts(address, this.#settings.lock?.nodes ?? [], signal);
+    if ('kind' in compared) return compared;
+    return (compared.mayBeSame ? this.#findLockDenial(requester) : undefined) ?? compared.address;
+  }
+
+  /** Returns how lists show each node. It makes no DNS query, so it can miss another name of a locked host. */
+  describeNodes(): (node: string) => 'closed' | 'locked' | undefined {
+    const namesOf = (node: string): readonly string[] =>
+      this.#deps.nodes.book.index.listOtherNames({ node, isListedNode: true }).map((name) => name.node);
+    const hosts = new Set(this.#settings.lock?.nodes?.flatMap(namesOf));
+    const isLocked = (node: string): boolean =>
+      this.#isLockedByName(node) || (hosts.size > 0 && namesOf(node).some((name) => hosts.has(name)));
+    return (node) => (isOpen(this.#switch, node) ? (isLocked(node) ? 'locked' : undefined) : 'closed');
+  }
+
+  /** Returns the fingerprint of the key that has signed a login, whether or not it is listed. */
+  identifySigner({ signed }: DialRequester): string | undefined {
+    const signature = signed && this.#verify(signed).signature;
+    return signature && formatSshFingerprint(signature.key);
+  }
+
+  /** Returns the reason to refuse an upgrade. Another build could ignore both the switch and the lock. */
+  findUpgradeRefusal(order: UpgradeOrderStatement, release: tunnel.SignedRelease | undefined): string | undefined {
+    if (!isOpen(this.#switch)) return CLOSED.detail;
+    if (this.#lock === undefined) return undefined;
+    const refuse = (cause?: string): string | undefined => cause && `the site is locked by its owner, and ${cause}`;
+    if (this.#lock.problem !== undefined) return refuse(UNUSABLE);
+    // The signature of an earlier release stays valid after a vulnerability has been found in it.
+    if (order.version.localeCompare(VERSION, 'en', { numeric: true }) < 0) return refuse('accepts no downgrade');
+    if (release === undefined) return refuse('no SSH signature came with the release (SHA256SUMS.sig)');
+    return refuse(findReleaseProblem(this.#lock, release, order));
+  }
+
+  /** The host of a node that is not offered is unknown, and so may be any. */
+  #isLockedByName(node: string): boolean {
+    const { lock } = this.#settings;
+    return lock !== undefined && (lock.nodes?.includes(node) !== false || this.#listMissingNodes().length > 0);
+  }
+
+  #listMissingNodes(): readonly string[] {
+    return this.#settings.lock?.nodes?.filter((name) => !this.#deps.nodes.addresses.has(name)) ?? [];
+  }
+
+  #findLockDenial({ signed }: DialRequester): Denial | undefined {
+    const lock = this.#lock;
+    if (lock === undefined) return undefined;
+    const problem = signed ? this.#verify(signed).findProblem(lock, signed.presentedAtMs) : UNSIGNED;
+    if (problem === undefined) return undefined;
+    return { reason: 'locked', detail: `the node is locked by its owner, and ${lock.problem ? UNUSABLE : problem}` };
+  }
+
+  #verify(login: SignedLogin): VerifiedLogin {
+    const subject = formatSignedLogin(login);
+    const known = this.#logins.get(subject);
+    if (known?.text === login.signature) return known;
+    const verified = { ...verifySignedLogin(login), text: login.signature };
+    this.#logins.set(subject, verified);
+    return verified;
+  }
+}
+
+function identifyVersion(file: string): string {
+  try {
+    const { ino, size, ctimeMs } = statSync(expandHome(file));
+    return `${ino} ${size} ${ctimeMs}`;
+  } catch {
+    return '';
+  }
+}

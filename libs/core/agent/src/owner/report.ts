@@ -1,0 +1,30 @@
+/** What a running agent tells `xylem site` at its `ops.listen` address. */
+import { hash } from 'node:crypto';
+import type { SignedLogin } from '@xylem/pki/signers';
+import type { OwnerState } from './gate.ts';
+
+export interface SiteSession {
+  readonly user: string;
+  /** As `node:port`. */
+  readonly target: string;
+  /** The account that an SSH client announced. */
+  readonly account?: string | undefined;
+  /** The fingerprint of the SSH key that signed the login. */
+  readonly signedBy?: string | undefined;
+  readonly since: string;
+  readonly upBytes: number;
+  readonly downBytes: number;
+}
+
+export interface SiteReport extends OwnerState {
+  readonly sessions: readonly SiteSession[];
+  /** The latest signed logins, against which a new list of signers is tried. */
+  readonly logins: readonly SignedLogin[];
+}
+
+export const SITE_REPORT_PATH = '/site';
+
+/** Returns the Authorization header, which only those who may read the agent's private key can compute. */
+export function deriveSiteAuthorization(keyPem: string): string {
+  return `Bearer ${hash('sha256', `xylem-site-v1\n${keyPem.trim()}`)}`;
+}

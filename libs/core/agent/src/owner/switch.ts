@@ -1,0 +1,48 @@
+/** The owner's switch is a file that `xylem site` writes and the agent only reads. The site is closed while it exists. */
+import { join } from 'node:path';
+import { errorMessage, parseJson } from '@xylem/base';
+import { isMissingFile, readTextFile } from '@xylem/pki';
+import * as z from 'zod';
+
+/** An exception for one node or, without a name, for the whole site. */
+const openingSchema = z.strictObject({ node: z.string().optional(), until: z.iso.datetime().optional() });
+const fileSchema = z.strictObject({ open: z.array(openingSchema) });
+
+export type Opening = z.output<typeof openingSchema>;
+
+export interface SiteSwitch {
+  readonly open: readonly Opening[];
+  /** Set if the file cannot be understood. Nothing is open then. */
+  readonly problem?: string;
+}
+
+export interface SwitchSettings {
+  readonly identity: { readonly dir: string };
+  readonly switchDir?: string | undefined;
+}
+
+/** The name is fixed, because root writes the file, and the agent may be able to change its own configuration. */
+export function findSwitchFile({ switchDir, identity }: SwitchSettings): string {
+  return join(switchDir ?? identity.dir, 'site-closed');
+}
+
+/** Returns the openings that have not ended. An empty file has none, so that a site can be closed on a full disk. */
+export function readSwitch(file: string): SiteSwitch {
+  if (isMissingFile(file)) return { open: [{}] };
+  try {
+    const { data } = fileSchema.safeParse(parseJson(readTextFile(file).trim() || '{"open":[]}'));
+    return data ? { open: data.open.filter(isCurrent) } : { open: [], problem: `${file} is malformed` };
+  } catch (error) {
+    return { open: [], problem: errorMessage(error) };
+  }
+}
+
+/** Without a node, reports whether the whole site is open. */
+export function isOpen({ open }: SiteSwitch, node?: string): boolean {
+  return open.some((opening) => (opening.node === undefined || opening.node === node) && isCurrent(opening));
+}
+
+/** Uses the machine's own clock, because the registry can influence that of the policy. */
+function isCurrent({ until }: Opening): boolean {
+  return until === undefined || Date.now() < Date.parse(until);
+}

@@ -1,0 +1,18 @@
+/** The file in an identity directory that holds an SSH key's signature of the login, which locked nodes require. */
+import { rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { isMissingFile, readTextFile, writeKeyFile } from '@xylem/pki';
+
+const SIGNATURE_FILE = 'login.sig';
+
+/** Throws a TextFileError if the file exists but cannot be read. */
+export function readLoginSignature(directory: string): string | undefined {
+  const path = join(directory, SIGNATURE_FILE);
+  return isMissingFile(path) ? undefined : readTextFile(path);
+}
+
+/** Saves or deletes the signature. Call it before storing the certificate, whose change makes other processes read it. */
+export function storeLoginSignature(directory: string, signature: string | undefined): void {
+  if (signature === undefined) rmSync(join(directory, SIGNATURE_FILE), { force: true });
+  else writeKeyFile(join(directory, SIGNATURE_FILE), signature);
+}
