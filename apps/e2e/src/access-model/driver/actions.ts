@@ -84,6 +84,7 @@ async function reset(deployment: ModelDeployment, _: object, state: State): Prom
   deployment.sessionsSince = new Date();
   await deployment.nodes.machine.deleteCreatedAccounts();
   for (const host of state.withdrawn) await deployment.offer(host, true);
+  if (Object.keys(state.owner).length > 0) await deployment.restrictSite({});
   if (state.isBrief) await deployment.startRegistry(false);
   await finishRotation(deployment, state);
   if (state.isTokyoRevoked) await readmitTokyo(deployment, {}, state);
@@ -111,6 +112,7 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
   },
   label: setLabel,
   offer: (deployment, { host, isOffered }) => deployment.offer(host, isOffered),
+  restrictSite: (deployment, { owner }) => deployment.restrictSite(owner),
   async createAccount({ programs, people, nodes }, action) {
     // The web UI's first request for files logs in to the user's default account, which may have created it.
     await nodes.machine.deleteCreatedAccounts(createdLoginOf(action));
@@ -179,9 +181,10 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
     return sendAccountRequest(deployment.people.session(login).directory, { change, currentPassword });
   },
   removeSshKey: (deployment, { user }) => changeUser(deployment, user, { sshKeys: { lines: [] } }),
-  async logIn(deployment, { login, signOnGroups }) {
+  async logIn(deployment, { login, signOnGroups, signWith }) {
+    const sign = signWith && deployment.owner.signWith(signWith);
     deployment.setSignOnGroups(signOnGroups ?? []);
-    const session = await deployment.people.logIn(login, userNameOf(login), signOnGroups !== undefined);
+    const session = await deployment.people.logIn(login, userNameOf(login), signOnGroups !== undefined, sign);
     const { text } = await deployment.fetch('/api/program', session.token);
     session.downloadPath = downloadOffer.parse(JSON.parse(text)).downloads.path;
     return session.hasPresentedFactor ? WITH_FACTOR : WITHOUT_FACTOR;

@@ -13,12 +13,13 @@ import { requestSshCertificate, formatCaPin } from '@xylem/api';
 import { joinByIdToken } from '@xylem/api/workloads';
 import { AdminService, WorkloadService, admin, workload } from '@xylem/wire/admin';
 import { parse, stringify } from 'yaml';
-import type { Policy } from '../oracle/state.ts';
+import type { OwnerConditions, Policy } from '../oracle/state.ts';
 import { HOSTS } from '../oracle/world.ts';
 import type { Host, Place, Service as NodeService, Site } from '../oracle/world.ts';
 import { DEADLINE_MS, Transcript, awaitGreeting, pollUntil } from './channel.ts';
 import type { Channel, Observation } from './channel.ts';
 import { DB_ADDRESS, LOOPBACK, Nodes, SUBNET, WEB_ADDRESS, freePort } from './nodes.ts';
+import { SiteOwner } from './owner.ts';
 import { People } from './people.ts';
 import { CANARY_PORTS, KEEPER, formatPolicy } from './policy-text.ts';
 import { Programs } from './programs.ts';
@@ -63,6 +64,7 @@ export class ModelDeployment {
   readonly nodes: Nodes;
   readonly registry: Registry;
   readonly people: People;
+  readonly owner = new SiteOwner();
   readonly recordings: Recordings;
   /** The root proxy's address, as host:port. */
   readonly root: string;
@@ -202,6 +204,18 @@ export class ModelDeployment {
   async offer(host: Host, isOffered: boolean): Promise<void> {
     if (isOffered) this.#withdrawn.delete(host);
     else this.#withdrawn.add(host);
+    await this.#reconfigure();
+  }
+
+  /** Resolves once berlin's agent enforces the conditions. */
+  async restrictSite(conditions: OwnerConditions): Promise<void> {
+    const directory = join(this.directory, 'berlin');
+    this.owner.write(directory, conditions);
+    await this.#reconfigure();
+    await this.programs.run('site', 'status', '--dir', directory);
+  }
+
+  async #reconfigure(): Promise<void> {
     const file = join(this.directory, 'berlin.yaml');
     const earlier = parse(readFileSync(file, 'utf8')) as object;
     writeFileSync(`${file}.new`, stringify({ ...earlier, ...(await this.#describeAgent('berlin')) }), { mode: 0o600 });
@@ -224,6 +238,7 @@ export class ModelDeployment {
     const berlin = {
       identity: { dir },
       metered: true,
+      lock: this.owner.lock,
       nodes: [
         ...ifOffered('web', listed('web', WEB_ADDRESS)),
         ...ifOffered('db', listed('db', DB_ADDRESS)),
@@ -310,6 +325,8 @@ export class ModelDeployment {
     await this.putUser({ name: KEEPER, replace: true, groups: [`canary-${port}`] });
     const reach = async (site: Site): Promise<true> => {
       const seen = await this.connectThroughProxy(`canary.${site}:${port}`, this.people.session(KEEPER).token);
+      // The agent applies its owner's conditions only to what the policy has granted.
+      if (seen.kind === 'refused' && seen.why.includes('by its owner')) return true;
       if (seen.kind !== 'allowed') throw new Error(JSON.stringify(seen));
       seen.channel?.close();
       return true;
@@ -348,6 +365,7 @@ export class ModelDeployment {
     await this.programs.close();
     await Promise.all([this.registry.stop(), ...[...this.#running.keys()].map((name) => kill(this.#running, name))]);
     this.#handoverSocket.close();
+    this.owner.close();
     await this.nodes.close();
     this.#parts.provider.close();
     this.#parts.issuer.close();

@@ -16,7 +16,7 @@ import {
   sendAccountRequest,
   startMfaChallenge,
 } from '@xylem/api';
-import type { LoginProof, MfaPrompt } from '@xylem/api';
+import type { LoginProof, LoginSigner, MfaPrompt } from '@xylem/api';
 import { apiKeyLoginProof } from '@xylem/api/workloads';
 import ssh2 from 'ssh2';
 import { computeTotp } from '@xylem/e2e-kit/totp';
@@ -86,7 +86,7 @@ export class People {
   }
 
   /** Logs in, and replaces the earlier login of that name. Rejects with an EnrolmentError. */
-  async logIn(login: string, user: string, isSignOn: boolean): Promise<Session> {
+  async logIn(login: string, user: string, isSignOn: boolean, sign?: LoginSigner): Promise<Session> {
     const person = this.person(user);
     // A login is identified by the second in which it was issued.
     await sleep(Math.max(0, Math.ceil((person.lastLoginAtMs + 1) / 1_000) * 1_000 - Date.now()));
@@ -95,7 +95,7 @@ export class People {
     const promptMfa: MfaPrompt = (...prompt) => ((hasPresentedFactor = true), this.#answer(person)(...prompt));
     const proof = isSignOn ? this.#signOnProof(user) : secretProof(user, person);
     const addresses = toEnrolmentAddresses(this.#root);
-    await logIn({ directory, addresses, domain: DOMAIN, trust: this.#trust(), proof, promptMfa });
+    await logIn({ directory, addresses, domain: DOMAIN, trust: this.#trust(), proof, promptMfa, sign });
     const startedAtMs = (person.lastLoginAtMs = Date.now());
     const token = readFileSync(join(directory, ACCESS_TOKEN_FILE), 'utf8').trim();
     const flags = ['--root', this.#root, '--identity-dir', directory];

@@ -267,6 +267,7 @@ const LOGIN_EFFECTS = {
       state.logins.set(action.login, {
         ...holderOf(user),
         age,
+        signedWith: action.signWith,
         issuedIn: state.caPhase,
         isVerified,
         isLoggedOut: false,

@@ -75,7 +75,9 @@ function describe(state: State, user: User, attempt: Attempt): Connection {
     isCliSsh || endsInAgent
       ? isRestricted(state, user, dialled, 'record')
       : isRelayedShell && isRestrictedByName(state, user, dialled, 'record');
+  const signedWith = isSealed ? state.logins.get(as ?? '')?.signedWith : undefined;
   return {
+    signedWith,
     path: path === 'terminal-reattach' ? 'terminal' : path,
     target,
     holder: holderOf(user),
@@ -85,7 +87,7 @@ function describe(state: State, user: User, attempt: Attempt): Connection {
     ...(database && { database }),
     channel,
     isRecorded: shared?.isRecorded ?? isRecorded,
-    isSealed: isCliSsh ? isRestricted(state, user, dialled, 'seal') : isSealed,
+    isSealed: isCliSsh && signedWith === undefined ? isRestricted(state, user, dialled, 'seal') : isSealed,
     mayEndInAgent: endsInAgent || (isCliSsh && isOnRecordedHost(state, user, dialled)),
     ...(path === 'terminal-watch' && { watches: terminal }),
     ...(path === 'terminal-reattach' && { earlierLogins: [...(shared?.earlierLogins ?? []), shared?.login ?? ''] }),
@@ -104,12 +106,20 @@ function mayForward(state: State, user: User, connection: Connection, factor: Di
   return isUnseen ? verdict || undefined : verdict;
 }
 
-/** Whether the policy allows the connection. */
+/** docs/operate/customer-sites.md. */
+function isAdmittedByOwner({ owner: { openOnly, lockedTo } }: State, { target, signedWith }: Connection): boolean {
+  const host = hostOf(target);
+  if (HOSTS[host].site !== 'berlin') return true;
+  return openOnly?.some((each) => each === host) !== false && lockedTo?.some((key) => key === signedWith) !== false;
+}
+
+/** Whether the policy and the site's owner allow the connection. */
 function permits(state: State, user: User, connection: Connection, factor: Dial['factor']): Verdict {
   const { path, target, needs, database, channel, isRecorded, isSealed } = connection;
   const dialled = dialledFor(target, channel);
   const granted = entitlements(state, user, dialled, database);
   return all(
+    isAdmittedByOwner(state, connection),
     mayDial(state, user, dialled, { isSealed, isRecorded, factor }),
     user.signOn?.age === 'brief' ? undefined : needs.every((need) => granted.includes(need)),
     database === undefined || needs.length > 0,
@@ -144,7 +154,7 @@ function judge(state: State, user: User, attempt: Attempt): Verdict {
   if (path === 'gateway-local') {
     // If the forward is refused, the gateway may still reach the port through the agent.
     const direct = mayDial(state, user, target, { isSealed: false, isRecorded: false, factor });
-    return verdict === false && direct !== false ? undefined : verdict;
+    return verdict === false && direct !== false && isAdmittedByOwner(state, connection) ? undefined : verdict;
   }
   if (path !== 'terminal-reattach' && path !== 'terminal-watch') return verdict;
   const shared = state.connections.get(terminal);
@@ -262,7 +272,7 @@ function fateOfGrant(before: State, after: State, action: Action, connection: Co
   const { path, target, earlierLogins = [] } = connection;
   const user = findOwner(after, connection);
   if (connection.issuedIn === 'distrusted') return 'closed';
-  if (user === undefined || !isOffered(after, target)) return 'closed';
+  if (user === undefined || !isOffered(after, target) || !isAdmittedByOwner(after, connection)) return 'closed';
   if (earlierLogins.some((login) => isLoginValid(after, login) !== true)) return 'unknown';
   if (isWebApp(path) && after.policy.apps === undefined) return 'unknown';
   const verdict = permits(after, user, connection, 'checked');

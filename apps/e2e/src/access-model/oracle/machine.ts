@@ -16,6 +16,11 @@ export const MACHINE_EFFECTS = {
     succeeds: ({ withdrawn }, { host, isOffered }) => when(withdrawn.has(host) === isOffered),
     apply: ({ withdrawn }, { host, isOffered }) => void (isOffered ? withdrawn.delete(host) : withdrawn.add(host)),
   },
+  restrictSite: {
+    succeeds: () => true,
+    apply: (state, { owner }) => void (state.owner = owner),
+    afterBackup: () => 'other',
+  },
   createAccount: {
     succeeds(state, action) {
       const account = createdLoginOf(action) as Account;

@@ -1,6 +1,17 @@
 /** Everything that the oracle knows about the deployment. It is plain data, and holds no time, port or secret. */
 import { HOSTS, hostOf } from './world.ts';
-import type { Account, CREATED_ACCOUNT, Database, Host, Path, Place, Site, SshChannel, Target } from './world.ts';
+import type {
+  Account,
+  CREATED_ACCOUNT,
+  Database,
+  Host,
+  Path,
+  Place,
+  SigningKey,
+  Site,
+  SshChannel,
+  Target,
+} from './world.ts';
 
 /** The oracle's answer. It is undefined where the manual promises neither, and such a case is not tried. */
 export type Verdict = boolean | undefined;
@@ -90,6 +101,7 @@ export interface Holder {
 export interface Login extends Holder {
   age: Age;
   issuedIn: Issued;
+  readonly signedWith: SigningKey | undefined;
   isLoggedOut: boolean;
   isVerified: boolean;
   /** Whether the root proxy has restarted since it gave this login a download link. */
@@ -135,6 +147,8 @@ export interface Connection {
   readonly channel: SshChannel | undefined;
   readonly isRecorded: boolean;
   readonly isSealed: boolean;
+  /** The key that signed the login, if the path lets the agent see that. */
+  readonly signedWith: SigningKey | undefined;
   /** Whether the agent may be the SSH server, as it is on a node with any recorded port. */
   readonly mayEndInAgent: boolean;
   /** The terminal that this connection watches. */
@@ -176,7 +190,16 @@ export interface SinceBackup {
   hasWithdrawals: boolean;
 }
 
+/** What the owner of berlin has set. */
+export interface OwnerConditions {
+  /** Closes the site, except for these hosts. */
+  readonly openOnly?: readonly Extract<Host, 'web' | 'db'>[];
+  /** Locks `db` to these keys. Every host of the site is on the same machine, and so is locked with it. */
+  readonly lockedTo?: readonly SigningKey[];
+}
+
 export interface State {
+  owner: OwnerConditions;
   policy: Policy;
   readonly users: Map<string, User>;
   /** Keyed by `<user>/<device>`. A login stays after it has ended, so that its credentials can be tried again. */
@@ -210,6 +233,7 @@ export interface State {
 
 export function createState(): State {
   return {
+    owner: {},
     policy: { rules: [] },
     users: new Map(),
     logins: new Map(),

@@ -1,6 +1,6 @@
 /** The steps of a run. They are plain data, so that a failure can print them. */
-import type { Labelled, Policy, RequestScope, User, Verdict } from './state.ts';
-import type { Account, Database, Path, Place, SshChannel, Target, WITHDRAWABLE } from './world.ts';
+import type { Labelled, OwnerConditions, Policy, RequestScope, User, Verdict } from './state.ts';
+import type { Account, Database, Path, Place, SigningKey, SshChannel, Target, WITHDRAWABLE } from './world.ts';
 
 interface OfUser {
   readonly user: string;
@@ -34,6 +34,8 @@ export interface Actions {
   label: { readonly on: Labelled; readonly key: string; readonly value?: string };
   /** Adds a node or the subnet to berlin's configuration, or removes it. */
   offer: { readonly host: (typeof WITHDRAWABLE)[number]; readonly isOffered: boolean };
+  /** Sets berlin's switch and lock. */
+  restrictSite: { readonly owner: OwnerConditions };
   /** Logs in to an account on `web` that does not exist yet, and leaves a process there. */
   createAccount: OfLogin & { readonly isOwn: boolean };
   /** The owner of `web` deletes the accounts that were created. */
@@ -66,7 +68,7 @@ export interface Actions {
   addSshKey: OfUser & Partial<OfLogin>;
   removeSshKey: OfUser;
   /** With `signOnGroups`, the login is a single sign-on that reports these groups. */
-  logIn: OfLogin & { readonly signOnGroups?: readonly string[] };
+  logIn: OfLogin & { readonly signOnGroups?: readonly string[]; readonly signWith?: SigningKey };
   logOut: OfLogin;
   /** Verifies a second factor, after setting one up if the user has none. */
   verify: OfLogin;

@@ -60,6 +60,10 @@ export const NODE_TARGETS: readonly Target[] = TARGETS.filter((target) => hostOf
 /** What berlin's agent can stop offering. `address` stands for its subnet. */
 export const WITHDRAWABLE = ['web', 'db', 'address'] as const;
 
+/** The SSH keys with which logins can be signed. */
+export const SIGNING_KEYS = ['first', 'second'] as const;
+export type SigningKey = (typeof SIGNING_KEYS)[number];
+
 export function otherSshPort(target: Target): Target {
   return target === 'web:ssh' ? 'web:ssh2' : 'web:ssh';
 }

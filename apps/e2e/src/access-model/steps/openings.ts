@@ -2,6 +2,7 @@
  * Scripted sequences for the places where two features meet, which chance would seldom reach in a short run. They state
  * no outcomes: the oracle judges them like any other sequence.
  */
+import type { Rule } from '../oracle/state.ts';
 import type { Attempt, Step } from '../oracle/steps.ts';
 import { PATHS, PLACES, isDatabase, keysOf } from '../oracle/world.ts';
 import type { Path } from '../oracle/world.ts';
@@ -43,8 +44,37 @@ function respell(isIncluded: (attempt: Attempt) => boolean): readonly Step[] {
   ];
 }
 
+/** Locks and closes berlin under open connections, which the policy alone would leave open. */
+function restrictSite(isIncluded: (attempt: Attempt) => boolean, ...more: readonly Rule[]): readonly Step[] {
+  const reader = rule('reader', 'allow', 'alice', { nodes: ['orders'], databaseRoles: ['reader'] });
+  const attempts = (suffix: string): readonly Attempt[] =>
+    [...everyPath(true, ALICE, suffix), open('db-forward', ALICE, 'orders:sql', { keep: `sql${suffix}` })].filter(
+      isIncluded,
+    );
+  return [
+    policy([EVERYTHING, CLUSTER, reader, ...more], { cutOpenConnections: false }),
+    { do: 'addUser', user: 'alice', groups: ['dev'] },
+    { do: 'logIn', login: ALICE, signWith: 'first' },
+    { do: 'logIn', login: PHONE, signWith: 'second' },
+    { do: 'addSshKey', user: 'alice', login: ALICE },
+    ...PUBLISH_ALL,
+    ...attempts('-before'),
+    open('proxy-socks', PHONE, 'address:echo', { keep: 'unlisted' }),
+    { do: 'restrictSite', owner: { lockedTo: ['first'] } },
+    { do: 'handOverAgent' },
+    ...attempts('-locked'),
+    open('proxy-socks', PHONE, 'address:echo'),
+    ...[open('standby', ALICE, 'web:echo', { keep: 'standby' })].filter(isIncluded),
+    { do: 'restrictSite', owner: { openOnly: ['db'] } },
+    open('proxy-socks', PHONE, 'db:echo', { keep: 'opened' }),
+    { do: 'handOverAgent' },
+    ...attempts('-closed'),
+  ];
+}
+
 const PATH_OPENINGS = {
   spellings: respell(({ open: path }) => !PATHS[path].isSlow),
+  'site-owner': restrictSite(({ open: path }) => path === 'ssh' || !PATHS[path].isSlow),
   'every-path': [
     policy([EVERYTHING, CLUSTER]),
     ...join(ALICE, 'dev'),
@@ -504,6 +534,11 @@ export const OPENINGS = {
   long: toSequences({
     'distrusted-root-on-every-path': endRotation('distrustCa', () => true),
     'retired-root': endRotation('retireCa', ({ open: path }) => !PATHS[path].isSlow),
+    'site-owner-on-every-path': restrictSite(() => true),
+    'site-owner-with-recording': restrictSite(
+      ({ open: path }) => path === 'ssh' || path === 'db-forward',
+      rule('recorded', 'record', 'alice', { nodes: ['web:ssh', 'orders:sql'] }),
+    ),
     'spellings-on-every-path': respell(() => true),
     ...LONG_RECORDING_OPENINGS,
     ...LONG_REQUEST_OPENINGS,

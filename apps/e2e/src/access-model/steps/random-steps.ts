@@ -4,7 +4,7 @@ import { isLoginValid } from '../oracle/state.ts';
 import type { State } from '../oracle/state.ts';
 import { FILE_ACTIONS } from '../oracle/steps.ts';
 import type { Action, Actions, Attempt, Check, Checks, Step } from '../oracle/steps.ts';
-import { ACCOUNTS, DATABASES, PATHS, PLACES, WITHDRAWABLE, isDatabase, keysOf } from '../oracle/world.ts';
+import { ACCOUNTS, DATABASES, PATHS, PLACES, SIGNING_KEYS, WITHDRAWABLE, isDatabase, keysOf } from '../oracle/world.ts';
 import type { Sequence } from '../run.ts';
 import { CAST, GROUPS, LABELS, NAMES, OTHER_GROUPS, editDatabaseRules, editPolicy } from './random-policy.ts';
 import { Random } from './random.ts';
@@ -56,6 +56,15 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
   offer: [
     ({ state }) => (state.withdrawn.size > 0 ? 30 : 2),
     ({ random, state }) => ({ host: random.pick(WITHDRAWABLE), isOffered: state.withdrawn.size > 0 }),
+  ],
+  restrictSite: [
+    (source) => slow(Object.keys(source.state.owner).length > 0 ? 40 : 4)(source),
+    ({ random }) => ({
+      owner: {
+        ...(random.chance(0.25) && { openOnly: (['web', 'db'] as const).filter(() => random.chance(0.5)) }),
+        ...(random.chance(0.4) && { lockedTo: SIGNING_KEYS.filter(() => random.chance(0.6)) }),
+      },
+    }),
   ],
   createAccount: [8, (source) => ({ ...ofLogin(source), isOwn: source.random.chance(0.4) })],
   deleteAccounts: [
@@ -110,9 +119,10 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
   removeSshKey: [1, ofUser],
   logIn: [
     ({ state }) => 3 + 6 * LOGINS.filter((login) => isLoginValid(state, login) !== true).length,
-    ({ random, state }) => {
+    ({ random, state, index }) => {
       const login = random.weighted(LOGINS, (each) => (isLoginValid(state, each) === true ? 1 : 10));
-      return { login, ...(login.startsWith(CAST.sso) && { signOnGroups: someGroups(random) }) };
+      const signed = index >= FIRST_SLOW_STEP && random.chance(0.5) && { signWith: random.pick(SIGNING_KEYS) };
+      return { login, ...signed, ...(login.startsWith(CAST.sso) && { signOnGroups: someGroups(random) }) };
     },
   ],
   logOut: [1.5, ofLogin],
