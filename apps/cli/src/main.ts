@@ -11,7 +11,7 @@ import { VERSION } from '@xylem/service/version';
 import { clearProgress } from '@xylem/client/terminal/progress';
 import { canRedraw } from '@xylem/client/terminal/terminal';
 import type { Terminal } from '@xylem/client/terminal/terminal';
-import { SUPERVISE_COMMAND } from '@xylem/client/host/self-command';
+import { SERVER_REGISTRY_COMMAND, SUPERVISE_COMMAND } from '@xylem/client/host/self-command';
 import { SERVICES, startService, superviseService } from './host/services.ts';
 import { CONNECT_COMMANDS, loadFeatures } from './features.ts';
 
@@ -27,6 +27,7 @@ async function run([command = '', ...rest]: readonly string[]): Promise<void> {
   // `xylem root-proxy join` and `xylem registry join` are CLI commands; all other arguments go to the service.
   if (SERVICES.has(command) && (rest[0] !== 'join' || command === 'leaf-agent')) return startService(command, rest);
   if (command === SUPERVISE_COMMAND) return superviseService(rest);
+  if (command === SERVER_REGISTRY_COMMAND) return (await import('./host/server/own-registry.ts')).runOwnRegistry(rest);
   const part = isConnectCommand([command, ...rest]) ? 'connect' : 'all';
   const { createProgram } = await (command === 'up'
     ? import('./commands/background/program.ts')

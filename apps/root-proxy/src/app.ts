@@ -3,6 +3,7 @@
 // stops what components/ builds. "layers" in package.json lists the order in which directories may import each other.
 
 import { randomBytes } from 'node:crypto';
+import type { AuditDirectoryOwner } from '@xylem/audit';
 import { CloserStack, isProxyId } from '@xylem/base';
 import type { ProxyRegistrationInfo, RegistryLinkStatus, RootStatus } from '@xylem/discovery';
 import { formatHostPort, parseHostPort } from '@xylem/net';
@@ -23,9 +24,10 @@ import { buildListeners } from './components/listeners.ts';
 import type { Listeners } from './components/listeners.ts';
 import { drainAndStop } from './drain.ts';
 
-/** Dependencies and limits that tests can override. */
+/** Dependencies and limits that tests and `xylem server` can override. */
 export interface ProxyOverrides extends ProxyTuning {
   readonly telemetry?: Telemetry;
+  readonly auditOwner?: AuditDirectoryOwner | undefined;
 }
 
 export interface RunningProxy extends RunningService {
@@ -72,7 +74,10 @@ export async function start(config: ProxyConfig, overrides: ProxyOverrides = {})
   if (!isProxyId(id)) throw new OperatingError(`id: invalid root proxy name ${JSON.stringify(id)}`);
   const telemetry = overrides.telemetry ?? (await openTelemetry(config));
   const closers = new CloserStack();
-  const opening = openProxy({ proxy: id, config, tuning: overrides, telemetry }, closers);
+  const opening = openProxy(
+    { proxy: id, config, tuning: overrides, telemetry, auditOwner: overrides.auditOwner },
+    closers,
+  );
   const { components, ports } = await opening.catch(async (error: unknown) => {
     await closers.close();
     throw error;

@@ -5,7 +5,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { runUnderSystemd } from '@xylem/e2e-kit/systemd';
+import { installSystemd257, runUnderSystemd } from '@xylem/e2e-kit/systemd';
+import { checkServerAccounts } from './server-accounts.ts';
 
 const TIMEOUT_MS = 420_000;
 
@@ -146,3 +147,7 @@ test('xylem server restarts its unit exactly when the configuration changed', { 
     'private: restarted',
   ]);
 });
+
+test('a server gets separate accounts under systemd 257', { timeout: 2 * TIMEOUT_MS }, async (t) =>
+  checkServerAccounts(t, await installSystemd257()),
+);

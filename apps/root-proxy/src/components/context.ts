@@ -2,7 +2,7 @@
 import { errorMessage } from '@xylem/base';
 import type { CloserStack, ProxyId } from '@xylem/base';
 import { openAudit } from '@xylem/audit';
-import type { AuditLog } from '@xylem/audit';
+import type { AuditDirectoryOwner, AuditLog } from '@xylem/audit';
 import { openCredentials, openFileCredentials } from '@xylem/api';
 import type { ServiceCredentials } from '@xylem/api';
 import type { LivenessConfig } from '@xylem/discovery';
@@ -65,13 +65,20 @@ const DEFAULT_TUNING: Required<ProxyTuning> = {
 
 /** Registers what it opens with `closers`. */
 export async function openContext(
-  { tuning, ...given }: Pick<BuildContext, 'proxy' | 'config' | 'telemetry'> & { readonly tuning: ProxyTuning },
+  {
+    tuning,
+    auditOwner,
+    ...given
+  }: Pick<BuildContext, 'proxy' | 'config' | 'telemetry'> & {
+    readonly tuning: ProxyTuning;
+    readonly auditOwner: AuditDirectoryOwner | undefined;
+  },
   closers: CloserStack,
 ): Promise<BuildContext> {
   const { config, telemetry } = given;
   const storage = openBucketStorage('root-proxy', config, telemetry);
   closers.push(() => storage?.close());
-  const audit = await openOwnAudit(config, telemetry, storage);
+  const audit = await openOwnAudit(config, telemetry, auditOwner, storage);
   closers.push(() => audit.close());
   const enrolment = new EnrolmentAddresses(config.registries, config.identity.enrol);
   const tls = await openOwnCredentials(config, enrolment, telemetry);
@@ -98,9 +105,10 @@ export function openTelemetry(config: ProxyConfig): Promise<Telemetry> {
 async function openOwnAudit(
   { id, audit }: ProxyConfig,
   telemetry: Telemetry,
+  owner: AuditDirectoryOwner | undefined,
   storage?: BucketStorage,
 ): Promise<AuditLog> {
-  const hooks = { ...auditHooks(telemetry), onOpened: storage?.uploadAudit };
+  const hooks = { ...auditHooks(telemetry), owner, onOpened: storage?.uploadAudit };
   return openAudit({ file: audit.file, service: 'root-proxy', instance: id, ...hooks }).catch(
     rethrowForKey('audit.file'),
   );

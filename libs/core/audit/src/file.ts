@@ -15,6 +15,13 @@ const FORMAT_1_ROTATED_SUFFIX = /^\d{12}$/;
 /** Number of rotated files (64 MiB each) to retain. A full disk would block audit writes, and therefore joins. */
 const MAX_ROTATED_FILES = 64;
 
+/** Changes the directory for a process that may write only the current file. */
+export interface AuditDirectoryOwner {
+  /** Renames the current file, and creates an empty one in its place. */
+  rotate(rotatedPath: string): Promise<unknown>;
+  remove(rotatedPath: string): Promise<unknown>;
+}
+
 /** An audit file open for appending. Methods reject with the system error; call `repair` before writing again. */
 export class AuditFile {
   readonly path: string;
@@ -96,16 +103,16 @@ export class AuditFile {
   }
 
   /** Renames the file with a timestamp suffix and starts a new one. If that fails, the current file stays in use. */
-  async rotate(): Promise<void> {
+  async rotate(owner?: AuditDirectoryOwner): Promise<void> {
     const before = (await listRotatedFiles(this.path)).at(-1) ?? '.0';
     // Keep the suffixes increasing even if the clock is set back.
     const rotated = `${this.path}.${Math.max(Date.now(), Number(before.slice(before.lastIndexOf('.') + 1)) + 1)}`;
-    await rename(this.path, rotated);
+    await (owner?.rotate(rotated) ?? rename(this.path, rotated));
     let next: FileHandle;
     try {
       next = await openForAppending(this.path);
     } catch (error) {
-      await rename(rotated, this.path);
+      if (owner === undefined) await rename(rotated, this.path);
       throw error;
     }
     await this.#handle.close();

@@ -7,6 +7,7 @@ export { acceptAgentEvent, AGENT_EVENT_KINDS, encodeAgentEvent, MAX_AGENT_EVENTS
 export { searchAuditBucket } from './bucket-search.ts';
 export { deriveSessionId, describeGrant } from './grant.ts';
 export { withDetails } from './with-details.ts';
+export type { AuditDirectoryOwner } from './file.ts';
 export { openAudit } from './log.ts';
 export type { AuditSettings } from './log.ts';
 export { findAuditLogs, readAuditLog } from './read-logs.ts';
@@ -14,7 +15,7 @@ export type { AuditLogFiles, AuditLogSummary, LocatedAuditLine } from './read-lo
 export { mergeAuditResults, searchAudit } from './search.ts';
 export { AuditError } from './types.ts';
 export type { AuditEntry, AuditKind, AuditLog } from './types.ts';
-export { AuditUploader } from './uploader.ts';
+export { AuditUploader, findUploadCursor } from './uploader.ts';
 export { verifyAuditSegments } from './verify-segments.ts';
 export { verifyAudit } from './verify.ts';
 export type { AuditReport } from './verify.ts';

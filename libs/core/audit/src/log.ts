@@ -3,6 +3,7 @@ import { errorMessage, RateQuota } from '@xylem/base';
 import { withFormat1Kinds } from './compat/format-1.ts';
 import type { ChainHead } from './chain.ts';
 import { AuditFile } from './file.ts';
+import type { AuditDirectoryOwner } from './file.ts';
 import { formatAuditLines } from './line.ts';
 import { AuditError } from './types.ts';
 import type { AuditEntry, AuditLog, AuditKind } from './types.ts';
@@ -14,6 +15,7 @@ export interface AuditCopies {
 
 export interface AuditLogOptions {
   readonly path: string;
+  readonly owner?: AuditDirectoryOwner | undefined;
   /** Name of the writing service, included in every line. */
   readonly service: string;
   readonly instance: string;
@@ -222,7 +224,7 @@ class FileAuditLog implements AuditLog {
     const isFull = this.#file.size >= (this.#options.maxFileBytes ?? MAX_FILE_BYTES);
     if (!(isFull || this.#isRemovalDue) || performance.now() < this.#rotateAgainAt) return;
     try {
-      if (isFull) await this.#file.rotate();
+      if (isFull) await this.#file.rotate(this.#options.owner);
       this.#isRemovalDue = true;
       await this.#removeExpired();
       this.#isRemovalDue = false;
@@ -247,7 +249,7 @@ class FileAuditLog implements AuditLog {
         throw error;
       }
       this.#condemned.add(path);
-      await rm(path, { force: true });
+      await (this.#options.owner?.remove(path) ?? rm(path, { force: true }));
       this.#condemned.delete(path);
     }
   }
@@ -321,6 +323,7 @@ export interface AuditSettings {
    * already writes to its regular log.
    */
   readonly file: string | undefined;
+  readonly owner?: AuditLogOptions['owner'];
   readonly service: string;
   readonly instance: string;
   readonly onEntry: (entry: AuditEntry) => void;

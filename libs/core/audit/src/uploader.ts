@@ -26,6 +26,9 @@ export interface AuditUploaderOptions {
   readonly onLost: (detail: string) => void;
 }
 
+/** A cursor that is overwritten in place is padded, so that it covers the previous one. */
+const CURSOR_BYTES = 2_048;
+
 const cursorSchema = z.object({
   /** The bucket that this cursor applies to. */
   location: z.string(),
@@ -74,8 +77,7 @@ export class AuditUploader {
 
   constructor(options: AuditUploaderOptions) {
     this.#options = options;
-    // Use a hidden file, so that a pattern for the rotated files, such as `audit.*`, does not match the cursor file.
-    this.#cursorPath = join(dirname(options.path), `.${basename(options.path)}.upload`);
+    this.#cursorPath = findUploadCursor(options.path);
   }
 
   /** Bytes that were waiting for upload at the last flush. */
@@ -191,7 +193,10 @@ export class AuditUploader {
       await writeFile(`${this.#cursorPath}.new`, JSON.stringify(cursor), { mode: 0o600 });
       await rename(`${this.#cursorPath}.new`, this.#cursorPath);
     } catch {
-      // A full disk must not stop uploads. An outdated cursor only repeats some of them after a restart.
+      // The directory may belong to another account, or the disk be full. A lost cursor only repeats uploads.
+      await writeFile(this.#cursorPath, JSON.stringify(cursor).padEnd(CURSOR_BYTES), { flag: 'r+' }).catch(
+        () => undefined,
+      );
     }
     return cursor;
   }
@@ -240,4 +245,9 @@ async function readRange(path: string, start: number, length: number): Promise<B
   } finally {
     await file.close();
   }
+}
+
+/** The file is hidden, so that a pattern for the rotated files, such as `audit.*`, does not match it. */
+export function findUploadCursor(auditFile: string): string {
+  return join(dirname(auditFile), `.${basename(auditFile)}.upload`);
 }

@@ -39,6 +39,8 @@ export interface ServiceOptions<Config> {
   readonly stopDeadlineMs?: (config: Config) => number;
   /** Resolves when the service should hand over. One that has no `handOver` stops as usual. */
   readonly handOverWanted?: Promise<void>;
+  /** Replaces the signals and the notice of a slow shutdown, for a process that another one controls. */
+  readonly stopWanted?: Promise<void>;
 }
 
 const STOP_DEADLINE_MS = 40_000;
@@ -57,7 +59,7 @@ export async function runService<Config>(options: ServiceOptions<Config>): Promi
   for (const warning of outcome.warnings ?? [])
     process.stderr.write(`${options.name}: warning: ${escapeUnprintable(warning)}\n`);
   const handOverWanted = options.handOverWanted?.then(() => 'hand-over' as const) ?? [];
-  const stopWanted = Promise.race([trapStop(outcome.exitOnStdinEnd), handOverWanted].flat());
+  const stopWanted = Promise.race([options.stopWanted ?? trapStop(outcome.exitOnStdinEnd), handOverWanted].flat());
   let service: RunningService;
   try {
     service = await Promise.race([options.start(outcome.config), stopWanted.then(() => undefined)]).then((started) => {
@@ -69,12 +71,16 @@ export async function runService<Config>(options: ServiceOptions<Config>): Promi
   }
   const isHandover = (await stopWanted) === 'hand-over';
   const end = (): Promise<void> => (isHandover ? service.handOver?.() : undefined) ?? service.stop();
-  return stop(options.name, end, options.stopDeadlineMs?.(outcome.config) ?? STOP_DEADLINE_MS);
+  return stop(options, end, options.stopDeadlineMs?.(outcome.config) ?? STOP_DEADLINE_MS);
 }
 
-async function stop(name: string, end: () => Promise<void>, deadlineMs: number): Promise<never> {
+async function stop(
+  { name, stopWanted }: Pick<ServiceOptions<never>, 'name' | 'stopWanted'>,
+  end: () => Promise<void>,
+  deadlineMs: number,
+): Promise<never> {
   const text = `${name}: waiting up to ${Math.ceil(deadlineMs / 1_000)} s for open connections to close; press Ctrl-C again to exit now\n`;
-  setTimeout(() => process.stderr.write(text), STOP_NOTICE_MS).unref();
+  if (stopWanted === undefined) setTimeout(() => process.stderr.write(text), STOP_NOTICE_MS).unref();
   try {
     const result = await withDeadline(end(), deadlineMs, () => 'late');
     if (result === 'late') return exitWithMessage(EXIT.operating, 2, `${name}: did not stop within ${deadlineMs} ms\n`);

@@ -10,14 +10,24 @@ import type { Registry } from '@xylem/client/admin/admin-client';
 import { stateDirectory } from '@xylem/client/profiles/config';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { editConfig, readConfigText, withDirectoryOwnership } from '@xylem/client/host/service-directory';
-import { hasUnit, isLowPort, logCommand, startUnit, unitName } from '@xylem/client/host/systemd';
+import { createServerAccounts } from '@xylem/client/host/server-unit';
+import {
+  hasUnit,
+  hasUnitWithTwoAccounts,
+  isLowPort,
+  logCommand,
+  startUnit,
+  unitName,
+} from '@xylem/client/host/systemd';
 import { disableProgress, withProgress } from '@xylem/client/terminal/progress';
 import { shellCommand } from '@xylem/client/terminal/quoting';
 import type { Note } from '@xylem/client/terminal/terminal';
 import { awaitReady } from '../../host/readiness.ts';
 import { chooseRunMode } from '../../host/run-mode.ts';
-import { loadServer, serverAdminFlags, startCluster } from '../../host/server/cluster.ts';
-import type { ServerSettings } from '../../host/server/cluster.ts';
+import { RegistryLink } from '../../host/server/registry-link.ts';
+import { loadOwnProxy, loadServer, serverAdminFlags } from '../../host/server/settings.ts';
+import type { ServerSettings } from '../../host/server/settings.ts';
+import { findUnsharedPath } from '../../host/server/shared-files.ts';
 import { prepareFiles, serverFiles } from '../../host/server/files.ts';
 import type { ServerAddresses, ServerFiles } from '../../host/server/files.ts';
 import { createFirstUser } from './first-user.ts';
@@ -32,6 +42,8 @@ export interface ServerFlags extends ServerAddresses {
   readonly yes?: boolean;
   /** Suppresses the setup instructions. Set in the systemd unit, because the installing command prints them. */
   readonly quiet?: boolean;
+  /** Set in a unit that runs the registry under another account. */
+  readonly registrySocket?: string;
 }
 
 const FIRST_LEAF = 'site';
@@ -52,6 +64,7 @@ export async function runServer(flags: ServerFlags, isInteractive: boolean, note
   }
   const directory = resolve(flags.dir ?? join(stateDirectory(), 'server'));
   const files = serverFiles(directory);
+  if (flags.registrySocket !== undefined) return serve(files, flags, isInteractive, note);
   const { quiet = false, yes = false } = flags;
   const isNew = await withDirectoryOwnership(directory, () => applyFlags(files, flags));
   const mayInstall = !quiet && (isNew || yes || hasUnit(directory));
@@ -60,14 +73,23 @@ export async function runServer(flags: ServerFlags, isInteractive: boolean, note
     await install(files, note);
     return note(await setupInstructions(loadServerOrThrow(files), files, flags, isInteractive));
   }
+  await serve(files, flags, isInteractive, note);
+}
+
+async function serve(files: ServerFiles, flags: ServerFlags, isInteractive: boolean, note: Note): Promise<void> {
   disableProgress();
+  const registry = new RegistryLink(files.directory, flags.registrySocket, note);
+  const hasOwnAccount = flags.registrySocket !== undefined;
+  // The registry makes the root proxy's configuration readable to it.
+  if (hasOwnAccount) await registry.start();
   await runService({
     name: 'xylem server',
-    load: () => loadServer(files),
-    async start(settings) {
-      const cluster = await startCluster(settings, files, note);
-      if (!quiet) note(await setupInstructions(settings, files, flags, isInteractive));
-      return cluster;
+    load: () => loadOwnProxy(files),
+    async start(config) {
+      const [, { runOwnProxy }] = await Promise.all([registry.start(), import('../../host/server/own-proxy.ts')]);
+      const server = await runOwnProxy({ config, files, registry, hasOwnAccount, note });
+      if (flags.quiet !== true) note(await setupInstructions(loadServerOrThrow(files), files, flags, isInteractive));
+      return server;
     },
     isConfiguration: isCredentialProblem,
     stopDeadlineMs: () => STOP_DEADLINE_MS,
@@ -105,13 +127,30 @@ async function install(files: ServerFiles, note: Note): Promise<void> {
   const listeners = [proxy.listen, proxy.http.listen ?? proxy.listen];
   const needsLowPort = listeners.some((address) => isLowPort(parseHostPort(address)?.port ?? 0));
   const configFiles = [files.registry, files.proxy];
-  await startUnit({ args, description: 'Xylem server', directory, needsLowPort, configFiles });
+  const hasTwoAccounts = prepareAccounts(proxy, files, note);
+  await startUnit({ args, description: 'Xylem server', directory, hasTwoAccounts, needsLowPort, configFiles });
   const lacking = await withProgress('starting the server', awaitReady(proxy.ops.listen, START_DEADLINE_MS));
   if (lacking !== undefined) {
     const problem = `${unitName(directory)} was started but is not ready (${lacking})`;
     throw new CommandError(STATUS.unavailable, `${problem}; see: ${logCommand(directory)}`);
   }
   note(`${unitName(directory)} is running and will start at boot\n`);
+}
+
+/** Returns whether the root proxy can have an account of its own. A server that has one never loses it unasked. */
+function prepareAccounts(proxy: ServerSettings['proxy'], files: ServerFiles, note: Note): boolean {
+  const path = findUnsharedPath(proxy, files);
+  const obstacle =
+    path === undefined
+      ? createServerAccounts(files.directory)
+      : `it uses ${path}; move that into ${files.proxyIdentity}, correct ${files.proxy}, and run xylem server again`;
+  if (obstacle === undefined) return true;
+  if (!hasUnitWithTwoAccounts(files.directory)) {
+    note(`warning: the root proxy shares the registry's account and can read the CA key, because ${obstacle}\n`);
+    return false;
+  }
+  if (path !== undefined) note(`warning: the root proxy has an account of its own, which needs access to ${path}\n`);
+  return true;
 }
 
 function loadServerOrThrow(files: ServerFiles): ServerSettings {
@@ -134,7 +173,7 @@ async function setupInstructions(
   const warning = hasOwn
     ? ' (browsers will warn about its certificate; get a trusted one with xylem server --acme EMAIL)'
     : '';
-  return withRegistry(serverAdminFlags(settings, files), async (registry) => {
+  return withRegistry(serverAdminFlags(settings.registry, files), async (registry) => {
     const login = await createFirstUser(registry, { ...flags, isInteractive, directory: files.directory });
     const isFirst = login !== undefined;
     const joins = isFirst || leaf !== undefined ? await joinInstructions(registry, leaf ?? FIRST_LEAF) : [];

@@ -1,6 +1,7 @@
 import { Option } from 'commander';
 import type { Command } from 'commander';
 import type { Terminal } from '@xylem/client/terminal/terminal';
+import { REGISTRY_SOCKET_FLAG } from '@xylem/client/host/server-unit';
 import { append } from '@xylem/client/options/common';
 import type { ServerFlags } from './run-server.ts';
 
@@ -34,6 +35,7 @@ export function addServerCommand(program: Command, terminal: Terminal): void {
     .option('--dir <directory>', 'data directory (default: /var/lib/xylem/server or ~/.local/state/xylem/server)')
     .option('--yes', 'install a systemd service that starts at boot, without prompting')
     .addOption(new Option('--quiet').hideHelp())
+    .addOption(new Option(`${REGISTRY_SOCKET_FLAG} <path>`).hideHelp())
     .action(async (_: unknown, self: Command) => {
       const { runServer } = await import('./run-server.ts');
       await runServer(self.opts<ServerFlags>(), process.stderr.isTTY, (text) => terminal.note(text));

@@ -29,6 +29,7 @@ export interface ServerFiles {
   readonly proxy: string;
   readonly admin: string;
   readonly proxyIdentity: string;
+  readonly proxyAudit: string;
 }
 
 export interface ServerAddresses {
@@ -58,6 +59,7 @@ export function serverFiles(directory: string): ServerFiles {
     proxy: join(directory, 'root-proxy.yaml'),
     admin: join(directory, 'admin'),
     proxyIdentity: join(directory, 'p1'),
+    proxyAudit: join(directory, 'root-proxy.audit'),
   };
 }
 
@@ -142,7 +144,7 @@ async function writeFirst(files: ServerFiles, port: number): Promise<void> {
     peer: { listen: await loopbackAddress(PORTS.peer) },
     identity: { dir: files.proxyIdentity },
     ops: { listen: await loopbackAddress(PORTS.proxyOps) },
-    audit: { file: join(files.directory, 'root-proxy.audit') },
+    audit: { file: files.proxyAudit },
     log: { level: 'warn' },
   });
   // Write this file last, because its presence marks the directory as initialized.

@@ -1,80 +1,107 @@
+/** The main process of `xylem server`. It runs the root proxy, and keeps a registry running beside it. */
+import { extname } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { joinByToken } from '@xylem/api';
+import type { AuditDirectoryOwner } from '@xylem/audit';
 import { errorMessage } from '@xylem/base';
+import { parseFullJoinToken, readIdentityMetadata } from '@xylem/pki';
+import type { IdentityMetadata } from '@xylem/pki';
 import { start as startProxy } from '@xylem/root-proxy';
+import type { RunningProxy } from '@xylem/root-proxy';
 import type { ProxyConfig } from '@xylem/root-proxy/config';
 import type { RunningService } from '@xylem/service';
-
-export type RenewalObstacle = 'revoked' | 'away' | 'stranded';
+import type { Note } from '@xylem/client/terminal/terminal';
+import type { ServerFiles } from './files.ts';
+import type { JoinCause } from './messages.ts';
+import type { RegistryLink } from './registry-link.ts';
 
 export interface OwnProxyDeps {
   readonly config: ProxyConfig;
-  /** Asks the registry whether the root proxy's identity can no longer be renewed without an administrator, and why. */
-  readonly findObstacle: () => Promise<RenewalObstacle | undefined>;
-  /** Reports whether the certificate on disk expired too long ago to be renewed, or predates a change of the CA. */
-  readonly isOutdated: () => boolean;
-  /** Enrols the root proxy with a new key. */
-  readonly enrol: () => Promise<void>;
-  readonly note: (text: string) => void;
+  readonly files: ServerFiles;
+  /** It has been started. */
+  readonly registry: RegistryLink;
+  readonly hasOwnAccount: boolean;
+  readonly note: Note;
 }
 
-const OUTCOMES: Readonly<Record<RenewalObstacle, string>> = {
+const OUTCOMES: Readonly<Record<Exclude<JoinCause, 'new'>, string>> = {
   revoked: 'was revoked and has joined again with a new key; the old key stays revoked',
   away: 'was off for too long to renew its certificate, and has joined again with a new key',
   stranded: 'had a certificate from a distrusted root, and has joined again with a new key',
 };
 
 const POLL_MS = 1_000;
-/** Delay before querying the registry again if the root proxy has not recovered. */
+/** Delay before the next attempt if the registry or the root proxy has not recovered. */
 const RETRY_MS = 5_000;
 
-/**
- * Runs the root proxy of `xylem server`, and enrols it again whenever it cannot renew. The old key stays invalid.
- * Enrolling again grants no additional privileges, because this process already holds the CA key.
- */
+/** Runs the root proxy, and enrols it again whenever it cannot renew. The old key stays invalid. */
 export async function runOwnProxy(deps: OwnProxyDeps): Promise<RunningService> {
-  const { config, findObstacle, isOutdated, enrol, note } = deps;
-  const enrolIfNeeded = async (): Promise<RenewalObstacle | undefined> => {
-    const obstacle = await findObstacle();
-    if (obstacle === undefined) return undefined;
-    await enrol();
-    note(`root proxy ${config.id} ${OUTCOMES[obstacle]}\n`);
-    return obstacle;
-  };
-  await enrolIfNeeded();
-  let proxy: Awaited<ReturnType<typeof startProxy>> | undefined = await startProxy(config);
+  const { config, registry, note } = deps;
+  const start = (): Promise<RunningProxy> => startProxy(config, { auditOwner: delegateAuditFiles(deps) });
+  await enrolIfNeeded(deps, false);
+  let proxy: RunningProxy | undefined = await start();
 
-  const recover = async (): Promise<boolean> => {
-    if (proxy !== undefined) {
-      const obstacle = await enrolIfNeeded();
-      // The running root proxy finds the new certificate in its directory.
-      if (obstacle !== 'revoked') return obstacle !== undefined;
+  const recover = async (): Promise<void> => {
+    // The running root proxy finds a new certificate in its directory.
+    if ((await enrolIfNeeded(deps, proxy?.status().registry.state === 'connected')) === 'revoked') {
       // A restart drops the user sessions that were issued to the revoked identity.
       const revoked = proxy;
       proxy = undefined;
-      await revoked.stop();
+      await revoked?.stop();
     }
-    proxy = await startProxy(config);
-    return true;
+    proxy ??= await start();
   };
   const stopping = new AbortController();
   const pause = (ms: number): Promise<boolean> => sleep(ms, true, { signal: stopping.signal }).catch(() => false);
+  const retry = (what: string, error: unknown): Promise<boolean> => {
+    if (!stopping.signal.aborted) note(`${what}: ${errorMessage(error)}; retrying\n`);
+    return pause(RETRY_MS);
+  };
+  let recovery: Promise<unknown> | undefined;
   const watch = async (): Promise<void> => {
     while (await pause(POLL_MS)) {
-      // The registry closes the session of a revoked root proxy, but a session outlasts a suspension or a distrust.
-      if (proxy?.status().registry.state === 'connected' && !isOutdated()) continue;
-      const isRecovered = await recover().catch((error: unknown) => {
-        note(`root proxy ${config.id} is not registered and could not be restored: ${errorMessage(error)}; retrying\n`);
-        return false;
-      });
-      if (!isRecovered) await pause(RETRY_MS);
+      const what = `root proxy ${config.id} is not registered and could not be restored`;
+      await (recovery = recover().catch((error: unknown) => registry.isReady && retry(what, error)));
+      if (!stopping.signal.aborted) await registry.start().catch((error: unknown) => retry('xylem server', error));
     }
   };
-  const watching = watch();
+  void watch();
   return {
     async stop() {
       stopping.abort();
-      await watching;
+      await recovery;
       await proxy?.stop();
+      await registry.stop();
     },
+  };
+}
+
+async function enrolIfNeeded(deps: OwnProxyDeps, isRegistered: boolean): Promise<JoinCause | undefined> {
+  const { config, files, registry, note } = deps;
+  const { join } = await registry.ask({ kind: 'check', isRegistered, certificate: readCertificate(files) });
+  if (join === undefined) return undefined;
+  const line = parseFullJoinToken(join.token);
+  if (line === undefined) throw new Error('the registry returned no valid join token for the built-in root proxy');
+  const { token, domain } = line;
+  const as = { role: 'proxy', name: config.id } as const;
+  await joinByToken({ directory: files.proxyIdentity, addresses: [join.address], domain, token, as });
+  if (join.cause !== 'new') note(`root proxy ${config.id} ${OUTCOMES[join.cause]}\n`);
+  return join.cause;
+}
+
+/** An unreadable directory counts as up to date, because the root proxy reports that itself. */
+function readCertificate(files: ServerFiles): Pick<IdentityMetadata, 'notAfterMs' | 'trustGeneration'> | undefined {
+  try {
+    return readIdentityMetadata(files.proxyIdentity);
+  } catch {
+    return { notAfterMs: Number.MAX_SAFE_INTEGER, trustGeneration: Number.MAX_SAFE_INTEGER };
+  }
+}
+
+function delegateAuditFiles({ config, files, registry, hasOwnAccount }: OwnProxyDeps): AuditDirectoryOwner | undefined {
+  if (!hasOwnAccount || config.audit.file !== files.proxyAudit) return undefined;
+  return {
+    rotate: (rotated) => registry.ask({ kind: 'rotate-audit', suffix: extname(rotated) }),
+    remove: (rotated) => registry.ask({ kind: 'remove-audit', suffix: extname(rotated) }),
   };
 }

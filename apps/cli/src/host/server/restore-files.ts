@@ -5,7 +5,7 @@ import type { Backup } from '@xylem/registry/backup';
 import { writeKeyFile } from '@xylem/pki';
 import { parseDocument, visit } from 'yaml';
 import type { Document } from 'yaml';
-import { loadServer } from './cluster.ts';
+import { loadServer } from './settings.ts';
 import type { ServerFiles } from './files.ts';
 
 /**

@@ -25,7 +25,10 @@ test('systemd understands each unit and rates it as well sandboxed', { skip: !ha
     const unit = { args: ['server', '--dir', '/var/lib/xylem/server'], description: 'Xylem server', needsLowPort };
     writeFileSync(
       file,
-      renderUnitFile({ ...unit, directory: '/var/lib/xylem/server' }, [process.execPath, '/a b/100%.js']),
+      renderUnitFile({ ...unit, directory: '/var/lib/xylem/server', hasTwoAccounts: needsLowPort }, [
+        process.execPath,
+        '/a b/100%.js',
+      ]),
     );
     const { stderr } = await run('systemd-analyze', ['verify', '--man=no', '--recursive-errors=no', file]);
     assert.equal(stderr, '');

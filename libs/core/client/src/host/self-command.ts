@@ -7,6 +7,9 @@ import { searchPath } from '../terminal/config.ts';
 /** The internal command that a Windows boot task runs: `xylem supervise-service <log file> <service> <flags>`. */
 export const SUPERVISE_COMMAND = 'supervise-service';
 
+/** The internal command for the second process of `xylem server`: `xylem server-registry <directory> [socket]`. */
+export const SERVER_REGISTRY_COMMAND = 'server-registry';
+
 /** Returns the command that runs this program: the single executable, or Node and the script. */
 export function selfCommand(): readonly string[] {
   const [, script = ''] = process.argv;

@@ -1,8 +1,8 @@
 import { execFile } from 'node:child_process';
 import { randomInt } from 'node:crypto';
-import { chownSync, existsSync, mkdirSync, realpathSync, statSync } from 'node:fs';
+import { chownSync, existsSync, lstatSync, mkdirSync, readdirSync, realpathSync, statSync } from 'node:fs';
 import { createServer } from 'node:net';
-import { basename } from 'node:path';
+import { basename, join } from 'node:path';
 import { promisify } from 'node:util';
 import { writeKeyFile } from '@xylem/pki';
 import { ForeignFileError, editForeignFile, readForeignFile } from '@xylem/platform';
@@ -56,12 +56,20 @@ export function writeConfig(file: string, writtenBy: string, config: object, kee
 export async function withDirectoryOwnership<T>(directory: string, work: () => Promise<T>): Promise<T> {
   const owner = process.getuid?.() === ROOT ? statSync(directory, { throwIfNoEntry: false }) : undefined;
   if (owner === undefined || owner.uid === ROOT) return work();
-  chownSync(directory, ROOT, ROOT);
+  chownSync(directory, ROOT, owner.gid);
   try {
     return await work();
   } finally {
+    const entries = readdirSync(directory).map((name) => join(realpathSync(directory), name));
+    // The root proxy of a server keeps its own directory, as another account of the same group.
+    const own = entries.filter((path) => {
+      const { uid = ROOT, gid } = lstatSync(path, { throwIfNoEntry: false }) ?? {};
+      return gid !== owner.gid || uid === owner.uid || uid === ROOT;
+    });
     // Change symbolic links themselves instead of following them. macOS has only the short options.
-    await run('chown', ['-hR', `${owner.uid}:${owner.gid}`, realpathSync(directory)]);
+    await (own.length === 0 ? Promise.resolve() : run('chown', ['-hR', `${owner.uid}:${owner.gid}`, ...own])).finally(
+      () => chownSync(directory, owner.uid, owner.gid),
+    );
   }
 }
 

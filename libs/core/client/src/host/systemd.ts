@@ -17,6 +17,7 @@ import { CommandError, STATUS } from '../terminal/exit.ts';
 import { systemdCommand } from '../terminal/quoting.ts';
 import { handoverSocketName, renderHandoverSettings, renderHandoverSocket } from './handover-unit.ts';
 import { selfCommand } from './self-command.ts';
+import { REGISTRY_SOCKET_FLAG, renderServerProcesses } from './server-unit.ts';
 
 /** A systemd service that runs `xylem`. */
 export interface Unit {
@@ -27,6 +28,8 @@ export interface Unit {
   readonly directory: string;
   /** Whether the service is an agent, which runs downloaded builds and hands its connections over when it restarts. */
   readonly isAgent?: boolean;
+  /** Whether the service is a server whose registry and root proxy have separate accounts. */
+  readonly hasTwoAccounts?: boolean;
   /** Whether the service listens on a port below 1024. */
   readonly needsLowPort?: boolean;
   /**
@@ -70,6 +73,10 @@ export function hasUnit(directory: string): boolean {
 /** Reports whether the installed unit runs an agent. It does not read the directory, which the service can write. */
 export function isAgentUnit(directory: string): boolean {
   return /^ExecStart=.* "?leaf-agent"? "?--config\b/m.test(readFileSync(unitPath(directory), 'utf8'));
+}
+
+export function hasUnitWithTwoAccounts(directory: string): boolean {
+  return hasUnit(directory) && readFileSync(unitPath(directory), 'utf8').includes(REGISTRY_SOCKET_FLAG);
 }
 
 function unitPath(directory: string): string {
@@ -213,12 +220,17 @@ export function isLowPort(port: number): boolean {
   return port < FIRST_FREE_PORT;
 }
 
-/** Renders the unit file. The service runs as a dynamic user, to which systemd assigns the state directory. */
+/** Renders the unit file. A service with one account runs as a dynamic user, who gets the state directory. */
 export function renderUnitFile(
-  { args, description, directory, isAgent = false, needsLowPort = false }: Unit,
+  { args, description, directory, isAgent = false, hasTwoAccounts = false, needsLowPort = false }: Unit,
   command: readonly string[],
 ): string {
-  const capabilities = needsLowPort ? 'CAP_NET_BIND_SERVICE' : '';
+  const capabilities = [needsLowPort ? 'CAP_NET_BIND_SERVICE' : [], hasTwoAccounts ? 'CAP_SETUID' : []]
+    .flat()
+    .join(' ');
+  const processes = hasTwoAccounts
+    ? renderServerProcesses(directory, command, args, needsLowPort)
+    : `ExecStart=${systemdCommand([...command, ...args])}\nDynamicUser=yes\nUser=xylem-${basename(directory)}\nStateDirectoryMode=0700`;
   const handover = isAgent ? renderHandoverSettings(directory) : { unit: '', service: '' };
   const upgrades = isAgent
     ? `# Remote upgrades run from the state directory, which systemd 257 mounts noexec.\nExecPaths=${directory}\n`
@@ -230,11 +242,8 @@ After=network-online.target
 ${handover.unit}
 [Service]
 Type=exec
-ExecStart=${systemdCommand([...command, ...args])}
-DynamicUser=yes
-User=xylem-${basename(directory)}
+${processes}
 StateDirectory=xylem/${basename(directory)}
-StateDirectoryMode=0700
 WorkingDirectory=${directory}
 UMask=0077
 Environment=NODE_ENV=production HOME=${directory}
@@ -251,7 +260,7 @@ CapabilityBoundingSet=${capabilities}
 AmbientCapabilities=${capabilities}
 ProtectHome=yes
 PrivateDevices=yes
-PrivateUsers=${needsLowPort ? 'no' : 'yes'}
+PrivateUsers=${capabilities === '' ? 'yes' : 'no'}
 ProtectClock=yes
 ProtectControlGroups=yes
 ProtectHostname=yes
@@ -265,7 +274,7 @@ RestrictRealtime=yes
 LockPersonality=yes
 SystemCallArchitectures=native
 SystemCallFilter=@system-service
-SystemCallFilter=~@privileged
+SystemCallFilter=~@privileged${hasTwoAccounts ? '\nSystemCallFilter=setresuid capset' : ''}
 SystemCallErrorNumber=EPERM
 
 [Install]

@@ -1,6 +1,7 @@
-/** Tests that `xylem server` gets its own root proxy back, whichever command took its identity away. */
+/** Tests that `xylem server` gets its own root proxy and registry back without an administrator. */
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { once } from 'node:events';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -10,26 +11,32 @@ import { freeAddress } from '@xylem/testkit';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import type { Registry } from '@xylem/client/admin/admin-client';
-import { loadServer, serverAdminFlags, startCluster } from './cluster.ts';
+import { startXylem } from '../../testing/run.ts';
+import { awaitReady } from '../readiness.ts';
+import { loadServer, serverAdminFlags } from './settings.ts';
 import { prepareFiles, serverFiles } from './files.ts';
 
-test('a server enrols its root proxy again after a distrust and after a removal', { timeout: 60_000 }, async (t) => {
+test('a server recovers from a distrust, a removal and a killed registry', { timeout: 120_000 }, async (t) => {
   const files = serverFiles(mkdtempSync(join(tmpdir(), 'xylem-cluster-')));
   await prepareFiles(files, { address: await freeAddress() });
   const loaded = loadServer(files);
   assert.ok(loaded.kind === 'loaded');
-  const notes: string[] = [];
-  const cluster = await startCluster(loaded.config, files, (text) => void notes.push(text));
+  const server = startXylem(['server', '--dir', files.directory], {});
+  const closed = once(server, 'close');
+  let output = '';
+  for (const stream of [server.stdout, server.stderr]) stream.on('data', (chunk) => (output += String(chunk)));
   t.after(async () => {
-    await cluster.stop();
+    server.kill('SIGKILL');
+    await closed;
     rmSync(files.directory, { recursive: true });
   });
   const administer = <T>(run: (registry: Registry) => Promise<T>): Promise<T> =>
-    withRegistry(serverAdminFlags(loaded.config, files), run);
-  const waitForNote = async (): Promise<string> => {
-    while (notes.length === 0) await pause(20, undefined, { signal: t.signal });
-    return notes.splice(0).join('');
+    withRegistry(serverAdminFlags(loaded.config.registry, files), run);
+  const waitForNote = async (pattern: RegExp): Promise<void> => {
+    while (!pattern.test(output) && server.exitCode === null) await pause(20, undefined, { signal: t.signal });
+    assert.match(output, pattern);
   };
+  await waitForNote(/more machines/);
 
   // A root proxy does not renew in the first ten seconds, so these steps leave it behind.
   await administer(async ({ channel, deadlineMs }) => {
@@ -40,11 +47,20 @@ test('a server enrols its root proxy again after a distrust and after a removal'
     const fingerprint = roots[0]?.fingerprint ?? '';
     await channel.unary(AdminService.distrustAuthority, { fingerprint, force: true }, deadlineMs);
   });
-  assert.match(await waitForNote(), /^root proxy p1 had a certificate from a distrusted root/);
+  await waitForNote(/^root proxy p1 had a certificate from a distrusted root/m);
   assert.equal(readIdentityDirectory(files.proxyIdentity).material.ca, readIdentityDirectory(files.admin).material.ca);
 
   await administer(({ channel, deadlineMs }) =>
     channel.unary(AdminService.revoke, { identity: 'proxy/p1', reason: '', unlist: true }, deadlineMs),
   );
-  assert.match(await waitForNote(), /^root proxy p1 was revoked and has joined again/);
+  await waitForNote(/^root proxy p1 was revoked and has joined again/m);
+
+  const findRegistry = (): number => Number(readFileSync(`/proc/${server.pid}/task/${server.pid}/children`, 'utf8'));
+  assert.ok(findRegistry() > 0);
+  process.kill(findRegistry(), 'SIGKILL');
+  await waitForNote(/^xylem server: the registry's process has ended; starting another$/m);
+  assert.equal(await awaitReady(loaded.config.registry.ops.listen, 30_000), undefined);
+  // Ctrl-C signals both processes.
+  for (const pid of [findRegistry(), server.pid]) process.kill(pid, 'SIGINT');
+  assert.deepEqual(await closed, [0, null]);
 });

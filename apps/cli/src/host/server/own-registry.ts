@@ -1,0 +1,136 @@
+/** The registry's process of `xylem server`. It alone opens the store, which has the CA key. */
+import { once } from 'node:events';
+import { chmodSync, rmSync } from 'node:fs';
+import { Socket, createServer } from 'node:net';
+import { setTimeout as delay } from 'node:timers/promises';
+import { isCredentialProblem } from '@xylem/api';
+import { errorMessage, foldCase } from '@xylem/base';
+import { decodeIdentity, identityKey } from '@xylem/pki';
+import { serviceStopSignals } from '@xylem/platform';
+import { start as startRegistry } from '@xylem/registry';
+import type { RunningRegistry } from '@xylem/registry';
+import type { RegistrySettings } from '@xylem/registry/config';
+import { EXIT, runService } from '@xylem/service';
+import { AdminService, admin } from '@xylem/wire/admin';
+import { withRegistry } from '@xylem/client/admin/admin-client';
+import { readControlMessage, writeControlMessage } from '@xylem/client/background/control';
+import { readServiceSetting } from '@xylem/client/admin/admin-route';
+import { disableProgress } from '@xylem/client/terminal/progress';
+import { serverFiles } from './files.ts';
+import type { ServerFiles } from './files.ts';
+import { NO_TIMEOUT_MS, REGISTRY_STOP_MS, requestSchema } from './messages.ts';
+import type { JoinCause, ServerRequest, ServerResponse } from './messages.ts';
+import { loadOwnRegistry, localAddressOf, serverAdminFlags } from './settings.ts';
+import { rotateProxyAudit, shareProxyFiles } from './shared-files.ts';
+
+interface OwnRegistry {
+  readonly registry: RunningRegistry;
+  readonly settings: RegistrySettings;
+  readonly files: ServerFiles;
+  /** The root proxy's name, which it cannot choose. */
+  readonly proxy: string;
+}
+
+const INHERITED_SOCKET = 3;
+const TOKEN_TTL_S = 60;
+/** Time for the root proxy to start and renew before `authority.absenceMs` ends. */
+const RENEWAL_MARGIN_MS = 60_000;
+/** Keeps a compromised root proxy from filling the store with tokens. */
+const REQUEST_PAUSE_MS = 200;
+
+/** @param path Where to wait for a root proxy that has another account. Without it, that is the parent process. */
+export async function runOwnRegistry([directory = '', path]: readonly string[]): Promise<void> {
+  disableProgress();
+  // Ctrl-C reaches both processes, and the root proxy needs the registry while it drains.
+  for (const signal of serviceStopSignals()) process.on(signal, () => undefined);
+  const files = serverFiles(directory);
+  const socket = path === undefined ? new Socket({ fd: INHERITED_SOCKET }) : await acceptOne(path);
+  socket
+    .on('error', () => undefined)
+    .on('close', () => process.exit(EXIT.operating))
+    .resume();
+  const reportExit = (status: number): void => writeControlMessage(socket, status);
+  process.once('exit', reportExit);
+  const stop = Promise.withResolvers<void>();
+  await runService({
+    name: 'xylem server',
+    load: () => loadOwnRegistry(files),
+    async start(settings) {
+      if (path !== undefined) shareProxyFiles(files);
+      const proxy = foldCase(readServiceSetting(files.proxy, ['id']) ?? '');
+      const registry = await startRegistry(settings);
+      await registry.ready();
+      process.off('exit', reportExit);
+      void serve(socket, { registry, settings, files, proxy }).then(stop.resolve);
+      return registry;
+    },
+    isConfiguration: isCredentialProblem,
+    stopWanted: stop.promise,
+    stopDeadlineMs: () => REGISTRY_STOP_MS,
+  });
+}
+
+async function acceptOne(path: string): Promise<Socket> {
+  rmSync(path, { force: true });
+  const server = createServer().listen(path, () => chmodSync(path, 0o660));
+  const [socket] = (await once(server, 'connection')) as [Socket];
+  server.close();
+  return socket;
+}
+
+/** Resolves when the root proxy asks the registry to stop. */
+async function serve(socket: Socket, own: OwnRegistry): Promise<void> {
+  writeControlMessage(socket, 'ready');
+  for (;;) {
+    const { data: request } = requestSchema.safeParse(await readControlMessage(socket, NO_TIMEOUT_MS));
+    if (request === undefined) process.exit(EXIT.operating);
+    if (request.kind === 'stop') return;
+    const response = await respond(request, own).catch((error: unknown) => ({ error: errorMessage(error) }));
+    writeControlMessage(socket, response);
+    if (socket.writableNeedDrain) process.exit(EXIT.operating);
+    if ('join' in response) await delay(REQUEST_PAUSE_MS);
+  }
+}
+
+async function respond(request: Exclude<ServerRequest, { kind: 'stop' }>, own: OwnRegistry): Promise<ServerResponse> {
+  const { settings, files, proxy: name } = own;
+  if (request.kind === 'rotate-audit') rotateProxyAudit(files, request.suffix);
+  if (request.kind === 'remove-audit') rmSync(`${files.proxyAudit}${request.suffix}`, { force: true });
+  const cause = request.kind === 'check' ? await findJoinCause(request, own) : undefined;
+  if (cause === undefined) return {};
+  const { token } = await withRegistry(serverAdminFlags(settings, files), ({ channel, deadlineMs }) => {
+    const wanted = { role: admin.Role.ROLE_PROXY, leaf: '', name, ttlSeconds: TOKEN_TTL_S };
+    return channel.unary(AdminService.addToken, wanted, deadlineMs);
+  });
+  return { join: { cause, token, address: localAddressOf(settings.enrol.listen) } };
+}
+
+/** Returns why the root proxy's identity cannot be renewed without an administrator, or undefined if it can. */
+async function findJoinCause(
+  { certificate, isRegistered }: Extract<ServerRequest, { kind: 'check' }>,
+  { registry, settings, files, proxy }: OwnRegistry,
+): Promise<JoinCause | undefined> {
+  if (certificate === undefined) return 'new';
+  const [{ store, keyring }, { absenceMs }] = [registry.authority, settings.authority];
+  // The registry closes the session of a revoked root proxy, but a session outlasts a suspension or a distrust.
+  const isOutdated =
+    Date.now() > certificate.notAfterMs + absenceMs || certificate.trustGeneration < keyring.trust.generation;
+  if (isRegistered && !isOutdated) return undefined;
+  const name = `proxy/${proxy}`;
+  // The list of identities leaves out those that were removed.
+  const { record } = await store.read(identityKey(name), decodeIdentity);
+  if (record?.revoked !== undefined) return 'revoked';
+  // The record is ahead of the directory while the disk is full, and behind it after a restore.
+  const expiredMs = Date.now() - Math.max(certificate.notAfterMs, record?.notAfterMs ?? 0);
+  // The registry may refuse any expired certificate of which it has no record.
+  const isRecorded = record !== undefined && record.generation > 0;
+  const graceMs = isRecorded ? Math.max(0, absenceMs - RENEWAL_MARGIN_MS) : 0;
+  if (expiredMs > graceMs) return 'away';
+  if (!isRecorded || keyring.trust.roots.some(({ fingerprint }) => fingerprint === record.root)) return undefined;
+  const { lagging } = await withRegistry(serverAdminFlags(settings, files), ({ channel, deadlineMs }) =>
+    channel.unary(AdminService.getAuthority, {}, deadlineMs),
+  );
+  return lagging.some(({ identity, outcome }) => identity === name && outcome === 'no-handover')
+    ? 'stranded'
+    : undefined;
+}

@@ -1,0 +1,109 @@
+/** The root proxy's connection to the registry's process, which is replaced if it ends. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { connect } from 'node:net';
+import type { Socket } from 'node:net';
+import { setTimeout as delay } from 'node:timers/promises';
+import { errorMessage } from '@xylem/base';
+import { withDeadline } from '@xylem/net';
+import { EXIT } from '@xylem/service';
+import { readControlMessage, writeControlMessage } from '@xylem/client/background/control';
+import { SERVER_REGISTRY_COMMAND, selfCommand } from '@xylem/client/host/self-command';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import type { Note } from '@xylem/client/terminal/terminal';
+import { NO_TIMEOUT_MS, REGISTRY_STOP_MS, responseSchema } from './messages.ts';
+import type { ServerRequest, ServerResponse } from './messages.ts';
+
+const RESPONSE_MS = 60_000;
+const CONNECT_MS = 60_000;
+const RETRY_MS = 50;
+
+export class RegistryLink {
+  readonly #directory: string;
+  readonly #path: string | undefined;
+  readonly #note: Note;
+  #socket: Socket | undefined;
+  #isReady = false;
+  #hasBeenReady = false;
+  #isStopping = false;
+  /** At most two requests wait: one about the identity, and one about the audit files. */
+  #turn: Promise<unknown> = Promise.resolve();
+
+  /** @param path The socket of a registry that systemd runs under another account. Without it, the registry is a child. */
+  constructor(directory: string, path: string | undefined, note: Note) {
+    this.#directory = directory;
+    this.#path = path;
+    this.#note = note;
+  }
+
+  /** Starts the registry unless it runs. If its first start fails, it has printed why, and this process exits likewise. */
+  async start(): Promise<void> {
+    if (this.#isReady || this.#isStopping) return;
+    const socket = (this.#socket = await (this.#path === undefined ? this.#spawn() : connectWhenListening(this.#path)));
+    socket.on('error', () => undefined);
+    const greeting = await readControlMessage(socket, NO_TIMEOUT_MS);
+    if (greeting === 'ready') return void (this.#isReady = this.#hasBeenReady = true);
+    socket.destroy();
+    if (typeof greeting === 'number' && !this.#hasBeenReady) process.exit(greeting || EXIT.operating);
+    throw new CommandError(STATUS.failed, "the registry's process ended before it was ready");
+  }
+
+  /** Rejects if the request fails or the registry is not running. */
+  ask(request: ServerRequest): Promise<ServerResponse> {
+    const response = this.#turn.then(() => this.#exchange(request));
+    this.#turn = response.catch(() => undefined);
+    return response;
+  }
+
+  get isReady(): boolean {
+    return this.#isReady;
+  }
+
+  /** Resolves when the registry's process has ended. */
+  async stop(): Promise<void> {
+    this.#isStopping = true;
+    await withDeadline(
+      this.ask({ kind: 'stop' }).catch(() => undefined),
+      REGISTRY_STOP_MS,
+    );
+    this.#socket?.destroy();
+  }
+
+  async #exchange(request: ServerRequest): Promise<ServerResponse> {
+    const socket = this.#socket;
+    if (socket === undefined || !this.#isReady) throw new Error('the registry is not running');
+    writeControlMessage(socket, request);
+    const { data } = responseSchema.safeParse(await readControlMessage(socket, RESPONSE_MS));
+    if (data?.error !== undefined) throw new Error(data.error);
+    if (data !== undefined) return data;
+    const problem = `the registry's process ${socket.readable ? 'does not respond' : 'has ended'}`;
+    this.#isReady = false;
+    socket.destroy();
+    if (this.#isStopping) return {};
+    this.#note(`xylem server: ${problem}; starting another\n`);
+    throw new Error(problem);
+  }
+
+  async #spawn(): Promise<Socket> {
+    const [program = '', ...first] = selfCommand();
+    const args = [...first, SERVER_REGISTRY_COMMAND, this.#directory];
+    const child = spawn(program, args, { stdio: ['ignore', 'inherit', 'inherit', 'overlapped'] });
+    await once(child, 'spawn');
+    const socket = child.stdio[3] as Socket;
+    // A process that hangs would keep the store locked.
+    return socket.once('close', () => child.kill('SIGKILL'));
+  }
+}
+
+async function connectWhenListening(path: string): Promise<Socket> {
+  for (const deadline = performance.now() + CONNECT_MS; ; await delay(RETRY_MS)) {
+    const socket = connect({ path });
+    try {
+      await once(socket, 'connect');
+      return socket;
+    } catch (cause) {
+      if (performance.now() > deadline)
+        throw new CommandError(STATUS.failed, `cannot reach the registry's process: ${errorMessage(cause)}`, { cause });
+    }
+  }
+}

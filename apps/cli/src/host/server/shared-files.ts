@@ -1,0 +1,57 @@
+/**
+ * The files of a server whose two processes have separate accounts in one group. The registry owns the directory and
+ * everything but p1/. The group may read the root proxy's configuration and write its audit log, and nothing else.
+ */
+import { chmodSync, existsSync, lstatSync, readdirSync, renameSync, writeFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { findUploadCursor } from '@xylem/audit';
+import type { ProxyConfig } from '@xylem/root-proxy/config';
+import type { ServerFiles } from './files.ts';
+
+const READABLE = 0o640;
+const WRITABLE = 0o660;
+
+/** Sets the modes of the registry's files. One that was copied into the directory may have relied on that being private. */
+export function shareProxyFiles({ directory, proxy, proxyAudit }: ServerFiles): void {
+  const written = [proxyAudit, findUploadCursor(proxyAudit)];
+  for (const path of written) writeFileSync(path, '', { flag: 'a' });
+  for (const path of readdirSync(directory).map((name) => join(directory, name))) {
+    const stats = lstatSync(path);
+    if (stats.isSymbolicLink() || stats.uid !== process.getuid?.()) continue;
+    const isRead = path === proxy || path.startsWith(`${proxyAudit}.`);
+    chmodSync(path, written.includes(path) ? WRITABLE : isRead ? READABLE : stats.mode & 0o700);
+  }
+}
+
+export function rotateProxyAudit({ proxyAudit }: ServerFiles, suffix: string): void {
+  const [rotated, next] = [`${proxyAudit}${suffix}`, `${proxyAudit}-next`];
+  if (existsSync(rotated)) throw new Error(`${rotated} exists already`);
+  writeFileSync(next, '');
+  chmodSync(next, WRITABLE);
+  renameSync(proxyAudit, rotated);
+  renameSync(next, proxyAudit);
+  chmodSync(rotated, READABLE);
+}
+
+/** Returns a path that the root proxy uses, and that an account of its own may be unable to. */
+export function findUnsharedPath(config: ProxyConfig, files: ServerFiles): string | undefined {
+  const { identity, audit, recordings, web, tls, storage, downloads } = config;
+  const isIn = (parent: string, path: string): boolean => `${resolve(files.directory, path)}/`.startsWith(`${parent}/`);
+  const home = join(files.directory, '.aws');
+  const read = [
+    web.cert,
+    web.key,
+    tls?.ca,
+    tls?.cert,
+    tls?.key,
+    storage?.caFile,
+    storage?.credentialsFile,
+    downloads.dir,
+    existsSync(home) ? home : undefined,
+  ];
+  const written = [identity.dir, recordings.dir, audit.file === files.proxyAudit ? undefined : audit.file];
+  return read
+    .filter((path) => path !== undefined && (isIn(files.directory, path) || isIn('/run/credentials', path)))
+    .concat(written)
+    .find((path) => path !== undefined && !isIn(files.proxyIdentity, path));
+}
