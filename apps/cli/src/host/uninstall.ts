@@ -4,6 +4,8 @@ import { resolve } from 'node:path';
 import { BOOT_SERVICES } from '@xylem/client/host/boot-services';
 import { findServiceDirectories, isAgentDirectory, readAgentConfig } from '@xylem/client/host/installations';
 import type { HostHooks, RemovedService, UninstallStep } from '@xylem/client/host/host-hooks';
+import { nameServerAccounts } from '@xylem/client/host/server-unit';
+import { hasUnitWithTwoAccounts } from '@xylem/client/host/systemd';
 import type { Note } from '@xylem/client/terminal/terminal';
 import { planOwnAccount, planSudoAccount } from './uninstall-account.ts';
 
@@ -15,7 +17,7 @@ export interface UninstallPlan {
   readonly dataDirectories: readonly string[];
   /** The agents whose identities stay valid until an administrator removes them. */
   readonly agents: readonly { readonly site: string; readonly name: string }[];
-  /** What the features leave in place. */
+  /** What the features and servers leave in place. */
   readonly kept: readonly string[];
   /** Directories of services that do not start at boot, whose processes the user must stop. */
   readonly unmanaged: readonly string[];
@@ -54,7 +56,13 @@ export async function planUninstall(
     steps,
     dataDirectories: existing.map((directory) => realpathSync(directory)),
     agents: services.flatMap(({ config }) => (config === undefined ? [] : { site: config.leaf, name: config.agent })),
-    kept: parts.flatMap(({ kept = [] }) => kept),
+    kept: [
+      ...parts.flatMap(({ kept = [] }) => kept),
+      ...directories
+        .filter(hasUnitWithTwoAccounts)
+        .map(nameServerAccounts)
+        .map(({ registry, proxy }) => `the accounts ${registry} and ${proxy}, which own the server's data`),
+    ],
     unmanaged: existing.filter((directory) => !BOOT_SERVICES.has(directory)),
   };
 }

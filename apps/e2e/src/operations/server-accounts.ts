@@ -12,7 +12,7 @@ trap '[ $? = 0 ] || cat /out/server.log' EXIT
 retry() { for _ in $(seq 120); do "$@" && return; sleep 0.5; done; return 1; }
 show() { systemctl show --value --property=$1 xylem-server; }
 registry() { pgrep -fn '^/usr/local/bin/.* server-registry'; }
-as_proxy() { nsenter --mount --target $(show MainPID) setpriv --reuid xylem-server-proxy --regid xylem-server-registry --clear-groups "$@"; }
+as_proxy() { nsenter --mount --target $(show MainPID) setpriv --reuid xylem-server-proxy --regid xylem-server-shared --clear-groups "$@"; }
 refused() { if as_proxy "$@"; then exit 1; fi; }
 dir=/var/lib/xylem/server
 mkdir /etc/systemd/system/xylem-server.service.d
@@ -43,6 +43,11 @@ as_proxy test -r $dir/p1/key.pem
 xylem site open web --for 1h
 retry xylem ssh web.berlin true
 retry eval 'test -s $dir/root-proxy.audit.*'
+ssh-keygen -qt ed25519 -N '' -f /run/key
+xylem login --sign-with /run/key --password-file $dir/first-password
+mkdir -p ~/.ssh
+echo 'AddKeysToAgent yes' > ~/.ssh/config
+ssh-agent -a /run/ssh-agent sh -c 'xylem ssh web.berlin true && ssh-add -l' | grep 'no identities'
 head -c 1M /dev/urandom > /run/original
 mkfifo /run/pipe
 # The copy cannot finish before the pipe has been read to its end.
@@ -58,7 +63,7 @@ test $main = $(show MainPID)
 retry grep -q dial.allowed $dir/root-proxy.audit
 
 systemctl stop xylem-server
-echo "result: stopped with $(show Result), $(pgrep -cG xylem-server-registry) processes left"
+echo "result: stopped with $(show Result), $(pgrep -cG xylem-server-shared) processes left"
 echo 'unknown: key' >> $dir/registry.yaml
 systemctl start xylem-server
 retry systemctl is-failed xylem-server
@@ -77,9 +82,9 @@ export async function checkServerAccounts(t: TestContext, tree?: string): Promis
   copyFileSync(earlier, join(directory, 'xylem-0.4'));
   const log = await runUnderSystemd(directory, SCRIPT, tree);
   const expected = [
-    // The root proxy keeps CAP_NET_BIND_SERVICE alone.
+    // Both keep CAP_NET_BIND_SERVICE alone.
     'xylem-server-proxy 0000000000000400',
-    'xylem-server-registry 0000000000000000',
+    'xylem-server-registry 0000000000000400',
     'stopped with success, 0 processes left',
     'status 2',
     'rolled back',

@@ -4,7 +4,7 @@
  *
  *   registry     `ready`, or its exit status if it cannot start
  *   root proxy   a request                 the registry does not trust it
- *   registry     a response                and so on, in turn
+ *   registry     a response                and so on, in turn; that to `stop` is its exit status
  */
 import * as z from 'zod';
 

@@ -41,27 +41,28 @@ export async function runOwnProxy(deps: OwnProxyDeps): Promise<RunningService> {
   await enrolIfNeeded(deps, false);
   let proxy: RunningProxy | undefined = await start();
 
-  const recover = async (): Promise<void> => {
-    // The running root proxy finds a new certificate in its directory.
-    if ((await enrolIfNeeded(deps, proxy?.status().registry.state === 'connected')) === 'revoked') {
-      // A restart drops the user sessions that were issued to the revoked identity.
-      const revoked = proxy;
-      proxy = undefined;
-      await revoked?.stop();
-    }
-    proxy ??= await start();
-  };
   const stopping = new AbortController();
+  let restarted: Promise<void> | undefined;
+  const restart = async (): Promise<void> => {
+    const previous = proxy;
+    proxy = undefined;
+    await previous?.stop();
+    proxy = await start();
+  };
+  const recover = async (): Promise<void> => {
+    const cause = await enrolIfNeeded(deps, proxy?.status().registry.state === 'connected');
+    // A running root proxy finds its new certificate, but only a restart drops the sessions of a revoked identity.
+    if ((cause === 'revoked' || proxy === undefined) && !stopping.signal.aborted) await (restarted = restart());
+  };
   const pause = (ms: number): Promise<boolean> => sleep(ms, true, { signal: stopping.signal }).catch(() => false);
   const retry = (what: string, error: unknown): Promise<boolean> => {
     if (!stopping.signal.aborted) note(`${what}: ${errorMessage(error)}; retrying\n`);
     return pause(RETRY_MS);
   };
-  let recovery: Promise<unknown> | undefined;
   const watch = async (): Promise<void> => {
     while (await pause(POLL_MS)) {
       const what = `root proxy ${config.id} is not registered and could not be restored`;
-      await (recovery = recover().catch((error: unknown) => registry.isReady && retry(what, error)));
+      await recover().catch((error: unknown) => registry.isReady && retry(what, error));
       if (!stopping.signal.aborted) await registry.start().catch((error: unknown) => retry('xylem server', error));
     }
   };
@@ -69,7 +70,7 @@ export async function runOwnProxy(deps: OwnProxyDeps): Promise<RunningService> {
   return {
     async stop() {
       stopping.abort();
-      await recovery;
+      await restarted?.catch(() => undefined);
       await proxy?.stop();
       await registry.stop();
     },

@@ -49,18 +49,19 @@ export async function runOwnRegistry([directory = '', path]: readonly string[]):
     .on('error', () => undefined)
     .on('close', () => process.exit(EXIT.operating))
     .resume();
-  const reportExit = (status: number): void => writeControlMessage(socket, status);
-  process.once('exit', reportExit);
+  process.once('exit', (status) => writeControlMessage(socket, status));
   const stop = Promise.withResolvers<void>();
   await runService({
     name: 'xylem server',
     load: () => loadOwnRegistry(files),
     async start(settings) {
-      if (path !== undefined) shareProxyFiles(files);
+      for (const file of path === undefined ? [] : shareProxyFiles(files))
+        process.stderr.write(
+          `xylem server: warning: the root proxy can read ${file}; to prevent that, run xylem server and restart it\n`,
+        );
       const proxy = foldCase(readServiceSetting(files.proxy, ['id']) ?? '');
       const registry = await startRegistry(settings);
       await registry.ready();
-      process.off('exit', reportExit);
       void serve(socket, { registry, settings, files, proxy }).then(stop.resolve);
       return registry;
     },

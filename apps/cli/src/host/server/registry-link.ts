@@ -59,28 +59,34 @@ export class RegistryLink {
     return this.#isReady;
   }
 
-  /** Resolves when the registry's process has ended. */
+  /** Resolves when the registry has closed its store. Rejects if it fails to. */
   async stop(): Promise<void> {
     this.#isStopping = true;
-    await withDeadline(
-      this.ask({ kind: 'stop' }).catch(() => undefined),
-      REGISTRY_STOP_MS,
-    );
+    const stopped = this.#turn.then(() => (this.#isReady ? this.#send({ kind: 'stop' }) : undefined));
+    const status = await withDeadline(stopped, REGISTRY_STOP_MS, () => EXIT.operating);
     this.#socket?.destroy();
+    if (typeof status === 'number' && status !== EXIT.ok) throw new Error('the registry did not stop cleanly');
+  }
+
+  #send(request: ServerRequest): Promise<unknown> {
+    if (this.#socket === undefined || !this.#isReady) throw new Error('the registry is not running');
+    writeControlMessage(this.#socket, request);
+    return readControlMessage(this.#socket, RESPONSE_MS);
   }
 
   async #exchange(request: ServerRequest): Promise<ServerResponse> {
-    const socket = this.#socket;
-    if (socket === undefined || !this.#isReady) throw new Error('the registry is not running');
-    writeControlMessage(socket, request);
-    const { data } = responseSchema.safeParse(await readControlMessage(socket, RESPONSE_MS));
+    const message = await this.#send(request);
+    const { data } = responseSchema.safeParse(message);
     if (data?.error !== undefined) throw new Error(data.error);
     if (data !== undefined) return data;
-    const problem = `the registry's process ${socket.readable ? 'does not respond' : 'has ended'}`;
+    const isSilent = message === undefined && this.#socket?.readable === true;
+    const problem = `the registry's process ${isSilent ? 'does not respond' : 'has ended'}`;
     this.#isReady = false;
-    socket.destroy();
-    if (this.#isStopping) return {};
-    this.#note(`xylem server: ${problem}; starting another\n`);
+    this.#socket?.destroy();
+    // This process cannot kill one of another account.
+    const remedy =
+      isSilent && this.#path !== undefined ? 'send it SIGKILL, and another will start' : 'starting another';
+    if (!this.#isStopping) this.#note(`xylem server: ${problem}; ${remedy}\n`);
     throw new Error(problem);
   }
 

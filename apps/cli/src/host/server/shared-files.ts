@@ -11,16 +11,23 @@ import type { ServerFiles } from './files.ts';
 const READABLE = 0o640;
 const WRITABLE = 0o660;
 
-/** Sets the modes of the registry's files. One that was copied into the directory may have relied on that being private. */
-export function shareProxyFiles({ directory, proxy, proxyAudit }: ServerFiles): void {
+/**
+ * Sets the modes of the registry's files, because one that was copied into the directory may have relied on that being
+ * private. Returns the files of other accounts that the root proxy can read without needing to.
+ */
+export function shareProxyFiles({ directory, proxy, proxyAudit, proxyIdentity }: ServerFiles): readonly string[] {
+  const exposed: string[] = [];
   const written = [proxyAudit, findUploadCursor(proxyAudit)];
   for (const path of written) writeFileSync(path, '', { flag: 'a' });
   for (const path of readdirSync(directory).map((name) => join(directory, name))) {
     const stats = lstatSync(path);
-    if (stats.isSymbolicLink() || stats.uid !== process.getuid?.()) continue;
+    if (stats.isSymbolicLink() || path === proxyIdentity) continue;
     const isRead = path === proxy || path.startsWith(`${proxyAudit}.`);
-    chmodSync(path, written.includes(path) ? WRITABLE : isRead ? READABLE : stats.mode & 0o700);
+    if (stats.uid === process.getuid?.())
+      chmodSync(path, written.includes(path) ? WRITABLE : isRead ? READABLE : stats.mode & 0o700);
+    else if (!isRead && (stats.mode & (stats.gid === process.getgid?.() ? 0o044 : 0o004)) !== 0) exposed.push(path);
   }
+  return exposed;
 }
 
 export function rotateProxyAudit({ proxyAudit }: ServerFiles, suffix: string): void {

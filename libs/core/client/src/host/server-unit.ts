@@ -4,6 +4,7 @@
  * `setpriv` starts a process.
  */
 import { spawnSync } from 'node:child_process';
+import { hash } from 'node:crypto';
 import { basename } from 'node:path';
 import { systemdCommand } from '../terminal/quoting.ts';
 import { SERVER_REGISTRY_COMMAND } from './self-command.ts';
@@ -11,15 +12,24 @@ import { SERVER_REGISTRY_COMMAND } from './self-command.ts';
 export const REGISTRY_SOCKET_FLAG = '--registry-socket';
 const TOOL_TIMEOUT_MS = 30_000;
 
-function nameAccounts(directory: string): readonly [registry: string, proxy: string] {
-  return [`xylem-${basename(directory)}-registry`, `xylem-${basename(directory)}-proxy`];
+export function nameServerAccounts(directory: string): Readonly<Record<'registry' | 'proxy' | 'group', string>> {
+  const name = basename(directory);
+  // A name may have 31 characters.
+  const stem = `xylem-${name.length <= 16 ? name : `${name.slice(0, 7)}-${hash('sha256', name).slice(0, 8)}`}`;
+  return { registry: `${stem}-registry`, proxy: `${stem}-proxy`, group: `${stem}-shared` };
 }
 
 /** Creates the accounts unless they exist. Returns the cause if this machine cannot use them. */
 export function createServerAccounts(directory: string): string | undefined {
+  const { registry, proxy, group } = nameServerAccounts(directory);
   const commands = [
-    ['setpriv', '--ambient-caps=-all', 'true'],
-    ['systemd-sysusers', '--inline', ...nameAccounts(directory).map((name) => `u ${name} - "Xylem server"`)],
+    ['setpriv', '--ambient-caps=-setuid', 'true'],
+    [
+      'systemd-sysusers',
+      '--inline',
+      `g ${group} -`,
+      ...[registry, proxy].map((name) => `u ${name} -:${group} "Xylem server"`),
+    ],
   ] as const;
   for (const [program, ...args] of commands) {
     const { status, error, stderr } = spawnSync(program, args, { encoding: 'utf8', timeout: TOOL_TIMEOUT_MS });
@@ -28,29 +38,22 @@ export function createServerAccounts(directory: string): string | undefined {
   return undefined;
 }
 
-export function renderServerProcesses(
-  directory: string,
-  command: readonly string[],
-  args: readonly string[],
-  needsLowPort: boolean,
-): string {
-  const [registry, proxy] = nameAccounts(directory);
+export function renderServerProcesses(directory: string, command: readonly string[], args: readonly string[]): string {
+  const { registry, proxy, group } = nameServerAccounts(directory);
   const [runtime, identity] = [`xylem-${basename(directory)}`, `${directory}/p1`];
   const socket = `/run/${runtime}/registry`;
-  const keeping = (kept: string): readonly string[] => [
-    'setpriv',
-    `--inh-caps=-all${kept}`,
-    `--ambient-caps=-all${kept}`,
-  ];
-  const asProxy = [...keeping(needsLowPort ? ',+net_bind_service' : ''), `--reuid=${proxy}`];
+  const unprivileged = ['setpriv', '--inh-caps=-setuid', '--ambient-caps=-setuid'];
+  const asProxy = [...unprivileged, `--reuid=${proxy}`];
   const repeat = ['sh', '-c', 'trap "" INT TERM; while :; do "$@"; sleep 1; done &', 'sh'];
-  return `ExecStartPre=+/bin/sh -c 'mkdir -p ${identity} && chown -hR ${proxy}:${registry} ${identity}'
+  return `ExecStartPre=+/bin/sh -c 'mkdir -p ${identity} && chown -hR ${proxy}:${group} ${identity}'
 ExecStart=${systemdCommand([...asProxy, ...command, ...args, REGISTRY_SOCKET_FLAG, socket])}
-ExecStartPost=${systemdCommand([...keeping(''), ...repeat, ...command, SERVER_REGISTRY_COMMAND, directory, socket])}
+ExecStartPost=${systemdCommand([...unprivileged, ...repeat, ...command, SERVER_REGISTRY_COMMAND, directory, socket])}
 SyslogIdentifier=${basename(command[0] ?? '')}
 # The root proxy stops the registry when it has drained.
 KillMode=mixed
+OOMPolicy=continue
 User=${registry}
+Group=${group}
 StateDirectoryMode=0750
 RuntimeDirectory=${runtime}
 RuntimeDirectoryMode=0750

@@ -229,7 +229,7 @@ export function renderUnitFile(
     .flat()
     .join(' ');
   const processes = hasTwoAccounts
-    ? renderServerProcesses(directory, command, args, needsLowPort)
+    ? renderServerProcesses(directory, command, args)
     : `ExecStart=${systemdCommand([...command, ...args])}\nDynamicUser=yes\nUser=xylem-${basename(directory)}\nStateDirectoryMode=0700`;
   const handover = isAgent ? renderHandoverSettings(directory) : { unit: '', service: '' };
   const upgrades = isAgent
