@@ -68,7 +68,7 @@ interface AgentServices {
 function startFeatures(
   { features = FEATURES, resolve }: ComponentOverrides,
   { telemetry: { log }, audit, proxy, transport }: AgentServices,
-  parts: Pick<AgentContext, 'config' | 'nodes' | 'offer' | 'policy' | 'grants' | 'own' | 'tunnels'>,
+  parts: Pick<AgentContext, 'config' | 'nodes' | 'offer' | 'policy' | 'owner' | 'grants' | 'own' | 'tunnels'>,
 ): readonly AgentFeature[] {
   const { config, own } = parts;
   const registries = listRegistries(config, { via: proxy, transport });
@@ -125,7 +125,7 @@ export function createAgent(
   const handover = socket && AgentHandover.open({ ...own, ...shared, deployment, socket, tables, policy, telemetry });
   const tunnels = (): DiscoveryAgent['openTunnels'] => discovery.openTunnels;
   const offer: AgentContext['offer'] = (list) => discovery.offer(list);
-  const parts = { config, nodes, offer, policy, grants, tunnels, own: () => tls.current() };
+  const parts = { config, nodes, offer, policy, owner, grants, tunnels, own: () => tls.current() };
   const features = startFeatures(overrides, services, parts);
   const route = { root, proxy, transport, domain, tls, metered: config.metered };
   const discovery: DiscoveryAgent = new DiscoveryAgent(

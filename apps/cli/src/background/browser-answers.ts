@@ -12,7 +12,12 @@ import { readStoredLogin, renewLogin } from './stored-login.ts';
 type Offer = (offer: PromptOffer) => void;
 
 /** Renews the login with a device code, which only the same user can approve. After a logout, it offers nothing. */
-export async function logInFromBrowser(config: ClientConfig, offer: Offer, signal: AbortSignal): Promise<void> {
+export async function logInFromBrowser(
+  config: ClientConfig,
+  offer: Offer,
+  signal: AbortSignal,
+  warn: (problem: string) => void,
+): Promise<void> {
   const { user } = readStoredLogin(config.identityDir) ?? {};
   if (user === undefined) return;
   const proof = deviceLoginProof({
@@ -21,7 +26,7 @@ export async function logInFromBrowser(config: ClientConfig, offer: Offer, signa
     signal,
     onStarted: ({ url = `https://${config.root[0]}/device`, userCode }) => offer({ url, code: userCode }),
   });
-  await renewLogin(config, proof);
+  await renewLogin(config, proof, warn);
 }
 
 export async function verifyFromBrowser(directory: string, offer: Offer, signal: AbortSignal): Promise<void> {

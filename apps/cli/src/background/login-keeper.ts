@@ -102,14 +102,15 @@ export class LoginKeeper {
   }
 
   #loginPrompt(reason: string, refused: string | undefined): PromptDetails {
-    const { config } = this.#options;
+    const { config, messages, profile } = this.#options;
     return {
       kind: 'login',
       reason,
       command: commandFor(config.identityDir, 'login'),
       lifetimeMs: LOGIN_PROMPT_MS,
       isAnswered: () => (readStoredLogin(config.identityDir)?.cert ?? refused) !== refused,
-      askInBrowser: (offer, signal) => logInFromBrowser(config, offer, signal),
+      askInBrowser: (offer, signal) =>
+        logInFromBrowser(config, offer, signal, (problem) => messages.report(profile, problem)),
     };
   }
 
@@ -147,7 +148,7 @@ export class LoginKeeper {
     const { profile, config, messages } = this.#options;
     this.#renewal ??= readProof()
       .then(async (proof) => {
-        await renewLogin(config, proof);
+        await renewLogin(config, proof, (problem) => messages.report(profile, problem));
         messages.log(`${profile}: renewed the login`);
         return true;
       })

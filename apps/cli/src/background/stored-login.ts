@@ -27,11 +27,15 @@ export function readStoredLogin(directory: string): StoredLoginFacts | undefined
 }
 
 /** Replaces the stored login with a new one of the same deployment. Rejects with an EnrolmentError or a KeyFileError. */
-export async function renewLogin(config: ClientConfig, proof: LoginProof): Promise<void> {
+export async function renewLogin(
+  config: ClientConfig,
+  proof: LoginProof,
+  warn: (problem: string) => void,
+): Promise<void> {
   const { identityDir: directory, root, domain } = config;
   const addresses = root.map((address) => ({ ...readHostPort(address), via: proxyTo(address) }));
   const trust = readIdentityDirectory(directory).material.ca;
-  const sign = signWithRememberedKey(directory, (text) => void process.stderr.write(text));
+  const sign = signWithRememberedKey(directory, warn);
   const store = await authenticate({ directory, addresses, domain, trust, proof, sign });
   await changeProfiles(() => store(config.identityDir));
 }

@@ -8,7 +8,13 @@ import { isatty } from 'node:tty';
 import type { LoginSigner } from '@xylem/api';
 import { errorMessage, escapeUnprintable } from '@xylem/base';
 import { isMissingFile, sshKeyLine, writeKeyFile } from '@xylem/pki';
-import { LOGIN_NAMESPACE, formatSignedLogin, formatSshFingerprint, readSshSignature } from '@xylem/pki/signers';
+import {
+  LOGIN_NAMESPACE,
+  MAX_SIGNED_LOGIN_MS,
+  formatSignedLogin,
+  formatSshFingerprint,
+  readSshSignature,
+} from '@xylem/pki/signers';
 import type { LoginSubject } from '@xylem/pki/signers';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { Note } from '@xylem/client/terminal/terminal';
@@ -45,13 +51,13 @@ export function signWithNewKey(key: string, note: Note): LoginSigner {
 }
 
 /** Signs with the key of an earlier login, if there is one. After a failure, the login still reaches unlocked nodes. */
-export function signWithRememberedKey(directory: string, note: Note): LoginSigner {
+export function signWithRememberedKey(directory: string, warn: (problem: string) => void): LoginSigner {
   const file = join(directory, SIGNING_KEY_FILE);
   return async (login) => {
     try {
       return isMissingFile(file) ? undefined : await sign(readInputFile(file).trim(), login);
     } catch (error) {
-      note(`xylem: ${errorMessage(error)}; locked nodes will refuse this login\n`);
+      warn(`${errorMessage(error)}; locked nodes will refuse this login until you run xylem login again`);
       return undefined;
     }
   };
@@ -62,6 +68,7 @@ async function sign(key: string, login: LoginSubject): Promise<string> {
   const directory = mkdtempSync(join(tmpdir(), 'xylem-sign-'));
   const file = join(directory, 'login');
   try {
+    if (login.notAfterMs > Date.now() + MAX_SIGNED_LOGIN_MS) throw new Error('the login lasts more than 31 days');
     writeFileSync(file, formatSignedLogin(login));
     const child = spawn('ssh-keygen', ['-q', '-Y', 'sign', '-n', LOGIN_NAMESPACE, '-f', key, file], {
       stdio: [isatty(0) ? 'inherit' : 'ignore', 'ignore', 'inherit'],

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { copyFileSync, existsSync, readFileSync, rmSync } from 'node:fs';
+import { copyFileSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import { text as readAll } from 'node:stream/consumers';
@@ -120,7 +120,8 @@ before(async () => {
     '--node',
     `web:7=127.0.0.1:${node.address().port}`,
   ]);
-  await agent.until(/the agent is ready, and the site is closed/);
+  await agent.until(/root\.reached/);
+  await pollUntilMatch(() => machine.run(['ls']), /web\.berlin/);
 }, LONG);
 
 test('a site that joins closed is shown so, and admits nobody', LONG, async () => {
@@ -234,11 +235,16 @@ test('later logins are signed through ssh-agent, and a FIDO key works with a cer
   await forward.until(/was reset: .*is revoked/);
 });
 
-test('doctor names a missing list of keys, and unlocking restores access', LONG, async () => {
+test('doctor names a missing list of keys, unlocking restores access, and closing always works', LONG, async () => {
   rmSync(join(agentDir, 'allowed_signers'));
   assert.match(await machine.run(['doctor', '--dir', agentDir]), /^fail +site: .*allowed_signers cannot be read/m);
   assert.equal(await site('unlock', '--yes'), '0 site berlin is open\nno node is locked\n');
   assert.equal(await dial(), '0 hello');
+  const valid = readFileSync(config, 'utf8');
+  writeFileSync(config, `${valid}typo: [\n`);
+  assert.match(await site('close'), /^2 .*closes the whole site, but cannot confirm/);
+  await pollUntilMatch(dial, /closed by its owner/);
+  writeFileSync(config, valid);
   await agent.stop();
   assert.match(await site('close'), /^0 .*this applies when it starts/s);
 });

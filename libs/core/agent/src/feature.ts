@@ -7,6 +7,7 @@ import type { AgentConfig } from './config.ts';
 import type { Resolver } from './dns/resolve.ts';
 import type { OpenGrants } from './grants/open-grants.ts';
 import type { ListedNode, NodeList } from './nodes/list.ts';
+import type { OwnerGate } from './owner/gate.ts';
 import type { NodeProtocol } from './protocols/protocol.ts';
 import type { AskRegistry } from './trust/account-states.ts';
 import type { LeafPolicyCache } from './trust/leaf-policy.ts';
@@ -23,6 +24,7 @@ export interface AgentContext {
   /** Replaces the nodes, and advertises them to every root proxy. */
   readonly offer: (nodes: readonly ListedNode[]) => void;
   readonly policy: LeafPolicyCache;
+  readonly owner: Pick<OwnerGate, 'isRestricted'>;
   readonly grants: Pick<OpenGrants, 'setPrivileges'>;
   /** Returns the agent's current certificate and key. */
   readonly own: () => TlsMaterial;

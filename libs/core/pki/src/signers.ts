@@ -5,6 +5,7 @@ export { formatSshFingerprint } from './signers/public-key.ts';
 export { readSshSignature } from './signers/signature.ts';
 export {
   LOGIN_NAMESPACE,
+  MAX_SIGNED_LOGIN_MS,
   RELEASE_NAMESPACE,
   findReleaseProblem,
   formatSignedLogin,

@@ -375,7 +375,9 @@ function createLoginPrompts(
   { user, root, directory }: LoginCommandOptions,
   note: (text: string) => void,
 ): LoginPrompts {
-  const remembered = flags.sign ? signWithRememberedKey(directory, note) : undefined;
+  const remembered = flags.sign
+    ? signWithRememberedKey(directory, (problem) => note(`xylem: ${problem}\n`))
+    : undefined;
   return {
     note,
     sign: flags.signWith === undefined ? remembered : signWithNewKey(resolve(flags.signWith), note),

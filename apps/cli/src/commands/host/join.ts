@@ -370,7 +370,8 @@ function proxyConfig({ address, name }: JoinPlan, before: EarlierConfig | null, 
 }
 
 async function start(member: Member, plan: JoinPlan, flags: JoinFlags, note: Note): Promise<void> {
-  const { role, file } = member;
+  const { role, file, isClosed } = member;
+  if (isClosed) note('the site is closed; to let users in for two hours, run: xylem site open --for 2h\n');
   const { runner, directory, nodes, earlierNodes, databases } = plan;
   const service = SERVICES[role];
   const args = [service, '--config', file];
@@ -411,7 +412,7 @@ async function readyText({ role, ops, isClosed }: Member): Promise<string> {
   const lacking = await withProgress('connecting', awaitReady(ops, READY_DEADLINE_MS));
   const [service, then] = READY[role];
   return lacking === undefined
-    ? `${service} is ready, and ${isClosed ? 'the site is closed until you run: xylem site open --for 2h' : then}\n`
+    ? `${service} is ready, and ${isClosed ? 'users see the site as closed' : then}\n`
     : `${service} is not ready (${lacking}); it will keep retrying; check its log for the cause\n`;
 }
 

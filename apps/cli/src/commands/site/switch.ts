@@ -1,9 +1,12 @@
 /** `xylem site close` and `xylem site open`. */
 import { rmSync } from 'node:fs';
+import { join } from 'node:path';
 import type { AgentConfig } from '@xylem/agent/config';
 import { findSwitchFile, isOpen, readSwitch } from '@xylem/agent/owner/switch';
 import type { Opening } from '@xylem/agent/owner/switch';
 import { errorMessage, matchesNetworkPattern } from '@xylem/base';
+import { readServiceSetting } from '@xylem/client/admin/admin-route';
+import { AGENT_CONFIG_FILE, findAgentDirectory } from '@xylem/client/host/installations';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { setAgentKey, writeSwitch } from '../../host/site-files.ts';
@@ -15,9 +18,19 @@ export interface OpenFlags extends SiteFlags {
 }
 
 export async function closeSite(node: string | undefined, flags: SiteFlags, terminal: Terminal): Promise<void> {
-  const { directory, config } = await findSite(flags);
+  const { directory, config } = await findSite(flags).catch((error: unknown) => closeDespite(error, flags));
   restrict(directory, config, node === undefined ? [] : selectNode(node, config).others, terminal);
   await printState(flags, terminal);
+}
+
+/** A running agent ignores an invalid configuration and keeps serving, so the switch must work without a valid one. */
+function closeDespite(cause: unknown, flags: SiteFlags): never {
+  const directory = findAgentDirectory(flags.dir);
+  const read = (...path: string[]): string | undefined => readServiceSetting(join(directory, AGENT_CONFIG_FILE), path);
+  const settings = { switchDir: read('switchDir'), identity: { dir: read('identity', 'dir') ?? directory } };
+  writeSwitch(settings, []);
+  const outcome = `wrote ${findSwitchFile(settings)}, which closes the whole site, but cannot confirm that`;
+  throw new CommandError(STATUS.usage, `${outcome}; fix this, and close it again:\n${errorMessage(cause)}`, { cause });
 }
 
 export async function openSite(node: string | undefined, flags: OpenFlags, terminal: Terminal): Promise<void> {

@@ -72,7 +72,7 @@ export class OpenGrants {
 
   constructor(deps: OpenGrantsDeps) {
     this.#deps = deps;
-    deps.policy.onUpdate(() => this.decideAll());
+    deps.policy.onUpdate(() => this.#decideByPolicy([...this.#open.values()]));
   }
 
   /** Decides every grant again. Call it when the agent's nodes, networks, switch or lock have changed. */
@@ -153,8 +153,12 @@ export class OpenGrants {
   }
 
   #decide(grants: readonly OpenGrant[]): void {
-    for (const open of grants) this.#reevaluate(open);
+    this.#decideByPolicy(grants);
     void this.#checkLockedHosts(grants);
+  }
+
+  #decideByPolicy(grants: readonly OpenGrant[]): void {
+    for (const open of grants) this.#reevaluate(open);
     const policy = this.#deps.policy.latest()?.policy;
     if (policy !== undefined) void this.#refreshAliases(grants, policy);
   }

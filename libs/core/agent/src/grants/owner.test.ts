@@ -20,7 +20,7 @@ const ADDRESSES = {
 };
 const NODES = Object.entries(ADDRESSES).map(([name, address]) => ({ name, ports: [{ port: 80, address }] }));
 const NETWORKS = [{ subnets: ['10.0.0.0/24'], dnsSuffixes: ['*.lan'], ports: [{ from: 1, to: 1_000 }] }];
-const LOCKED = /^locked: the node is locked by its owner/;
+const LOCKED = /^locked: .* is locked by its owner/;
 
 function signed(changes = {}, afterwards = {}) {
   const login = { root: 'root', user: 'alice', key: 'k1', notAfterMs: Date.now() + 3_600_000, ...changes };
@@ -94,7 +94,7 @@ test('a signature does not replace the policy', async () => {
   assert.match(await dial('web', signed()), /^policy/);
 });
 
-test("A239: a lock covers the host's addresses and other nodes, and so their forwards", async () => {
+test("A239: a lock covers the host's addresses and other nodes", async () => {
   const { bench, lock, open, dial } = await setUp();
   const names = ['web', 'twin', 'named', '10-0-0-5', 'other.lan', 'socket'];
   const cut = await Promise.all(names.map((name) => open(name)));

@@ -62,6 +62,11 @@ export class OwnerGate {
     this.reload();
   }
 
+  /** Whether anything is closed or locked. */
+  get isRestricted(): boolean {
+    return this.#lock !== undefined || !isOpen(this.#switch);
+  }
+
   get state(): OwnerState {
     const missing = this.#listMissingNodes().map((name) => `the locked node ${name} is not offered, so all are locked`);
     const problems = [this.#switch.problem ?? [], this.#lock?.problem ?? [], missing].flat();
@@ -103,7 +108,9 @@ export class OwnerGate {
   ): Promise<NodeAddress | NodeDialFailure | Denial> {
     const compared = await this.#deps.networks.compareHosts(address, this.#settings.lock?.nodes ?? [], signal);
     if ('kind' in compared) return compared;
-    return (compared.mayBeSame ? this.#findLockDenial(requester) : undefined) ?? compared.address;
+    return (
+      (compared.mayBeSame ? this.#findLockDenial(requester, 'it may be a host that') : undefined) ?? compared.address
+    );
   }
 
   /** Returns how lists show each node. It makes no DNS query, so it can miss another name of a locked host. */
@@ -144,12 +151,12 @@ export class OwnerGate {
     return this.#settings.lock?.nodes?.filter((name) => !this.#deps.nodes.addresses.has(name)) ?? [];
   }
 
-  #findLockDenial({ signed }: DialRequester): Denial | undefined {
+  #findLockDenial({ signed }: DialRequester, subject = 'the node'): Denial | undefined {
     const lock = this.#lock;
     if (lock === undefined) return undefined;
     const problem = signed ? this.#verify(signed).findProblem(lock, signed.presentedAtMs) : UNSIGNED;
     if (problem === undefined) return undefined;
-    return { reason: 'locked', detail: `the node is locked by its owner, and ${lock.problem ? UNUSABLE : problem}` };
+    return { reason: 'locked', detail: `${subject} is locked by its owner, and ${lock.problem ? UNUSABLE : problem}` };
   }
 
   #verify(login: SignedLogin): VerifiedLogin {

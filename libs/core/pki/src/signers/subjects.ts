@@ -7,7 +7,7 @@ import type { SshSignature } from './signature.ts';
 export const LOGIN_NAMESPACE = 'xylem-login';
 export const RELEASE_NAMESPACE = 'xylem-release';
 /** A day more than the longest login. The registry chooses the expiry, and must not obtain a lasting signature. */
-const MAX_LOGIN_MS = 31 * 86_400_000;
+export const MAX_SIGNED_LOGIN_MS = 31 * 86_400_000;
 
 /** The facts of a login's certificate. */
 export interface LoginSubject {
@@ -42,7 +42,7 @@ export function verifySignedLogin(login: SignedLogin): VerifiedLogin {
   return {
     signature,
     findProblem: (list, atMs) =>
-      login.notAfterMs > atMs + MAX_LOGIN_MS
+      login.notAfterMs > atMs + MAX_SIGNED_LOGIN_MS
         ? 'the login lasts more than 31 days'
         : findSignerProblem(list, signature, login.user, atMs),
   };

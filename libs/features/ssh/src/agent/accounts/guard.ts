@@ -38,7 +38,7 @@ const LOOPBACK = /^(?:127(?:\.\d+){3}|localhost|::1)$/;
 export class SshAccountGuard {
   readonly #settings: SshAccountSettings;
   readonly #audit: Pick<AuditLog, 'record'>;
-  readonly #watcher: Pick<AccountWatcher, 'check' | 'find'> | undefined;
+  readonly #watcher: Pick<AccountWatcher, 'check' | 'checkFor' | 'find'> | undefined;
   /** Account lookups in progress, keyed by login name. Concurrent dials share a lookup. */
   readonly #pending = new Map<string, Promise<NodeDialFailure | undefined>>();
 
@@ -46,7 +46,7 @@ export class SshAccountGuard {
   constructor(
     settings: SshAccountSettings,
     audit: Pick<AuditLog, 'record'>,
-    watcher?: Pick<AccountWatcher, 'check' | 'find'>,
+    watcher?: Pick<AccountWatcher, 'check' | 'checkFor' | 'find'>,
   ) {
     this.#watcher = watcher;
     this.#settings = settings;
@@ -85,7 +85,7 @@ export class SshAccountGuard {
     if (watcher === undefined || account === undefined) return undefined;
     const isUnverified = account.marks.id === undefined && holder.userId !== undefined;
     if (!isUnverified && describeObstacle(account, holder) === undefined) return undefined;
-    await Promise.race([watcher.check(), sleep(HELPER_TIMEOUT_MS, undefined, { ref: false })]);
+    await Promise.race([watcher.checkFor(login), sleep(HELPER_TIMEOUT_MS, undefined, { ref: false })]);
     return describeObstacle((await watcher.find(login)) ?? account, holder);
   }
 

@@ -47,10 +47,11 @@ function plan(comment: string, states: ReturnType<typeof sign>, more: object = {
 
 function openMachine(t: TestContext, comment = CAROL, metered = false) {
   const events = new EventEmitter();
-  const machine = { comment, state: {}, isReachable: true, audited: [], revoked: new Map() };
+  const machine = { comment, state: {}, isReachable: true, isRestricted: false, audited: [], revoked: new Map() };
   const watcher = new AccountWatcher({
     ...{ leaf: 'berlin', authoritiesFile, readAccounts: async () => parseCreatedAccounts(entry(machine.comment)) },
     metered,
+    owner: machine,
     ask: async () => (machine.isReachable ? sign(machine.state) : assert.fail('unreachable')),
     update: async ({ states }) => {
       const { marks, ...change } = plan(machine.comment, states);
@@ -94,6 +95,15 @@ test("a revocation prompts the lock, and a re-enabled user's login lifts it", as
     'account.locked carol@web.berlin carol user-disabled',
     'account.unlocked carol@web.berlin carol user-active',
   ]);
+});
+
+test('on a closed or locked site, only an admitted dial unlocks an account', async (t) => {
+  const { machine, watcher, logIn } = openMachine(t, `${CAROL} state=locked at=2000`);
+  machine.isRestricted = true;
+  await watcher.check();
+  assert.deepEqual(machine.audited, []);
+  assert.equal(await logIn(FIRST), undefined);
+  assert.deepEqual(machine.audited, ['account.unlocked carol@web.berlin carol user-active']);
 });
 
 test('a metered agent checks every six hours, and at once after a revocation', async (t) => {

@@ -14,6 +14,8 @@ export interface AccountWatcherDeps {
   readonly leaf: string;
   readonly authoritiesFile: string;
   readonly metered: boolean;
+  /** While the site is closed or locked, a registry's word alone unlocks no account. */
+  readonly owner?: { readonly isRestricted: boolean };
   readonly readAccounts: () => Promise<readonly CreatedAccount[]>;
   readonly ask: AskRegistry;
   readonly update: (request: AccountUpdate) => Promise<AccountChange | undefined>;
@@ -50,6 +52,8 @@ export class AccountWatcher {
   #problem = '';
   /** The failure that was last audited, by login. */
   readonly #audited = new Map<string, string>();
+  /** The accounts that an admitted dial is waiting for. */
+  readonly #wanted = new Set<string>();
   #isStopped = false;
 
   /** The first policy starts the first check. */
@@ -70,6 +74,13 @@ export class AccountWatcher {
       return (this.#running = this.#run());
     });
     return this.#queued;
+  }
+
+  /** Like `check`, on behalf of a dial that the agent has admitted. */
+  async checkFor(login: string): Promise<void> {
+    this.#wanted.add(login);
+    await this.check();
+    this.#wanted.delete(login);
   }
 
   /** Returns the account if Xylem created it. Never rejects. */
@@ -130,6 +141,7 @@ export class AccountWatcher {
     const plan = planAccountChange(account, { states, authorities, createdAtMs: Infinity, nowMs: Date.now() });
     if (plan === undefined || this.#isStopped) return '';
     const { login, user } = account;
+    if (plan.action === 'unlock' && this.#deps.owner?.isRestricted === true && !this.#wanted.has(login)) return '';
     const report = ({ action, ...details }: AccountChange, cause?: string): void => {
       if (action === 'mark') return;
       const entry = { kind: AUDIT_KINDS[action], actor: 'agent', subject: `${login}@${node}` };

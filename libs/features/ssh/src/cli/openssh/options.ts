@@ -3,6 +3,7 @@ import { hash } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
+import { readLoginSignature } from '@xylem/api';
 import { readForeignFile, sshFileName } from '@xylem/platform';
 import type { ClientConfig } from '@xylem/client/profiles/config';
 import { identityFiles } from '@xylem/client/cluster/root-proxy-client';
@@ -82,7 +83,9 @@ export function certificateOptions(
     name = writeAccountCertificate(identityDir, target, login, account);
     linkKey(identityDir, join(directory, name));
   }
-  const key: readonly SshOption[] = [['IdentityFile', sshConfigPath(directory, name)], ...keyTypeOptions(settings)];
+  const key: SshOption[] = [['IdentityFile', sshConfigPath(directory, name)], ...keyTypeOptions(settings)];
+  // The key of a signed login opens locked nodes. In a forwarded ssh-agent, a site's impostor could use it for TLS.
+  if (readLoginSignature(identityDir) !== undefined) key.push(['AddKeysToAgent', 'no']);
   // ssh looks for a certificate next to each key only as long as no CertificateFile is set.
   if (settings('certificatefile') === undefined) return key;
   return [...key, ['CertificateFile', sshConfigPath(directory, `${name}-cert.pub`)]];
