@@ -70,7 +70,8 @@ describe('the documented workloads', { timeout: 500_000 }, () => {
     const unpermitted = await docs.runJob(`xylem login --root ${docs.root} --pin ${docs.pin}`, {
       GITHUB_ACTIONS: 'true',
     });
-    assert.deepEqual([unpermitted.status, unpermitted.err], [2, docs.example('cannot request an ID token')]);
+    assert.equal(unpermitted.status, 2);
+    assert.match(unpermitted.err, /cannot request an ID token; add "permissions: \{ id-token: write \}" to the job/);
   });
 
   test('a GitLab job reaches a node and may log in twice, but a copy of its token is refused', async () => {
