@@ -10,7 +10,7 @@ after(() => rmSync(root, { recursive: true }));
 
 test('a flood of refusals stays bounded and displaces no connection', () => {
   const directory = mkdtempSync(join(root, 'flood'));
-  const log = new SiteLog(directory, assert.fail);
+  const log = new SiteLog(directory, (problem) => assert.fail(problem));
   log.add('connected', { user: 'alice' });
   for (let count = 0; count < 15_000; count += 1) log.add('refused', { detail: 'x'.repeat(1_000) });
   log.flush();
