@@ -537,7 +537,8 @@ export const OPENINGS = {
     'site-owner-on-every-path': restrictSite(() => true),
     'site-owner-with-recording': restrictSite(
       ({ open: path }) => path === 'ssh' || path === 'db-forward',
-      rule('recorded', 'record', 'alice', { nodes: ['web:ssh', 'orders:sql'] }),
+      rule('commands', 'record', 'alice', { nodes: ['web:ssh'], channels: ['command'] }),
+      rule('statements', 'record', 'alice', { nodes: ['orders:sql'] }),
     ),
     'spellings-on-every-path': respell(() => true),
     ...LONG_RECORDING_OPENINGS,
