@@ -79,7 +79,11 @@ async function sign(key: string, login: LoginSubject): Promise<string> {
       throw new Error(`${errorMessage(cause)}; install OpenSSH 8.2 or later`, { cause });
     });
     if (child.exitCode === 0) return readFileSync(`${file}.sig`, 'utf8');
-    throw new Error(child.killed ? 'ssh-keygen did not finish within 2 minutes' : 'ssh-keygen failed, and printed why');
+    throw new Error(
+      child.killed
+        ? 'ssh-keygen did not finish within 2 minutes'
+        : 'ssh-keygen failed; if it found no private key, load that with ssh-add',
+    );
   } catch (cause) {
     throw new CommandError(STATUS.failed, `cannot sign the login with ${key}: ${errorMessage(cause)}`, { cause });
   } finally {

@@ -154,6 +154,7 @@ test('locking waits until a listed key has connected, and keeps its connection',
   const key = keys.create('alice');
   line = /^ {2}(alice namespaces=.*)$/m.exec(await logIn(['--sign-with', keys.path('alice')]))[1];
   const lock = (text) => site('lock', '--yes', '--signers', keys.write('signers', text));
+  assert.match(await lock('# empty'), /^2 .*lists no key/);
   assert.match(await lock(line), /^1 .*could lock everyone out: no signed login has connected/);
   await hold(t);
   assert.match(await lock(`alicia ${key}`), /^1 .*could lock everyone out: .*is not listed for alice/);
@@ -233,6 +234,11 @@ test('later logins are signed through ssh-agent, and a FIDO key works with a cer
   const forward = await hold(t);
   assert.match(await site('lock', '--yes', '--revoked', keys.path('fido.pub')), /^0 /);
   await forward.until(/was reset: .*is revoked/);
+  assert.match(await site('lock', '--yes', '--revoked', keys.path('thief.pub')), /^0 /);
+  await site('unlock', '--yes');
+  assert.match(await site('lock', '--yes', '--signers', signers), /^0 /);
+  assert.match(await dial(), /^77 .*is revoked/);
+  assert.equal((await site('status')).match(/nothing: revoked/g).length, 2);
 });
 
 test('doctor names a missing list of keys, unlocking restores access, and closing always works', LONG, async () => {

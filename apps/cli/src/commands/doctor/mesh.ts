@@ -159,6 +159,8 @@ function listRestrictedNodes({ proxies }: access.GetStatusResponse, found: Found
     const more =
       names.length > MAX_RESTRICTED_NODES ? ` and ${names.length - MAX_RESTRICTED_NODES} more; see: xylem ls` : '';
     const text = `${restriction} by their owners: ${names.slice(0, MAX_RESTRICTED_NODES).join(', ')}${more}`;
-    found({ state: 'ok', what: 'nodes', text: escapeUnprintable(text) });
+    const hint =
+      restriction === 'locked' ? '; they need xylem login --sign-with KEY, with a key that the owner lists' : '';
+    found({ state: 'ok', what: 'nodes', text: escapeUnprintable(text + hint) });
   }
 }

@@ -371,7 +371,14 @@ function proxyConfig({ address, name }: JoinPlan, before: EarlierConfig | null, 
 
 async function start(member: Member, plan: JoinPlan, flags: JoinFlags, note: Note): Promise<void> {
   const { role, file, isClosed } = member;
-  if (isClosed) note('the site is closed; to let users in for two hours, run: xylem site open --for 2h\n');
+  const open = shellCommand([
+    'site',
+    'open',
+    '--for',
+    '2h',
+    ...(flags.dir === undefined ? [] : ['--dir', plan.directory]),
+  ]);
+  if (isClosed) note(`the site is closed; to let users in for two hours, run: xylem ${open}\n`);
   const { runner, directory, nodes, earlierNodes, databases } = plan;
   const service = SERVICES[role];
   const args = [service, '--config', file];

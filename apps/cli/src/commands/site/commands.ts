@@ -30,7 +30,9 @@ export function addSiteCommand(program: Command, terminal: Terminal): void {
       .description(description)
       .option(...AGENT_DIR_OPTION)
       .option(...JSON_OPTION);
-  command('status', 'show what is closed or locked').action((flags: SiteFlags) => printState(flags, terminal));
+  command('status', 'show what is closed or locked').action((flags: SiteFlags) =>
+    printState(flags, terminal, { withKeys: true }),
+  );
   command('close [node]', 'cut open connections and refuse new ones; with a node, end only its opening').action(
     (node: string | undefined, flags: SiteFlags) => closeSite(node, flags, terminal),
   );
@@ -43,7 +45,7 @@ export function addSiteCommand(program: Command, terminal: Terminal): void {
     .action((flags: LogFlags) => printLog(flags, terminal));
   command('lock [node...]', 'admit only logins that a listed SSH key has signed, to all nodes or to the hosts of some')
     .option('--signers <file>', "keys in OpenSSH's allowed_signers format (default: those of the present lock)")
-    .option('--revoked <file>', 'public keys to refuse, one per line')
+    .option('--revoked <file>', 'public keys to add to the revoked ones, one per line')
     .option('--all', 'lock every node again, after only some were locked')
     .option('--force', 'lock although no listed key has signed a recent connection')
     .option('--yes', 'do not ask for confirmation')

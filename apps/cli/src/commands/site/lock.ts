@@ -1,24 +1,16 @@
 /** `xylem site lock` and `xylem site unlock`. */
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { AgentConfig } from '@xylem/agent/config';
 import { errorMessage, escapeUnprintable } from '@xylem/base';
-import {
-  LOGIN_NAMESPACE,
-  RELEASE_NAMESPACE,
-  formatSshFingerprint,
-  isSignerUsable,
-  parseAllowedSigners,
-  parseRevokedKeys,
-  verifySignedLogin,
-} from '@xylem/pki/signers';
+import { parseAllowedSigners, parseRevokedKeys, verifySignedLogin } from '@xylem/pki/signers';
 import type { SignerList } from '@xylem/pki/signers';
 import { confirmOrCancel } from '@xylem/client/terminal/confirm';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { readInputFile } from '@xylem/client/terminal/text-file';
 import { fetchSiteReport, setAgentKey, writeAgentFile } from '../../host/site-files.ts';
-import { formatTable } from '../admin/agents.ts';
-import { findSite, printState, readNodeName } from './state.ts';
+import { findSite, formatSigners, printState, readNodeName } from './state.ts';
 import type { SiteFlags } from './state.ts';
 
 export interface LockFlags extends SiteFlags {
@@ -29,7 +21,7 @@ export interface LockFlags extends SiteFlags {
   readonly yes?: boolean;
 }
 
-const USES = { logins: LOGIN_NAMESPACE, releases: RELEASE_NAMESPACE } as const;
+const REVOKED_KEYS_FILE = 'revoked_keys';
 const CONSEQUENCES = `these stop working there, and their open connections are cut:
   terminals and files in the web UI, web apps, the SSH gateway, HTTP CONNECT, published ports and hosts
   the xylem command with a login that no listed key has signed, or older than 0.5
@@ -42,10 +34,14 @@ export async function lockSite(names: readonly string[], flags: LockFlags, termi
   const kept = flags.all === true ? undefined : config.lock?.nodes;
   const nodes = names.length === 0 ? kept : [...new Set(names.map((name) => readNodeName(name, config)))];
   const signers = readKeys(flags.signers ?? config.lock?.signersFile, parseAllowedSigners);
-  const revoked = readKeys(flags.revoked ?? config.lock?.revokedKeysFile, parseRevokedKeys);
+  // Revocations accumulate and outlast an unlock, so that no command readmits a key by accident.
+  const earlierFile = config.lock?.revokedKeysFile ?? [join(directory, REVOKED_KEYS_FILE)].find(existsSync);
+  const revoked = [earlierFile, flags.revoked].flatMap((file) => readKeys(file, parseRevokedKeys) ?? []);
   if (signers === undefined)
     throw new CommandError(STATUS.usage, 'add --signers FILE, with the lines that xylem login --sign-with KEY prints');
-  const list = { signers: signers.keys, revoked: revoked?.keys ?? [] };
+  if (signers.keys.length === 0)
+    throw new CommandError(STATUS.usage, 'the signers file lists no key; to admit nobody, run: xylem site close');
+  const list = { signers: signers.keys, revoked: revoked.flatMap(({ keys }) => keys) };
   if (flags.force !== true) await assertSomeoneGetsIn(list, config);
   const what =
     nodes === undefined ? 'every node and network' : `only the host of ${nodes.join(' and ')}, under any name,`;
@@ -60,9 +56,10 @@ export async function lockSite(names: readonly string[], flags: LockFlags, termi
     writeAgentFile(join(directory, name), text),
     join(directory, name)
   );
+  const revokedText = revoked.map(({ text }) => `${text.trimEnd()}\n`).join('');
   setAgentKey(directory, 'lock', {
     ...config.lock,
-    ...(flags.revoked !== undefined && { revokedKeysFile: install('revoked_keys', revoked?.text ?? '') }),
+    revokedKeysFile: flags.revoked === undefined ? earlierFile : install(REVOKED_KEYS_FILE, revokedText),
     ...(flags.signers !== undefined && { signersFile: install('allowed_signers', signers.text) }),
     nodes,
   });
@@ -97,15 +94,10 @@ async function assertSomeoneGetsIn(list: SignerList, config: AgentConfig): Promi
   const problems = logins.map((login) => verifySignedLogin(login).findProblem(list, Date.now()));
   if (problems.includes(undefined)) return;
   const cause = problems.at(-1) ?? 'no signed login has connected since the agent started';
-  const remedy = 'have a listed user run xylem login --sign-with KEY and connect once, or add --force';
-  throw new CommandError(STATUS.failed, `this could lock everyone out: ${escapeUnprintable(cause)}; ${remedy}`);
-}
-
-function formatSigners(list: SignerList): string {
-  const rows = list.signers.map((signer) => {
-    const uses = Object.entries(USES).filter(([, namespace]) => isSignerUsable(list, signer, namespace, Date.now()));
-    const key = `${signer.isAuthority ? 'certificates of ' : ''}${formatSshFingerprint(signer.key)}`;
-    return [signer.principals, key, uses.map(([use]) => use).join(', ') || 'nothing at present'];
-  });
-  return formatTable([['USERS', 'KEY', 'MAY SIGN'], ...rows]).replaceAll(/^(?=.)/gm, '  ');
+  const remedy =
+    config.lock === undefined
+      ? 'have a listed user run xylem login --sign-with KEY and connect once'
+      : 'first list a new key beside the present ones and have its user connect once';
+  const refusal = `nothing was changed, because this could lock everyone out: ${escapeUnprintable(cause)}`;
+  throw new CommandError(STATUS.failed, `${refusal}; ${remedy}, or add --force`);
 }

@@ -4,6 +4,8 @@ import type { OwnerState } from '@xylem/agent/owner/gate';
 import { readLock } from '@xylem/agent/owner/lock';
 import { findSwitchFile, isOpen, readSwitch } from '@xylem/agent/owner/switch';
 import { errorMessage, escapeUnprintable, foldCase, isName, parseDuration, truncateToSeconds } from '@xylem/base';
+import { LOGIN_NAMESPACE, RELEASE_NAMESPACE, formatSshFingerprint, isSignerUsable } from '@xylem/pki/signers';
+import type { SignerList } from '@xylem/pki/signers';
 import { formatSuggestion } from '@xylem/client/cluster/name-cache';
 import { findAgentDirectory, readAgentConfig } from '@xylem/client/host/installations';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
@@ -12,11 +14,13 @@ import { formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { fetchSiteReport } from '../../host/site-files.ts';
+import { formatTable } from '../admin/agents.ts';
 
 export interface SiteFlags extends JsonFlag {
   readonly dir?: string;
 }
 
+const USES = { logins: LOGIN_NAMESPACE, releases: RELEASE_NAMESPACE } as const;
 const MAX_DURATION_MS = 3_650 * 86_400_000;
 
 export async function findSite({
@@ -71,13 +75,24 @@ function describeLock({ lock }: OwnerState): string {
   return `${what} locked to the keys in ${lock.signersFile}`;
 }
 
-export async function printState(flags: SiteFlags, terminal: Terminal): Promise<void> {
+export function formatSigners(list: SignerList): string {
+  const rows = list.signers.map((signer) => {
+    const uses = Object.entries(USES).filter(([, namespace]) => isSignerUsable(list, signer, namespace, Date.now()));
+    const key = `${signer.isAuthority ? 'certificates of ' : ''}${formatSshFingerprint(signer.key)}`;
+    return [signer.principals, key, uses.map(([use]) => use).join(', ') || 'nothing at present'];
+  });
+  const revoked = list.revoked.map((key) => ['*', formatSshFingerprint(key), 'nothing: revoked']);
+  return formatTable([['USERS', 'KEY', 'MAY SIGN'], ...rows, ...revoked]).replaceAll(/^(?=.)/gm, '  ');
+}
+
+export async function printState(flags: SiteFlags, terminal: Terminal, { withKeys = false } = {}): Promise<void> {
   const { config } = await findSite(flags);
   const state = await confirmState(config);
   const { open, lock = null, problems, isRunning } = state;
   const text = [`site ${config.leaf} is ${describeSwitch(state)}`, describeLock(state)].map(escapeUnprintable);
   const json = { site: config.leaf, closed: !isOpen(state), open, lock, problems, running: isRunning };
   terminal.out(flags.json === true ? formatJsonOutput(json) : `${text.join('\n')}\n`);
+  if (withKeys && lock !== null && flags.json !== true) terminal.out(formatSigners(readLock(lock)));
   if (!isRunning) terminal.note(`no agent listens at ${config.ops.listen}; this applies when it starts\n`);
   for (const problem of problems) terminal.note(`xylem: ${escapeUnprintable(problem)}\n`);
 }

@@ -37,10 +37,7 @@ interface OwnerGateDeps {
 }
 
 const MAX_LOGINS = 256;
-const CLOSED: Denial = {
-  reason: 'closed',
-  detail: 'the site is closed by its owner; ask them to run: xylem site open',
-};
+const CLOSED = 'the site is closed by its owner, who can run: xylem site open';
 const UNSIGNED =
   'it admits only the xylem command, with a login that an SSH key has signed: xylem login --sign-with KEY';
 const UNUSABLE =
@@ -87,7 +84,7 @@ export class OwnerGate {
   }
 
   findClosure(node: string): Denial | undefined {
-    return isOpen(this.#switch, node) ? undefined : CLOSED;
+    return isOpen(this.#switch, node) ? undefined : { reason: 'closed', detail: `${CLOSED} ${node} --for 2h` };
   }
 
   /** Decides by the dialled name. `checkHost` covers the other names of a locked host. */
@@ -131,7 +128,7 @@ export class OwnerGate {
 
   /** Returns the reason to refuse an upgrade. Another build could ignore both the switch and the lock. */
   findUpgradeRefusal(order: UpgradeOrderStatement, release: tunnel.SignedRelease | undefined): string | undefined {
-    if (!isOpen(this.#switch)) return CLOSED.detail;
+    if (!isOpen(this.#switch)) return `${CLOSED} --for 2h`;
     if (this.#lock === undefined) return undefined;
     const refuse = (cause?: string): string | undefined => cause && `the site is locked by its owner, and ${cause}`;
     if (this.#lock.problem !== undefined) return refuse(UNUSABLE);

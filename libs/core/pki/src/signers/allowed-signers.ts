@@ -30,7 +30,8 @@ const TIME = /^(\d{4})(\d\d)(\d\d)(?:(\d\d)(\d\d)(\d\d)?)?(Z|UTC)?$/i;
 /** Throws at the first invalid line, where OpenSSH may skip it. Messages do not quote the file. */
 export function parseAllowedSigners(text: string): readonly AllowedSigner[] {
   return parseLines(text, (line) => {
-    if (KEY.test(line)) throw new Error('the key has no user name before it; write: USER KEY-TYPE KEY');
+    if (KEY.test(line))
+      throw new Error('the key has no user name before it; write: USER namespaces="xylem-login" KEY-TYPE KEY');
     const [, principals = '', rest = ''] = FIELD.exec(line) ?? [];
     const [, optionText = '', keyText = rest] = KEY.test(rest) ? [] : (FIELD.exec(rest) ?? []);
     const key = parseKeyText(keyText);
