@@ -14,6 +14,7 @@ show() { systemctl show --value --property=$1 xylem-server; }
 registry() { pgrep -fn '^/usr/local/bin/.* server-registry'; }
 as_proxy() { nsenter --mount --target $(show MainPID) setpriv --reuid xylem-server-proxy --regid xylem-server-shared --clear-groups "$@"; }
 refused() { if as_proxy "$@"; then exit 1; fi; }
+assert_owner() { test "$(stat --format %U $dir $dir/store.db | uniq)" = xylem-server-registry; }
 dir=/var/lib/xylem/server
 mkdir /etc/systemd/system/xylem-server.service.d
 printf '[Service]\\nStandardOutput=append:/out/server.log\\n' > /etc/systemd/system/xylem-server.service.d/log.conf
@@ -28,6 +29,7 @@ truncate --size 64M $dir/root-proxy.audit
 
 xylem server
 main=$(show MainPID)
+assert_owner
 for pid in $main $(registry); do echo "result: $(ps -o user:40= $pid) $(grep CapPrm /proc/$pid/status | cut -f 2)"; done
 for file in store.db store.db-wal copy.db admin/key.pem registry.yaml registry.audit first-password; do
   test -e $dir/$file
@@ -72,6 +74,12 @@ sed -i '$d' $dir/registry.yaml
 
 /out/xylem-0.4 server
 retry xylem ssh web.berlin echo result: rolled back
+
+systemctl stop xylem-server
+rm -r $(realpath $dir) $dir
+xylem server --user root --address 127.0.0.1 --yes
+assert_owner
+echo result: installed anew
 `;
 
 /** @param tree As for `runUnderSystemd`. */
@@ -88,6 +96,7 @@ export async function checkServerAccounts(t: TestContext, tree?: string): Promis
     'stopped with success, 0 processes left',
     'status 2',
     'rolled back',
+    'installed anew',
   ];
   assert.deepEqual(log.match(/(?<=^result: ).*/gm), expected, log.slice(-8_000));
 }

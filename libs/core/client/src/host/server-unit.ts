@@ -5,12 +5,14 @@
  */
 import { spawnSync } from 'node:child_process';
 import { hash } from 'node:crypto';
+import { chownSync, statSync } from 'node:fs';
 import { basename } from 'node:path';
 import { systemdCommand } from '../terminal/quoting.ts';
 import { SERVER_REGISTRY_COMMAND } from './self-command.ts';
 
 export const REGISTRY_SOCKET_FLAG = '--registry-socket';
 const TOOL_TIMEOUT_MS = 30_000;
+const NOBODY = 65_534;
 
 export function nameServerAccounts(directory: string): Readonly<Record<'registry' | 'proxy' | 'group', string>> {
   const name = basename(directory);
@@ -36,6 +38,15 @@ export function createServerAccounts(directory: string): string | undefined {
     if (status !== 0) return `${program} failed (${error?.message ?? stderr.trim()})`;
   }
   return undefined;
+}
+
+/**
+ * systemd 257 gives a dynamic user's directory to nobody:nogroup and mounts it ID-mapped. It would keep that owner when
+ * it moves the directory out of /var/lib/private, where any process of `nobody` could then read it. With another group,
+ * systemd gives it to the unit's user instead, and the running service can still use its files while it drains.
+ */
+export function endIdMapping(directory: string): void {
+  if (statSync(directory).uid === NOBODY) chownSync(directory, NOBODY, 0);
 }
 
 export function renderServerProcesses(directory: string, command: readonly string[], args: readonly string[]): string {

@@ -17,7 +17,7 @@ import { CommandError, STATUS } from '../terminal/exit.ts';
 import { systemdCommand } from '../terminal/quoting.ts';
 import { handoverSocketName, renderHandoverSettings, renderHandoverSocket } from './handover-unit.ts';
 import { selfCommand } from './self-command.ts';
-import { REGISTRY_SOCKET_FLAG, renderServerProcesses } from './server-unit.ts';
+import { REGISTRY_SOCKET_FLAG, endIdMapping, renderServerProcesses } from './server-unit.ts';
 
 /** A systemd service that runs `xylem`. */
 export interface Unit {
@@ -126,6 +126,7 @@ export async function installUnit(unit: Unit): Promise<boolean> {
     if (unit.isAgent === true)
       writeFileSync(handoverSocketPath(directory), renderHandoverSocket(directory), { mode: 0o644 });
     if (socketDropIn !== undefined) writeDropIn(socketDropInPath(directory), socketDropIn);
+    if (unit.hasTwoAccounts === true) endIdMapping(directory);
     await systemctl('daemon-reload');
     return isChanged;
   } catch (error) {
