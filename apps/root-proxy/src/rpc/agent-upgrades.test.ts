@@ -60,7 +60,7 @@ test('reaches an agent that has a tunnel only to another root proxy', async () =
   );
   assert.equal((await call(UpgradeService.deliverOrder, { agent: 'berlin/a2', order: 'x' })).delivered, false);
   assert.equal((await call(UpgradeService.deliverOrder, { agent: 'berlin/a1', order: 'y' })).delivered, true);
-  assert.deepEqual(sent, [{ $case: 'upgradeOrder', value: { statement: 'y' } }]);
+  assert.deepEqual(sent, [{ $case: 'upgradeOrder', value: { statement: 'y', release: undefined } }]);
 });
 
 test('refuses a user who is not an administrator', async () => {

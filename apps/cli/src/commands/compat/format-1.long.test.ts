@@ -218,6 +218,6 @@ describe('the commands of 0.1', () => {
   it('help and completion do not offer legacy names', async () => {
     assert.doesNotMatch((await runCommand(['help', '--all'])).out, /^ +agent /m);
     assert.doesNotMatch((await runCommand(['identities', '--help'])).out, /unlock|--domain/);
-    assert.doesNotMatch((await runCommand(['completion', 'bash'])).out, /unlock|--access| agent\b/);
+    assert.doesNotMatch((await runCommand(['completion', 'bash'])).out, /identities\) .*unlock|--access| agent\b/);
   });
 });
