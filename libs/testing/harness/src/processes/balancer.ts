@@ -87,12 +87,18 @@ function join(a: Socket, b: Socket): void {
     [b, a],
   ] as const) {
     from.setNoDelay(true);
-    from.on('error', () => to.resetAndDestroy());
+    from.on('error', () => reset(to));
     from.on('close', (hadError) => {
-      if (hadError || !from.readableEnded) to.resetAndDestroy();
+      if (hadError || !from.readableEnded) reset(to);
     });
     from.pipe(to);
   }
+}
+
+/** While shutdown(2) is in progress, a reset fails with EINVAL and leaks the handle, so the process never exits. */
+function reset(socket: Socket): void {
+  if (socket.writableEnded && !socket.writableFinished && socket.writableLength === 0) socket.destroy();
+  else socket.resetAndDestroy();
 }
 
 function split(address: string): { readonly host: string; readonly port: number } {
