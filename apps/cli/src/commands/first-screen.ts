@@ -6,9 +6,10 @@ export const COMMON_COMMANDS: Readonly<Record<string, Readonly<Record<string, st
   'Connect:': {
     login: 'log in to a root cluster',
     ls: 'list the nodes that you can reach',
-    ssh: 'open a shell on a node: xylem ssh web.berlin',
-    scp: 'copy files to or from a node',
+    ssh: 'open a shell on a node: xylem ssh web.berlin; see also scp',
     forward: 'forward a local port to a node: xylem forward db.berlin:5432',
+    db: 'connect to a database as yourself: xylem db connect orders.berlin',
+    access: 'request and approve temporary access',
     up: 'stay connected in the background, and reach nodes by name',
     doctor: 'find out why something does not work',
   },
@@ -19,6 +20,8 @@ export const COMMON_COMMANDS: Readonly<Record<string, Readonly<Record<string, st
     machines: 'list, approve, label, upgrade and remove machines',
     users: 'invite and manage users',
     policy: 'decide who may reach which nodes',
+    apply: 'apply the policy, users and labels from files in git',
+    audit: 'find out who did what',
   },
 };
 
@@ -39,8 +42,8 @@ function formatFirstScreen(program: Command): string {
   const groups = Object.entries(COMMON_COMMANDS).map(([heading, commands]) =>
     [heading, ...Object.entries(commands).flatMap(formatRow)].join('\n'),
   );
-  const more = 'For all commands and options, run: xylem help --all\nFor one command, run: xylem help COMMAND';
-  return `${[`Usage: xylem ${program.usage()}`, program.description(), ...groups, more].join('\n\n')}\n`;
+  const more = 'All commands and options: xylem help --all. One command: xylem help COMMAND';
+  return `${[`Usage: xylem ${program.usage()}\n${program.description()}`, ...groups, more].join('\n\n')}\n`;
 }
 
 /** Shortens the program's help. Call it last, because a command inherits the help settings of its parent. */

@@ -14,6 +14,7 @@ import type { CliFeature } from '@xylem/client/feature';
 import { connectionFlags } from '@xylem/client/options/common';
 import { updateStandardDirectory } from '../login/standard-directory.ts';
 import { offerLogin } from './account/login-offer.ts';
+import { describeChangedDeployment } from './deployment-notice.ts';
 
 const RELOAD_TIMEOUT_MS = 5_000;
 
@@ -28,6 +29,8 @@ export function addLoginHooks(
     running = command;
     await refreshCopy();
     program.setOptionValue('currentAtStart', unlessInvalid(currentProfile));
+    const deployment = await describeChangedDeployment(command);
+    if (deployment !== undefined) note(deployment);
     const [use] = features.flatMap(({ loginUse }) => loginUse?.(command) ?? []);
     return offerLogin(command, use ?? (command.name() === 'connect' ? 'connects' : undefined), note);
   });

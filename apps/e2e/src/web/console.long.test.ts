@@ -117,7 +117,8 @@ describe('the console', { timeout: 240_000 }, () => {
     assert.equal(diff.status, 1);
     assert.deepEqual(diff.out.split('Access changes:\n')[1]?.split('\n'), [
       '  + user:bob gains administrator rights',
-      '  + group:dba (alice, bob) gains db-*.oslo port 5432: on request for up to 4h, approved by user:tester',
+      '  + group:dba (alice, bob) gains db-*.oslo port 5432',
+      '      on request for up to 4h, approved by user:tester',
       `  + user:tester gains web.berlin port 80 as ${userInfo().username}`,
       '',
     ]);

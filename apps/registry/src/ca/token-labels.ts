@@ -71,7 +71,7 @@ export async function checkTokenLabels(store: RegistryStore, leaf: string, label
     throw new RegistryRequestError(
       'invalid',
       `site ${leaf} already has the label ${key}=${current}, which a token does not change`,
-      `run: xylem machines label ${leaf} ${quoteShellWord(`${key}=${value}`)}`,
+      `all machines of a site share its labels, so use another site, or see what a change would do: xylem machines label ${leaf} ${quoteShellWord(`${key}=${value}`)} --dry-run`,
     );
   }
   rejectInvalidLabels(() => changeSiteLabels(record, { node: '', set: labels, remove: [] }));

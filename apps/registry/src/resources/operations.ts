@@ -23,8 +23,8 @@ export const RESOURCE_OPERATIONS: readonly Operation[] = [
     caller: 'auditor',
     viaRootProxy: 'never',
     rateLimit,
-    handle: ({ owner }, { resources, callerName, access }) =>
-      resources.export(owner, choosePolicyView(callerName, access.activePolicy)),
+    handle: (request, { resources, callerName, access }) =>
+      resources.export(request, choosePolicyView(callerName, access.activePolicy)),
   }),
   operation(ResourceService.diffResources, {
     route: 'POST /v1/resources/diff',

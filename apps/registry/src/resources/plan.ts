@@ -16,6 +16,8 @@ export interface PlanOptions {
   readonly prune: boolean;
   readonly release: boolean;
   readonly takeOver: boolean;
+  /** Whether the files claim to contain every account. */
+  readonly isComplete?: boolean;
 }
 
 /** One step of a run. It is stored in the journal as JSON. */
@@ -50,6 +52,7 @@ export function planChanges(
   const all = [...declarations.values()];
   for (const each of all) if (each.resource.kind !== 'Publication') planner.declare(each);
   planner.handleUndeclared(declarations);
+  if (options.isComplete === true) planner.checkUnowned(declarations);
   for (const each of all) if (each.resource.kind === 'Publication') planner.declare(each);
   planner.checkReferences(declarations);
   const { changes, outcome, problems, warnings } = planner;
@@ -129,9 +132,27 @@ class Planner {
         this.changes.push({ ...orphan, action: 'forget', source: NO_SOURCE });
     }
     if (kept.length === 0) return;
-    const named =
-      kept.slice(0, MAX_NAMED).join(', ') + (kept.length > MAX_NAMED ? ` and ${kept.length - MAX_NAMED} more` : '');
-    this.warnings.push(`no longer in the files, but kept: ${named}; add --prune to remove them, or --release`);
+    this.warnings.push(
+      `no longer in the files, but kept: ${abbreviate(kept)}; add --prune to remove them, or --release`,
+    );
+  }
+
+  /**
+   * Reports the ways to log in that complete files lack, and that pruning leaves because they have no owner. Before the
+   * owner's first run, one may have been deleted from an export. Later, a refusal would also block the removal of leavers.
+   */
+  checkUnowned(declarations: ReadonlyMap<string, Declaration>): void {
+    const deployed = [...this.#deployment.resources];
+    const missing = deployed
+      .filter(([id, { ownership, isImplicit }]) => ownership === undefined && !isImplicit && !declarations.has(id))
+      .map(([, { resource }]) => resource)
+      .filter((resource) => (isUserResource(resource) ? resource.disabled !== true : resource.kind === 'WorkloadRule'));
+    if (missing.length === 0) return;
+    const problem = `not in the files, and not removed for lack of an owner: ${abbreviate(missing.map(formatResource))}`;
+    const remedy = 'add them to the files, or remove them with a command such as xylem users rm';
+    if (deployed.some(([, { ownership }]) => ownership?.owner === this.#options.owner))
+      this.warnings.push(`${problem}; ${remedy}`);
+    else this.#report(NO_SOURCE, `${problem}; ${remedy}; to keep them outside the files, add --release once`);
   }
 
   /** Checks the rules that span resources against the outcome, so that one run can move a key to another user. */
@@ -191,6 +212,12 @@ class Planner {
   #report(source: Source, message: string): void {
     this.problems.push({ ...source, message });
   }
+}
+
+function abbreviate(names: readonly string[]): string {
+  return (
+    names.slice(0, MAX_NAMED).join(', ') + (names.length > MAX_NAMED ? ` and ${names.length - MAX_NAMED} more` : '')
+  );
 }
 
 function listWritten(resource: Resource): OwnerRecord['written'] {

@@ -8,6 +8,7 @@ import { NO_SOURCE, formatResource, getResourceId, isUserResource, sortUnique } 
 import type { Problem, Resource, Source } from './resource.ts';
 import { SCHEMAS, quote } from './schema.ts';
 import type { GroupDeclaration } from './schema.ts';
+import type { DeploymentDeclaration } from './scope.ts';
 
 export interface ResourceFile {
   readonly path: string;
@@ -22,6 +23,7 @@ export interface Declaration {
 export interface ParsedFiles {
   /** By resource ID, in the order of the files. */
   readonly declarations: ReadonlyMap<string, Declaration>;
+  readonly scope: (DeploymentDeclaration & { readonly source: Source }) | undefined;
   readonly problems: readonly Problem[];
 }
 
@@ -75,6 +77,7 @@ class FileReader {
   readonly #groups: (GroupDeclaration & { readonly source: Source })[] = [];
   readonly #problems: Problem[] = [];
   readonly #pace = createPacer();
+  #scope: ParsedFiles['scope'];
   #documents = 0;
   #spareCharacters = MAX_CHARACTERS_AFTER_PROBLEM;
 
@@ -133,7 +136,7 @@ class FileReader {
         }
       }
     }
-    return { declarations: this.#declarations, problems: this.#problems };
+    return { declarations: this.#declarations, scope: this.#scope, problems: this.#problems };
   }
 
   async #readDocument(text: string, start: Source): Promise<void> {
@@ -177,6 +180,7 @@ class FileReader {
     for (const issue of parsed.error?.issues.slice(0, MAX_PROBLEMS) ?? []) this.#reportIssue(issue, `${kind}`, locator);
     const { data } = parsed;
     if (data?.kind === 'Group') this.#groups.push({ ...data, source });
+    else if (data?.kind === 'Deployment') this.#setScope(data, source);
     // The text of a block scalar starts on the line after its indicator.
     else if (data?.kind === 'Policy') this.#addPolicy(data.text, shift(locator.find(['text']), 2));
     else if (data !== undefined) this.#add({ resource: data, source });
@@ -199,6 +203,12 @@ class FileReader {
       ? `${keys === '' ? '' : `${keys}: `}${issue.message}`
       : `the key ${quote(keys)} is missing; add it`;
     this.#report(locator.find(path), `${kind}: ${message}`);
+  }
+
+  #setScope(declaration: DeploymentDeclaration, source: Source): void {
+    const earlier = this.#scope?.source;
+    if (earlier === undefined) this.#scope = { ...declaration, source };
+    else this.#report(source, `the deployment is also declared at ${earlier.path}:${earlier.line}; keep one`);
   }
 
   #addPolicy(written: string, start: Source): void {

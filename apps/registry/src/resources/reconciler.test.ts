@@ -253,13 +253,13 @@ test('shows who gains and loses access through rules, groups, labels, workload r
   const plan = await bench.diff(edited, { prune: true });
   assert.deepEqual(plan.access.map(formatAccessChange), [
     'user:carol loses administrator rights',
+    'the public gains web.berlin:80 at 20001',
     'user:alice gains db.* with env=staging port 5432',
-    'user:alice loses web.berlin port 80: was may publish at 20000-20099',
     'group:dev (alice, bob) gains db.osaka port 5432',
+    'workload-rule:ci has new conditions for logins as deploy',
+    'user:alice loses web.berlin port 80',
     'group:dev (alice, bob) loses db.tokyo port 5432',
     'the public loses web.berlin:80 at 20000',
-    'workload-rule:ci has new conditions for logins as deploy: the rule has changed',
-    'the public gains web.berlin:80 at 20001',
   ]);
   assert.deepEqual(plan.changes.find(({ name }) => name === 'alice')?.lines, ['-groups: ops', '+groups: dev']);
   assert.match(plan.warnings.join('\n'), /no administrator remains[^]*20001 is not served until the policy lets alice/);

@@ -24,6 +24,7 @@ import { findPossibleSecrets, reviewPlan } from './review.ts';
 import { Rollout } from './rollout.ts';
 import type { RolloutDeps } from './rollout.ts';
 import { explainError, quote } from './schema.ts';
+import { findDeploymentMismatch, identifyDeployment, writeDeploymentFile } from './scope.ts';
 import { StoreSnapshot } from './snapshot.ts';
 import { stageChange } from './stage-change.ts';
 import type { Run } from './stage-change.ts';
@@ -41,6 +42,8 @@ interface Prepared {
   readonly snapshot: StoreSnapshot;
   readonly stage: StagedStore;
 }
+
+type RunOptions = PlanOptions & { readonly otherDeployment: boolean };
 
 type Written = Pick<wire.ApplyResourcesResponse, 'finished' | 'skipped'>;
 
@@ -82,9 +85,13 @@ export class ResourceReconciler {
     return user !== undefined && findInstance(this.#deps.store.mirror, { ...record, user }) === record.instance;
   }
 
-  export(owner: string, view: PolicyView): Promise<wire.ExportResourcesResponse> {
+  export(
+    { owner, declareDeployment }: wire.ExportResourcesRequest,
+    view: PolicyView,
+  ): Promise<wire.ExportResourcesResponse> {
     return this.#enqueue('read', async () => {
-      const { resources, revision } = await readDeployment(await this.#loadSnapshot());
+      const snapshot = await this.#loadSnapshot();
+      const { resources, revision } = await readDeployment(snapshot);
       const selected = [...resources.values()].filter(({ ownership, isImplicit }) =>
         owner === '' ? !isImplicit : ownership?.owner === owner,
       );
@@ -92,7 +99,10 @@ export class ResourceReconciler {
       const written = selected
         .map((each) => withoutDefaults(each, defaults))
         .map((each) => (each.kind === 'Policy' ? { ...each, text: view(each.text) } : each));
-      return { files: await writeResourceFiles(written), revision, warnings: written.flatMap(findPossibleSecrets) };
+      const files = await writeResourceFiles(written);
+      if (declareDeployment === true && files.length > 0)
+        files.push(writeDeploymentFile(identifyDeployment(snapshot, this.#deps.root)));
+      return { files, revision, warnings: written.flatMap(findPossibleSecrets) };
     });
   }
 
@@ -156,7 +166,7 @@ export class ResourceReconciler {
   }
 
   /** Validates the files by staging every change. */
-  async #prepare(files: ParsedFiles, options: PlanOptions, actor: string, view: PolicyView): Promise<Prepared> {
+  async #prepare(files: ParsedFiles, given: RunOptions, actor: string, view: PolicyView): Promise<Prepared> {
     const snapshot = await this.#loadSnapshot();
     const deployment = await readDeployment(snapshot);
     const stage = new StagedStore(this.#deps.store, snapshot);
@@ -166,6 +176,12 @@ export class ResourceReconciler {
       return { plan, changes: [], snapshot, stage };
     };
     if (files.problems.length > 0) return refuse(files.problems);
+    const { scope } = files;
+    const mismatch = scope && findDeploymentMismatch(scope, identifyDeployment(snapshot, this.#deps.root));
+    if (scope !== undefined && mismatch !== undefined && !given.otherDeployment)
+      return refuse([{ ...scope.source, message: mismatch }]);
+    const isComplete = scope?.complete === true && !given.release;
+    const options = { ...given, isComplete, prune: given.prune || isComplete };
     if (files.declarations.size === 0 && !options.release) {
       const effect = options.prune ? `, so pruning would remove everything that ${options.owner} owns` : '';
       return refuse([{ ...NO_SOURCE, message: `the files contain no resources${effect}; check the path` }]);
@@ -236,13 +252,13 @@ export class ResourceReconciler {
   }
 }
 
-function readOptions({ owner, prune, release, takeOver }: wire.DesiredResources): PlanOptions {
+function readOptions({ owner, prune, release, takeOver, otherDeployment = false }: wire.DesiredResources): RunOptions {
   if (owner !== '' && !OWNER_NAME.test(owner)) {
     const remedy = 'use 1 to 100 letters, digits or . _ - / @, such as acme/infra';
     throw new RegistryRequestError('invalid', `invalid owner ${quote(owner)}`, remedy);
   }
   if (prune && release) throw new RegistryRequestError('invalid', 'cannot both prune and release', 'choose one');
-  return { owner: owner || DEFAULT_OWNER, prune, release, takeOver };
+  return { owner: owner || DEFAULT_OWNER, prune, release, takeOver, otherDeployment };
 }
 
 /** Checks a new policy against the users and labels that the run leaves. */

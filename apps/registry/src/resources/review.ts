@@ -4,8 +4,8 @@ import { isAdmin, mayPublish, readPolicy } from '@xylem/policy';
 import type { Policy } from '@xylem/policy';
 import { decodeSiteLabels } from '@xylem/policy/labels';
 import type { SiteLabelMap } from '@xylem/policy/labels';
-import { diffAccess } from '@xylem/policy/review';
-import type { AccessState } from '@xylem/policy/review';
+import { diffAccess, sortByRisk } from '@xylem/policy/review';
+import type { AccessRisk, AccessState } from '@xylem/policy/review';
 import type { resources as wire } from '@xylem/wire/admin';
 import { removalWarnings } from '../policy/name-reuse.ts';
 import type { PolicyView } from '../policy/policy-view.ts';
@@ -23,6 +23,8 @@ type Review = Pick<wire.ResourcePlan, 'changes' | 'access' | 'accessOmitted' | '
 
 type ChangeOfResource = Pick<Change, 'action' | 'before' | 'after'>;
 
+type RankedChange = wire.ResourceAccessChange & { readonly risk: AccessRisk };
+
 const NO_POLICY: Policy = { groups: new Map(), admins: [], rules: [], cutOpenConnections: true };
 
 export function reviewPlan({ changes, outcome }: Plan, deployment: Deployment, view: PolicyView): Review {
@@ -30,9 +32,10 @@ export function reviewPlan({ changes, outcome }: Plan, deployment: Deployment, v
   const listed = changes.filter(({ action }) => action !== 'forget');
   const [before, after] = [toAccessState(deployed, deployment), toAccessState([...outcome.values()], deployment)];
   const diff = diffAccess(before, after, Date.now());
+  const direct = [...changes, ...listEndedPublications(outcome, after)].flatMap(listDirectAccess);
   return {
     changes: listed.map((change) => ({ ...pick(change), lines: describeChange(change, view) })),
-    access: [...diff.changes, ...[...changes, ...listEndedPublications(outcome, after)].flatMap(listDirectAccess)],
+    access: sortByRisk([...diff.changes, ...direct]),
     accessOmitted: diff.omitted,
     accessIncomplete: diff.incomplete,
     warnings: [...findLockout(before, after), ...changes.flatMap((change) => findWarnings(change, after))],
@@ -96,18 +99,18 @@ function listEndedPublications(outcome: Plan['outcome'], { users }: AccessState)
 }
 
 /** Returns the access that workload rules, publications and a user's logins and keys give outside the policy's rules. */
-function listDirectAccess({ action, before, after }: ChangeOfResource): wire.ResourceAccessChange[] {
+function listDirectAccess({ action, before, after }: ChangeOfResource): RankedChange[] {
   if (action === 'adopt' || (isUserResource(before ?? after) && action !== 'update')) return [];
   const [old, wanted] = [listGrants(before), listGrants(after)];
   const subject = describeGrantee(after ?? before);
   const toWire =
-    (kind: string, conditions = '') =>
-    (access: string) => ({ subject, kind, access, conditions, users: [], userCount: 0 });
+    (kind: string, risk: AccessRisk, conditions = '') =>
+    (access: string) => ({ subject, kind, access, conditions, risk, users: [], userCount: 0 });
   const kept = after?.kind === 'WorkloadRule' ? [...old].filter((each) => wanted.has(each)) : [];
   return [
-    ...subtract(old, wanted).map(toWire('loses')),
-    ...subtract(wanted, old).map(toWire('gains')),
-    ...kept.map(toWire('changes', 'the rule has changed')),
+    ...subtract(old, wanted).map(toWire('loses', 'restriction')),
+    ...subtract(wanted, old).map(toWire('gains', after?.kind === 'Publication' ? 'broad-access' : 'access')),
+    ...kept.map(toWire('changes', 'conditions', 'the rule has changed')),
   ];
 }
 

@@ -18,6 +18,7 @@ import { MAX_SSH_KEYS } from '../users/users.ts';
 import { readKeySet } from '../workloads/workload-rules.ts';
 import { sortUnique } from './resource.ts';
 import type { Resource, UserResource } from './resource.ts';
+import type { DeploymentDeclaration } from './scope.ts';
 
 /** Adds a group to users that the files declare. It is not stored by itself. */
 export interface GroupDeclaration {
@@ -142,8 +143,16 @@ const publication = z
   })
   .transform((fields): Resource => ({ kind: 'Publication', ...fields }));
 
+const deployment = z
+  .strictObject({
+    name: text.min(1, 'expected an address, such as xylem.example.com:7200').max(300).optional(),
+    pin: text.regex(/^sha256:[0-9a-f]{64}$/, 'expected the pin that xylem export writes').optional(),
+    complete: boolean.default(false),
+  })
+  .transform((fields): DeploymentDeclaration => ({ kind: 'Deployment', ...fields }));
+
 /** The schema of a document without its `kind`, by kind. */
-export const SCHEMAS: Readonly<Record<string, z.ZodType<Resource | GroupDeclaration>>> = {
+export const SCHEMAS: Readonly<Record<string, z.ZodType<Resource | GroupDeclaration | DeploymentDeclaration>>> = {
   Policy: z.strictObject({ text }).transform((fields): Resource => ({ kind: 'Policy', name: 'policy', ...fields })),
   User: account('User'),
   Group: z
@@ -153,4 +162,5 @@ export const SCHEMAS: Readonly<Record<string, z.ZodType<Resource | GroupDeclarat
   WorkloadRule: workloadRule,
   Labels: siteLabels,
   Publication: publication,
+  Deployment: deployment,
 };

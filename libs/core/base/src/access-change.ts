@@ -9,7 +9,6 @@ interface ChangeSubject {
 interface ChangeDetails {
   readonly kind: string;
   readonly access: string;
-  readonly conditions: string;
 }
 
 /** Lists the users whom a change for a group affects, such as `alice, bob and 3 more`. */
@@ -17,12 +16,12 @@ export function formatAffectedUsers({ users, userCount }: ChangeSubject): string
   return `${users.join(', ')}${userCount > users.length ? ` and ${userCount - users.length} more` : ''}`;
 }
 
-/** Formats a change as a sentence, such as `group:dba (alice, bob) gains db.berlin port 5432`. */
+/** Formats a change without its conditions, such as `group:dba (alice, bob) gains db.berlin port 5432`. */
 export function formatAccessChange(change: ChangeSubject & ChangeDetails): string {
-  const { subject, userCount, kind, access, conditions } = change;
+  const { subject, userCount, kind, access } = change;
   const users = userCount > 0 ? ` (${formatAffectedUsers(change)})` : '';
   const verb = kind === 'changes' ? 'has new conditions for' : kind;
-  return `${subject}${users} ${verb} ${access}${conditions === '' ? '' : `: ${conditions}`}`;
+  return `${subject}${users} ${verb} ${access}`;
 }
 
 /** Returns one warning sentence for each size limit that left the policy comparison incomplete. */

@@ -12,6 +12,8 @@ import type { Policy } from './rules/types.ts';
 
 export { diffAccess } from './diff/diff-state.ts';
 export type { AccessState } from './diff/diff-state.ts';
+export { sortByRisk } from './diff/risk.ts';
+export type { AccessRisk } from './diff/risk.ts';
 export type { PolicyAccessDiff };
 export { outlinePolicyText } from './outline.ts';
 export type { PolicyOutline, RuleOutline, SubjectOutline } from './outline.ts';

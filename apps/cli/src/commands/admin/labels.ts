@@ -1,8 +1,11 @@
+import { isDeepStrictEqual } from 'node:util';
 import { escapeUnprintable, isName, foldHostName } from '@xylem/base';
 import { formatColumns } from '@xylem/status';
 import {
+  changeSiteLabels,
   decodeSiteLabels,
   emptySiteLabels,
+  encodeSiteLabels,
   formatLabels,
   getNodeLabels,
   matchesLabelSelector,
@@ -15,16 +18,25 @@ import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
+import type { Registry } from '@xylem/client/admin/admin-client';
+import { confirmOrCancel } from '@xylem/client/terminal/confirm';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import { readLabelInput } from '@xylem/client/terminal/label-input';
+import { canPrompt } from '@xylem/client/terminal/prompt';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addCommandGroup, adminFlags, append, withAdminOptions } from '@xylem/client/options/common';
 import { fetchSiteLabels } from '../../admin/site-labels.ts';
+import { fetchAccessState, previewAccess, warnIfManaged } from './preview.ts';
 
 interface ListLabelsFlags extends JsonFlag {
   readonly label?: readonly string[];
+}
+
+interface UpdateFlags extends JsonFlag {
+  readonly dryRun?: boolean;
+  readonly yes?: boolean;
 }
 
 /** Parses `berlin` as a site and `web.berlin` as a node. The node is empty for a site. */
@@ -38,21 +50,53 @@ export function parseLabelTarget(text: string): { readonly leaf: string; readonl
   );
 }
 
+/** Adds the options that `updateLabels` reads. */
+export function withLabelUpdateOptions(command: Command): Command {
+  return withAdminOptions(command)
+    .option('--dry-run', 'show who would gain and lose access, and change nothing')
+    .option('--yes', 'do not ask for confirmation if a protection ends, or if files manage the labels')
+    .option(...JSON_OPTION);
+}
+
+/** Prints the effect of an update, and returns the response that the registry would give. */
+async function previewLabels(
+  registry: Registry,
+  { leaf, node, set, remove }: admin.UpdateLabelsRequest,
+  terminal: Terminal,
+): Promise<admin.UpdateLabelsResponse & { readonly needsConfirmation: boolean }> {
+  const before = await fetchAccessState(registry);
+  const current = before.policy.siteLabels?.get(leaf) ?? emptySiteLabels(leaf);
+  const site = readLabelInput(() => changeSiteLabels(current, { node, set: parseLabels(set), remove }));
+  const response = { site: encodeSiteLabels(site), changed: !isDeepStrictEqual(site, current), warnings: [] };
+  if (!response.changed) return { ...response, needsConfirmation: false };
+  const siteLabels = new Map(before.policy.siteLabels).set(leaf, site);
+  const { changes } = previewAccess(before, { ...before, policy: { ...before.policy, siteLabels } }, terminal);
+  const isManaged = await warnIfManaged(registry, { kind: 'Labels', name: leaf }, terminal);
+  return { ...response, needsConfirmation: isManaged || changes.some(({ risk }) => risk === 'protection-removed') };
+}
+
 export async function updateLabels(
   request: admin.UpdateLabelsRequest,
   command: Command,
   terminal: Terminal,
 ): Promise<void> {
   const { leaf, node } = request;
-  const { site, changed, warnings } = await withRegistry(adminFlags(command), ({ channel, deadlineMs }) =>
-    channel.unary(AdminService.updateLabels, request, deadlineMs),
-  );
+  const { dryRun = false, yes, json } = command.opts<UpdateFlags>();
+  const preview = await withRegistry(adminFlags(command), (registry) => previewLabels(registry, request, terminal));
+  // Scripts have always run without --yes.
+  if (preview.needsConfirmation && !dryRun && canPrompt()) await confirmOrCancel('change the labels?', yes, terminal);
+  const { site, changed, warnings } = dryRun
+    ? preview
+    : await withRegistry(adminFlags(command), ({ channel, deadlineMs }) =>
+        channel.unary(AdminService.updateLabels, request, deadlineMs),
+      );
   const labels = getNodeLabels(site === undefined ? emptySiteLabels(leaf) : decodeSiteLabels(site), node);
   for (const warning of warnings) terminal.note(`warning: ${escapeUnprintable(warning)}\n`);
-  if (command.opts<JsonFlag>().json === true)
+  if (json === true)
     return terminal.out(formatJsonOutput({ site: leaf, node: node === '' ? null : node, labels, changed }));
   const subject = node === '' ? `site ${leaf}` : `node ${node}.${leaf}`;
-  terminal.out(`${subject}: ${formatLabels(labels).join(',') || 'no labels'}${changed ? '' : ' (unchanged)'}\n`);
+  const remark = changed ? (dryRun ? ' (dry run; nothing was changed)' : '') : ' (unchanged)';
+  terminal.out(`${subject}: ${formatLabels(labels).join(',') || 'no labels'}${remark}\n`);
 }
 
 /** Parses label keys, of which each text may list several. */
@@ -97,16 +141,14 @@ export function addLabelsCommand(program: Command, terminal: Terminal): void {
     .option('--label <selector>', 'list only what has this label, such as env=prod (repeatable)', append)
     .option(...JSON_OPTION)
     .action((site: string | undefined, _: unknown, self: Command) => listLabels(site, self, terminal));
-  withAdminOptions(labels.command('set <site-or-node> <key=value...>'))
+  withLabelUpdateOptions(labels.command('set <site-or-node> <key=value...>'))
     .description('add or change labels of a site, such as berlin, or of a node, such as web.berlin')
-    .option(...JSON_OPTION)
     .action((target: string, pairs: readonly string[], _: unknown, self: Command) => {
       const set = formatLabels(readLabelInput(() => parseLabels(pairs)));
       return updateLabels({ ...parseLabelTarget(target), set, remove: [] }, self, terminal);
     });
-  withAdminOptions(labels.command('rm <site-or-node> <key...>'))
+  withLabelUpdateOptions(labels.command('rm <site-or-node> <key...>'))
     .description('remove labels from a site or node')
-    .option(...JSON_OPTION)
     .action((target: string, keys: readonly string[], _: unknown, self: Command) => {
       const remove = parseLabelKeys(keys);
       return updateLabels({ ...parseLabelTarget(target), set: [], remove }, self, terminal);

@@ -1,13 +1,12 @@
-import { escapeUnprintable, formatAccessChange, formatAccessDiffLimits, lineDiff } from '@xylem/base';
+import { escapeUnprintable, lineDiff } from '@xylem/base';
 import { formatPolicyProblem } from '@xylem/policy';
 import { reviewPolicyText } from '@xylem/policy/review';
-import type { PolicyAccessDiff, PolicyReview } from '@xylem/policy/review';
+import type { PolicyReview } from '@xylem/policy/review';
 import { AdminService, fetchAllPages } from '@xylem/wire/admin';
 import type { Registry } from '@xylem/client/admin/admin-client';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
+import { listAccessChanges } from '../../admin/access-changes.ts';
 import { fetchSiteLabels } from '../../admin/site-labels.ts';
-
-const SIGNS: Readonly<Record<string, string>> = { gains: '+', loses: '-' };
 
 export interface PolicyDiffOutput {
   /** Text for standard output. Without `--json`, the text is empty if the file matches the active policy. */
@@ -46,18 +45,10 @@ export async function diffPolicy(
     return { text: formatJsonOutput(output), notes: [], differs };
   }
   if (!differs) return { text: '', notes: [], differs };
-  const output = [`--- version ${version} (active)`, '+++ file', ...lines, ...formatAccess(review.access)];
+  const summary = review.access === undefined ? [] : ['', ...listAccessChanges(review.access)];
+  const output = [`--- version ${version} (active)`, '+++ file', ...lines, ...summary];
   const text = output.map((line) => `${escapeUnprintable(line)}\n`).join('');
   return { text, notes: listNotes(review).map(escapeUnprintable), differs };
-}
-
-function formatAccess(access: PolicyAccessDiff | undefined): readonly string[] {
-  if (access === undefined) return [];
-  const lines = [
-    ...access.changes.map((change) => `${SIGNS[change.kind] ?? '~'} ${formatAccessChange(change)}`),
-    ...formatAccessDiffLimits(access),
-  ];
-  return lines.length === 0 ? ['', 'No access changes.'] : ['', 'Access changes:', ...lines.map((line) => `  ${line}`)];
 }
 
 function listNotes(review: PolicyReview): readonly string[] {

@@ -15,6 +15,7 @@ import type { Terminal } from '@xylem/client/terminal/terminal';
 import { readInputFile } from '@xylem/client/terminal/text-file';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
 import { diffPolicy } from './policy-diff.ts';
+import { warnIfManaged } from './preview.ts';
 import { readUserName } from './users.ts';
 
 /** Matches the header that `xylem policy get` writes, which records the version that the file is based on. */
@@ -200,9 +201,10 @@ export function addPolicyCommand(program: Command, terminal: Terminal): void {
       const text = readInputFile(file);
       const { expect: expected, check: checkOnly = false } = options;
       const from = file === '-' ? {} : { file };
-      await printFromRegistry(terminal, self, (registry) =>
-        setPolicy(registry, { text, ...from, expected, checkOnly }),
-      );
+      await printFromRegistry(terminal, self, async (registry) => {
+        if (!checkOnly) await warnIfManaged(registry, { kind: 'Policy', name: 'policy' }, terminal);
+        return setPolicy(registry, { text, ...from, expected, checkOnly });
+      });
     });
   withAdminOptions(policy.command('check <user> <node.site[:port]>'))
     .description('explain whether a user may connect to a node, even if the node is offline; exits with 77 if denied')

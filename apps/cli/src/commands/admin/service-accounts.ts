@@ -8,6 +8,7 @@ import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addCommandGroup, append, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
 import { formatAccountLockNotice } from './unix-accounts.ts';
+import { warnIfManaged } from './preview.ts';
 
 /** Registers `xylem service-accounts`. */
 export function addServiceAccountsCommand(program: Command, terminal: Terminal): void {
@@ -46,6 +47,7 @@ export function addServiceAccountsCommand(program: Command, terminal: Terminal):
     .option(...JSON_OPTION)
     .action((name: string, { json }: JsonFlag, self: Command) =>
       printFromRegistry(terminal, self, async ({ channel, deadlineMs }) => {
+        await warnIfManaged({ channel, deadlineMs }, { kind: 'User', name }, terminal);
         const result = await channel.unary(WorkloadService.removeServiceAccount, { name }, deadlineMs);
         const shown = escapeUnprintable(name);
         if (!result.removed)

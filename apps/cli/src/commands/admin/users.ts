@@ -16,6 +16,7 @@ import { formatJsonOutput } from '@xylem/client/terminal/json';
 import { fetchUser, fetchUsers } from '../../admin/admin-lists.ts';
 import { USER_LOGIN_HELP, addInvitationCommands } from './invitations.ts';
 import { LAST_ADMIN_YES_HELP, confirmUserChange } from './last-admin.ts';
+import { fetchAccessState, previewAccess, warnIfManaged } from './preview.ts';
 import { addScimCommand } from './scim.ts';
 import { formatAccountLockNotice } from './unix-accounts.ts';
 
@@ -256,6 +257,8 @@ function addUsersAddCommand(users: Command, terminal: Terminal): void {
       const sshKeys = options.sshKey?.flatMap((file) => readPublicKeys(file));
       const user = { name: known, groups, password, sshKeys, logins, replace };
       await printFromRegistry(terminal, self, async (registry) => {
+        if (replace && (groups ?? sshKeys ?? logins) !== undefined)
+          await warnIfManaged(registry, { kind: 'User', name: known }, terminal);
         const added = await addUser(registry, user);
         return options.json === true ? formatJsonOutput({ name: known, ...added }) : formatAddedUser(user, added);
       });
@@ -292,14 +295,22 @@ function addUsersSetCommand(users: Command, terminal: Terminal): void {
       const edit = readUserEdit(flags);
       // This also verifies the administrator credentials before prompting for a password.
       const before = await withRegistry(adminFlags(self), (registry) => requireUser(registry, name));
-      if (edit.removeGroups.length > 0) {
-        const groups = [...before.groups.filter((group) => !edit.removeGroups.includes(group)), ...edit.addGroups];
-        await confirmUserChange(self, { name, deactivate: false, groups }, terminal);
-      }
+      const groups = [...before.groups.filter((group) => !edit.removeGroups.includes(group)), ...edit.addGroups];
+      if (Object.values(edit).flat().length > 0)
+        await withRegistry(adminFlags(self), (registry) => previewUser(registry, { ...before, groups }, terminal));
+      if (edit.removeGroups.length > 0) await confirmUserChange(self, { name, deactivate: false, groups }, terminal);
       const password = await readChangedPassword(flags, name, terminal);
       const request = { name, ...edit, password: password?.reveal() ?? '' };
       await printFromRegistry(terminal, self, (registry) => updateUser(registry, request, flags.json === true));
     });
+}
+
+async function previewUser(registry: Registry, changed: admin.User, terminal: Terminal): Promise<void> {
+  const { name, groups, externalGroups, disabled } = changed;
+  const before = await fetchAccessState(registry);
+  const users = new Map(before.users).set(name, disabled ? undefined : [...groups, ...externalGroups]);
+  previewAccess(before, { ...before, users }, terminal);
+  await warnIfManaged(registry, { kind: 'User', name }, terminal);
 }
 
 /** Throws a CommandError if the flags change nothing, or if a key file is invalid. */
@@ -361,7 +372,10 @@ function addUserLifecycleCommands(users: Command, terminal: Terminal): void {
     .option('--yes', LAST_ADMIN_YES_HELP)
     .action(async (name: string, _: unknown, self: Command) => {
       await confirmUserChange(self, { name: readUserName(name), deactivate: true, groups: [] }, terminal);
-      await printFromRegistry(terminal, self, (registry) => removeUser(registry, readUserName(name)));
+      await printFromRegistry(terminal, self, async (registry) => {
+        await warnIfManaged(registry, { kind: 'User', name: readUserName(name) }, terminal);
+        return removeUser(registry, readUserName(name));
+      });
     });
   for (const [command, disabled] of [
     ['disable', true],

@@ -10,6 +10,7 @@ import type { Terminal } from '@xylem/client/terminal/terminal';
 import { readInputFile } from '@xylem/client/terminal/text-file';
 import { addCommandGroup, append, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
 import { formatRootFlags, readSeconds } from './workload-options.ts';
+import { warnIfManaged } from './preview.ts';
 
 interface RuleFlags extends JsonFlag {
   readonly issuer: string;
@@ -77,6 +78,7 @@ export function addWorkloadRulesCommand(program: Command, terminal: Terminal): v
     .option(...JSON_OPTION)
     .action((name: string, { json }: JsonFlag, self: Command) =>
       printFromRegistry(terminal, self, async ({ channel, deadlineMs }) => {
+        await warnIfManaged({ channel, deadlineMs }, { kind: 'WorkloadRule', name }, terminal);
         const { removed } = await channel.unary(WorkloadService.removeWorkloadRule, { name }, deadlineMs);
         const subject = `workload rule ${escapeUnprintable(name)}`;
         if (!removed) throw new CommandError(STATUS.noHost, `${subject} not found; see: xylem workload-rules ls`);

@@ -19,6 +19,7 @@ interface DesiredFlags extends JsonFlag {
   readonly prune?: boolean;
   readonly release?: boolean;
   readonly takeOver?: boolean;
+  readonly otherDeployment?: boolean;
   readonly expect?: string;
   readonly dryRun?: boolean;
 }
@@ -35,7 +36,7 @@ const EXAMPLE = `
 Examples:
   xylem export --out access/     write the current resources to files
   xylem diff access/             show what would change, and who gains and loses access
-  xylem apply access/ --prune    apply the files, and remove what was deleted from them
+  xylem apply access/            apply the files, and remove what was deleted from them
 
 See docs/operate/configuration-as-code.md for the format.`;
 
@@ -58,7 +59,7 @@ export function addResourceCommands(program: Command, terminal: Terminal): void 
     .addHelpText('after', EXAMPLE)
     .action(async ({ out, owner = '' }: { out?: string; owner?: string }, self: Command) => {
       const { files, warnings } = await call(self, ({ channel, deadlineMs }) =>
-        channel.unary(ResourceService.exportResources, { owner }, deadlineMs),
+        channel.unary(ResourceService.exportResources, { owner, declareDeployment: true }, deadlineMs),
       );
       printWarnings(terminal, warnings);
       if (files.length === 0) terminal.note('there are no resources to export\n');
@@ -73,9 +74,14 @@ export function addResourceCommands(program: Command, terminal: Terminal): void 
 function withDesiredOptions(command: Command): Command {
   return withAdminOptions(command)
     .option('--owner <name>', 'who manages these resources, such as a repository (default: "default")')
-    .addOption(new Option('--prune', "remove the owner's resources that are not in the files").conflicts('release'))
+    .addOption(
+      new Option('--prune', "remove the owner's resources that are not in the files, as complete: true does").conflicts(
+        'release',
+      ),
+    )
     .option('--release', "stop managing the owner's resources that are not in the files, and keep them")
     .option('--take-over', 'accept resources that belong to another owner')
+    .option('--other-deployment', 'accept files that name another deployment')
     .option(...JSON_OPTION)
     .addHelpText('after', EXAMPLE);
 }
@@ -129,9 +135,9 @@ function explainUnknownOutcome(error: unknown): never {
 }
 
 function readDesired(paths: readonly string[], flags: DesiredFlags): resources.DesiredResources {
-  const { owner = '', prune = false, release = false, takeOver = false } = flags;
+  const { owner = '', prune = false, release = false, takeOver = false, otherDeployment } = flags;
   if (flags.owner === '') throw new CommandError(STATUS.usage, '--owner is empty; give a name, or omit the option');
-  return { files: readResourceFiles(paths), owner, prune, release, takeOver };
+  return { files: readResourceFiles(paths), owner, prune, release, takeOver, otherDeployment };
 }
 
 function call<Response>(command: Command, run: (registry: Registry) => Promise<Response>): Promise<Response> {

@@ -1,9 +1,10 @@
 /** Formats what `xylem diff` and `xylem apply` print. */
-import { escapeUnprintable, formatAccessChange, formatAccessDiffLimits } from '@xylem/base';
+import { escapeUnprintable } from '@xylem/base';
 import type { resources } from '@xylem/wire/admin';
+import { listAccessChanges } from '../../admin/access-changes.ts';
 import { formatAccountLockNotice } from '../admin/unix-accounts.ts';
 
-const SIGNS: Readonly<Record<string, string>> = { create: '+', remove: '-', gains: '+', loses: '-' };
+const SIGNS: Readonly<Record<string, string>> = { create: '+', remove: '-' };
 const USER_KINDS: ReadonlySet<string> = new Set(['User', 'ServiceAccount']);
 const OWNER_ACTIONS: ReadonlySet<string> = new Set(['adopt', 'release']);
 
@@ -25,14 +26,8 @@ export function formatPlan(plan: resources.ResourcePlan): string {
       `${SIGNS[action] ?? '~'} ${kind === 'Policy' ? kind : `${kind} ${name}`}`,
       ...lines.map((line) => `    ${line}`),
     ]);
-  const access = [
-    ...plan.access.map((change) => `  ${SIGNS[change.kind] ?? '~'} ${formatAccessChange(change)}`),
-    ...formatAccessDiffLimits({ omitted: plan.accessOmitted, incomplete: plan.accessIncomplete }).map(
-      (line) => `  ${line}`,
-    ),
-  ];
-  const heading = access.length === 0 ? 'No access changes.' : 'Access changes:';
-  return formatLines([...changes, '', heading, ...access, '']) + formatAccountLocks(plan);
+  const access = { changes: plan.access, omitted: plan.accessOmitted, incomplete: plan.accessIncomplete };
+  return formatLines([...changes, '', ...listAccessChanges(access), '']) + formatAccountLocks(plan);
 }
 
 /** Says what the plan does to Unix accounts. It is empty unless the plan removes or disables a user. */

@@ -8,6 +8,7 @@ import { matchesPattern } from '../rules/pattern.ts';
 import { includesPort } from '../rules/ports.ts';
 import type { Rule, TargetPattern } from '../rules/types.ts';
 import {
+  CONDITIONS,
   CONNECTION_GRANT,
   DATABASE_GRANT_PREFIX,
   DEFAULT_LOGINS,
@@ -17,14 +18,16 @@ import {
 import type { AccessGrant } from './grants.ts';
 import { containsRegion, findChangedRegions, formatRegion } from './regions.ts';
 import type { DiffBudget, NodeRegion } from './regions.ts';
+import type { AccessRisk } from './risk.ts';
 
 export interface AccessDifference {
   /** `changes` means that the subject keeps the access, but under different conditions. */
   readonly kind: 'gains' | 'loses' | 'changes';
   /** The nodes, ports and logins, such as `db-*.berlin port 22 as postgres`. */
   readonly access: string;
-  /** Conditions such as an expiry, or how they change. Empty if there are none. */
+  /** Conditions such as an expiry, or those that change, separated by semicolons. Empty if there are none. */
   readonly conditions: string;
+  readonly risk: AccessRisk;
 }
 
 /** A difference in access within one region (a set of nodes; see `NodeRegion`). */
@@ -51,6 +54,7 @@ const ALL_PORTS: readonly PortRange[] = [
 const SSH_PORT = 22;
 const EVERY_PORT = 'all ports';
 const MAX_LISTED = 8;
+const SUPERUSERS: ReadonlySet<string> = new Set(['root', `${KUBERNETES_GRANT_PREFIX}system:masters`]);
 
 /**
  * Returns the differences between two sets of rules that all apply to the same subject.
@@ -109,7 +113,8 @@ function compareForNodeKind(
       const inner = canEnclose(region, hasLabels) ? regions.filter((each) => isInside(each, region)) : [];
       const exceptions = inner.filter(({ differences }) => !differences.has(key));
       const { kind, conditions } = difference;
-      return { kind, access: describeAccess(region, exceptions, difference), conditions };
+      const risk = difference.risk === 'access' && isBroad(region, difference) ? 'broad-access' : difference.risk;
+      return { kind, access: describeAccess(region, exceptions, difference), conditions, risk };
     }),
   );
 }
@@ -191,14 +196,31 @@ function compareGrant(
   before: AccessGrant | undefined,
   after: AccessGrant | undefined,
 ): Omit<AccessDifference, 'access'> | undefined {
-  if (before === undefined) return after && { kind: 'gains', conditions: after.conditions };
-  if (after === undefined) return { kind: 'loses', conditions: before.conditions && `was ${before.conditions}` };
-  if (before.conditions === after.conditions) return undefined;
+  if (after === undefined) {
+    const conditions = ['had been denied for a time', 'had been on request'][before?.level ?? 2] ?? '';
+    return { kind: 'loses', conditions, risk: 'restriction' };
+  }
+  const changed = CONDITIONS.map((each) => ({
+    ...each,
+    was: before?.conditions[each.key] ?? '',
+    now: after.conditions[each.key],
+  })).filter(({ was, now }) => was !== now);
+  if (before === undefined)
+    return { kind: 'gains', conditions: changed.map(({ now }) => now).join('; '), risk: 'access' };
+  if (changed.length === 0) return undefined;
   const kind = after.level > before.level ? 'gains' : after.level === 0 && before.level > 0 ? 'loses' : 'changes';
-  return {
-    kind,
-    conditions: `now ${after.conditions || 'unconditional'}; was ${before.conditions || 'unconditional'}`,
-  };
+  const conditions = changed
+    .map(({ was, now, ended }) => (now === '' ? ended : was === '' ? now : `now: ${now}; before: ${was}`))
+    .join('; ');
+  if (kind === 'gains' || changed.some(({ isProtection, now }) => isProtection && now === ''))
+    return { kind, conditions, risk: 'protection-removed' };
+  const isTighter = changed.every(({ isProtection, was, now }) => (isProtection ? was : now) === '');
+  return { kind, conditions, risk: isTighter ? 'restriction' : 'conditions' };
+}
+
+/** Whether a gain includes a superuser, or every node of every site. */
+function isBroad(region: NodeRegion, { logins }: RegionDifference): boolean {
+  return formatRegion(region) === '*.*' || logins.some((login) => SUPERUSERS.has(login));
 }
 
 function describeAccess(

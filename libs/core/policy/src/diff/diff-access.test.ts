@@ -47,8 +47,8 @@ test('follows changes of group membership and of administrators', () => {
   assert.deepEqual(diff(policy('alice', 'group:dba'), policy('carol', 'group:dba')), [
     'user:alice loses administrator rights',
     'user:carol gains administrator rights',
-    'user:alice loses db.oslo port 1',
     'user:carol gains db.oslo port 1',
+    'user:alice loses db.oslo port 1',
   ]);
   assert.deepEqual(diff(policy('alice', 'alice'), policy('alice', 'group:ops')), [
     'group:ops (bob) gains administrator rights',
@@ -83,30 +83,52 @@ test('reports changed conditions', () => {
   ]);
   assert.deepEqual(diff(rules(WEB), rules(WEB, requestable)), []);
   assert.deepEqual(diff(rules(WEB), rules(`${WEB}, ${until}`)), [
-    `user:carol changes ${target}: now until 2999-01-01T00:00:00Z; was unconditional`,
+    `user:carol changes ${target}: until 2999-01-01T00:00:00Z`,
   ]);
   assert.deepEqual(diff(rules(WEB), rules(`${WEB}, until: 2001-01-01T00:00:00Z`)), [`user:carol loses ${target}`]);
   assert.deepEqual(diff(rules(WEB), rules(WEB, `${WEB.replace('allow', 'deny')}, ${until}`)), [
-    `user:carol loses ${target}: now denied until 2999-01-01T00:00:00Z; was unconditional`,
+    `user:carol loses ${target}: denied until 2999-01-01T00:00:00Z`,
   ]);
   assert.deepEqual(diff(rules(WEB), rules(WEB, WEB.replace('allow', 'record'))), [
-    `user:carol changes ${target}: now recorded shells only; was unconditional`,
+    `user:carol changes ${target}: recorded (allowed channels: terminal)`,
   ]);
 });
 
 test('reports the removal of a seal rule', () => {
   assert.deepEqual(diff(rules(ALL, WEB.replace('allow', 'seal')), rules(ALL)), [
-    'user:carol changes web.oslo port 22 as {user}: now unconditional; was end-to-end encrypted only',
+    'user:carol changes web.oslo port 22 as {user}: no longer requires end-to-end encryption',
   ]);
 });
 
 test('reports second factor requirements, which other allow rules do not lift', () => {
   assert.deepEqual(diff(rules(ALL), rules(ALL, `${WEB}, mfa: 10m`)), [
-    'user:carol changes web.oslo port 22 as {user}: now with second-factor verification within the last 10m; was unconditional',
+    'user:carol changes web.oslo port 22 as {user}: requires a second factor within the last 10m',
   ]);
   assert.deepEqual(diff(rules(), `requireMfa: [group:ops]\n${rules()}`), [
     'group:ops (alice,bob) changes logging in: a second factor is now required',
   ]);
+});
+
+test('names only the conditions that change, and lists the most dangerous change first', () => {
+  const on = (node, more = '') => `${WEB.replace('web', node)}${more}`;
+  const recorded = on('d').replace('allow', 'record');
+  const before = rules(on('a', ', publish: [20000]'), on('d', ', mfa: 1h'), recorded);
+  assert.deepEqual(diff(before, rules(on('b'), on('c', ', logins: [root]'), on('d', ', mfa: 1h'))), [
+    'user:carol changes d.oslo port 22 as {user}: no longer recorded',
+    'user:carol gains c.oslo port 22 as root',
+    'user:carol gains b.oslo port 22 as {user}',
+    'user:carol loses a.oslo port 22 as {user}',
+  ]);
+});
+
+test('harmless changes do not crowd out a dangerous one', () => {
+  const many = Array.from({ length: 600 }, (_, index) => `allow: [a${index}], leaves: [oslo], nodes: [db]`);
+  assert.equal(diff(rules(...many), rules(`${WEB}, logins: [root]`))[0], 'user:carol gains web.oslo port 22 as root');
+});
+
+test('does not say that a removed user needs no second factor', () => {
+  const policy = parse(`requireMfa: [everyone]\n${rules()}`);
+  assert.deepEqual(diffPolicyAccess([policy, policy], USERS, 0, new Map()).changes, []);
 });
 
 test('never misses a change that the policy evaluator sees', () => {

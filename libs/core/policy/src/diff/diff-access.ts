@@ -9,6 +9,7 @@ import type { Policy, Rule } from '../rules/types.ts';
 import { compareRuleSets } from './compare-rules.ts';
 import type { AccessDifference } from './compare-rules.ts';
 import { DiffBudget, DiffBudgetError } from './regions.ts';
+import { sortByRisk } from './risk.ts';
 
 export interface PolicyAccessChange extends AccessDifference {
   /** `everyone`, `group:NAME` or `user:NAME`. */
@@ -20,7 +21,7 @@ export interface PolicyAccessChange extends AccessDifference {
 }
 
 export interface PolicyAccessDiff {
-  /** The changes, in this order: changes to the administrators, then changes for everyone, for groups and for users. */
+  /** The most dangerous first. Changes of equal risk are listed for everyone, then for groups, then for users. */
   readonly changes: readonly PolicyAccessChange[];
   /** The number of changes that were found but not listed. */
   readonly omitted: number;
@@ -38,18 +39,28 @@ const EVERYONE = 'everyone';
 const SUBJECT_SETTINGS = [
   {
     key: 'admins',
-    added: { kind: 'gains', access: 'administrator rights', conditions: '' },
-    removed: { kind: 'loses', access: 'administrator rights', conditions: '' },
+    added: { kind: 'gains', access: 'administrator rights', conditions: '', risk: 'administration' },
+    removed: { kind: 'loses', access: 'administrator rights', conditions: '', risk: 'administration' },
   },
   {
     key: 'auditors',
-    added: { kind: 'gains', access: 'auditor rights', conditions: '' },
-    removed: { kind: 'loses', access: 'auditor rights', conditions: '' },
+    added: { kind: 'gains', access: 'auditor rights', conditions: '', risk: 'administration' },
+    removed: { kind: 'loses', access: 'auditor rights', conditions: '', risk: 'restriction' },
   },
   {
     key: 'requireMfa',
-    added: { kind: 'changes', access: 'logging in', conditions: 'a second factor is now required' },
-    removed: { kind: 'changes', access: 'logging in', conditions: 'a second factor is no longer required' },
+    added: {
+      kind: 'changes',
+      access: 'logging in',
+      conditions: 'a second factor is now required',
+      risk: 'restriction',
+    },
+    removed: {
+      kind: 'changes',
+      access: 'logging in',
+      conditions: 'a second factor is no longer required',
+      risk: 'protection-removed',
+    },
   },
 ] as const;
 
@@ -106,6 +117,8 @@ export function diffPolicyAccess(
     const listed = policies.map((policy) => new Set(policy[setting.key]?.map(subjectKey)));
     for (const { subject, keys, parents } of profiles) {
       const [before, after] = listed.map((each, side) => keys[side]?.some((key) => each.has(key)));
+      // A user who is added or removed has no earlier or later way of logging in.
+      if (setting.key === 'requireMfa' && keys.some(({ length }) => length === 0)) continue;
       if (before !== after) list.add(subject, parents, [after === true ? setting.added : setting.removed]);
     }
   }
@@ -114,7 +127,8 @@ export function diffPolicyAccess(
   );
   if (readersBefore !== readers) {
     const conditions = readers === '' ? 'no longer encrypted' : `now encrypted to ${shortenKeys(readers)}`;
-    list.add(EVERYONE, [], [{ kind: 'changes', access: 'new recordings', conditions }]);
+    const risk = readers === '' ? 'protection-removed' : 'conditions';
+    list.add(EVERYONE, [], [{ kind: 'changes', access: 'new recordings', conditions, risk }]);
   }
   try {
     for (const { subject, keys, parents } of profiles) list.add(subject, parents, comparer.compare(keys));
@@ -136,25 +150,29 @@ function buildGroupProfile(subject: string): SubjectProfile {
  */
 class ChangeList {
   readonly #changes = new Map<string, PolicyAccessChange>();
+  /** Each risk has its own limit, so that harmless changes cannot crowd out a dangerous one. */
+  readonly #counts = new Map<string, number>();
   #omitted = 0;
 
   add(subject: string, parents: readonly string[], differences: readonly AccessDifference[]): void {
-    for (const { kind, access, conditions } of differences) {
+    for (const { kind, access, conditions, risk } of differences) {
       const key = `\n${kind}\n${access}\n${conditions}`;
       const parent = parents.map((each) => this.#changes.get(each + key)).find((change) => change !== undefined);
       if (parent !== undefined) {
         if (!subject.startsWith('user:')) continue;
         parent.userCount += 1;
         if (parent.users.length < MAX_LISTED_USERS) parent.users.push(subject.slice('user:'.length));
-      } else if (this.#changes.size < MAX_CHANGES) {
+      } else if ((this.#counts.get(risk) ?? 0) < MAX_CHANGES) {
+        this.#counts.set(risk, (this.#counts.get(risk) ?? 0) + 1);
         const text = { access: truncate(access), conditions: truncate(conditions) };
-        this.#changes.set(subject + key, { subject, kind, ...text, users: [], userCount: 0 });
+        this.#changes.set(subject + key, { subject, kind, ...text, risk, users: [], userCount: 0 });
       } else this.#omitted += 1;
     }
   }
 
   result(): Omit<PolicyAccessDiff, 'incomplete'> {
-    return { changes: [...this.#changes.values()], omitted: this.#omitted };
+    const changes = sortByRisk([...this.#changes.values()]).slice(0, MAX_CHANGES);
+    return { changes, omitted: this.#omitted + this.#changes.size - changes.length };
   }
 }
 

@@ -1,9 +1,12 @@
 /** Lists who gains and who loses access when the policy, users and labels change together. */
 import { LabelRuleResolver } from '../rules/label-rules.ts';
 import { matchesPattern } from '../rules/pattern.ts';
+import { subjectKey } from '../rules/rule-index.ts';
 import type { Policy, Rule } from '../rules/types.ts';
 import { diffPolicyAccess } from './diff-access.ts';
-import type { GroupsByUser, PolicyAccessDiff } from './diff-access.ts';
+import type { GroupsByUser, PolicyAccessChange, PolicyAccessDiff } from './diff-access.ts';
+import { formatRegion } from './regions.ts';
+import { sortByRisk } from './risk.ts';
 
 export interface AccessState {
   /** With the trusted labels. */
@@ -32,11 +35,33 @@ export function diffAccess(before: AccessState, after: AccessState, nowMs: numbe
     });
     diffs.push(diffPolicyAccess([withRules(old), withRules(wanted)], after.users, nowMs));
   }
+  const left = changed
+    .slice(0, MAX_COMPARED_SITES)
+    .flatMap(({ leaf, old, wanted }) => listLeftRules(leaf, old, wanted));
   return {
-    changes: diffs.flatMap(({ changes }) => changes),
+    changes: sortByRisk([...left, ...diffs.flatMap(({ changes }) => changes)]),
     omitted: diffs.reduce((sum, { omitted }) => sum + omitted, 0),
     incomplete: changed.length > MAX_COMPARED_SITES || diffs.some(({ incomplete }) => incomplete),
   };
+}
+
+/**
+ * Lists the restricting rules that stop covering nodes of a site. The comparison of users does not show that if other
+ * people have access afterwards than before.
+ */
+function listLeftRules(leaf: string, old: readonly Rule[], wanted: readonly Rule[]): PolicyAccessChange[] {
+  return old
+    .filter(({ effect }) => effect !== 'allow')
+    .flatMap(({ name, effect, subjects, targets }) => {
+      const kept = wanted.filter((rule) => rule.name === name).flatMap((rule) => rule.targets);
+      const nodes = new Set(targets.map(({ node }) => node));
+      const left = [...nodes].filter((node) => !kept.some((target) => matchesPattern(target.node, node)));
+      if (left.length === 0) return [];
+      const access = left.map((node) => formatRegion({ node, leaf, labels: {} })).join(', ');
+      const conditions = `the ${effect} rule ${name} no longer applies`;
+      const change = { kind: 'changes', access, conditions, risk: 'protection-removed', userCount: 0 } as const;
+      return subjects.map((subject) => ({ ...change, subject: subjectKey(subject), users: [] }));
+    });
 }
 
 /** Returns the rules that apply to a site, as rules that name only this site. */

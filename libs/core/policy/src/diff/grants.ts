@@ -10,9 +10,20 @@ import type { Rule } from '../rules/types.ts';
 export interface AccessGrant {
   /** 0 if the grant is suspended by a deny rule that expires, 1 if it needs an approved request, and 2 otherwise. */
   readonly level: number;
-  /** The conditions in words. Empty for permanent, unconditional access. */
-  readonly conditions: string;
+  /** Each condition in words, or an empty string if it does not apply. */
+  readonly conditions: Readonly<Record<(typeof CONDITIONS)[number]['key'], string>>;
 }
+
+/** The kinds of condition, in the order in which they are listed, and how to say that one has ended. */
+export const CONDITIONS = [
+  { key: 'recording', isProtection: true, ended: 'no longer recorded' },
+  { key: 'mfa', isProtection: true, ended: 'no longer requires a second factor' },
+  { key: 'sealing', isProtection: true, ended: 'no longer requires end-to-end encryption' },
+  { key: 'denial', isProtection: true, ended: 'no longer denied' },
+  { key: 'terms', isProtection: true, ended: 'now permanent, without a request' },
+  { key: 'acting', isProtection: false, ended: 'sessions now act as the personal account' },
+  { key: 'publishing', isProtection: false, ended: 'can no longer be published' },
+] as const;
 
 /** The key of the grant for the connection itself. Every other key is an SSH login, a group or a role. */
 export const CONNECTION_GRANT = '';
@@ -36,12 +47,12 @@ export function resolveGrants(rules: readonly Rule[]): ReadonlyMap<string, Acces
   const [mfa] = allows
     .filter(({ mfaMs, requestable }) => mfaMs !== undefined && requestable === undefined)
     .sort((a, b) => (a.mfaMs ?? 0) - (b.mfaMs ?? 0));
-  const shared = [
-    ...(mfa?.mfaMs === undefined ? [] : [describeMfa(mfa.mfaMs)]),
-    ...(deniedUntilMs > 0 ? [`denied${formatUntil(deniedUntilMs)}`] : []),
-    ...(recordedUntilMs > 0 ? [`${describeRecording(rules)}${formatUntil(recordedUntilMs)}`] : []),
-    ...(sealedUntilMs > 0 ? [`end-to-end encrypted only${formatUntil(sealedUntilMs)}`] : []),
-  ];
+  const shared = {
+    denial: deniedUntilMs > 0 ? `denied${formatUntil(deniedUntilMs)}` : '',
+    mfa: mfa?.mfaMs === undefined ? '' : `requires ${describeMfa(mfa.mfaMs)}`,
+    recording: recordedUntilMs > 0 ? `${describeRecording(rules)}${formatUntil(recordedUntilMs)}` : '',
+    sealing: sealedUntilMs > 0 ? `requires end-to-end encryption${formatUntil(sealedUntilMs)}` : '',
+  };
   const byLogin = new Map<string, Rule[]>();
   for (const rule of allows) {
     for (const login of listGrantKeys(rule)) {
@@ -51,16 +62,13 @@ export function resolveGrants(rules: readonly Rule[]): ReadonlyMap<string, Acces
     }
   }
   const mayPublish = Math.max(recordedUntilMs, sealedUntilMs) < Infinity && mfa === undefined;
-  const publishing = mayPublish ? describePublishing(allows) : [];
+  const publishing = mayPublish ? describePublishing(allows) : '';
   return new Map(
     [...byLogin].map(([login, granting]) => {
       const level = deniedUntilMs > 0 ? 0 : granting.every(({ requestable }) => requestable !== undefined) ? 1 : 2;
       const sessionRole = chooseSessionRole(granting);
       const acting = sessionRole === undefined ? '' : `sessions act as "${sessionRole}"`;
-      const conditions = [...shared, acting, describeAlternatives(granting), ...publishing].filter(
-        (text) => text !== '',
-      );
-      return [login, { level, conditions: conditions.join('; ') }];
+      return [login, { level, conditions: { ...shared, terms: describeAlternatives(granting), acting, publishing } }];
     }),
   );
 }
@@ -89,7 +97,7 @@ function describeRecording(rules: readonly Rule[]): string {
     return `statements recorded${rules.some(({ parameters }) => parameters) ? ' with parameters' : ''}`;
   const recording = rules.filter(({ effect }) => effect === 'record').map(listAdmittedChannels);
   const admitted = RECORDED_CHANNELS.filter((channel) => recording.every((list) => list.includes(channel))).join(', ');
-  return admitted === 'terminal' ? 'recorded shells only' : `recorded channels only (${admitted || 'none'})`;
+  return `recorded (allowed channels: ${admitted || 'none'})`;
 }
 
 function formatUntil(untilMs: number): string {
@@ -114,14 +122,14 @@ function describeRequirements({ requestable, mfaMs }: Rule): string {
   if (requestable === undefined) return '';
   const approvers = requestable.approvers.map(subjectKey).sort().join(' or ');
   const terms = `on request for up to ${formatAccessDuration(requestable.maxDurationMs)}, approved by ${approvers}`;
-  return mfaMs === undefined ? terms : `${terms}, ${describeMfa(mfaMs)}`;
+  return mfaMs === undefined ? terms : `${terms}, with ${describeMfa(mfaMs)}`;
 }
 
 function describeMfa(maxAgeMs: number): string {
-  return `with second-factor verification within the last ${formatAccessDuration(maxAgeMs)}`;
+  return `a second factor within the last ${formatAccessDuration(maxAgeMs)}`;
 }
 
-function describePublishing(allows: readonly Rule[]): readonly string[] {
+function describePublishing(allows: readonly Rule[]): string {
   const locations = new Set(allows.flatMap(({ publish = [] }) => publish.map(formatPublishLocation)));
-  return locations.size === 0 ? [] : [`may publish at ${[...locations].sort().join(', ')}`];
+  return locations.size === 0 ? '' : `can be published at ${[...locations].sort().join(', ')}`;
 }

@@ -192,13 +192,13 @@ test('a diff lists roles apart from other access', () => {
     );
   const reader = 'database role "reader" in all databases on';
   assert.deepEqual(diff([WILDCARD], [WILDCARD, { ...READER, mfa: '5m' }]), [
-    `gains ${reader} *.berlin: with second-factor verification within the last 5m`,
+    `gains ${reader} *.berlin: requires a second factor within the last 5m`,
   ]);
   assert.deepEqual(diff([WRITER], [{ ...WRITER, databases: ['shop'] }]), [
     'loses database role "writer" in test_* on orders.berlin: ',
   ]);
   assert.deepEqual(diff([READER, RECORD], [READER, { ...RECORD, parameters: true }]), [
-    `changes ${reader} orders.berlin: now statements recorded with parameters; was statements recorded`,
+    `changes ${reader} orders.berlin: now: statements recorded with parameters; before: statements recorded`,
   ]);
   assert.deepEqual(diff([READER], [READER, { deny: ['alice'], nodes: ['orders:5432'] }]), [
     `loses ${reader} orders.berlin port 5432: `,

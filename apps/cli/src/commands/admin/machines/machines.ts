@@ -10,7 +10,7 @@ import { addCommandGroup, adminFlags, append, withAdminOptions } from '@xylem/cl
 import { fetchAgents } from '../../../admin/admin-lists.ts';
 import { LABEL_OPTION, addUpgradeCommand } from '../agents.ts';
 import { addDecisionCommands } from '../devices.ts';
-import { parseLabelKeys, parseLabelTarget, updateLabels } from '../labels.ts';
+import { parseLabelKeys, parseLabelTarget, updateLabels, withLabelUpdateOptions } from '../labels.ts';
 import { removeSite } from '../sites.ts';
 import { listMachines } from './list.ts';
 import { findMachine, parseMachineName, unknownMachineError } from './names.ts';
@@ -70,10 +70,9 @@ export function addMachinesCommand(program: Command, terminal: Terminal): void {
     .option(...JSON_OPTION)
     .action((name: string, _: unknown, self: Command) => showMachine(name, self, terminal));
   addDecisionCommands(machines, terminal);
-  withAdminOptions(machines.command('label <site-or-node> [key=value...]'))
+  withLabelUpdateOptions(machines.command('label <site-or-node> [key=value...]'))
     .description('set or remove labels of a site, such as berlin, or of a node, such as web.berlin')
     .option('--remove <key>', 'remove the label with this key (repeatable)', append)
-    .option(...JSON_OPTION)
     .action((name: string, pairs: readonly string[], _: unknown, self: Command) =>
       labelMachine(name, pairs, self, terminal),
     );

@@ -34,6 +34,8 @@ export interface ResourceFile {
 export interface ExportResourcesRequest {
   /** If not empty, only the resources of this owner are exported. */
   owner: string;
+  /** Adds a file that names this deployment and declares the files complete. Release 0.4 ignores this field. */
+  declareDeployment?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -58,6 +60,8 @@ export interface DesiredResources {
   release: boolean;
   /** Allows the files to contain resources that belong to another owner. */
   takeOver: boolean;
+  /** Accepts files that name another deployment. */
+  otherDeployment?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -251,13 +255,16 @@ export const ResourceFile: MessageFns<ResourceFile> = {
 };
 
 function createBaseExportResourcesRequest(): ExportResourcesRequest {
-  return { owner: "", _unknownFields: {} };
+  return { owner: "", declareDeployment: undefined, _unknownFields: {} };
 }
 
 export const ExportResourcesRequest: MessageFns<ExportResourcesRequest> = {
   encode(message: ExportResourcesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.owner !== "") {
       writer.uint32(10).string(message.owner);
+    }
+    if (message.declareDeployment !== undefined) {
+      writer.uint32(16).bool(message.declareDeployment);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -291,6 +298,14 @@ export const ExportResourcesRequest: MessageFns<ExportResourcesRequest> = {
             message.owner = reader.string();
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.declareDeployment = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -317,6 +332,7 @@ export const ExportResourcesRequest: MessageFns<ExportResourcesRequest> = {
   fromPartial<I extends Exact<DeepPartial<ExportResourcesRequest>, I>>(object: I): ExportResourcesRequest {
     const message = createBaseExportResourcesRequest();
     message.owner = object.owner ?? "";
+    message.declareDeployment = object.declareDeployment ?? undefined;
     return message;
   },
 };
@@ -417,7 +433,15 @@ export const ExportResourcesResponse: MessageFns<ExportResourcesResponse> = {
 };
 
 function createBaseDesiredResources(): DesiredResources {
-  return { files: [], owner: "", prune: false, release: false, takeOver: false, _unknownFields: {} };
+  return {
+    files: [],
+    owner: "",
+    prune: false,
+    release: false,
+    takeOver: false,
+    otherDeployment: undefined,
+    _unknownFields: {},
+  };
 }
 
 export const DesiredResources: MessageFns<DesiredResources> = {
@@ -436,6 +460,9 @@ export const DesiredResources: MessageFns<DesiredResources> = {
     }
     if (message.takeOver !== false) {
       writer.uint32(40).bool(message.takeOver);
+    }
+    if (message.otherDeployment !== undefined) {
+      writer.uint32(48).bool(message.otherDeployment);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -501,6 +528,14 @@ export const DesiredResources: MessageFns<DesiredResources> = {
             message.takeOver = reader.bool();
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.otherDeployment = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -531,6 +566,7 @@ export const DesiredResources: MessageFns<DesiredResources> = {
     message.prune = object.prune ?? false;
     message.release = object.release ?? false;
     message.takeOver = object.takeOver ?? false;
+    message.otherDeployment = object.otherDeployment ?? undefined;
     return message;
   },
 };

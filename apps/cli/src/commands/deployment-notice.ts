@@ -1,0 +1,37 @@
+/** Says which deployment a command is about to change, if the user has logins to several. */
+import { dirname } from 'node:path';
+import { escapeUnprintable } from '@xylem/base';
+import type { Command } from 'commander';
+import { adminFlags, connectionFlags } from '@xylem/client/options/common';
+import { peekSettings } from '@xylem/client/profiles/client-file';
+import { listProfiles, selectLogin } from '@xylem/client/profiles/profiles';
+
+/** The commands with which any user changes something. Administrative ones are recognized by `--admin-dir`. */
+const USER_COMMANDS = ['access', 'kill', 'mfa', 'passkeys', 'passwd', 'publish', 'ssh-keys'];
+/** The last words of those among both kinds that only read. A new command counts as a change until it is listed. */
+const READING = 'audit backup check diff doctor export get history ls report show ssh-authority status verify'.split(
+  ' ',
+);
+
+function isAdministrative({ options }: Command): boolean {
+  return options.some(({ long }) => long === '--admin-dir');
+}
+
+export function changesDeployment(command: Command): boolean {
+  const names = [command.name(), command.parent?.name() ?? ''];
+  if (READING.includes(command.name()) || names.includes('recordings')) return false;
+  return isAdministrative(command) || names.some((name) => USER_COMMANDS.includes(name));
+}
+
+/** Returns a line for standard error, or undefined. Rejects with a CommandError if the options select no login. */
+export async function describeChangedDeployment(command: Command): Promise<string | undefined> {
+  if (!changesDeployment(command) || listProfiles().length < 2) return undefined;
+  const { selectAdminDirectory } = await import('@xylem/client/admin/admin-route');
+  const adminDir = isAdministrative(command) ? selectAdminDirectory(adminFlags(command)) : undefined;
+  if (adminDir !== undefined) return `using the server in ${dirname(adminDir)}\n`;
+  const flags = connectionFlags(command);
+  const { profile, identityDir, file } = selectLogin(flags);
+  const [root] = flags.root ?? peekSettings(file).root;
+  const login = profile === undefined ? `the login in ${identityDir}` : `profile ${profile.name}`;
+  return `using ${escapeUnprintable(root === undefined ? login : `${login} (${root})`)}\n`;
+}

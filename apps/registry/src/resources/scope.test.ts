@@ -1,0 +1,60 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { AdminService, ResourceService, admin } from '@xylem/wire/admin';
+import { listChanges, openResourceBench } from '../testing/resource-bench.ts';
+import { embedded } from '../testing/world.ts';
+
+const COMPLETE = 'kind: Deployment\ncomplete: true\n';
+const users = (...names) => names.map((name) => `---\nkind: User\nname: ${name}\n`).join('');
+const describeProblems = ({ problems }) => problems.map(({ path, message }) => `${path}: ${message}`).join('\n');
+
+async function open(t) {
+  const bench = await openResourceBench(t, await embedded(t));
+  await bench.putUser('alice');
+  const { files } = await bench.call(ResourceService.exportResources, { owner: '', declareDeployment: true });
+  return { ...bench, files };
+}
+
+test('an export is refused by another deployment, even one at the same address, unless that is intended', async (t) => {
+  const [first, second] = [await open(t), await open(t)];
+  const { plan, accepted } = await second.tryApply(first.files);
+  assert.equal(accepted, false);
+  assert.match(
+    describeProblems(plan),
+    /^deployment.yaml: these files are for the deployment sha256:.*--other-deployment/,
+  );
+  const byName = await second.diff(`kind: Deployment\nname: other.example:443\n${users('alice')}`);
+  assert.match(describeProblems(byName), /for the deployment other.example:443, but this is xylem.example:7200/);
+  assert.deepEqual(listChanges(await second.apply(first.files, { otherDeployment: true })), ['adopt User alice']);
+});
+
+test('an export stays valid through a CA rotation', async (t) => {
+  const bench = await open(t);
+  for (let step = 0; step < 3; step += 1) {
+    await bench.call(AdminService.rotateAuthority, { step: admin.RotationStep.ROTATION_STEP_FORWARD, force: true });
+    assert.deepEqual((await bench.diff(bench.files)).problems, []);
+  }
+  const { files } = await bench.call(ResourceService.exportResources, { owner: '', declareDeployment: true });
+  assert.notDeepEqual(files, bench.files);
+});
+
+test('complete files remove a leaver without --prune, and nothing of other owners', async (t) => {
+  const bench = await open(t);
+  await bench.apply(users('carol'), { owner: 'hr' });
+  await bench.apply(COMPLETE + users('alice', 'bob'));
+  assert.deepEqual(listChanges(await bench.diff(users('alice'))), []);
+  assert.deepEqual(listChanges(await bench.diff(COMPLETE + users('alice'), { release: true })), ['release User bob']);
+  assert.match(describeProblems(await bench.diff(COMPLETE)), /no resources, so pruning would remove everything/);
+  assert.match(describeProblems(await bench.diff(`${COMPLETE}---\n${COMPLETE}`)), /also declared at all.yaml:1/);
+  await bench.putUser('dave');
+  const plan = await bench.apply(COMPLETE + users('alice'));
+  assert.deepEqual(listChanges(plan), ['remove User bob']);
+  assert.match(plan.warnings.join('\n'), /not removed for lack of an owner: User dave;/);
+});
+
+test('a user who was deleted from an export before its first run is not kept silently', async (t) => {
+  const bench = await open(t);
+  assert.match(describeProblems(await bench.diff(COMPLETE + users('bob'))), /lack of an owner: User alice;.*--release/);
+  await bench.apply(COMPLETE + users('bob'), { release: true });
+  assert.deepEqual(listChanges(await bench.apply(COMPLETE + users('bob'))), []);
+});

@@ -1,0 +1,44 @@
+/** The `Deployment` document, which says where the files belong and whether they are complete. */
+import { TRUST_KEY, activeRoot, decodeTrust } from '@xylem/pki';
+import { stringify } from 'yaml';
+import { RETIRED_ROOTS_PREFIX, decodeRetiredRoot } from '../ca/retired-roots.ts';
+import type { ResourceFile } from './read-files.ts';
+import type { StoreSnapshot } from './snapshot.ts';
+
+export interface DeploymentDeclaration {
+  readonly kind: 'Deployment';
+  /** The address at which users log in. */
+  readonly name?: string | undefined;
+  readonly pin?: string | undefined;
+  readonly complete: boolean;
+}
+
+export interface OwnDeployment {
+  /** Empty if the registry does not know the address. */
+  readonly name: string;
+  /** The pin of the active root CA, followed by those of all others that it has had. Empty with an external CA. */
+  readonly pins: readonly string[];
+}
+
+export function identifyDeployment(snapshot: StoreSnapshot, name: string): OwnDeployment {
+  const trust = decodeTrust(snapshot.get(TRUST_KEY) ?? '');
+  const retired = [...snapshot.entries(RETIRED_ROOTS_PREFIX).values()].flatMap((text) => decodeRetiredRoot(text) ?? []);
+  const roots = trust === undefined ? [] : [activeRoot(trust), ...trust.roots, ...retired];
+  return { name, pins: roots.map(({ fingerprint }) => `sha256:${fingerprint}`) };
+}
+
+export function writeDeploymentFile({ name, pins: [pin] }: OwnDeployment): ResourceFile {
+  const identity = stringify({ kind: 'Deployment', name: name || undefined, pin }, { lineWidth: 0 });
+  const complete = '# xylem apply removes what is deleted from these files.\ncomplete: true\n';
+  return { path: 'deployment.yaml', text: `---\n${identity}${complete}` };
+}
+
+/** Says why the files are not for this deployment. The pin decides if there is one, because an address can change. */
+export function findDeploymentMismatch({ name, pin }: DeploymentDeclaration, own: OwnDeployment): string | undefined {
+  if (pin === undefined ? name === undefined || name === own.name : own.pins.includes(pin)) return undefined;
+  const problem =
+    name === undefined || name === own.name || own.name === ''
+      ? `these files are for the deployment ${pin ?? name}, but this one has ${own.pins[0] ?? 'an external CA'}`
+      : `these files are for the deployment ${name}, but this is ${own.name}`;
+  return `${problem}; select it with --profile, or add --other-deployment to use the files here`;
+}
