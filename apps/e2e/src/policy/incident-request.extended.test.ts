@@ -97,7 +97,7 @@ describe('one request for an incident', { timeout: 590_000 }, () => {
     const { out } = await sites.run('ls');
     assert.match(
       out,
-      /^ON REQUEST +PORTS +LABELS +RULE +UP TO\necho\.berlin +7 +env=prod +on-call +2h\nshell\.berlin /,
+      /^ON REQUEST +PORTS +AS +LABELS +RULE +UP TO\necho\.berlin +7 +env=prod +on-call +2h\nshell\.berlin /,
     );
     assert.doesNotMatch(out, /echo\.paris/);
     assert.deepEqual(JSON.parse(await asBob('ls', '--requestable', '--json')).requestable, []);

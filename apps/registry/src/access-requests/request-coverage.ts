@@ -10,7 +10,7 @@ import {
   formatAccessDuration,
   inferHostKind,
 } from '@xylem/policy';
-import type { Policy, PolicyDecision, PolicyQuery, RequestableRule, Rule } from '@xylem/policy';
+import type { OfferedPorts, Policy, PolicyDecision, PolicyQuery, RequestableRule, Rule } from '@xylem/policy';
 import type { RequestContext } from '../policy/temporary-rules.ts';
 import { listRequestParts } from './access-request-record.ts';
 import type { AccessRequestRecord } from './access-request-record.ts';
@@ -18,11 +18,7 @@ import type { AccessRequestRecord } from './access-request-record.ts';
 /** The nodes that one agent offers. */
 export interface OfferedNodes {
   readonly leaf: string;
-  readonly nodes: readonly {
-    readonly name: string;
-    readonly ports: readonly number[];
-    readonly databaseProtocol?: string | undefined;
-  }[];
+  readonly nodes: readonly (OfferedPorts & { readonly name: string; readonly databaseProtocol?: string | undefined })[];
 }
 
 export type ListAgents = () => readonly OfferedNodes[];
@@ -103,6 +99,12 @@ export function describeCoverage(
     databaseRoles: [...describeDatabaseRoles(approved)],
     mfa: mfaMs > 0 && mfaMs < Infinity ? formatAccessDuration(mfaMs) : '',
   };
+}
+
+/** Returns the SSH accounts, Kubernetes groups and database roles that the rules name. */
+export function listPrivileges(approved: readonly Rule[], user: string): string[] {
+  const names = approved.flatMap(({ kubernetesGroups, logins = [] }) => kubernetesGroups ?? logins);
+  return [...listDistinct(names.map((name) => (name === '{user}' ? user : name))), ...describeDatabaseRoles(approved)];
 }
 
 export function listDistinct(texts: readonly string[]): string[] {

@@ -2,8 +2,6 @@
 import { formatPort, formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import {
-  evaluatePolicy,
-  findRequestableRules,
   formatAccessDuration,
   formatExpiry,
   formatSubject,
@@ -12,6 +10,7 @@ import {
   isAdmin,
   isApprover,
   isRequestableRule,
+  listRequestablePorts,
   listRequestableRules,
 } from '@xylem/policy';
 import { formatLabelSelector, formatLabels, getNodeLabels } from '@xylem/policy/labels';
@@ -20,7 +19,7 @@ import { getOriginalId, getRequestStatus, isRequestOpen, listRequestParts } from
 import type { AccessRequestRecord } from './access-request-record.ts';
 import { listApprovals, listApprovedRules } from '../policy/temporary-rules.ts';
 import type { RequestContext } from '../policy/temporary-rules.ts';
-import { describeCoverage, listDistinct } from './request-coverage.ts';
+import { describeCoverage, listDistinct, listPrivileges } from './request-coverage.ts';
 import type { ListAgents } from './request-coverage.ts';
 
 export type RequestAction = 'approve' | 'deny' | 'revoke';
@@ -121,6 +120,7 @@ export function describeRequest(
     labels,
     rules: listRuleNames(request),
     extends: originalId === request.id ? null : originalId,
+    privileges: listPrivileges(approved, request.user),
     coverage: hasCoverage ? describeCoverage(request, approved, context, listAgents) : null,
   };
 }
@@ -159,10 +159,7 @@ export function describeRequestableRules(
   }));
 }
 
-/**
- * Returns the nodes with ports that the user can reach only through an access request. Calls `listAgents` only if
- * needed.
- */
+/** Returns the nodes on which an approval would give the user more. Calls `listAgents` only if needed. */
 export function listRequestableNodes(
   listAgents: ListAgents,
   user: string,
@@ -171,16 +168,15 @@ export function listRequestableNodes(
   if (!policy.rules.some(isRequestableRule)) return [];
   const found = new Map<string, RequestableNode>();
   for (const { leaf, nodes } of listAgents()) {
-    for (const { name: node, ports, databaseProtocol } of nodes) {
+    for (const offered of nodes) {
+      const { name: node, databaseProtocol } = offered;
       const host = { leaf, node, isListedNode: true, isDatabase: databaseProtocol !== undefined };
-      const queries = ports
-        .map((port) => ({ user, groups: groups.get(user) ?? [], ...host, port, nowMs }))
-        .filter((query) => evaluatePolicy(policy, query).requestable !== undefined);
-      if (queries.length === 0 || found.size === MAX_REQUESTABLE_NODES) continue;
-      const rules = queries.flatMap((query) => findRequestableRules(policy, query));
+      const ports = listRequestablePorts(policy, { user, groups: groups.get(user) ?? [], ...host, nowMs }, offered);
+      if (ports.length === 0 || found.size === MAX_REQUESTABLE_NODES) continue;
+      const rules = ports.flatMap((each) => each.rules);
       const maxDuration = formatAccessDuration(Math.max(...rules.map(({ requestable }) => requestable.maxDurationMs)));
       const name = `${node}.${leaf}`;
-      const formatted = queries.map(({ port }) => String(formatPort(port)));
+      const formatted = ports.map(({ port }) => String(formatPort(port)));
       const labels = formatLabels(getNodeLabels(policy.siteLabels?.get(leaf), node));
       found.set(name, {
         name,
@@ -188,6 +184,7 @@ export function listRequestableNodes(
         maxDuration,
         rules: listDistinct(rules.map((rule) => rule.name)),
         labels,
+        privileges: listDistinct(ports.flatMap(({ privileges }) => privileges)),
       });
     }
   }

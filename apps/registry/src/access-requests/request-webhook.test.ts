@@ -29,6 +29,7 @@ const REQUEST = {
   comment: '',
   actions: [],
   extends: null,
+  privileges: [],
   coverage: null,
 };
 

@@ -44,6 +44,7 @@ export interface AccessRequestServiceDeps {
 }
 
 const REQUEST_ID = /^[0-9a-f]{10}$/;
+const ID_PREFIX = /^[0-9a-f]{4,9}$/;
 const MAX_OPEN_PER_USER = 20;
 const MAX_OPEN = 1_000;
 /** Each named node becomes a rule of the policy that root proxies receive. */
@@ -271,8 +272,12 @@ export class AccessRequestService {
     return { ...request, status: 'approved', decidedBy: user, untilMs };
   }
 
-  /** Reads an access request. If the user may not see the request, it is reported as not found. */
-  async #readVisible(id: string, user: string): Promise<StoredRecord<AccessRequestRecord>> {
+  /** Reads a request by its ID or a prefix of it. One that the user may not see is reported as not found. */
+  async #readVisible(text: string, user: string): Promise<StoredRecord<AccessRequestRecord>> {
+    const matches = ID_PREFIX.test(text) ? this.listVisible(user).filter((each) => each.id.startsWith(text)) : [];
+    if (matches.length > 1)
+      throw new RegistryRequestError('invalid', `${text} matches ${matches.length} requests; give more of the ID`);
+    const id = matches[0]?.id ?? text;
     const read = REQUEST_ID.test(id) ? await this.#requests.find(id) : undefined;
     if (read && this.#isVisible(read.record, user)) return read;
     throw notFoundError('invalid', 'no access request with that ID is visible to you; run: xylem access ls');

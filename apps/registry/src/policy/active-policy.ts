@@ -218,9 +218,13 @@ export class ActivePolicy {
   }
 
   /** Returns the rule under which the user could request a login to the target, as `account` if that is given. */
-  findRequestableLogin(question: UserTarget, account: string | undefined): RequestableRule | undefined {
+  findRequestableLogin(
+    question: UserTarget,
+    account: string | undefined,
+    extra: readonly string[] = [],
+  ): RequestableRule | undefined {
     const { logins } = this.user(question.user) ?? {};
-    return findRequestableLogin(this.#rules.policy, this.#buildQuery(question), account, logins);
+    return findRequestableLogin(this.#rules.policy, this.#buildQuery(question, extra), account, logins);
   }
 
   /** Returns those of `loginsFor` that the user lacks on another SSH server of the node. */

@@ -100,10 +100,12 @@ function checkPolicy(activePolicy: ActivePolicy, request: admin.CheckPolicyReque
   }));
   const mfaMaxAgeSeconds = mfa && mfa.maxAgeMs / 1_000;
   const labels = { pairs: formatLabels(getNodeLabels(activePolicy.rules.policy.siteLabels?.get(leaf), node)) };
+  const { login } = request;
+  const lacksLogin = login !== undefined && !logins.includes(login);
   return {
-    allowed,
+    allowed: allowed && !lacksLogin,
     rule,
-    reason: `${reason}${atAgent}${atLogin}${unknown}`,
+    reason: `${reason}${lacksLogin ? explainMissingLogin(activePolicy, question, groups, login) : atAgent + atLogin}${unknown}`,
     mfaMaxAgeSeconds,
     version,
     logins,
@@ -114,6 +116,20 @@ function checkPolicy(activePolicy: ActivePolicy, request: admin.CheckPolicyReque
       .findLoginExpiries(question, groups)
       .map((atMs) => (atMs === Infinity ? '' : formatExpiry(atMs))),
   };
+}
+
+/** Continues the reason of a decision about the connection. */
+function explainMissingLogin(
+  activePolicy: ActivePolicy,
+  question: Parameters<ActivePolicy['decide']>[0],
+  groups: readonly string[],
+  login: string,
+): string {
+  const { allowed, requestable } = activePolicy.decide(question, groups);
+  if (!allowed && requestable === undefined) return '';
+  const rule = activePolicy.findRequestableLogin(question, login, groups);
+  if (rule === undefined) return `; no rule grants the SSH login ${login}`;
+  return `; the SSH login ${login} requires an approved request under rule ${rule.name}`;
 }
 
 function outcomeToWire(outcome: SetPolicyResult): admin.SetPolicyResponse {

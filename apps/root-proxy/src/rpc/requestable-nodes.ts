@@ -8,7 +8,7 @@ type Authorizer = Pick<
   DialAuthorizer,
   | 'listApprovedRequests'
   | 'mayRequestAny'
-  | 'requestableRules'
+  | 'requestablePorts'
   | 'labels'
   | 'approvedRequests'
   | 'findExpiry'
@@ -31,13 +31,24 @@ export function withRequestableNodes(
 ): access.ListNodesResponse {
   const found = authorizer.mayRequestAny(user) ? listRequestableNodes(all, user, authorizer) : [];
   const approved = listLatestRequests(user, authorizer);
-  const bare = { ...response, requestable: { nodes: [], omitted: found.length, approved, expiring: [] } };
+  const bare = {
+    ...response,
+    requestable: { nodes: [], reachable: [], omitted: found.length, approved, expiring: [] },
+  };
   let roomBytes = MAX_ANSWER_BYTES - access.ListNodesResponse.encode(bare).finish().length - FRAMING_BYTES;
   const takeFitting = <Entry>(entries: readonly Entry[], type: access.MessageFns<Entry>): Entry[] =>
     entries.filter((entry) => roomBytes >= 0 && (roomBytes -= type.encode(entry).finish().length + FRAMING_BYTES) >= 0);
-  const nodes = takeFitting(found, access.RequestableNode);
+  const nodes = takeFitting<access.RequestableNode>(
+    found.filter(({ isReachable }) => !isReachable),
+    access.RequestableNode,
+  );
   const expiring = takeFitting(listExpiringPorts(response, user, authorizer), access.ExpiringPorts);
-  return { ...response, requestable: { nodes, omitted: found.length - nodes.length, approved, expiring } };
+  const reachable = takeFitting<access.RequestableNode>(
+    found.filter(({ isReachable }) => isReachable),
+    access.RequestableNode,
+  );
+  const omitted = found.length - nodes.length - reachable.length;
+  return { ...response, requestable: { nodes, reachable, omitted, approved, expiring } };
 }
 
 /** Of a request and its extensions, returns only the one that ends last. */
@@ -70,30 +81,29 @@ function listRequestableNodes(
   { leaves, absent }: access.ListNodesResponse,
   user: string,
   authorizer: Authorizer,
-): readonly access.RequestableNode[] {
+): readonly (access.RequestableNode & { readonly isReachable: boolean })[] {
   return [...leaves, ...absent].flatMap(({ leaf, nodes }, index) =>
-    nodes.flatMap(({ name, ports: offered, databaseProtocol }) => {
+    nodes.flatMap((node) => {
+      const { name, databaseProtocol } = node;
       const isDatabase = databaseProtocol !== undefined;
-      const byPort = offered
-        .map((port) => ({
-          port,
-          rules: authorizer.requestableRules({ user, leaf, node: name, port, isListedNode: true, isDatabase }),
-        }))
-        .filter(({ rules }) => rules.length > 0);
-      if (byPort.length === 0) return [];
-      const rules = byPort.flatMap((each) => each.rules);
-      const labels = formatLabels(getNodeLabels(authorizer.labels?.get(leaf), name));
-      return {
-        leaf,
-        name,
-        ports: byPort.map(({ port }) => port),
-        labels: labels.filter((label) => !isExtendedLabel(label)),
-        ...(labels.some(isExtendedLabel) && { extendedLabels: { pairs: labels.filter(isExtendedLabel) } }),
-        rules: [...new Set(rules.map((rule) => rule.name))].sort(),
-        maxDurationMs: BigInt(Math.max(...rules.map(({ requestable }) => requestable.maxDurationMs))),
-        isOffline: index >= leaves.length,
-        ...(isDatabase && { databaseProtocol }),
-      };
+      const found = authorizer.requestablePorts({ user, leaf, node: name, isListedNode: true, isDatabase }, node);
+      return [...Map.groupBy(found, ({ isReachable }) => isReachable)].map(([isReachable, byPort]) => {
+        const rules = byPort.flatMap((each) => each.rules);
+        const labels = formatLabels(getNodeLabels(authorizer.labels?.get(leaf), name));
+        return {
+          leaf,
+          name,
+          ports: byPort.map(({ port }) => port),
+          labels: labels.filter((label) => !isExtendedLabel(label)),
+          ...(labels.some(isExtendedLabel) && { extendedLabels: { pairs: labels.filter(isExtendedLabel) } }),
+          rules: [...new Set(rules.map((rule) => rule.name))].sort(),
+          maxDurationMs: BigInt(Math.max(...rules.map(({ requestable }) => requestable.maxDurationMs))),
+          isOffline: index >= leaves.length,
+          ...(isDatabase && { databaseProtocol }),
+          privileges: [...new Set(byPort.flatMap(({ privileges }) => privileges))].sort(),
+          isReachable,
+        };
+      });
     }),
   );
 }

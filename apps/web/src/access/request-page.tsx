@@ -54,6 +54,7 @@ function Facts({ request }: { readonly request: Request }) {
     ['SSH accounts', coverage?.accounts.join(', ')],
     ['Kubernetes groups', coverage?.kubernetesGroups.join(', ')],
     ['Database roles', coverage?.databaseRoles?.join(', ')],
+    ['Open sessions', status === 'approved' && coverage?.databaseRoles?.length ? 'Reconnect to use the roles' : ''],
     ['Second factor', coverage?.mfa && `Within ${coverage.mfa}`],
     ['Requested', formatDateTime(request.requestedAt)],
     status === 'pending'

@@ -22,10 +22,13 @@ export function RequestableNodes({ search }: { readonly search: string }) {
         )}
       </header>
       <ul class="rows">
-        {nodes.slice(0, MAX_ROWS).map(({ name, ports }) => (
+        {nodes.slice(0, MAX_ROWS).map(({ name, ports, privileges = [] }) => (
           <li key={name}>
             <b>{name}</b>
-            <span class="ports">{ports.join(', ')}</span>
+            <span class="ports">
+              {ports.join(', ')}
+              {privileges.length > 0 && ` as ${privileges.join(', ')}`}
+            </span>
             <span class="actions">
               <a class="button" href={`/access/${name}`} aria-label={`Request access to ${name}`}>
                 Request access

@@ -1,7 +1,7 @@
 import { effect, signal } from '@preact/signals';
 import { apiRequest, session } from '../session.ts';
 
-/** A node with ports that the user can reach only on request. */
+/** A node on which an approval would give the user more. */
 export interface NodeOnRequest {
   /** Full node name in the form `<node>.<site>`. */
   readonly name: string;
@@ -9,6 +9,8 @@ export interface NodeOnRequest {
   readonly maxDuration: string;
   /** Each as `key=value`. Registries of release 0.3 omit them. */
   readonly labels?: readonly string[];
+  /** The accounts, roles or groups that an approval adds. Registries of release 0.4 omit them. */
+  readonly privileges?: readonly string[];
 }
 
 interface Summary {

@@ -80,8 +80,9 @@ export function createAuditMatcher(request: AuditQuery, onUnlabelled?: () => voi
   return (text) => {
     if (text.includes('"kind":"log.continued"')) return false;
     if (request.sessionsOnly === true && !SESSION_EVENT.test(text)) return false;
-    if (ids.size > 0 && ![...text.matchAll(ID_DETAIL)].some(([, id = '']) => ids.has(id))) return false;
-    if (request.request && !listRequests(text).includes(request.request)) return false;
+    if (ids.size > 0 && ![...text.matchAll(ID_DETAIL)].some(([, id = '']) => ids.has(id) || matchesId(id, request.ids)))
+      return false;
+    if (request.request && !listRequests(text).some((id) => matchesId(id, request.request))) return false;
     if (!matchesText(text)) return false;
     if (auditLineTime(text) >= startedBeforeMs && findStartMs(parseAuditLine(text)) >= startedBeforeMs) return false;
     if (selector === undefined) return true;
@@ -98,6 +99,11 @@ export function createAuditMatcher(request: AuditQuery, onUnlabelled?: () => voi
     };
     return pairs !== undefined && selector.every(meets);
   };
+}
+
+/** A prefix of at least four characters stands for an ID. */
+function matchesId(id: string, wanted = ''): boolean {
+  return wanted.length < 4 ? id === wanted : id.startsWith(wanted);
 }
 
 /** Returns the access requests that a line is about, and those that they extend. */

@@ -96,6 +96,8 @@ export { matchesPattern } from './rules/pattern.ts';
 export { isAdmin, matchesSubject, mayAudit, resolvePrincipals } from './rules/principals.ts';
 export { formatDenial, permitsConnection } from './rules/reason.ts';
 export { findChannelDenial, mayAgentRecord, recordsParameters } from './rules/recording.ts';
+export { listRequestablePorts } from './rules/privileges.ts';
+export type { OfferedPorts, RequestablePort } from './rules/privileges.ts';
 export { findLoginEnd, findRequestableLogin } from './rules/requested-logins.ts';
 export {
   findRequestableRules,

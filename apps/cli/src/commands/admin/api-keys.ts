@@ -3,7 +3,9 @@ import { formatColumns } from '@xylem/status';
 import { WorkloadService } from '@xylem/wire/admin';
 import type { workload } from '@xylem/wire/admin';
 import type { Command } from 'commander';
+import type { Registry } from '@xylem/client/admin/admin-client';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { expandIdPrefix } from '@xylem/client/terminal/id-prefix';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
@@ -47,8 +49,9 @@ export function addApiKeysCommand(program: Command, terminal: Terminal): void {
     .option('--json', 'print as JSON, including the key')
     .action((id: string, { ttl, grace, json }: KeyFlags, self: Command) => {
       const lifetimes = { ttlSeconds: readSeconds('--ttl', ttl), graceSeconds: readSeconds('--grace', grace, 0) };
-      const request = { id: readKeyId(id), ...lifetimes };
+      const prefix = readKeyId(id);
       return printFromRegistry(terminal, self, async ({ channel, deadlineMs }) => {
+        const request = { id: await expandKeyId({ channel, deadlineMs }, prefix), ...lifetimes };
         const { added, previous } = await channel.unary(WorkloadService.rotateApiKey, request, deadlineMs);
         return formatNewKey(added, previous, json, terminal);
       });
@@ -57,8 +60,9 @@ export function addApiKeysCommand(program: Command, terminal: Terminal): void {
     .description("revoke an API key, and end its service account's logins and published ports")
     .option(...JSON_OPTION)
     .action((text: string, { json }: JsonFlag, self: Command) => {
-      const id = readKeyId(text);
+      const prefix = readKeyId(text);
       return printFromRegistry(terminal, self, async ({ channel, deadlineMs }) => {
+        const id = await expandKeyId({ channel, deadlineMs }, prefix);
         const { revoked } = await channel.unary(WorkloadService.revokeApiKey, { id }, deadlineMs);
         if (!revoked) throw new CommandError(STATUS.noHost, `API key ${id} not found; see: xylem api-keys ls`);
         return json === true
@@ -68,13 +72,20 @@ export function addApiKeysCommand(program: Command, terminal: Terminal): void {
     });
 }
 
-/** Validates a key's ID. The error does not quote the text, which may be the secret key itself. */
+/** Validates a key's ID, or a prefix of it. The error does not quote the text, which may be the secret key itself. */
 function readKeyId(text: string): string {
-  if (/^[0-9a-f]{12}$/i.test(text)) return text.toLowerCase();
+  if (/^[0-9a-f]{4,12}$/i.test(text)) return text.toLowerCase();
   throw new CommandError(
     STATUS.usage,
     'invalid API key ID; use the 12 hex digits that xylem api-keys ls shows, not the key',
   );
+}
+
+async function expandKeyId({ channel, deadlineMs }: Registry, prefix: string): Promise<string> {
+  if (prefix.length === 12) return prefix;
+  const { keys } = await channel.unary(WorkloadService.listApiKeys, { account: '' }, deadlineMs);
+  const known = keys.map(({ id }) => id);
+  return expandIdPrefix(prefix, known, 'API key', 'xylem api-keys ls');
 }
 
 function describeKey({ id, account, createdBy, createdAtMs, expiresAtMs, lastUsedAtMs }: workload.ApiKey) {

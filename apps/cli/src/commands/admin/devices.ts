@@ -6,6 +6,7 @@ import { withRegistry } from '@xylem/client/admin/admin-client';
 import type { Registry } from '@xylem/client/admin/admin-client';
 import { confirmOrCancel } from '@xylem/client/terminal/confirm';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { expandIdPrefix } from '@xylem/client/terminal/id-prefix';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
@@ -82,11 +83,7 @@ function describeDecision(
 
 /** Returns the known ID that starts with `prefix`. Throws a CommandError if there is none, or more than one. */
 export function expandDeviceIdPrefix(prefix: string, known: readonly string[]): string {
-  const [match, ...others] = known.filter((id) => id.startsWith(prefix));
-  if (match === undefined) throw new CommandError(STATUS.usage, `device "${prefix}" not found; see: xylem machines ls`);
-  if (others.length === 0) return match;
-  const problem = `"${prefix}" matches ${others.length + 1} devices`;
-  throw new CommandError(STATUS.usage, `${problem}; give more of the ID, as listed by: xylem machines ls`);
+  return expandIdPrefix(prefix, known, 'device', 'xylem machines ls');
 }
 
 /** Expands every prefix before the first decision, so that a wrong prefix changes nothing. */

@@ -1,9 +1,7 @@
 import { readFileSync, statSync } from 'node:fs';
-import { describeCheckedLogins } from '@xylem/audit/access-report';
-import { decodeText, formatPort, parseTarget, escapeUnprintable } from '@xylem/base';
+import { decodeText, escapeUnprintable } from '@xylem/base';
 import { editForeignFile } from '@xylem/platform';
 import { formatColumns } from '@xylem/status';
-import { parseLabels } from '@xylem/policy/labels';
 import { expandHome } from '@xylem/pki';
 import { AdminService } from '@xylem/wire/admin';
 import type { Command } from 'commander';
@@ -14,6 +12,7 @@ import { adminFlags, append, printFromRegistry, withAdminOptions } from '@xylem/
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { readInputFile } from '@xylem/client/terminal/text-file';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
+import { checkPolicy } from './policy-check.ts';
 import { diffPolicy } from './policy-diff.ts';
 import { warnIfManaged } from './preview.ts';
 import { readUserName } from './users.ts';
@@ -91,63 +90,6 @@ async function fetchActiveVersion({ channel, deadlineMs }: Registry): Promise<bi
   return (await channel.unary(AdminService.getPolicy, { version: 0n }, deadlineMs)).version;
 }
 
-export interface CheckPolicyOptions {
-  readonly user: string;
-  /** The target, as `<node>.<site>[:port]`. The port defaults to 22, or to that of a database. */
-  readonly target: string;
-  readonly groups: readonly string[];
-  readonly json: boolean;
-}
-
-/** What `xylem policy check` prints, and whether the dial is allowed. */
-export interface PolicyCheckResult {
-  readonly text: string;
-  readonly allowed: boolean;
-}
-
-const DEFAULT_PORT = 22;
-
-async function checkPolicy({ channel, deadlineMs }: Registry, options: CheckPolicyOptions): Promise<PolicyCheckResult> {
-  const parsed = parseTarget(options.target, 'optional');
-  if (!parsed.ok) throw new CommandError(STATUS.usage, parsed.problem);
-  const { node, leaf } = parsed.target;
-  const port = parsed.target.port === 0 ? DEFAULT_PORT : parsed.target.port;
-  const { user, groups, json } = options;
-  const request = { user, leaf, node, port, groups: [...groups], isDefaultPort: parsed.target.port === 0 };
-  const answer = await channel.unary(AdminService.checkPolicy, request, deadlineMs);
-  const { allowed, rule, reason, logins, mfaMaxAgeSeconds, expiresAt } = answer;
-  const ends = logins.map((login, index) => [login, answer.loginExpiries[index]] as const).filter(([, end]) => end);
-  const version = Number(answer.version);
-  if (json) {
-    return {
-      allowed,
-      text: formatJsonOutput({
-        user,
-        node,
-        leaf,
-        port: formatPort(answer.database?.port ?? port),
-        allowed,
-        rule,
-        reason,
-        logins,
-        databaseRoles: answer.database?.roles.map((each) => ({
-          role: each.role,
-          database: each.database,
-          expiresAt: each.expiresAt,
-        })),
-        expiresAt,
-        loginExpiries: ends.length === 0 ? undefined : Object.fromEntries(ends),
-        mfaMaxAgeSeconds,
-        labels: answer.labels && parseLabels(answer.labels.pairs),
-        version,
-      }),
-    };
-  }
-  const state = allowed ? 'allowed' : 'denied';
-  const names = allowed && logins.length > 0 ? `; SSH logins: ${escapeUnprintable(describeCheckedLogins(answer))}` : '';
-  return { allowed, text: `${state}: ${escapeUnprintable(reason)}${names} (policy version ${version})\n` };
-}
-
 /** Returns the output of `xylem policy history`. */
 async function policyHistory({ channel, deadlineMs }: Registry, json: boolean): Promise<string> {
   const { versions } = await channel.unary(AdminService.listPolicies, {}, deadlineMs);
@@ -206,7 +148,7 @@ export function addPolicyCommand(program: Command, terminal: Terminal): void {
         return setPolicy(registry, { text, ...from, expected, checkOnly });
       });
     });
-  withAdminOptions(policy.command('check <user> <node.site[:port]>'))
+  withAdminOptions(policy.command('check <user> <[account@]node[.site][:port]>'))
     .description('explain whether a user may connect to a node, even if the node is offline; exits with 77 if denied')
     .option('--group <name>', 'assume that single sign-on provides this group (repeatable)', append)
     .option('--json', 'print as JSON')

@@ -6,6 +6,7 @@ import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import type { Registry } from '@xylem/client/admin/admin-client';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { expandIdPrefix } from '@xylem/client/terminal/id-prefix';
 import { readLabelInput } from '@xylem/client/terminal/label-input';
 import { addCommandGroup, adminFlags, append, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
 import type { Terminal } from '@xylem/client/terminal/terminal';
@@ -132,7 +133,11 @@ async function listTokens(registry: Registry, json: boolean, now: number): Promi
   return `${formatColumns([headings, ...rows]).join('\n')}\n`;
 }
 
-async function removeToken({ channel, deadlineMs }: Registry, fingerprint: string): Promise<string> {
+async function removeToken({ channel, deadlineMs }: Registry, text: string): Promise<string> {
+  const known = /^[0-9a-f]{4,7}$/.test(text) ? await fetchTokens({ channel, deadlineMs }) : undefined;
+  const fingerprints = known?.map((token) => token.fingerprint);
+  const fingerprint =
+    fingerprints === undefined ? text : expandIdPrefix(text, fingerprints, 'token', 'xylem tokens ls');
   const { removed } = await channel.unary(AdminService.removeToken, { fingerprint }, deadlineMs);
   if (removed) return `token ${escapeUnprintable(fingerprint)} revoked\n`;
   throw new CommandError(STATUS.noHost, `token ${escapeUnprintable(fingerprint)} not found; see: xylem tokens ls`);

@@ -9,7 +9,7 @@ import { formatNodeName, selectRequestable, suggestRequest } from '@xylem/client
 
 /** Describes a node for `--json`. */
 export function describeRequestableNode(node: access.RequestableNode): object {
-  const { leaf, name, ports, labels, rules, maxDurationMs, isOffline, databaseProtocol } = node;
+  const { leaf, name, ports, labels, rules, maxDurationMs, isOffline, databaseProtocol, privileges } = node;
   const maxDuration = formatAccessDuration(Number(maxDurationMs));
   return {
     leaf,
@@ -20,6 +20,7 @@ export function describeRequestableNode(node: access.RequestableNode): object {
     maxDuration,
     isOffline,
     databaseProtocol,
+    privileges,
   };
 }
 
@@ -57,7 +58,7 @@ export function formatRequestableTable(
   selector: LabelSelector,
   maxRows: number,
 ): string {
-  const nodes = selectRequestable(response, selector);
+  const nodes = selectRequestable(response, selector, 'all');
   const { omitted = 0 } = response.requestable ?? {};
   if (nodes.length + omitted === 0) return '';
   const rows = nodes
@@ -67,13 +68,14 @@ export function formatRequestableTable(
         formatNodeName(node),
         node.ports.map(formatPort).join(' '),
         node.databaseProtocol ?? '',
+        node.privileges.join(', '),
         node.labels.join(','),
         node.rules.join(','),
         formatAccessDuration(Number(node.maxDurationMs)),
         node.isOffline ? 'OFFLINE' : '',
       ].map(escapeUnprintable),
     );
-  const headings = ['ON REQUEST', 'PORTS', 'DATABASE', 'LABELS', 'RULE', 'UP TO', ''];
+  const headings = ['ON REQUEST', 'PORTS', 'DATABASE', 'AS', 'LABELS', 'RULE', 'UP TO', ''];
   const isUsed = headings.map((_, column) => column === 0 || rows.some((row) => row[column] !== ''));
   const lines = [
     ...formatColumns([headings, ...rows].map((row) => row.filter((_, column) => isUsed[column]))),

@@ -77,7 +77,7 @@ function listRequestable(
 ): void {
   if (response.requestable === undefined)
     throw new CommandError(STATUS.protocol, 'the root proxy does not list requestable nodes; upgrade it');
-  const requestable = selectRequestable(response, selector).map(describeRequestableNode);
+  const requestable = selectRequestable(response, selector, 'all').map(describeRequestableNode);
   if (json === true) terminal.out(formatJsonOutput({ requestable, omitted: response.requestable.omitted }));
   else terminal.out(formatRequestableTable(response, selector, Infinity) || 'no nodes are available on request\n');
 }
@@ -112,7 +112,7 @@ function listJson(
     nodes: describe(leaf, agent),
     absentMs: Number(absentMs),
   }));
-  const requestable = selectRequestable(response, selector).map(describeRequestableNode);
+  const requestable = selectRequestable(response, selector, 'all').map(describeRequestableNode);
   const names = new Set(selected.map(({ leaf, name }) => `${name}.${leaf}`));
   const expiring = (response.requestable?.expiring ?? [])
     .filter(({ leaf, node }) => names.has(`${node}.${leaf}`))

@@ -15,15 +15,20 @@ export function AccessCheck() {
   const target = useSignal('');
   const verdict = useSignal<admin.CheckPolicyResponse | string | undefined>(undefined);
   const check = async (): Promise<void> => {
-    const parsed = parseTarget(target.value.trim());
+    const [, login, address = ''] = /^(?:(.+)@)?(.*)$/.exec(target.value.trim()) ?? [];
+    const parsed = parseTarget(address, 'optional');
     if (!parsed.ok) {
       verdict.value = parsed.problem;
       return;
     }
     const { node, leaf, port } = parsed.target;
     const name = normalizeUserName(user.value) ?? user.value;
-    const request = { user: name, node, leaf, port: port === 0 ? SSH_PORT : port, groups: [] };
-    verdict.value = await call(AdminService.checkPolicy, request).catch((error: unknown) => errorMessage(error));
+    const request = { user: name, node, leaf, port: port === 0 ? SSH_PORT : port, groups: [], login };
+    verdict.value = await call(AdminService.checkPolicy, request).then(
+      // An older registry decides only on the connection.
+      (answer) => ({ ...answer, allowed: answer.allowed && (login === undefined || answer.logins.includes(login)) }),
+      errorMessage,
+    );
   };
   return (
     <form

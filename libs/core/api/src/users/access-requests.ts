@@ -81,6 +81,8 @@ const viewSchema = z.object({
   rules: z.array(z.string()).default([]),
   /** For an extension, the ID of the original request. */
   extends: z.string().nullable().default(null),
+  /** The SSH accounts, Kubernetes groups and database roles that the rules name. Registries of 0.4 omit them. */
+  privileges: z.array(z.string()).default([]),
   /** Null for a closed request. In a list, only pending requests have it. */
   coverage: coverageSchema.nullable().default(null),
 });
@@ -122,6 +124,8 @@ export interface RequestableNode {
   readonly rules: string[];
   /** The node's trusted labels, as `key=value`. */
   readonly labels: string[];
+  /** The SSH accounts, database roles or Kubernetes groups that an approval adds. */
+  readonly privileges: string[];
 }
 
 /**

@@ -20,11 +20,13 @@ export function formatOutcome(request: AccessRequestView): string {
     expired: 'has expired',
   };
   const isSelector = request.targets.length === 0 && coverage !== null;
-  const scope = `${target}${isSelector ? ` (${count(coverage.nodeCount, 'node')} now)` : ''}`;
+  const scope = `${target}${isSelector ? ` (${count(coverage.nodeCount, 'node')} now)` : ''}${formatPrivileges(request)}`;
   const extension = request.extends === null ? '' : `, which extends ${request.extends},`;
   const note = comment === '' ? '' : ` (${comment})`;
+  const addsRoles = status === 'approved' && request.extends === null && (coverage?.databaseRoles.length ?? 0) > 0;
+  const reconnect = addsRoles ? '; an open database session must reconnect to use the roles' : '';
   const outcome = outcomes[status] ?? `is ${status}`;
-  return escapeUnprintable(`request ${id} by ${user} for ${scope}${extension} ${outcome}${note}`);
+  return escapeUnprintable(`request ${id} by ${user} for ${scope}${extension} ${outcome}${note}${reconnect}`);
 }
 
 export function formatRequestTable(requests: readonly AccessRequestView[]): string {
@@ -32,7 +34,16 @@ export function formatRequestTable(requests: readonly AccessRequestView[]): stri
     const { id, status, user, target, duration, expiresAt, decidedBy, revokedBy, reason } = request;
     const until = isOpen(request) ? truncateToSeconds(expiresAt) : '-';
     const length = request.extends === null ? duration : `+${duration}`;
-    return [id, status, user, target, length, until, revokedBy ?? decidedBy ?? '-', reason].map(escapeUnprintable);
+    return [
+      id,
+      status,
+      user,
+      target + formatPrivileges(request),
+      length,
+      until,
+      revokedBy ?? decidedBy ?? '-',
+      reason,
+    ].map(escapeUnprintable);
   });
   const headings = ['ID', 'STATUS', 'USER', 'TARGET', 'FOR', 'EXPIRES', 'BY', 'REASON'];
   return `${formatColumns([headings, ...rows]).join('\n')}\n`;
@@ -65,6 +76,10 @@ export function formatRequestDetails(request: AccessRequestView): string {
   ];
   const filled = rows.filter(([, value]) => value !== '').map((row) => row.map(escapeUnprintable));
   return `${formatColumns(filled).join('\n')}\n`;
+}
+
+function formatPrivileges({ privileges }: AccessRequestView): string {
+  return privileges.length === 0 ? '' : ` as ${privileges.join(', ')}`;
 }
 
 function formatCoverage({ nodeCount, siteCount, examples }: RequestCoverage): string {

@@ -26,12 +26,18 @@ export async function fetchNodes(config: ClientConfig, leaf: string): Promise<ac
   return response;
 }
 
-/** Returns the requestable nodes whose trusted labels match, in natural order. */
+/**
+ * Returns the requestable nodes whose trusted labels match, in natural order.
+ *
+ * @param among With `all`, also those that the user can reach already, but with fewer privileges.
+ */
 export function selectRequestable(
   { requestable }: access.ListNodesResponse,
   selector: LabelSelector = [],
+  among: 'unreachable' | 'all' = 'unreachable',
 ): readonly access.RequestableNode[] {
-  return (requestable?.nodes ?? [])
+  const { nodes = [], reachable = [] } = requestable ?? {};
+  return (among === 'all' ? [...nodes, ...reachable] : nodes)
     .filter(({ name, leaf }) => isName(name) && isName(leaf))
     .map(({ extendedLabels, ...node }) => ({ ...node, labels: [...node.labels, ...(extendedLabels?.pairs ?? [])] }))
     .filter(({ labels }) => matchesLabelSelector(selector, parseLabels(labels)))
@@ -54,7 +60,9 @@ export function suggestRequest(nodes: readonly access.RequestableNode[], selecto
   const duration = suggestDuration(nodes.reduce((ms, node) => Math.min(ms, Number(node.maxDurationMs)), Infinity));
   const hasLabels = selector.length > 0 && selector.every(({ isNegated }) => isNegated !== true);
   const named =
-    nodes.length <= MAX_NAMED ? nodes.map(formatNodeName).join(' ') : '(NODE... | --label K=V | --rule NAME)';
+    nodes.length <= MAX_NAMED
+      ? [...new Set(nodes.map(formatNodeName))].join(' ')
+      : '(NODE... | --label K=V | --rule NAME)';
   const scope = hasLabels ? shellCommand(['--label', formatLabelSelector(selector)]) : named;
   return `xylem access request ${scope} --for ${duration} --reason "..."`;
 }

@@ -10,7 +10,6 @@ import {
   findLoginEnd,
   findMfaRequirement,
   findNextExpiry,
-  findRequestableRules,
   findRestrictingRule,
   getRequestOfRule,
   inferHostKind,
@@ -21,6 +20,7 @@ import {
   mayAudit,
   KUBERNETES_NODE,
   listAllowedNetworks,
+  listRequestablePorts,
   listRequestableRules,
   listRestrictingRules,
   matchesPattern,
@@ -31,11 +31,12 @@ import {
 import type {
   Denial,
   NetworkPorts,
+  OfferedPorts,
   PolicyDecision,
   PolicyQuery,
   Policy,
   RecordedChannel,
-  RequestableRule,
+  RequestablePort,
   Rule,
   TargetAlias,
   WebApp,
@@ -329,11 +330,9 @@ export class DialAuthorizer {
     return ends;
   }
 
-  /** Returns the rules under which the user can request a target, or none if it is allowed already or denied. */
-  requestableRules(dial: DialAccessRequest): readonly RequestableRule[] {
-    const question = this.#questionOf(dial);
-    const needsRequest = evaluatePolicy(this.#policy, question).requestable !== undefined;
-    return needsRequest ? findRequestableRules(this.#policy, question) : [];
+  /** Returns the ports of a node on which an approval would give the user more. */
+  requestablePorts(node: Omit<DialAccessRequest, 'port'>, offered: OfferedPorts): readonly RequestablePort[] {
+    return listRequestablePorts(this.#policy, this.#questionOf({ ...node, port: 0 }), offered);
   }
 
   /** Returns when the access to a target expires, in Unix milliseconds, or undefined if it does not. */

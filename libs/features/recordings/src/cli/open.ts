@@ -2,8 +2,9 @@
 import { escapeUnprintable } from '@xylem/base';
 import type { Command } from 'commander';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { expandIdPrefix } from '@xylem/client/terminal/id-prefix';
 import { connectionFlags } from '@xylem/client/options/common';
-import { RECORDING_ID } from '../index.ts';
+import { RECORDING_ID, timeOfId } from '../index.ts';
 import type { OpenedRecording } from '../index.ts';
 import { isDatabaseSession, listActivities, listStatements } from '../view.ts';
 import type { RecordingStatus } from '../view.ts';
@@ -21,14 +22,27 @@ const EXIT_STATUS: Readonly<Record<RecordingStatus, number>> = {
   damaged: STATUS.protocol,
 };
 
-export async function fetchRecording(id: string, options: KeyOptions, self: Command): Promise<OpenedRecording> {
-  if (!RECORDING_ID.test(id))
+/** An ID begins with its time, so a prefix names at least the second. */
+const ID_PREFIX = /^\d{8}T\d{6}(?:-[a-z0-9]{0,7})?$/;
+
+async function expandRecordingId(client: RecordingsClient, prefix: string): Promise<string> {
+  const atMs = timeOfId(`${prefix}-`);
+  const known: string[] = [];
+  if (atMs > 0)
+    for await (const { recordings } of client.pages({ sinceMs: atMs, untilMs: atMs + 60_000 }))
+      known.push(...recordings.map(({ id }) => id));
+  return expandIdPrefix(prefix, known, 'recording', 'xylem recordings ls');
+}
+
+export async function fetchRecording(text: string, options: KeyOptions, self: Command): Promise<OpenedRecording> {
+  if (!RECORDING_ID.test(text) && !ID_PREFIX.test(text))
     throw new CommandError(
       STATUS.usage,
-      `invalid recording ID ${escapeUnprintable(JSON.stringify(id))}; copy one from xylem recordings ls, or from the RECORDING column of xylem audit --sessions`,
+      `invalid recording ID ${escapeUnprintable(JSON.stringify(text))}; copy one from xylem recordings ls, or from the RECORDING column of xylem audit --sessions`,
     );
   const keys = await readKeys(options);
   return RecordingsClient.connect(connectionFlags(self), async (client) => {
+    const id = ID_PREFIX.test(text) ? await expandRecordingId(client, text) : text;
     for await (const page of client.pages({ id })) {
       // The root proxy is not trusted to have applied the filter.
       const listed = page.recordings.find((each) => each.id === id);

@@ -71,6 +71,8 @@ export interface RequestableNodes {
   approved: ApprovedRequestEnd[];
   /** The listed ports that the caller can reach only for a limited time, as far as they fit in the response. */
   expiring: ExpiringPorts[];
+  /** The ports that the caller can reach already, and on which a request adds privileges. */
+  reachable: RequestableNode[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -105,7 +107,11 @@ export interface RequestableNode {
     | string
     | undefined;
   /** The further labels that older clients would reject in `labels`. */
-  extendedLabels?: LabelList | undefined;
+  extendedLabels?:
+    | LabelList
+    | undefined;
+  /** The SSH accounts, database roles or Kubernetes groups that an approval adds. */
+  privileges: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -797,7 +803,7 @@ export const ListNodesResponse: MessageFns<ListNodesResponse> = {
 };
 
 function createBaseRequestableNodes(): RequestableNodes {
-  return { nodes: [], omitted: 0, approved: [], expiring: [], _unknownFields: {} };
+  return { nodes: [], omitted: 0, approved: [], expiring: [], reachable: [], _unknownFields: {} };
 }
 
 export const RequestableNodes: MessageFns<RequestableNodes> = {
@@ -813,6 +819,9 @@ export const RequestableNodes: MessageFns<RequestableNodes> = {
     }
     for (const v of message.expiring) {
       ExpiringPorts.encode(v!, writer.uint32(34).fork()).join();
+    }
+    for (const v of message.reachable) {
+      RequestableNode.encode(v!, writer.uint32(42).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -870,6 +879,14 @@ export const RequestableNodes: MessageFns<RequestableNodes> = {
             message.expiring.push(ExpiringPorts.decode(reader, reader.uint32()));
             continue;
           }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.reachable.push(RequestableNode.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -899,6 +916,7 @@ export const RequestableNodes: MessageFns<RequestableNodes> = {
     message.omitted = object.omitted ?? 0;
     message.approved = object.approved?.map((e) => ApprovedRequestEnd.fromPartial(e)) || [];
     message.expiring = object.expiring?.map((e) => ExpiringPorts.fromPartial(e)) || [];
+    message.reachable = object.reachable?.map((e) => RequestableNode.fromPartial(e)) || [];
     return message;
   },
 };
@@ -1124,6 +1142,7 @@ function createBaseRequestableNode(): RequestableNode {
     isOffline: false,
     databaseProtocol: undefined,
     extendedLabels: undefined,
+    privileges: [],
     _unknownFields: {},
   };
 }
@@ -1163,6 +1182,9 @@ export const RequestableNode: MessageFns<RequestableNode> = {
     }
     if (message.extendedLabels !== undefined) {
       LabelList.encode(message.extendedLabels, writer.uint32(74).fork()).join();
+    }
+    for (const v of message.privileges) {
+      writer.uint32(82).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1270,6 +1292,14 @@ export const RequestableNode: MessageFns<RequestableNode> = {
             message.extendedLabels = LabelList.decode(reader, reader.uint32());
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.privileges.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1308,6 +1338,7 @@ export const RequestableNode: MessageFns<RequestableNode> = {
     message.extendedLabels = (object.extendedLabels !== undefined && object.extendedLabels !== null)
       ? LabelList.fromPartial(object.extendedLabels)
       : undefined;
+    message.privileges = object.privileges?.map((e) => e) || [];
     return message;
   },
 };

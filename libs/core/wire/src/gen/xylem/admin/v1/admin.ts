@@ -555,7 +555,11 @@ export interface CheckPolicyRequest {
   /** Additional groups to assume, such as those that single sign-on would supply. */
   groups: string[];
   /** If true and the node is a database, its own port is checked instead of `port`. */
-  isDefaultPort?: boolean | undefined;
+  isDefaultPort?:
+    | boolean
+    | undefined;
+  /** An SSH account that must be allowed too. Release 0.4 ignores it. */
+  login?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5769,7 +5773,16 @@ export const ListPoliciesResponse: MessageFns<ListPoliciesResponse> = {
 };
 
 function createBaseCheckPolicyRequest(): CheckPolicyRequest {
-  return { user: "", leaf: "", node: "", port: 0, groups: [], isDefaultPort: undefined, _unknownFields: {} };
+  return {
+    user: "",
+    leaf: "",
+    node: "",
+    port: 0,
+    groups: [],
+    isDefaultPort: undefined,
+    login: undefined,
+    _unknownFields: {},
+  };
 }
 
 export const CheckPolicyRequest: MessageFns<CheckPolicyRequest> = {
@@ -5791,6 +5804,9 @@ export const CheckPolicyRequest: MessageFns<CheckPolicyRequest> = {
     }
     if (message.isDefaultPort !== undefined) {
       writer.uint32(48).bool(message.isDefaultPort);
+    }
+    if (message.login !== undefined) {
+      writer.uint32(58).string(message.login);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -5864,6 +5880,14 @@ export const CheckPolicyRequest: MessageFns<CheckPolicyRequest> = {
             message.isDefaultPort = reader.bool();
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.login = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5895,6 +5919,7 @@ export const CheckPolicyRequest: MessageFns<CheckPolicyRequest> = {
     message.port = object.port ?? 0;
     message.groups = object.groups?.map((e) => e) || [];
     message.isDefaultPort = object.isDefaultPort ?? undefined;
+    message.login = object.login ?? undefined;
     return message;
   },
 };

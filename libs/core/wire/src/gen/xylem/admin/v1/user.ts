@@ -161,7 +161,11 @@ export interface AccessRequest {
   /** For an extension, the ID of the original request. */
   extends: string;
   /** Absent for a closed request, and in a list. */
-  coverage?: AccessRequestCoverage | undefined;
+  coverage?:
+    | AccessRequestCoverage
+    | undefined;
+  /** The SSH accounts, Kubernetes groups and database roles that the rules name. */
+  privileges: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -270,6 +274,8 @@ export interface RequestableNode {
   rules: string[];
   /** The node's trusted labels, as `key=value`. */
   labels: string[];
+  /** The SSH accounts, database roles or Kubernetes groups that an approval adds. */
+  privileges: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1674,6 +1680,7 @@ function createBaseAccessRequest(): AccessRequest {
     rules: [],
     extends: "",
     coverage: undefined,
+    privileges: [],
     _unknownFields: {},
   };
 }
@@ -1739,6 +1746,9 @@ export const AccessRequest: MessageFns<AccessRequest> = {
     }
     if (message.coverage !== undefined) {
       AccessRequestCoverage.encode(message.coverage, writer.uint32(162).fork()).join();
+    }
+    for (const v of message.privileges) {
+      writer.uint32(170).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1924,6 +1934,14 @@ export const AccessRequest: MessageFns<AccessRequest> = {
             message.coverage = AccessRequestCoverage.decode(reader, reader.uint32());
             continue;
           }
+          case 21: {
+            if (tag !== 170) {
+              break;
+            }
+
+            message.privileges.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1971,6 +1989,7 @@ export const AccessRequest: MessageFns<AccessRequest> = {
     message.coverage = (object.coverage !== undefined && object.coverage !== null)
       ? AccessRequestCoverage.fromPartial(object.coverage)
       : undefined;
+    message.privileges = object.privileges?.map((e) => e) || [];
     return message;
   },
 };
@@ -3011,7 +3030,7 @@ export const DecideAccessRequestResponse: MessageFns<DecideAccessRequestResponse
 };
 
 function createBaseRequestableNode(): RequestableNode {
-  return { name: "", ports: [], maxDuration: "", rules: [], labels: [], _unknownFields: {} };
+  return { name: "", ports: [], maxDuration: "", rules: [], labels: [], privileges: [], _unknownFields: {} };
 }
 
 export const RequestableNode: MessageFns<RequestableNode> = {
@@ -3030,6 +3049,9 @@ export const RequestableNode: MessageFns<RequestableNode> = {
     }
     for (const v of message.labels) {
       writer.uint32(42).string(v!);
+    }
+    for (const v of message.privileges) {
+      writer.uint32(50).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3095,6 +3117,14 @@ export const RequestableNode: MessageFns<RequestableNode> = {
             message.labels.push(reader.string());
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.privileges.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3125,6 +3155,7 @@ export const RequestableNode: MessageFns<RequestableNode> = {
     message.maxDuration = object.maxDuration ?? "";
     message.rules = object.rules?.map((e) => e) || [];
     message.labels = object.labels?.map((e) => e) || [];
+    message.privileges = object.privileges?.map((e) => e) || [];
     return message;
   },
 };
