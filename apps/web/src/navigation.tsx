@@ -19,6 +19,7 @@ const PARENTS = new Map([
   ['watch', 'terminals'],
   ['users', 'administration/users'],
   ['administration/', 'administration/users'],
+  ['administration/certificates', 'administration/members'],
   ['administration/tokens', 'administration/members'],
   ['administration/upgrades', 'administration/members'],
 ]);

@@ -236,7 +236,7 @@ async function observe(name: string): Promise<[string, object]> {
   await delay(SETTLE_MS);
   const lostTunnels = rig.recorder
     .events(EVENT.tunnelClosed, 'p1')
-    .filter(({ fields }) => fields['leaf'] === name && fields['detail'] !== 'the leaf agent is restarting');
+    .filter(({ fields }) => fields['leaf'] === name && fields['detail'] !== 'the agent is restarting');
   return [name, { ...result, lostTunnels: lostTunnels.length }];
 }
 

@@ -24,7 +24,7 @@ const EMPTY: Screens = {
 };
 const POPULATED: Screens = {
   overview: ['/overview', 'upgrade has failed'],
-  enrolment: ['/administration/members', 'Devices waiting for approval'],
+  machines: ['/administration/members', 'Devices waiting for approval'],
   tokens: ['/administration/tokens', 'Needs approval'],
   upgrades: ['/administration/upgrades', 'Rolled back'],
   groups: ['/groups', 'Approves requests'],

@@ -115,8 +115,9 @@ export class Pictures {
     await this.#confirmation('Review changes', 'confirm-policy');
     await this.#confirmation('Discard edits', 'confirm-discard');
     await page.getByRole('link', { name: 'Machines' }).click();
+    await page.getByRole('link', { name: 'Certificates' }).click();
     await page.getByRole('row', { name: 'p1 Root proxy' }).waitFor();
-    await this.take('machines');
+    await this.take('certificates');
     await this.#confirmation('Revoke: root proxy p1', 'confirm-revoke');
     await page.getByRole('link', { name: 'CA rotation' }).click();
     await page.getByText('No CA rotation is in progress.').waitFor();

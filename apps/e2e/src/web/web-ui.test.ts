@@ -435,7 +435,10 @@ describe('the web UI', { timeout: 360_000 }, () => {
 
     await deployment.token('--leaf', 'oslo');
     await page.getByRole('link', { name: 'Machines' }).click();
-    await page.getByRole('row', { name: 'p1 Root proxy active' }).waitFor();
+    await page.getByRole('row', { name: /^berlin\/a1 Online \d+\.\d+\.\d+/ }).waitFor();
+    await assertAccessible(page, 'the list of machines');
+    await page.getByRole('link', { name: 'Certificates' }).click();
+    await page.getByRole('row', { name: 'p1 Root proxy valid' }).waitFor();
     await page.getByRole('link', { name: 'Tokens' }).click();
     await page.getByRole('button', { name: /^Delete: / }).click();
     await confirm('Delete');
@@ -449,6 +452,7 @@ describe('the web UI', { timeout: 360_000 }, () => {
   test('an administrator revokes a name that is not listed', async () => {
     const identity = 'oslo/lost';
     await page.getByRole('link', { name: 'Machines' }).click();
+    await page.getByRole('link', { name: 'Certificates' }).click();
     await page.getByLabel('Search machines and users').fill(identity);
     await page.getByRole('button', { name: `Revoke: machine ${identity}` }).click();
     await page.getByRole('dialog').locator('.danger[aria-disabled=false]').click();
@@ -460,6 +464,7 @@ describe('the web UI', { timeout: 360_000 }, () => {
     const revocations: string[] = [];
     page.on('request', (request) => request.url().endsWith('/Revoke') && revocations.push(request.url()));
     await page.getByRole('link', { name: 'Machines' }).click();
+    await page.getByRole('link', { name: 'Certificates' }).click();
     const revoke = page.getByRole('button', { name: 'Revoke: root proxy p1' });
     const dialog = page.getByRole('dialog', { name: 'Revoke root proxy p1?' });
     await revoke.dblclick({ delay: 50 });

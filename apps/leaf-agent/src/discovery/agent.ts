@@ -178,7 +178,7 @@ export class DiscoveryAgent implements AgentHost {
     this.#resolveIfDrained();
     await left.promise;
     clearTimeout(timer);
-    this.#deps.dialDeps.resumable.close('the leaf agent has shut down');
+    this.#deps.dialDeps.resumable.close('the agent has shut down');
     this.runner.stop();
     this.#reporter.stop();
     span.end();

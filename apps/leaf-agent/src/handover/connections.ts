@@ -11,7 +11,7 @@ import type { HandoverState, ParkedConnection } from './state.ts';
 
 export type ConnectionTables = Pick<DialHandlerDeps, 'connections' | 'grants' | 'resumable' | 'telemetry'>;
 
-const NOT_HANDED_OVER = 'the leaf agent is restarting, and cannot hand this connection over';
+const NOT_HANDED_OVER = 'the agent is restarting, and cannot hand this connection over';
 
 /**
  * Stops using all lanes, which clients then lose as with `tunnel-lost`. UDP flows and the sessions that end in the agent

@@ -175,7 +175,7 @@ export class AgentTunnel implements PingHost {
     clearTimeout(timer);
     if (reason === 'leaving' && !this.#ended) {
       // The recordings of the last sessions need a tunnel too.
-      this.#dials.abortAll('shutdown', `the leaf agent closed the tunnel: ${reason}`);
+      this.#dials.abortAll('shutdown', `the agent closed the tunnel: ${reason}`);
       await Promise.race([withDeadline(this.#recordingsFinished(), LAST_SEGMENTS_MS), this.#over.promise]);
     }
     if (this.#ended) return;
@@ -193,7 +193,7 @@ export class AgentTunnel implements PingHost {
 
   #leave(reason: LeafCloseReason): void {
     const isLeaving = reason === 'leaving';
-    this.#dials.abortAll(isLeaving ? 'shutdown' : 'tunnel-lost', `the leaf agent closed the tunnel: ${reason}`);
+    this.#dials.abortAll(isLeaving ? 'shutdown' : 'tunnel-lost', `the agent closed the tunnel: ${reason}`);
     this.#goodbye = { graceful: true, reason };
     this.#send({ $case: 'goodbye', value: { reason: GOODBYE_REASON[reason], detail: reason } });
     this.attached.stream.end();
@@ -203,7 +203,7 @@ export class AgentTunnel implements PingHost {
   /** Closes the tunnel at once, so that its claim is free for the agent's next process. Its connections stay resumable. */
   closeForHandover(): void {
     if (this.#ended) return;
-    const reason = 'the leaf agent is restarting';
+    const reason = 'the agent is restarting';
     this.#dials.abandon(reason);
     this.#goodbye ??= { graceful: true, reason };
     this.#send({ $case: 'goodbye', value: { reason: Reason.REASON_SHUTDOWN, detail: reason } });

@@ -156,7 +156,7 @@ export class TunnelDialHandler {
       if (result.kind === 'connected') result.side.reset('cancelled', '');
       observer.outcome('cancelled', 'the dial was cancelled before it completed');
       // Unlike a close, a reset tells the user's end that its early data was not delivered.
-      lane.reset('tunnel-lost', 'the leaf agent has closed this tunnel');
+      lane.reset('tunnel-lost', 'the agent has closed this tunnel');
     } else if (result.kind === 'failed') {
       observer.outcome(result.outcome, result.detail);
       this.#refuse(lane, result);
@@ -255,7 +255,7 @@ export class TunnelDialHandler {
   }
 
   #check({ purpose, open: { target, claim, resume } }: DialRequest): NodeDialFailure | undefined {
-    if (this.#aborted) return nodeDialFailure('tunnel-lost', 'the leaf agent has closed this tunnel');
+    if (this.#aborted) return nodeDialFailure('tunnel-lost', 'the agent has closed this tunnel');
     const { incarnation = 0n, token = 0n } = claim ?? {};
     const stale = this.#tunnel.whyStale({ incarnation, token });
     if (stale !== undefined) return nodeDialFailure('tunnel-lost', stale);

@@ -247,7 +247,7 @@ export class SpareLanePool {
     const dials = reached.tunnels.get(tunnelId);
     const done = lane.done();
     if (dials === undefined) {
-      const detail = 'the leaf agent has closed this tunnel';
+      const detail = 'the agent has closed this tunnel';
       lane.send({ $case: 'outcome', value: { code: outcomeToWire('tunnel-lost'), detail, via: [] } });
     } else if (await dials.dial(lane, message.value)) {
       return done;

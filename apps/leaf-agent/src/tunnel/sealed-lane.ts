@@ -238,5 +238,5 @@ export class AgentSealedLane {
 
 /** Closes a lane between connections. A client whose dial is on its way learns that it may repeat the dial elsewhere. */
 function closeUnanswered(lane: Lane): void {
-  lane.reset('tunnel-lost', 'the leaf agent closed the sealed lane');
+  lane.reset('tunnel-lost', 'the agent closed the sealed lane');
 }

@@ -44,11 +44,13 @@ export function buildTunnelCore(context: BuildContext): TunnelCore {
   const lanePool = new AgentLanePool();
   const history = new MachineHistory();
   const onTraffic = history.addTraffic.bind(history);
-  const dials = makeRouter(context, { authorizer, sessions, tunnels: leaves, runner, peers, lanePool, onTraffic });
   const tunnelServer = new TunnelServer(
     { proxy, software: SOFTWARE, liveness, maxTunnels, attachTimeoutMs },
     { runner, lanePool, leaves, recorder, link, revoked: security.revoked },
   );
+  const findOffline = tunnelServer.inventory.findOffline.bind(tunnelServer.inventory);
+  const routes = { tunnels: leaves, runner, peers, lanePool, findOffline };
+  const dials = makeRouter(context, { authorizer, sessions, onTraffic, ...routes });
   authorizer.findIsCluster = (leaf) => tunnelServer.findIsCluster(leaf);
   authorizer.findIsDatabase = (leaf, node) => tunnelServer.findIsDatabase(leaf, node);
   tunnelServer.on('opened', (tunnel) => dials.rememberLeaves([tunnel.hello.leaf]));

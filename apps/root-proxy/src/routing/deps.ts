@@ -2,6 +2,7 @@ import type { ProxyRunner } from '@xylem/discovery';
 import type { PeerPool } from '../peers/peers.ts';
 import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import type { TokenSessions } from '../auth/token-sessions.ts';
+import type { AgentInventory } from '../tunnels/agent-inventory.ts';
 import type { AgentLanePool } from '../tunnels/lane-pool.ts';
 import type { Tunnel } from '../tunnels/tunnel.ts';
 
@@ -15,6 +16,7 @@ export interface DialRouterDeps {
   readonly runner: ProxyRunner;
   readonly peers: PeerPool;
   readonly lanePool: AgentLanePool;
+  readonly findOffline?: AgentInventory['findOffline'];
   /** Receives the payload bytes that have passed through a tunnel since the last call. */
   readonly onTraffic?: (tunnel: Tunnel, upBytes: number, downBytes: number) => void;
 }

@@ -72,7 +72,10 @@ export class RouteFinder {
       if (!mayWait || !this.#locator.areAgentsMoving) break;
       await delay(MOVING.intervalMs, undefined, { ref: false });
     }
-    return result;
+    const isUnknown = result.outcome === 'no-such-node' || result.outcome === 'no-such-leaf';
+    if (!isUnknown || request.hops > 0 || request.resume !== undefined || pending.route.kind !== 'none') return result;
+    const offline = await this.#deps.findOffline?.(request);
+    return offline ? noRoute('leaf-offline', `its machine ${offline.leaf}/${offline.agent} is offline`) : result;
   }
 
   /** Where claims are not broadcast, the only root proxy that knew of a site may be the one that has failed. */

@@ -117,7 +117,7 @@ export class DialRouter implements ConnectionOwner {
       if (route.kind === 'tunnel' && route.tunnel === tunnel) end({ outcome: 'tunnel-lost', detail });
     }
     // An agent closes every connection before its own GOODBYE, but the last bytes may still be in flight to users.
-    const failLanes = (): void => this.#failLanes(tunnel, 'tunnel-lost', 'the tunnel to the leaf agent was lost');
+    const failLanes = (): void => this.#failLanes(tunnel, 'tunnel-lost', 'the tunnel to the agent was lost');
     if (cause === 'cut') this.#failLanes(tunnel, 'denied', closeDetail);
     else if (cause === DISTRUSTED_CODE) this.#failLanes(tunnel, 'tunnel-lost', closeDetail);
     else if (!graceful) failLanes();

@@ -258,7 +258,7 @@ export class SealedRoute {
     this.#agent.finish();
     this.#user.finish();
     void this.#user.released.then(() => setTimeout(() => this.#relay?.stop(), LAST_REPORT_MS).unref());
-    this.#settle('tunnel-lost', 'the leaf agent closed the sealed lane', 'node');
+    this.#settle('tunnel-lost', 'the agent closed the sealed lane', 'node');
   }
 
   #settle(reason: ResetReason, detail: string, lostSide: ConnectionResult['lostSide']): void {

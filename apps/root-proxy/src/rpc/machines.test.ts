@@ -138,7 +138,13 @@ test('10,000 sites at five root proxies fit in one response and are collected on
     history: new MachineHistory(),
     dials: { reportTraffic: () => undefined },
     peers: { names: () => [], get: () => undefined },
-    authorizer: { mayAudit: () => false, mayDial: () => true, labels: undefined, allowedNetworks: () => [] },
+    authorizer: {
+      isAdmin: () => true,
+      mayAudit: () => false,
+      mayDial: () => true,
+      labels: undefined,
+      allowedNetworks: () => [],
+    },
   });
   t.after(() => directory.close());
   const [list] = await Promise.all([directory.list('ada'), directory.list('bob')]);

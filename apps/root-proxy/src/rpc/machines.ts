@@ -36,7 +36,7 @@ export interface MachineDirectoryDeps {
   readonly history: MachineHistory;
   readonly dials: Pick<DialRouter, 'reportTraffic'>;
   readonly peers: Pick<PeerPool, 'names' | 'get'>;
-  readonly authorizer: Pick<DialAuthorizer, 'mayAudit' | 'mayDial' | 'allowedNetworks' | 'labels'>;
+  readonly authorizer: Pick<DialAuthorizer, 'isAdmin' | 'mayAudit' | 'mayDial' | 'allowedNetworks' | 'labels'>;
 }
 
 /** Describes the machines that run agents, across all root proxies, to the users who may reach them. */
@@ -132,8 +132,13 @@ export class MachineDirectory {
   }
 
   #allowedPart(user: string, machine: access.Machine): access.Machine | undefined {
-    if (this.#deps.authorizer.mayAudit(user)) return machine;
+    if (this.#deps.authorizer.isAdmin(user)) return machine;
     const nodes = this.#allowedNodes(user, machine);
+    if (this.#deps.authorizer.mayAudit(user)) {
+      const allowed = new Set(nodes.map(({ name }) => name));
+      const marked = machine.nodes.map((node) => (allowed.has(node.name) ? node : { ...node, isInaccessible: true }));
+      return { ...machine, nodes: marked };
+    }
     const visible = withVisibleNetworks(this.#deps.authorizer, user, { ...machine, nodes });
     return nodes.length === 0 && visible.networks === undefined ? undefined : visible;
   }

@@ -1,3 +1,4 @@
+import type { Target } from '@xylem/base';
 import { access } from '@xylem/wire/access';
 import { RegistryService } from '@xylem/wire/registry';
 import type { registry as wire } from '@xylem/wire/registry';
@@ -24,6 +25,8 @@ const MAX_REPORTED = 500;
 /** A report ends with the agent that exceeds this size, so that it stays within the registry's limit on values. */
 const MAX_REPORT_BYTES = 128 * 1_024;
 const MAX_DUE = 20_000;
+/** Failed dials share one question to the registry for this long, and wait no longer for its answer. */
+const LOOKUP_MS = 1_000;
 
 /** The close causes that suggest that the agent is offline, with their descriptions. */
 const DEPARTURES: ReadonlyMap<string, string> = new Map([
@@ -37,6 +40,7 @@ export class AgentInventory {
   readonly #deps: AgentInventoryDeps;
   readonly #startedAt = now();
   readonly #pending = new Map<string, PendingReport>();
+  #lookup: { readonly at: number; readonly done: Promise<unknown> } | undefined;
   #timer: NodeJS.Timeout | undefined;
   #lastResponse: { readonly at: number; readonly answer: wire.DescribeResponse } | undefined;
 
@@ -69,6 +73,17 @@ export class AgentInventory {
       const aged = agents.map((each) => ({ ...each, absentMs: each.absentMs + sinceMs }));
       return { answer: undefined, agents: aged.map((each) => this.#newest(each)) };
     }
+  }
+
+  /** Returns an agent that is known to have disconnected, and that offered the target until then. */
+  async findOffline({ leaf, node, port }: Target): Promise<access.KnownAgent | undefined> {
+    if (this.#lookup === undefined || now() - this.#lookup.at > LOOKUP_MS)
+      this.#lookup = { at: now(), done: this.describe(LOOKUP_MS) };
+    await this.#lookup.done;
+    return this.#lastResponse?.answer.agents
+      .filter((each) => each.leaf === leaf && !this.#deps.isAttached(leaf, each.agent))
+      .filter(({ nodes }) => nodes.some(({ name, ports }) => name === node && (port === 0 || ports.includes(port))))
+      .find(({ agent, detail }) => detail !== '' || this.#pending.get(`${leaf}/${agent}`)?.left !== undefined);
   }
 
   close(): void {

@@ -5,7 +5,8 @@ import { Screen } from '../ui/screen.tsx';
 import { UpgradesTab } from '../upgrades/tab.tsx';
 import { WorkloadsTab } from '../workloads/tab.tsx';
 import { AuthorityTab } from './authority.tsx';
-import { MachinesTab } from './members.tsx';
+import { CertificatesTab } from './certificates.tsx';
+import { MachinesTab } from './machines.tsx';
 import { PolicyTab } from './policy/tab.tsx';
 import { TokensTab } from './tokens.tsx';
 import { UsersTab } from './users.tsx';
@@ -15,10 +16,11 @@ const PARTS = new Map<string, readonly [title: string, Part: ComponentType]>([
   ['members', ['Machines', MachinesTab]],
   ['tokens', ['Machines', TokensTab]],
   ['upgrades', ['Machines', UpgradesTab]],
+  ['certificates', ['Machines', CertificatesTab]],
   ['workloads', ['Workloads', WorkloadsTab]],
   ['authority', ['CA rotation', AuthorityTab]],
 ]);
-const MACHINE_TABS = { members: 'Enrolment', tokens: 'Tokens', upgrades: 'Upgrades' } as const;
+const MACHINE_TABS = { members: 'List', tokens: 'Tokens', upgrades: 'Upgrades', certificates: 'Certificates' } as const;
 
 /** The screens under `/administration`. */
 export function AdministrationScreen() {

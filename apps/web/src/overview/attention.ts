@@ -45,7 +45,7 @@ export function checkSites(sites: readonly Site[]): readonly AttentionItem[] {
       spares,
       'partly',
       ['machine of an online site is offline', 'machines of online sites are offline'],
-      '/',
+      '/administration/members',
     ),
     ...summarize(partial, 'partly', ['site lacks a tunnel', 'sites lack a tunnel'], '/mesh'),
   ];

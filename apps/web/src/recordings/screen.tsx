@@ -118,7 +118,14 @@ function List({ recordings: shown }: { readonly recordings: readonly ListedRecor
     <>
       <Table
         label="Recorded sessions"
-        headings={['Session', 'User', 'Started', 'Duration', 'Size', ...(mayAudit() ? ['Stored on'] : [])]}
+        headings={[
+          'Session',
+          'User',
+          'Started',
+          { extra: 'Duration' },
+          { extra: 'Size' },
+          ...(mayAudit() ? [{ extra: 'Stored on' }] : []),
+        ]}
         kind="recordings"
       >
         {shown.slice(0, MAX_ROWS).map((recording) => (
@@ -151,13 +158,13 @@ function Row({ recording, lines }: RowProps) {
         </th>
         <td>{user}</td>
         <td>{formatDateTime(startedAtMs)}</td>
-        <td>
+        <td class="extra">
           {state === 'running'
             ? 'in progress'
             : `${formatApproximateDuration(durationMs)}${state === 'unfinished' ? ' (unfinished)' : ''}`}
         </td>
-        <td>{formatSize(bytes)}</td>
-        {mayAudit() && <td class="dim">{[...places].join(', ')}</td>}
+        <td class="extra">{formatSize(bytes)}</td>
+        {mayAudit() && <td class="dim extra">{[...places].join(', ')}</td>}
       </tr>
       {lines.length > 0 && (
         <tr class="found">

@@ -54,12 +54,15 @@ export function PortList({ ports, networkPorts, databaseProtocol }: SiteNode) {
 /** The buttons that open a node. Pressing one adds the node's site to the list of recent sites. */
 export function NodeActions({ site, node }: NodeProps) {
   const host = `${node.name}.${site}`;
+  const { restriction, absence, isInaccessible } = node;
+  const remark = absence?.state ?? (restriction && `${restriction} by its owner`);
+  const notice = remark && <span class="restriction">{remark}</span>;
+  if (absence || isInaccessible) return <span class="actions">{notice}</span>;
   // A browser can reach neither a closed node nor a locked one.
-  const { restriction } = node;
   const shell = restriction ? undefined : node.ports.find((port) => wellKnownService(port) === 'ssh');
   return (
     <span class="actions" onClick={() => markAsRecent(site)}>
-      {restriction && <span class="restriction">{restriction} by its owner</span>}
+      {notice}
       {(restriction ? [] : appsAt(host)).map((app) => (
         <a key={app} class="button" href={addressOf(app)} target="_blank" rel="noreferrer" aria-label={`Open ${app}`}>
           Open

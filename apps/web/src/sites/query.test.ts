@@ -32,13 +32,24 @@ test('counts the claims of all agents of a site, except at draining root proxies
   assert.deepEqual(listProtocols(SITES), ['dns', 'postgres', 'ssh', 'tcp', 'udp']);
 });
 
+test('keeps the nodes of an offline machine in an online site, and marks them', () => {
+  assert.deepEqual(
+    SITES[0].nodes.map(({ name, absence }) => [name, absence !== undefined]),
+    [
+      ['db', false],
+      ['dns', false],
+      ['gone', true],
+    ],
+  );
+});
+
 for (const [search, expected] of [
   ['fold=all&sort=name-desc', ['tokyo', 'site-10', 'site-2']],
   ['fold=all&sort=status', ['tokyo', 'site-10', 'site-2']],
   ['fold=all&sort=nodes', ['site-10', 'site-2', 'tokyo']],
   ['fold=all&sort=connections', ['site-2', 'site-10', 'tokyo']],
   ['fold=all&sort=constructor&status=maybe&open=tokyo', ['site-2', 'site-10', 'tokyo']],
-  ['fold=all&open=site-2', ['site-2', 'db.site-2', 'dns.site-2', 'site-10', 'tokyo']],
+  ['fold=all&open=site-2', ['site-2', 'db.site-2', 'dns.site-2', 'gone.site-2', 'site-10', 'tokyo']],
   ['status=offline', ['tokyo']],
   ['status=online&closed=site-2,site-10', ['site-2', 'site-10']],
   ['protocol=udp', ['site-2', 'dns.site-2']],

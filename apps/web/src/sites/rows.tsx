@@ -42,7 +42,7 @@ export function SiteRow({ row, shown }: { readonly row: SiteListRow; readonly sh
     );
   }
   return (
-    <div class={site.absence === undefined ? 'node-row' : 'node-row away'}>
+    <div class={(site.absence ?? row.node.absence) === undefined ? 'node-row' : 'node-row away'}>
       <b title={row.node.networkPorts ? row.node.name : row.key}>{row.node.name}</b>
       <span class="ports">
         <PortList {...row.node} />
@@ -167,9 +167,11 @@ function summarize({ nodes, openConnections }: Site, isOpen: boolean): string {
   return openConnections === 0 ? contents : `${contents} · ${formatCount(openConnections, 'connection')}`;
 }
 
-function SiteStatus({ site: { held, proxies, absence } }: { readonly site: Site }) {
+function SiteStatus({ site: { held, proxies, absence, machines } }: { readonly site: Site }) {
   if (absence !== undefined) return <State mood="bad">{absence.state}</State>;
   if (held === 0) return <State mood="bad">Unreachable</State>;
+  const offline = machines.filter((machine) => machine.offline).length;
+  if (offline > 0) return <State mood="partly">{`${offline} of ${machines.length} offline`}</State>;
   // A missing tunnel makes no difference to users, because root proxies relay for each other.
   if (held === proxies || !mayAudit()) return <State mood="good">Online</State>;
   return (

@@ -12,6 +12,10 @@ export interface SiteNode {
   readonly databaseProtocol?: string | undefined;
   /** `closed` or `locked`, if the site's owner restricts the node. */
   readonly restriction?: string | undefined;
+  /** Set if the user may see the node, but not connect to it. */
+  readonly isInaccessible?: boolean;
+  /** Set if only offline machines offer the node, while another machine of its site is online. */
+  readonly absence?: OfflineStatus | undefined;
   /** The trusted labels that the node has in addition to those of its site, as `key=value`. */
   readonly labels?: readonly string[] | undefined;
   readonly reportedLabels?: readonly string[] | undefined;
@@ -66,7 +70,7 @@ export function buildSites(list: access.ListMachinesResponse): readonly Site[] {
       openConnections += machine.openConnections;
       keywords += ` ${machine.agent}`;
     }
-    const nodes = mergeNodes(online.length > 0 ? online : machines);
+    const nodes = online.length > 0 ? addOfflineNodes(mergeNodes(online), machines) : mergeNodes(machines);
     const absence = machines[0] && describeAbsence(machines[0]);
     const ownNode = machines.length === 1 ? findOwnNode(nodes, [name, machines[0]?.agent]) : undefined;
     const isOneMachine = ownNode !== undefined || (machines.length === 1 && nodes.length === 0);
@@ -76,6 +80,14 @@ export function buildSites(list: access.ListMachinesResponse): readonly Site[] {
     return { name, machines, held, proxies, openConnections, nodes, isOneMachine, ownNode, absence, labels, keywords };
   });
   return sites.sort(byName);
+}
+
+function addOfflineNodes(reachable: readonly SiteNode[], machines: readonly access.Machine[]): readonly SiteNode[] {
+  const nodes = new Map(reachable.map((node) => [node.name, node]));
+  for (const machine of machines.filter(({ offline }) => offline !== undefined))
+    for (const node of mergeNodes([machine]))
+      if (!nodes.has(node.name)) nodes.set(node.name, { ...node, absence: describeAbsence(machine) });
+  return [...nodes.values()];
 }
 
 /** Returns a machine's only node, or the one that is named after it. */
@@ -132,9 +144,19 @@ export function mergeNodes(
   const reported = new Map<string, readonly string[]>();
   const databases = new Map<string, string>();
   const restrictions = new Map<string, string>();
+  const accessible = new Set<string>();
   for (const { nodes, labels } of machines) {
     for (const own of labels?.nodes ?? []) trusted.set(own.node, own.labels);
-    for (const { name, ports, databaseProtocol, restriction, reportedLabels, extendedLabels } of nodes) {
+    for (const {
+      name,
+      ports,
+      databaseProtocol,
+      restriction,
+      isInaccessible,
+      reportedLabels,
+      extendedLabels,
+    } of nodes) {
+      if (!isInaccessible) accessible.add(name);
       if (restriction) restrictions.set(name, restriction);
       if (databaseProtocol) databases.set(name, databaseProtocol);
       // Importing `listReportedLabels` would add the label parser to the first screen.
@@ -156,6 +178,7 @@ export function mergeNodes(
       ports: ports.toSorted((a, b) => a - b),
       databaseProtocol,
       ...(restriction && { restriction }),
+      ...(!accessible.has(name) && { isInaccessible: true }),
       labels,
       reportedLabels,
       keywords,

@@ -42,7 +42,11 @@ function sitesJson(agents: readonly access.KnownAgent[]): string {
 
 export function describeAgentState(state: ReturnType<typeof agentState>, absentMs: bigint): string {
   const since = formatApproximateDuration(Number(absentMs));
-  return { online: 'online', offline: `offline for ${since}`, joined: `joined ${since} ago` }[state];
+  return {
+    online: 'online',
+    offline: absentMs === 0n ? 'offline' : `offline for ${since}`,
+    joined: `joined ${since} ago`,
+  }[state];
 }
 
 /** Returns the names of the first few nodes. */

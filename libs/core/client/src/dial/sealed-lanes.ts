@@ -99,8 +99,7 @@ export class ClientSealedLanes {
     control.start({
       received: (message) => message.$case === 'ticket' && isTicket(message.value) && issued.resolve(message.value),
       // Once the sealed lane is established, the agent closes it after sending all remaining data.
-      ended: () =>
-        lane === undefined && lost('tunnel-lost', 'the leaf agent closed the end-to-end encrypted connection'),
+      ended: () => lane === undefined && lost('tunnel-lost', 'the agent closed the end-to-end encrypted connection'),
       lost,
     });
     try {
@@ -132,7 +131,7 @@ export class ClientSealedLanes {
   /** Fails lanes whose agent has stopped responding, and sends heartbeats on the others. Call it periodically. */
   checkLiveness(): void {
     for (const lane of this.#open.keys()) {
-      if (lane.countSilence() >= MAX_MISSED_HEARTBEATS) lane.fail('tunnel-lost', 'the leaf agent stopped responding');
+      if (lane.countSilence() >= MAX_MISSED_HEARTBEATS) lane.fail('tunnel-lost', 'the agent stopped responding');
       else lane.beat();
     }
     for (const [key, pool] of this.#idle) if (pool.size === 0) this.#idle.delete(key);

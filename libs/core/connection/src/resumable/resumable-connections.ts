@@ -18,8 +18,8 @@ const SWEEP_MS = 5_000;
 
 /** Why a connection that the table does not know cannot be resumed. */
 export const UNKNOWN_CONNECTION =
-  'cannot resume: the leaf agent has no record of this connection; the agent was restarted, or the connection had ended';
-const ALREADY_CLOSED = 'cannot resume: the leaf agent has already closed this connection';
+  'cannot resume: the agent has no record of this connection; the agent was restarted, or the connection had ended';
+const ALREADY_CLOSED = 'cannot resume: the agent has already closed this connection';
 
 /** A standby channel, which keeps detached connections from timing out and passes on what happens to them. */
 export interface ConnectionKeeper {

@@ -32,11 +32,14 @@ export interface Machine {
   readonly site: SiteLabels;
   /** Undefined if the agent is offline or no root proxy answered. */
   readonly connected: upgrade.ConnectedAgent | undefined;
+  /** Whether a root proxy answered. */
+  readonly isLive: boolean;
 }
 
-/** The registry learns of a new tunnel a few seconds after the root proxy does. */
-function machineState({ known, connected }: Machine): ReturnType<typeof agentState> {
-  return connected === undefined ? agentState(known) : 'online';
+/** The root proxies decide, as in the web UI. The registry learns of a change later, and never from one that crashed. */
+function machineState({ known, connected, isLive }: Machine): ReturnType<typeof agentState> {
+  if (connected !== undefined) return 'online';
+  return isLive && agentState(known) === 'online' ? 'offline' : agentState(known);
 }
 
 export function describeMachineState(machine: Machine): string {
@@ -119,6 +122,7 @@ export async function listMachines(names: readonly string[], command: Command, t
     known,
     site: labels.get(known.leaf) ?? emptySiteLabels(known.leaf),
     connected: connected?.get(formatAgentName(known)),
+    isLive: connected !== undefined,
   }));
   if (json === true)
     return terminal.out(formatJsonOutput({ machines: machines.map(machineJson), pending: pending.map(deviceJson) }));

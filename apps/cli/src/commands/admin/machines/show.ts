@@ -169,6 +169,7 @@ export async function showMachine(text: string, command: Command, terminal: Term
     known,
     site: labels.get(leaf) ?? emptySiteLabels(leaf),
     connected: connected?.get(formatAgentName(known)),
+    isLive: connected !== undefined,
     identity,
     device: devices.findLast((each) => each.state === 'joined' && each.leaf === leaf && each.agent === agent),
     live,

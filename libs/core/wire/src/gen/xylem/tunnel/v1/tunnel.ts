@@ -254,7 +254,11 @@ export interface Node {
     | boolean
     | undefined;
   /** `closed` or `locked`, if the site's owner restricts the node. It is only displayed, because the agent decides. */
-  restriction?: string | undefined;
+  restriction?:
+    | string
+    | undefined;
+  /** Set by a root proxy in a list of machines, if an auditor may see the node but not connect to it. */
+  isInaccessible?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2266,6 +2270,7 @@ function createBaseNode(): Node {
     extendedLabels: undefined,
     hasUnconfirmedRevocation: undefined,
     restriction: undefined,
+    isInaccessible: undefined,
     _unknownFields: {},
   };
 }
@@ -2305,6 +2310,9 @@ export const Node: MessageFns<Node> = {
     }
     if (message.restriction !== undefined) {
       writer.uint32(130).string(message.restriction);
+    }
+    if (message.isInaccessible !== undefined) {
+      writer.uint32(136).bool(message.isInaccessible);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2420,6 +2428,14 @@ export const Node: MessageFns<Node> = {
             message.restriction = reader.string();
             continue;
           }
+          case 17: {
+            if (tag !== 136) {
+              break;
+            }
+
+            message.isInaccessible = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2461,6 +2477,7 @@ export const Node: MessageFns<Node> = {
       : undefined;
     message.hasUnconfirmedRevocation = object.hasUnconfirmedRevocation ?? undefined;
     message.restriction = object.restriction ?? undefined;
+    message.isInaccessible = object.isInaccessible ?? undefined;
     return message;
   },
 };

@@ -15,7 +15,6 @@ import { State } from '../ui/state.tsx';
 import { formatRelativeTime } from '../ui/time.ts';
 import { revocationConfirmation } from './confirmations.ts';
 import { describeIdentity, nameIdentity, parseIdentity } from './identity-names.ts';
-import { PendingDevices } from './pending-devices.tsx';
 
 const identities = new Query(async () => {
   const pages = await fetchAllPages((page) => call(AdminService.listIdentities, page));
@@ -23,21 +22,18 @@ const identities = new Query(async () => {
 });
 const wanted = signal('');
 
-/** Lists waiting devices and the holders of certificates. */
-export function MachinesTab() {
+/** Lists the holders of certificates. */
+export function CertificatesTab() {
   return (
-    <>
-      <PendingDevices />
-      <Section
-        title="Certificates"
-        description="Every machine, root proxy, registry and user that holds one."
-        tools={<Search label="Search machines and users" text={wanted} />}
-      >
-        <QueryResult query={identities} what="machines">
-          {(all) => <Identities all={all} text={wanted.value.trim().toLowerCase()} />}
-        </QueryResult>
-      </Section>
-    </>
+    <Section
+      title="Certificates"
+      description="Every machine, root proxy, registry and user that holds one."
+      tools={<Search label="Search machines and users" text={wanted} />}
+    >
+      <QueryResult query={identities} what="certificates">
+        {(all) => <Identities all={all} text={wanted.value.trim().toLowerCase()} />}
+      </QueryResult>
+    </Section>
   );
 }
 
@@ -93,7 +89,11 @@ function Identity({ record: { identity, state, detail, notAfterMs } }: { readonl
       </th>
       <td class="dim extra">{kind}</td>
       <td class="wrap">
-        {state === 'active' ? <span class="dim">active</span> : <State mood="bad">{`${state} ${detail}`}</State>}
+        {state === 'active' ? (
+          <span class="dim">{notAfterMs > Date.now() ? 'valid' : 'expired'}</span>
+        ) : (
+          <State mood="bad">{`${state} ${detail}`}</State>
+        )}
       </td>
       <td class="dim extra">{formatRelativeTime(notAfterMs)}</td>
       <td class="row-actions">{state === 'active' && <RevokeButton identity={identity} />}</td>
