@@ -85,7 +85,12 @@ function buildStatusServices(context: BuildContext, core: TunnelCore, features: 
   const { link, peers, dials, security } = core;
   const webValidity = () => security.certificate.fileValidity();
   observeWebCertificate(telemetry.metrics, webValidity);
-  const overview = new DeploymentOverview({ ...context, ...core, webValidity, features });
+  const retention = {
+    hasAuditFile: config.audit.file !== undefined,
+    hasBucket: storage !== undefined,
+    recordingsMaxBytes: BigInt(config.recordings.maxBytes),
+  };
+  const overview = new DeploymentOverview({ ...context, ...core, webValidity, retention, features });
   return {
     overview,
     machines: new MachineDirectory({ ...core, proxy, overview, authorizer: security.authorizer }),

@@ -139,7 +139,7 @@ test('10,000 sites at five root proxies fit in one response and are collected on
     dials: { reportTraffic: () => undefined },
     peers: { names: () => [], get: () => undefined },
     authorizer: {
-      isAdmin: () => true,
+      isAdmin: () => false,
       mayAudit: () => false,
       mayDial: () => true,
       labels: undefined,

@@ -39,6 +39,7 @@ export interface DeploymentOverviewDeps {
   readonly peers: PeerPool;
   readonly audit: Pick<AuditLog, 'healthy'>;
   readonly storage: Pick<BucketStorage, 'problems'> | undefined;
+  readonly retention: access.Retention;
   readonly features: readonly ProxyFeature[];
   readonly tls: Pick<AutoRenewingIdentity, 'notAfterMs'>;
   /** Returns the validity period of the certificate in `web.cert`, if there is one. */
@@ -81,6 +82,7 @@ export class DeploymentOverview {
       clockMs: BigInt(Date.now()),
       notAfterMs: BigInt(Math.round(this.#deps.tls.notAfterMs())),
       problems: this.#problems(),
+      retention: this.#deps.retention,
       webCertificate: web && { notBeforeMs: BigInt(web.notBeforeMs), notAfterMs: BigInt(web.notAfterMs), failures: [] },
     };
   }

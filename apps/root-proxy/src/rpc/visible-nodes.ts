@@ -24,7 +24,11 @@ export class VisibleNodes {
   /** Omits the tunnels of leaf clusters in which the user may dial nothing, to hide their names and agents. */
   status(whole: access.GetStatusResponse): access.GetStatusResponse {
     if (this.#all) return whole;
-    const proxies = whole.proxies.map((proxy) => ({ ...proxy, tunnels: this.#visible(proxy.tunnels) }));
+    const proxies = whole.proxies.map((proxy) => ({
+      ...proxy,
+      retention: undefined,
+      tunnels: this.#visible(proxy.tunnels),
+    }));
     // Hide ACME errors, because they can name apps and published hosts that the user may not access.
     const web = whole.control?.webCertificate;
     const webCertificate = web && { ...web, failures: [] };

@@ -9,6 +9,7 @@ import type { FileTlsSource } from '@xylem/pki';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
+import { Option } from 'commander';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import { identityFiles, rootProxyRemedy, proxyTo } from '@xylem/client/cluster/root-proxy-client';
@@ -26,6 +27,7 @@ import type { CliFeature } from '@xylem/client/feature';
 import { formatFinding } from '@xylem/client/terminal/finding';
 import type { Finding } from '@xylem/client/terminal/finding';
 import { diagnoseMesh } from './mesh.ts';
+import { diagnoseProduction } from './production.ts';
 import { diagnoseRegistry } from './registry.ts';
 import { readAgentStatus } from '../../host/agent-status.ts';
 import { diagnoseSite } from '../site/state.ts';
@@ -242,6 +244,7 @@ async function runChecks(
   found: (finding: Finding) => void,
 ): Promise<void> {
   const admin = adminFlags(command);
+  if (command.getOptionValue('production') === true) return (await diagnoseProduction(admin)).forEach(found);
   if (admin.adminDir !== undefined)
     return withRegistry(admin, (registry) => diagnoseRegistry(registry, Date.now(), found));
   const local = selectLocalServices(command);
@@ -265,12 +268,19 @@ function loadDoctorConfig(flags: ConnectionFlags): ClientConfig {
 
 const DOCTOR_HELP = `
 Without a login, checks the server, root proxy or agent that runs on this machine.
-With --admin-dir, checks only the registry: revocations, overdue renewals, pending approvals and CA rotation.`;
+With --admin-dir, checks only the registry: revocations, overdue renewals, pending approvals and CA rotation.
+--production is for administrators and auditors; see docs/operate/production.md.`;
 
 /** Registers `xylem doctor`. */
 export function addDoctorCommand(program: Command, terminal: Terminal, features: readonly CliFeature[]): void {
   withAdminOptions(addClientCommand(program, 'doctor', 'diagnose connectivity and configuration problems'))
     .option(...LOCAL_DIR_OPTION)
+    .addOption(
+      new Option(
+        '--production',
+        'instead check second factors, wildcard rules, retention, backups and redundancy',
+      ).conflicts('dir'),
+    )
     .option(...JSON_OPTION)
     .addHelpText('after', DOCTOR_HELP)
     .action(async ({ json }: JsonFlag, self: Command) => {

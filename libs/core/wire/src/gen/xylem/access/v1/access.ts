@@ -280,7 +280,20 @@ export interface ProxyStatus {
   notAfterMs: bigint;
   problems: HealthProblem[];
   /** The certificate in web.cert, if this root proxy has one. */
-  webCertificate?: WebCertificateStatus | undefined;
+  webCertificate?:
+    | WebCertificateStatus
+    | undefined;
+  /** Only administrators and auditors receive it. Release 0.4 omits it. */
+  retention?: Retention | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** Where a root proxy keeps its audit log and session recordings. */
+export interface Retention {
+  hasAuditFile: boolean;
+  hasBucket: boolean;
+  /** The size above which the oldest recordings on its disk are deleted. */
+  recordingsMaxBytes: bigint;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2845,6 +2858,7 @@ function createBaseProxyStatus(): ProxyStatus {
     notAfterMs: 0n,
     problems: [],
     webCertificate: undefined,
+    retention: undefined,
     _unknownFields: {},
   };
 }
@@ -2886,6 +2900,9 @@ export const ProxyStatus: MessageFns<ProxyStatus> = {
     }
     if (message.webCertificate !== undefined) {
       WebCertificateStatus.encode(message.webCertificate, writer.uint32(82).fork()).join();
+    }
+    if (message.retention !== undefined) {
+      Retention.encode(message.retention, writer.uint32(90).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2991,6 +3008,14 @@ export const ProxyStatus: MessageFns<ProxyStatus> = {
             message.webCertificate = WebCertificateStatus.decode(reader, reader.uint32());
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.retention = Retention.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3032,6 +3057,109 @@ export const ProxyStatus: MessageFns<ProxyStatus> = {
     message.webCertificate = (object.webCertificate !== undefined && object.webCertificate !== null)
       ? WebCertificateStatus.fromPartial(object.webCertificate)
       : undefined;
+    message.retention = (object.retention !== undefined && object.retention !== null)
+      ? Retention.fromPartial(object.retention)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseRetention(): Retention {
+  return { hasAuditFile: false, hasBucket: false, recordingsMaxBytes: 0n, _unknownFields: {} };
+}
+
+export const Retention: MessageFns<Retention> = {
+  encode(message: Retention, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.hasAuditFile !== false) {
+      writer.uint32(8).bool(message.hasAuditFile);
+    }
+    if (message.hasBucket !== false) {
+      writer.uint32(16).bool(message.hasBucket);
+    }
+    if (message.recordingsMaxBytes !== 0n) {
+      if (BigInt.asUintN(64, message.recordingsMaxBytes) !== message.recordingsMaxBytes) {
+        throw new globalThis.Error("value provided for field message.recordingsMaxBytes of type uint64 too large");
+      }
+      writer.uint32(24).uint64(message.recordingsMaxBytes);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Retention {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRetention();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.hasAuditFile = reader.bool();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.hasBucket = reader.bool();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.recordingsMaxBytes = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<Retention>, I>>(base?: I): Retention {
+    return Retention.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<Retention>, I>>(object: I): Retention {
+    const message = createBaseRetention();
+    message.hasAuditFile = object.hasAuditFile ?? false;
+    message.hasBucket = object.hasBucket ?? false;
+    message.recordingsMaxBytes = (object.recordingsMaxBytes !== undefined && object.recordingsMaxBytes !== null)
+      ? BigInt(object.recordingsMaxBytes)
+      : 0n;
     return message;
   },
 };
