@@ -60,9 +60,11 @@ test('every command that prints data has --json', () => {
     FEATURES,
   );
   const lacking = listCommands(program).filter(([, { options }]) => !options.some(({ long }) => long === '--json'));
+  // A build may leave out a feature.
+  const isBuilt = (name: string) => program.commands.some((command) => command.name() === name.split(' ')[0]);
   assert.deepEqual(
     lacking.map(([name]) => name).toSorted(),
-    Object.values(WITHOUT_JSON).flat().toSorted(),
+    Object.values(WITHOUT_JSON).flat().filter(isBuilt).toSorted(),
     'add --json to the command, or list it in WITHOUT_JSON if it prints no data',
   );
 });
