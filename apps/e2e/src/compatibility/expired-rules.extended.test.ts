@@ -1,5 +1,7 @@
 /** Tests that an expired rule restricts nothing in earlier releases, which receive many restrictions as deny rules. */
+import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
+import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -68,7 +70,14 @@ for (const release of ['0.2', '0.3'].map(findRelease)) {
     const deployment = await JoinedDeployment.create({ certificateTtlMs: 3_600_000, policy: buildPolicy(PAST) });
     t.after(() => deployment.close());
     await deployment.startRegistry();
-    const nodes = NODES.map((node) => ({ ...node, address: deployment.echoAddress }));
+    // A record rule also covers the other nodes of its server, so each node has its own.
+    const nodes = [];
+    for (const node of NODES) {
+      const server = createServer((socket) => socket.on('error', () => undefined).resume()).listen(0, '127.0.0.1');
+      t.after(() => server.close());
+      await once(server, 'listening');
+      nodes.push({ ...node, address: `127.0.0.1:${server.address().port}` });
+    }
     const start = async (name: string, program: typeof current): Promise<string> => {
       deployment.program = program;
       const root = (await deployment.startProxy(name)).addresses.public;

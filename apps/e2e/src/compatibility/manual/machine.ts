@@ -30,7 +30,7 @@ printed() { grep -hoE "$1" /out/*.log | tail -n 1; }
 pin() { printed 'sha256:[0-9a-f]{64}'; }
 token() { xylem tokens add --site berlin "$@" 2>/dev/null; }
 log_in() { xylem login --root root.example:7200 --pin "$(pin)" --password-file /run/password "$@"; }
-is_offered() { xylem ls | grep -q "^$1 "; }
+is_offered() { xylem ls | grep -v OFFLINE | grep -q "^$1 "; }
 
 start_server() {
   xylem server --site berlin --address root.example --user alice --password-file /run/password --yes &> /out/00.log
