@@ -6,7 +6,33 @@ import { APT_SCRIPT } from './apt-script.ts';
 import { cacheDirectory, installDebianPackages } from './external-programs.ts';
 
 const INSTALL_OPTIONS = { timeout: 15 * 60_000, maxBuffer: 2 ** 26 } as const;
+/** Uses this machine's settings for apt, with separate state. No stable release of Debian has Node.js 24. */
+const UNPACK_ARM_NODE = `
+apt="$1/apt"
+mkdir -p "$apt/lists/partial" "$apt/archives/partial" "$apt/none"
+: > "$apt/status"
+echo 'deb [arch=armhf] http://deb.debian.org/debian sid main' > "$apt/sources.list"
+for command in update 'install --yes --download-only --no-install-recommends nodejs'; do
+  apt-get -q -o APT::Architecture=armhf -o "Dir::State=$apt" -o "Dir::State::status=$apt/status" -o "Dir::Cache=$apt" \\
+    -o "Dir::Etc::SourceList=$apt/sources.list" -o "Dir::Etc::SourceParts=$apt/none" $command
+done
+for package in "$apt"/archives/*.deb; do dpkg-deb --extract "$package" "$1"; done
+ln -sfn usr/lib "$1/lib"
+rm -r "$apt"`;
 const run = promisify(execFile);
+
+/** Unpacks Debian's Node.js for 32-bit ARM, and returns the command that runs it under qemu-user. Needs root. */
+export async function installArmNode(): Promise<readonly string[]> {
+  const tree = cacheDirectory('node-armhf');
+  const marker = join(tree, '.complete');
+  await installDebianPackages('qemu-user-static');
+  if (!existsSync(marker)) {
+    rmSync(tree, { recursive: true, force: true });
+    await run('sh', ['-ec', UNPACK_ARM_NODE, 'sh', tree], INSTALL_OPTIONS);
+    writeFileSync(marker, '');
+  }
+  return ['qemu-arm-static', '-L', tree, join(tree, 'usr/bin/node')];
+}
 
 /** Installs Debian 13 with these packages in a directory, unless it is cached as `name`, and returns it. Needs root. */
 export async function installDebian13Tree(name: string, packages: readonly string[]): Promise<string> {

@@ -6,7 +6,7 @@ export { seedRootCa, readRootCa } from './authority.ts';
 export { etcdctl, startEtcd, startEtcdCluster, startEtcdctl } from './etcd.ts';
 export type { EtcdCluster, EtcdctlResult, EtcdProcessOptions, EtcdProcess } from './etcd.ts';
 export { raiseNoSpaceAlarm } from './etcd-alarm.ts';
-export { installDebian13Tree } from './debian-tree.ts';
+export { installArmNode, installDebian13Tree } from './debian-tree.ts';
 export { cacheDirectory, installCondaPackage, installDebianPackages } from './external-programs.ts';
 export { fakeClockEnvironment, fakeClockWrapper } from './fake-clock.ts';
 export { fakeExecutable } from './fake-executables.ts';
