@@ -1,3 +1,3 @@
-- { kind: User, name: alice, groups: [admins, leads] }
+- { kind: User, name: alice, groups: [admins, leads, dev] }
 - { kind: User, name: bob, groups: [dev] }
 - { kind: User, name: carol, groups: [security] }

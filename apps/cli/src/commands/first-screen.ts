@@ -43,7 +43,8 @@ function formatFirstScreen(program: Command): string {
     [heading, ...Object.entries(commands).flatMap(formatRow)].join('\n'),
   );
   const more = 'All commands and options: xylem help --all. One command: xylem help COMMAND';
-  return `${[`Usage: xylem ${program.usage()}\n${program.description()}`, ...groups, more].join('\n\n')}\n`;
+  const head = [`Usage: xylem ${program.usage()}`, program.description(), more].join('\n');
+  return `${[head, ...groups].join('\n\n')}\n`;
 }
 
 /** Shortens the program's help. Call it last, because a command inherits the help settings of its parent. */

@@ -103,8 +103,6 @@ describe('from trial to production', { timeout: 400_000 }, () => {
   });
 
   test('a label that would end recording is shown first, and can be declined', async () => {
-    writeFileSync(path('access/labels.yaml'), 'kind: Labels\nname: berlin\nlabels: { env: prod }\n');
-    await deployment.administer('apply', path('access'));
     const relabel = ['machines', 'label', 'berlin', 'env=staging'];
     const { err } = await admin(...relabel, '--dry-run');
     assert.match(err, /^Access changes:\n.*\n +the record rule recorded no longer applies\n[^]*is managed in files/);

@@ -148,7 +148,7 @@ class Planner {
       .map(([, { resource }]) => resource)
       .filter((resource) => (isUserResource(resource) ? resource.disabled !== true : resource.kind === 'WorkloadRule'));
     if (missing.length === 0) return;
-    const problem = `not in the files, and not removed for lack of an owner: ${abbreviate(missing.map(formatResource))}`;
+    const problem = `not in the files, but kept because xylem apply does not manage them: ${abbreviate(missing.map(formatResource))}`;
     const remedy = 'add them to the files, or remove them with a command such as xylem users rm';
     if (deployed.some(([, { ownership }]) => ownership?.owner === this.#options.owner))
       this.warnings.push(`${problem}; ${remedy}`);

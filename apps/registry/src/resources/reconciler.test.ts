@@ -254,9 +254,9 @@ test('shows who gains and loses access through rules, groups, labels, workload r
   assert.deepEqual(plan.access.map(formatAccessChange), [
     'user:carol loses administrator rights',
     'the public gains web.berlin:80 at 20001',
+    'workload-rule:ci has new conditions for logins as deploy',
     'user:alice gains db.* with env=staging port 5432',
     'group:dev (alice, bob) gains db.osaka port 5432',
-    'workload-rule:ci has new conditions for logins as deploy',
     'user:alice loses web.berlin port 80',
     'group:dev (alice, bob) loses db.tokyo port 5432',
     'the public loses web.berlin:80 at 20000',

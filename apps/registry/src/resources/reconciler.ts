@@ -20,7 +20,7 @@ import { NO_SOURCE, formatResource } from './resource.ts';
 import type { Problem } from './resource.ts';
 import { APPLY_COUNT_KEY, APPLY_PROGRESS_KEY } from './resource-records.ts';
 import type { OwnerRecord } from './resource-records.ts';
-import { findPossibleSecrets, reviewPlan } from './review.ts';
+import { NO_ADMINISTRATOR, findPossibleSecrets, reviewPlan } from './review.ts';
 import { Rollout } from './rollout.ts';
 import type { RolloutDeps } from './rollout.ts';
 import { explainError, quote } from './schema.ts';
@@ -101,7 +101,7 @@ export class ResourceReconciler {
         .map((each) => (each.kind === 'Policy' ? { ...each, text: view(each.text) } : each));
       const files = await writeResourceFiles(written);
       if (declareDeployment === true && files.length > 0)
-        files.push(writeDeploymentFile(identifyDeployment(snapshot, this.#deps.root)));
+        files.push(writeDeploymentFile(identifyDeployment(snapshot, this.#deps.root), owner));
       return { files, revision, warnings: written.flatMap(findPossibleSecrets) };
     });
   }
@@ -180,7 +180,10 @@ export class ResourceReconciler {
     const mismatch = scope && findDeploymentMismatch(scope, identifyDeployment(snapshot, this.#deps.root));
     if (scope !== undefined && mismatch !== undefined && !given.otherDeployment)
       return refuse([{ ...scope.source, message: mismatch }]);
-    const isComplete = scope?.complete === true && !given.release;
+    if (scope?.owner !== undefined && scope.owner !== given.owner)
+      return refuse([{ ...scope.source, message: `these files are for another owner; add --owner ${scope.owner}` }]);
+    // Files are complete only for their own deployment.
+    const isComplete = scope?.complete === true && mismatch === undefined && !given.release;
     const options = { ...given, isComplete, prune: given.prune || isComplete };
     if (files.declarations.size === 0 && !options.release) {
       const effect = options.prune ? `, so pruning would remove everything that ${options.owner} owns` : '';
@@ -191,6 +194,11 @@ export class ResourceReconciler {
     const problems = [...planned.problems, ...(await this.#stageAll(stage, changes, { ...options, actor }))];
     if (problems.length > 0) return refuse(problems);
     const review = reviewPlan(planned, deployment, view);
+    const removes = changes.some(({ action }) => action === 'remove');
+    if (removes && !given.prune && review.warnings.includes(NO_ADMINISTRATOR)) {
+      const message = 'no administrator would remain; apply the whole directory, or add --prune if this is intended';
+      return refuse([{ ...NO_SOURCE, message }]);
+    }
     const all = [...review.warnings, ...planned.warnings, ...(await findPolicyWarnings(stage, changes, actor))];
     const more = all.length > MAX_WARNINGS ? [`and ${all.length - MAX_WARNINGS} more warnings`] : [];
     const warnings = [...all.slice(0, MAX_WARNINGS), ...more];

@@ -25,6 +25,8 @@ type ChangeOfResource = Pick<Change, 'action' | 'before' | 'after'>;
 
 type RankedChange = wire.ResourceAccessChange & { readonly risk: AccessRisk };
 
+export const NO_ADMINISTRATOR =
+  'no administrator remains; users and the policy can then be changed only on the server or a registry host';
 const NO_POLICY: Policy = { groups: new Map(), admins: [], rules: [], cutOpenConnections: true };
 
 export function reviewPlan({ changes, outcome }: Plan, deployment: Deployment, view: PolicyView): Review {
@@ -142,7 +144,7 @@ function findLockout(before: AccessState, after: AccessState): string[] {
   const hasAdmin = ({ policy, users }: AccessState): boolean =>
     [...users].some(([name, groups]) => groups !== undefined && isAdmin(policy, name, groups));
   if (!hasAdmin(before) || hasAdmin(after)) return [];
-  return ['no administrator remains; users and the policy can then be changed only on the server or a registry host'];
+  return [NO_ADMINISTRATOR];
 }
 
 function findWarnings({ action, before, after }: Change, { policy, users }: AccessState): string[] {

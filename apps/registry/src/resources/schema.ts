@@ -147,6 +147,7 @@ const deployment = z
   .strictObject({
     name: text.min(1, 'expected an address, such as xylem.example.com:7200').max(300).optional(),
     pin: text.regex(/^sha256:[0-9a-f]{64}$/, 'expected the pin that xylem export writes').optional(),
+    owner: text.max(100).optional(),
     complete: boolean.default(false),
   })
   .transform((fields): DeploymentDeclaration => ({ kind: 'Deployment', ...fields }));

@@ -17,6 +17,7 @@ async function open(t) {
 
 test('an export is refused by another deployment, even one at the same address, unless that is intended', async (t) => {
   const [first, second] = [await open(t), await open(t)];
+  await second.apply(users('bob'));
   const { plan, accepted } = await second.tryApply(first.files);
   assert.equal(accepted, false);
   assert.match(
@@ -46,15 +47,28 @@ test('complete files remove a leaver without --prune, and nothing of other owner
   assert.deepEqual(listChanges(await bench.diff(COMPLETE + users('alice'), { release: true })), ['release User bob']);
   assert.match(describeProblems(await bench.diff(COMPLETE)), /no resources, so pruning would remove everything/);
   assert.match(describeProblems(await bench.diff(`${COMPLETE}---\n${COMPLETE}`)), /also declared at all.yaml:1/);
+  const { files } = await bench.call(ResourceService.exportResources, { owner: 'hr', declareDeployment: true });
+  assert.match(describeProblems(await bench.diff(files, { takeOver: true })), /add --owner hr/);
   await bench.putUser('dave');
   const plan = await bench.apply(COMPLETE + users('alice'));
   assert.deepEqual(listChanges(plan), ['remove User bob']);
-  assert.match(plan.warnings.join('\n'), /not removed for lack of an owner: User dave;/);
+  assert.match(plan.warnings.join('\n'), /does not manage them: User dave;/);
 });
 
 test('a user who was deleted from an export before its first run is not kept silently', async (t) => {
   const bench = await open(t);
-  assert.match(describeProblems(await bench.diff(COMPLETE + users('bob'))), /lack of an owner: User alice;.*--release/);
+  assert.match(
+    describeProblems(await bench.diff(COMPLETE + users('bob'))),
+    /does not manage them: User alice;.*--release/,
+  );
   await bench.apply(COMPLETE + users('bob'), { release: true });
   assert.deepEqual(listChanges(await bench.apply(COMPLETE + users('bob'))), []);
+});
+
+test('a forgotten file does not remove the last administrator', async (t) => {
+  const bench = await open(t);
+  const partial = `${COMPLETE}---\nadmins: [alice]\nrules: []\n`;
+  await bench.apply(partial + users('alice'));
+  assert.match(describeProblems(await bench.diff(partial)), /no administrator would remain/);
+  assert.deepEqual(listChanges(await bench.diff(partial, { prune: true })), ['remove User alice']);
 });

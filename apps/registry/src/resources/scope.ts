@@ -1,8 +1,8 @@
 /** The `Deployment` document, which says where the files belong and whether they are complete. */
 import { TRUST_KEY, activeRoot, decodeTrust } from '@xylem/pki';
+import type { resources as wire } from '@xylem/wire/admin';
 import { stringify } from 'yaml';
 import { RETIRED_ROOTS_PREFIX, decodeRetiredRoot } from '../ca/retired-roots.ts';
-import type { ResourceFile } from './read-files.ts';
 import type { StoreSnapshot } from './snapshot.ts';
 
 export interface DeploymentDeclaration {
@@ -10,6 +10,7 @@ export interface DeploymentDeclaration {
   /** The address at which users log in. */
   readonly name?: string | undefined;
   readonly pin?: string | undefined;
+  readonly owner?: string | undefined;
   readonly complete: boolean;
 }
 
@@ -27,8 +28,11 @@ export function identifyDeployment(snapshot: StoreSnapshot, name: string): OwnDe
   return { name, pins: roots.map(({ fingerprint }) => `sha256:${fingerprint}`) };
 }
 
-export function writeDeploymentFile({ name, pins: [pin] }: OwnDeployment): ResourceFile {
-  const identity = stringify({ kind: 'Deployment', name: name || undefined, pin }, { lineWidth: 0 });
+export function writeDeploymentFile({ name, pins: [pin] }: OwnDeployment, owner: string): wire.ResourceFile {
+  const identity = stringify(
+    { kind: 'Deployment', name: name || undefined, pin, owner: owner || undefined },
+    { lineWidth: 0 },
+  );
   const complete = '# xylem apply removes what is deleted from these files.\ncomplete: true\n';
   return { path: 'deployment.yaml', text: `---\n${identity}${complete}` };
 }
@@ -40,5 +44,5 @@ export function findDeploymentMismatch({ name, pin }: DeploymentDeclaration, own
     name === undefined || name === own.name || own.name === ''
       ? `these files are for the deployment ${pin ?? name}, but this one has ${own.pins[0] ?? 'an external CA'}`
       : `these files are for the deployment ${name}, but this is ${own.name}`;
-  return `${problem}; select it with --profile, or add --other-deployment to use the files here`;
+  return `${problem}; select their deployment with --profile, correct this document, or add --other-deployment to use the files here`;
 }

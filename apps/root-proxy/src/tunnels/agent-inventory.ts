@@ -25,8 +25,10 @@ const MAX_REPORTED = 500;
 /** A report ends with the agent that exceeds this size, so that it stays within the registry's limit on values. */
 const MAX_REPORT_BYTES = 128 * 1_024;
 const MAX_DUE = 20_000;
-/** Failed dials share one question to the registry for this long, and wait no longer for its answer. */
+/** Failed dials share one registry query for this long, and wait no longer for its answer. */
 const LOOKUP_MS = 1_000;
+/** The query returns all agents, so a larger fleet reuses it for longer. */
+const REUSE_MS_PER_AGENT = 3;
 
 /** The close causes that suggest that the agent is offline, with their descriptions. */
 const DEPARTURES: ReadonlyMap<string, string> = new Map([
@@ -77,7 +79,8 @@ export class AgentInventory {
 
   /** Returns an agent that is known to have disconnected, and that offered the target until then. */
   async findOffline({ leaf, node, port }: Target): Promise<access.KnownAgent | undefined> {
-    if (this.#lookup === undefined || now() - this.#lookup.at > LOOKUP_MS)
+    const reuseMs = LOOKUP_MS + (this.#lastResponse?.answer.agents.length ?? 0) * REUSE_MS_PER_AGENT;
+    if (this.#lookup === undefined || now() - this.#lookup.at > reuseMs)
       this.#lookup = { at: now(), done: this.describe(LOOKUP_MS) };
     await this.#lookup.done;
     return this.#lastResponse?.answer.agents

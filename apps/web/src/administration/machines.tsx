@@ -15,7 +15,8 @@ const REFRESH_MS = 15_000;
 const HEADINGS = ['Machine', 'State', 'Version', { extra: 'Last contact' }];
 
 const versions = new Query(async () => {
-  const { machines } = await fetchUpgradeProgress();
+  // The list is useful without versions, and Upgrades shows the error.
+  const { machines } = await fetchUpgradeProgress().catch(() => ({ machines: [] }));
   return new Map(machines.map((machine) => [linkToMachine(machine), machine.version]));
 });
 
@@ -35,7 +36,9 @@ export function MachinesTab() {
         <QueryResult query={versions} what="machines">
           {(known) =>
             found.length === 0 ? (
-              <Placeholder>{text === '' ? 'No machine has joined yet.' : 'Nothing matches the search.'}</Placeholder>
+              sites.value && (
+                <Placeholder>{text === '' ? 'No machine has joined yet.' : 'Nothing matches the search.'}</Placeholder>
+              )
             ) : (
               <PagedTable key={text} label="Machines" headings={HEADINGS} items={found}>
                 {(each) => <Row key={linkToMachine(each)} machine={each} version={known.get(linkToMachine(each))} />}

@@ -159,7 +159,7 @@ describe('databases from the command line', { timeout: 580_000 }, () => {
 
   test('ls marks databases, also those on request', async () => {
     assert.match((await deployment.xylem('alice', 'ls')).out, /^orders\.berlin +5432 +postgres$/m);
-    assert.match((await deployment.xylem('bob', 'ls')).out, /^mysql\.berlin +3306 +mysql +on-call/m);
+    assert.match((await deployment.xylem('bob', 'ls')).out, /^mysql\.berlin +3306 +mysql +reader.* on-call/m);
   });
 
   test("connect passes on arguments and the client's exit status, and its socket is private", async () => {

@@ -68,7 +68,10 @@ describe('xylem access', { timeout: 170_000 }, () => {
     const { id } = (await request('--label', 'env=prod')).request;
     const approved = JSON.parse(await run('alice', 'access', 'approve', id, '--json')).request;
     const pending = await run('bob', 'access', 'extend', id, '--for', '30m', '--no-wait');
-    assert.match(pending, new RegExp(`for all nodes with env=prod \\(1 node now\\), which extends ${id}, is pending`));
+    assert.match(
+      pending,
+      new RegExp(`for all nodes with env=prod \\(1 node now\\) as deploy, which extends ${id}, is pending`),
+    );
     const extended = JSON.parse(await run('alice', 'access', 'approve', pending.split(' ')[1], '--json')).request;
     assert.equal(Date.parse(extended.expiresAt) - Date.parse(approved.expiresAt), 1_800_000);
     await run('alice', 'access', 'revoke', id);

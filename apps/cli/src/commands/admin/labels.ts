@@ -54,7 +54,7 @@ export function parseLabelTarget(text: string): { readonly leaf: string; readonl
 export function withLabelUpdateOptions(command: Command): Command {
   return withAdminOptions(command)
     .option('--dry-run', 'show who would gain and lose access, and change nothing')
-    .option('--yes', 'do not ask for confirmation if a protection ends, or if files manage the labels')
+    .option('--yes', 'do not ask for confirmation')
     .option(...JSON_OPTION);
 }
 
@@ -70,9 +70,9 @@ async function previewLabels(
   const response = { site: encodeSiteLabels(site), changed: !isDeepStrictEqual(site, current), warnings: [] };
   if (!response.changed) return { ...response, needsConfirmation: false };
   const siteLabels = new Map(before.policy.siteLabels).set(leaf, site);
-  const { changes } = previewAccess(before, { ...before, policy: { ...before.policy, siteLabels } }, terminal);
+  const isRisky = previewAccess(before, { ...before, policy: { ...before.policy, siteLabels } }, terminal);
   const isManaged = await warnIfManaged(registry, { kind: 'Labels', name: leaf }, terminal);
-  return { ...response, needsConfirmation: isManaged || changes.some(({ risk }) => risk === 'protection-removed') };
+  return { ...response, needsConfirmation: isManaged || isRisky };
 }
 
 export async function updateLabels(
@@ -84,7 +84,8 @@ export async function updateLabels(
   const { dryRun = false, yes, json } = command.opts<UpdateFlags>();
   const preview = await withRegistry(adminFlags(command), (registry) => previewLabels(registry, request, terminal));
   // Scripts have always run without --yes.
-  if (preview.needsConfirmation && !dryRun && canPrompt()) await confirmOrCancel('change the labels?', yes, terminal);
+  const isInteractive = json !== true && process.stdin.isTTY && canPrompt();
+  if (preview.needsConfirmation && !dryRun && isInteractive) await confirmOrCancel('change the labels?', yes, terminal);
   const { site, changed, warnings } = dryRun
     ? preview
     : await withRegistry(adminFlags(command), ({ channel, deadlineMs }) =>

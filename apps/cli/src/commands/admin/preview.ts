@@ -2,7 +2,7 @@
 import { escapeUnprintable } from '@xylem/base';
 import { readPolicy } from '@xylem/policy';
 import { diffAccess } from '@xylem/policy/review';
-import type { AccessState, PolicyAccessDiff } from '@xylem/policy/review';
+import type { AccessState } from '@xylem/policy/review';
 import { AdminService, ResourceService, fetchAllPages } from '@xylem/wire/admin';
 import type { resources } from '@xylem/wire/admin';
 import type { Registry } from '@xylem/client/admin/admin-client';
@@ -12,32 +12,44 @@ import { listAccessChanges } from '../../admin/access-changes.ts';
 import { fetchUsers } from '../../admin/admin-lists.ts';
 import { fetchSiteLabels } from '../../admin/site-labels.ts';
 
+interface FetchedState extends AccessState {
+  /** Whether this release cannot read the policy, which then has no rules here. */
+  readonly isUnreadable: boolean;
+}
+
 type ResourceName = Pick<resources.ResourceOwner, 'kind' | 'name'>;
 
-/** Returns the policy with its labels, and the users. A policy that is missing or unreadable has no rules. */
-export async function fetchAccessState(registry: Registry): Promise<AccessState> {
+/** Returns the policy with its labels, and the users. */
+export async function fetchAccessState(registry: Registry): Promise<FetchedState> {
   const [{ yaml }, users, siteLabels] = await Promise.all([
     registry.channel.unary(AdminService.getPolicy, { version: 0n }, registry.deadlineMs),
     fetchUsers(registry),
-    fetchSiteLabels(registry).catch(ifUnimplemented(new Map())),
+    fetchSiteLabels(registry).catch((error: unknown) => {
+      if (isUnimplemented(error)) return new Map();
+      throw error;
+    }),
   ]);
   const read = readPolicy(yaml);
   const policy = read.ok ? read.policy : { groups: new Map(), admins: [], rules: [], cutOpenConnections: true };
   const groups = users.map(
     (user) => [user.name, user.disabled ? undefined : [...user.groups, ...user.externalGroups]] as const,
   );
-  return { policy: { ...policy, siteLabels }, users: new Map(groups) };
+  return { policy: { ...policy, siteLabels }, users: new Map(groups), isUnreadable: !read.ok && yaml !== '' };
 }
 
-/** Prints who gains and loses access, if anyone does, to standard error. */
-export function previewAccess(before: AccessState, after: AccessState, terminal: Terminal): PolicyAccessDiff {
+/** Prints who gains and loses access, if anyone does, to standard error. Returns whether a protection may end. */
+export function previewAccess(before: FetchedState, after: AccessState, terminal: Terminal): boolean {
+  if (before.isUnreadable) {
+    terminal.note('warning: the effect on access is unknown, because this release cannot read the policy\n');
+    return true;
+  }
   const diff = diffAccess(before, after, Date.now());
   if (diff.changes.length > 0 || diff.incomplete)
     terminal.note(`${listAccessChanges(diff).map(escapeUnprintable).join('\n')}\n`);
-  return diff;
+  return diff.incomplete || diff.changes.some(({ risk }) => risk === 'protection-removed');
 }
 
-/** Warns if `xylem apply` manages the resource, and returns whether it does. */
+/** Warns if `xylem apply` manages the resource, and returns whether it does. A failed lookup does not stop the change. */
 export async function warnIfManaged(
   { channel, deadlineMs }: Registry,
   { kind, name }: ResourceName,
@@ -45,18 +57,10 @@ export async function warnIfManaged(
 ): Promise<boolean> {
   const pages = await fetchAllPages((page) =>
     channel.unary(ResourceService.listResourceOwners, { ...page, kind, name }, deadlineMs),
-  ).catch(ifUnimplemented([]));
+  ).catch(() => []);
   const [found] = pages.flatMap((page) => page.resources);
   if (found === undefined) return false;
   const problem = `${kind === 'Policy' ? 'the policy' : `${found.kind} ${name}`} is managed in files (owner: ${found.owner})`;
-  terminal.note(`warning: ${escapeUnprintable(problem)}; change them too, or the next xylem apply undoes this\n`);
+  terminal.note(`warning: ${escapeUnprintable(problem)}; update the files too, or the next xylem apply undoes this\n`);
   return true;
-}
-
-/** Older registries have neither labels nor owners. */
-function ifUnimplemented<Value>(fallback: Value): (error: unknown) => Value {
-  return (error) => {
-    if (isUnimplemented(error)) return fallback;
-    throw error;
-  };
 }

@@ -296,8 +296,11 @@ function addUsersSetCommand(users: Command, terminal: Terminal): void {
       // This also verifies the administrator credentials before prompting for a password.
       const before = await withRegistry(adminFlags(self), (registry) => requireUser(registry, name));
       const groups = [...before.groups.filter((group) => !edit.removeGroups.includes(group)), ...edit.addGroups];
-      if (Object.values(edit).flat().length > 0)
-        await withRegistry(adminFlags(self), (registry) => previewUser(registry, { ...before, groups }, terminal));
+      await withRegistry(adminFlags(self), async (registry) => {
+        if (edit.addGroups.length + edit.removeGroups.length > 0)
+          await previewGroups(registry, { ...before, groups }, terminal);
+        if (Object.values(edit).flat().length > 0) await warnIfManaged(registry, { kind: 'User', name }, terminal);
+      });
       if (edit.removeGroups.length > 0) await confirmUserChange(self, { name, deactivate: false, groups }, terminal);
       const password = await readChangedPassword(flags, name, terminal);
       const request = { name, ...edit, password: password?.reveal() ?? '' };
@@ -305,12 +308,11 @@ function addUsersSetCommand(users: Command, terminal: Terminal): void {
     });
 }
 
-async function previewUser(registry: Registry, changed: admin.User, terminal: Terminal): Promise<void> {
+async function previewGroups(registry: Registry, changed: admin.User, terminal: Terminal): Promise<void> {
   const { name, groups, externalGroups, disabled } = changed;
   const before = await fetchAccessState(registry);
   const users = new Map(before.users).set(name, disabled ? undefined : [...groups, ...externalGroups]);
   previewAccess(before, { ...before, users }, terminal);
-  await warnIfManaged(registry, { kind: 'User', name }, terminal);
 }
 
 /** Throws a CommandError if the flags change nothing, or if a key file is invalid. */

@@ -2,6 +2,7 @@
 import { parseAuditLine } from '@xylem/audit/view';
 import { escapeUnprintable } from '@xylem/base';
 import type { Policy } from '@xylem/policy';
+import { getNodeLabels, matchesLabelSelector } from '@xylem/policy/labels';
 import { formatApproximateDuration, formatSize } from '@xylem/status';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
@@ -20,11 +21,16 @@ import { fetchAccessState } from '../admin/preview.ts';
 const MAX_BACKUP_AGE_MS = 48 * 3_600_000;
 const SEARCH_TIMEOUT_MS = 20_000;
 const MAX_SEARCH_PAGES = 100;
+const UNREADABLE_POLICY: Finding = {
+  state: 'fail',
+  what: 'policy',
+  text: "this release cannot read it; use the registry's release",
+};
 
 /** Needs an administrator or an auditor. Rejects with a CommandError. */
 export async function diagnoseProduction(flags: AdminFlags): Promise<readonly Finding[]> {
   const { admin, root } = resolveAccess(flags);
-  const [{ policy }, users, accounts] = await withRegistry(admin, (registry) =>
+  const [{ policy, isUnreadable }, users, accounts] = await withRegistry(admin, (registry) =>
     Promise.all([
       fetchAccessState(registry),
       fetchUsers(registry),
@@ -38,8 +44,7 @@ export async function diagnoseProduction(flags: AdminFlags): Promise<readonly Fi
   const answered = proxies.filter((each) => each.answered);
   const findings = [
     checkAdministrators(users.filter(({ name }) => !programs.has(name))),
-    checkWildcards(policy),
-    checkRecordRules(policy),
+    ...(isUnreadable ? [UNREADABLE_POLICY] : [checkWildcards(policy), checkRecordRules(policy)]),
     ...answered.map(checkRetention),
     await checkBackup(root),
     checkRedundancy(answered.length),
@@ -67,7 +72,11 @@ function checkAdministrators(people: readonly admin.User[]): Finding {
     administrators.filter(({ hasPassword, details }) => hasPassword && !details?.hasTotp && !details?.passkeys),
   );
   if (pending !== '')
-    return { state: 'fail', what, text: `no second factor is set up for ${pending}; their next xylem login does that` };
+    return {
+      state: 'fail',
+      what,
+      text: `no second factor is set up for ${pending}; xylem login asks them to set one up`,
+    };
   return { state: 'ok', what, text: 'each needs a second factor to log in' };
 }
 
@@ -84,13 +93,17 @@ function checkWildcards({ rules }: Policy): Finding {
   return { state: 'fail', what, text };
 }
 
-function checkRecordRules({ rules }: Policy): Finding {
+function checkRecordRules({ rules, siteLabels }: Policy): Finding {
   const what = 'recording';
+  const inUse = [...(siteLabels?.values() ?? [])].flatMap((site) =>
+    ['', ...site.nodes.keys()].map((node) => getNodeLabels(site, node)),
+  );
   const names = rules
     .filter(({ effect, untilMs = Infinity }) => effect === 'record' && untilMs > Date.now())
+    .filter(({ labels }) => labels === undefined || inUse.some((own) => matchesLabelSelector(labels, own)))
     .map(({ name }) => name);
   if (names.length > 0) return { state: 'ok', what, text: `sessions are recorded by: ${names.join(', ')}` };
-  return { state: 'warn', what, text: 'no session is recorded; add a record rule to the policy' };
+  return { state: 'warn', what, text: 'no session is recorded; add a record rule, or give a site the labels of one' };
 }
 
 function checkRetention({ proxy, retention, problems }: access.ProxyStatus): Finding {
@@ -135,6 +148,6 @@ async function checkBackup(root: ClientConfig): Promise<Finding> {
 
 function checkRedundancy(count: number): Finding {
   const what = 'root proxies';
-  if (count > 1) return { state: 'ok', what, text: `${count} respond` };
-  return { state: 'warn', what, text: 'only one responds, so nobody can connect while it is down; add another' };
+  if (count > 1) return { state: 'ok', what, text: `${count} are reachable` };
+  return { state: 'warn', what, text: 'only one is reachable, so nobody can connect while it is down; add another' };
 }

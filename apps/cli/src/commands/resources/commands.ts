@@ -36,7 +36,7 @@ const EXAMPLE = `
 Examples:
   xylem export --out access/     write the current resources to files
   xylem diff access/             show what would change, and who gains and loses access
-  xylem apply access/            apply the files, and remove what was deleted from them
+  xylem apply access/            apply the files; with complete: true or --prune, remove what was deleted from them
 
 See docs/operate/configuration-as-code.md for the format.`;
 

@@ -54,7 +54,6 @@ const ALL_PORTS: readonly PortRange[] = [
 const SSH_PORT = 22;
 const EVERY_PORT = 'all ports';
 const MAX_LISTED = 8;
-const SUPERUSERS: ReadonlySet<string> = new Set(['root', `${KUBERNETES_GRANT_PREFIX}system:masters`]);
 
 /**
  * Returns the differences between two sets of rules that all apply to the same subject.
@@ -197,7 +196,7 @@ function compareGrant(
   after: AccessGrant | undefined,
 ): Omit<AccessDifference, 'access'> | undefined {
   if (after === undefined) {
-    const conditions = ['had been denied for a time', 'had been on request'][before?.level ?? 2] ?? '';
+    const conditions = ['was temporarily denied', 'previously required approval'][before?.level ?? 2] ?? '';
     return { kind: 'loses', conditions, risk: 'restriction' };
   }
   const changed = CONDITIONS.map((each) => ({
@@ -219,8 +218,9 @@ function compareGrant(
 }
 
 /** Whether a gain includes a superuser, or every node of every site. */
-function isBroad(region: NodeRegion, { logins }: RegionDifference): boolean {
-  return formatRegion(region) === '*.*' || logins.some((login) => SUPERUSERS.has(login));
+function isBroad(region: NodeRegion, { logins, ports }: RegionDifference): boolean {
+  const isRoot = logins.includes('root') && includesPort({ node: '*', ports }, SSH_PORT);
+  return isRoot || logins.includes(`${KUBERNETES_GRANT_PREFIX}system:masters`) || formatRegion(region) === '*.*';
 }
 
 function describeAccess(

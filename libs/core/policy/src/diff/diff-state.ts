@@ -35,11 +35,11 @@ export function diffAccess(before: AccessState, after: AccessState, nowMs: numbe
     });
     diffs.push(diffPolicyAccess([withRules(old), withRules(wanted)], after.users, nowMs));
   }
-  const left = changed
+  const lifted = changed
     .slice(0, MAX_COMPARED_SITES)
-    .flatMap(({ leaf, old, wanted }) => listLeftRules(leaf, old, wanted));
+    .flatMap(({ leaf, old, wanted }) => listLiftedRestrictions(leaf, old, wanted));
   return {
-    changes: sortByRisk([...left, ...diffs.flatMap(({ changes }) => changes)]),
+    changes: sortByRisk([...lifted, ...diffs.flatMap(({ changes }) => changes)]),
     omitted: diffs.reduce((sum, { omitted }) => sum + omitted, 0),
     incomplete: changed.length > MAX_COMPARED_SITES || diffs.some(({ incomplete }) => incomplete),
   };
@@ -49,15 +49,15 @@ export function diffAccess(before: AccessState, after: AccessState, nowMs: numbe
  * Lists the restricting rules that stop covering nodes of a site. The comparison of users does not show that if other
  * people have access afterwards than before.
  */
-function listLeftRules(leaf: string, old: readonly Rule[], wanted: readonly Rule[]): PolicyAccessChange[] {
+function listLiftedRestrictions(leaf: string, old: readonly Rule[], wanted: readonly Rule[]): PolicyAccessChange[] {
   return old
     .filter(({ effect }) => effect !== 'allow')
     .flatMap(({ name, effect, subjects, targets }) => {
       const kept = wanted.filter((rule) => rule.name === name).flatMap((rule) => rule.targets);
       const nodes = new Set(targets.map(({ node }) => node));
-      const left = [...nodes].filter((node) => !kept.some((target) => matchesPattern(target.node, node)));
-      if (left.length === 0) return [];
-      const access = left.map((node) => formatRegion({ node, leaf, labels: {} })).join(', ');
+      const lifted = [...nodes].filter((node) => !kept.some((target) => matchesPattern(target.node, node)));
+      if (lifted.length === 0) return [];
+      const access = lifted.map((node) => formatRegion({ node, leaf, labels: {} })).join(', ');
       const conditions = `the ${effect} rule ${name} no longer applies`;
       const change = { kind: 'changes', access, conditions, risk: 'protection-removed', userCount: 0 } as const;
       return subjects.map((subject) => ({ ...change, subject: subjectKey(subject), users: [] }));

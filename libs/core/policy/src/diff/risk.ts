@@ -1,7 +1,7 @@
 /** How closely a reviewer should look at a change of access. */
 
-/** The most dangerous first. */
-const RISKS = ['administration', 'protection-removed', 'broad-access', 'access', 'conditions', 'restriction'] as const;
+/** The most dangerous first. A changed condition may be a weaker protection. */
+const RISKS = ['administration', 'protection-removed', 'broad-access', 'conditions', 'access', 'restriction'] as const;
 
 export type AccessRisk = (typeof RISKS)[number];
 

@@ -36,7 +36,7 @@ test('lists the database roles that the user lacks', () => {
 });
 
 test('lists the Kubernetes groups that the user lacks', () => {
-  const cluster = 'allow: [bob], nodes: [xylem-kubernetes], kubernetesGroups:';
+  const cluster = 'allow: [bob], kubernetesGroups:';
   const rules = [`${cluster} [view]`, `${cluster} [view, edit], ${ON_REQUEST}`];
   assert.deepEqual(list(rules, { ports: [443] }, { node: 'xylem-kubernetes' }), [[443, true, 'edit']]);
 });
