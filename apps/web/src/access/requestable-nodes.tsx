@@ -21,7 +21,7 @@ export function RequestableNodes({ search }: { readonly search: string }) {
           <a class={nodes.length > MAX_ROWS ? 'button' : 'button end'} href="/access/" children="Request several" />
         )}
       </header>
-      <ul class="rows">
+      <ul class="rows on-request">
         {nodes.slice(0, MAX_ROWS).map(({ name, ports, privileges = [] }) => (
           <li key={name}>
             <b>{name}</b>
