@@ -65,7 +65,8 @@ describe('the console of a fleet', { timeout: 480_000 }, () => {
     await row.getByRole('link').click();
     await page.getByRole('heading', { name: 'stg-db', exact: true }).waitFor();
     await follow('Machines 1 waiting');
-    await page.getByRole('row', { name: 'stg-db Machine active' }).waitFor();
+    await page.getByLabel('Search machines').fill('stg-db');
+    await page.getByRole('row', { name: 'stg-db Online' }).waitFor();
     assert.doesNotMatch(await page.locator('main').innerText(), /leaf\/|agent\//);
   });
 
