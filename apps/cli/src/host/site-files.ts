@@ -82,7 +82,7 @@ export async function fetchSiteReport(
       if (!signal.aborted) problem = errorMessage(error);
     }
   }
-  const remedy = 'until it is restarted, assume that it is neither closed nor locked';
+  const remedy = 'until it is restarted with release 0.5 or later, assume that it is neither closed nor locked';
   throw new CommandError(
     STATUS.unavailable,
     `the running agent does not confirm the site's state: ${problem}; ${remedy}`,
