@@ -99,7 +99,7 @@ describe('agents in the foreground', LONG, () => {
     assert.match(results.join(), /^tokyo\/a1 failed: .*no release file has the signed hash/);
   });
 
-  test('A85: an administrator with a login cannot order an upgrade', async (t) => {
+  test('A85: an administrator with a login cannot order a release that is not approved', async (t) => {
     const { status, err } = await asUser('agents', 'upgrade', '--all', '--from', downloads);
     assert.match(err, /only a registry's local administrator/);
     assert.equal(status, 77);

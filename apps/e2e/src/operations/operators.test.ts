@@ -95,7 +95,7 @@ describe('buf curl', () => {
         ...registry,
         component: 'you',
         service: 'xylem.upgrade.v1.UpgradeSigningService',
-        call: ['SignOrder', '{}', /local administrator/],
+        call: ['SignOrder', '{}', /invalid upgrade order/],
       },
       {
         ...tunnels,

@@ -1,20 +1,46 @@
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
+import { listsReleaseFile } from '@xylem/pki/signers';
 import { upgradeOrderSchema } from '@xylem/pki/statements';
+import type { UpgradeOrderStatement } from '@xylem/pki/statements';
 import { UpgradeSigningService } from '@xylem/wire/upgrade';
-import type { Operation } from '../api/services.ts';
+import { ADMIN_PREFIX } from '../ca/own-identity.ts';
+import type { CallContext, Operation } from '../api/services.ts';
+import { getRegistryDataDir } from '../config.ts';
 
 /**
- * Only the local administrator may sign an order, because other administrators' passwords and web sessions pass through
- * root proxies, and a root proxy must not be able to choose what agents run.
+ * Other administrators' passwords and web sessions pass through root proxies, and a root proxy must not be able to
+ * choose what agents run. They may therefore order only the releases that a file on the registry's host lists.
  */
+async function assertApproved(order: UpgradeOrderStatement, { settings, audit, actor }: CallContext): Promise<void> {
+  const file = join(getRegistryDataDir(settings), 'approved-releases');
+  if (listsReleaseFile(await readFile(file, 'utf8').catch(() => ''), order)) return;
+  const { version, platform, sha256 } = order;
+  const details = { cause: 'release', version, platform, sha256 };
+  audit.record({
+    kind: 'request.denied',
+    actor,
+    subject: UpgradeSigningService.signOrder.path,
+    outcome: 'denied',
+    details,
+  });
+  throw new RegistryRequestError(
+    'denied',
+    `only a registry's local administrator may order this file of version ${version}, because it is not approved`,
+    `run the command as root on the server, or approve the release there: sudo install -m 644 SHA256SUMS ${file}`,
+  );
+}
+
 export const SIGN_UPGRADE_ORDER: Operation = operation(UpgradeSigningService.signOrder, {
   route: 'POST /v1/upgrade-orders',
-  caller: 'local-admin',
+  caller: 'admin',
   viaRootProxy: 'never',
   creates: true,
   needsBuiltInCa: true,
-  handle: async (request, { signer, audit, actor }) => {
+  handle: async (request, context) => {
+    const { signer, audit, actor, callerName } = context;
     const { _unknownFields: unknown = {}, ...known } = request;
     // A newer client may add a restriction, which must not be dropped from what is signed.
     if (Object.keys(unknown).length > 0)
@@ -24,6 +50,7 @@ export const SIGN_UPGRADE_ORDER: Operation = operation(UpgradeSigningService.sig
       const fields = error.issues.map(({ path }) => path.join('.')).join(', ');
       throw new RegistryRequestError('invalid', `invalid upgrade order: check ${fields}`, '');
     }
+    if (!callerName.startsWith(ADMIN_PREFIX)) await assertApproved(order, context);
     const { leaf, agent, version, platform, sha256 } = order;
     const subject = `leaf/${leaf}/agent/${agent}`;
     await audit.commit({

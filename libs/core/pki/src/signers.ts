@@ -8,6 +8,7 @@ export {
   MAX_SIGNED_LOGIN_MS,
   RELEASE_NAMESPACE,
   findReleaseProblem,
+  listsReleaseFile,
   formatSignedLogin,
   verifySignedLogin,
 } from './signers/subjects.ts';

@@ -48,7 +48,6 @@ interface UpgradeFlags extends AgentSelectionFlags {
 export interface FleetAccess {
   readonly admin: AdminFlags;
   readonly root: ClientConfig;
-  readonly isLocalAdmin: boolean;
 }
 
 const MAX_WAVE_SIZE = 100;
@@ -61,12 +60,12 @@ export const LABEL_OPTION = [
 export function resolveAccess(admin: AdminFlags): FleetAccess {
   const { adminDir, tls } = openAdminRoute(admin);
   tls.close();
-  if (adminDir === undefined) return { admin, root: loadClientConfig(admin), isLocalAdmin: false };
+  if (adminDir === undefined) return { admin, root: loadClientConfig(admin) };
   const { config } = describeServer(dirname(adminDir), admin.root);
   if (config === undefined)
     throw new CommandError(STATUS.usage, "this registry's configuration contains no root proxy address; add --root");
   const root = { ...config, identityDir: adminDir, domain: admin.domain ?? config.domain };
-  return { admin: { ...admin, adminDir }, root, isLocalAdmin: true };
+  return { admin: { ...admin, adminDir }, root };
 }
 
 /** Returns the selected agents as `site/agent`. The agents and their labels come from the registry alone. */
@@ -212,10 +211,6 @@ async function upgradeAgents(names: readonly string[], command: Command, termina
   const limits = parseLimits(flags);
   const release = await readAgentRelease(flags.from, flags.to);
   const access = resolveAccess({ ...adminFlags(command), prefersLogin: false });
-  if (!access.isLocalAdmin && !isDryRun) {
-    const problem = "only a registry's local administrator may upgrade agents";
-    throw new CommandError(STATUS.denied, `${problem}; run this command as root on the server or a registry host`);
-  }
   const agents = await selectAgents(access, names, label);
   if (agents.length === 0) throw new CommandError(STATUS.noHost, 'no agent matches; see: xylem machines ls');
   const onProgress = (line: string): void => terminal.note(`${escapeUnprintable(line)}\n`);
@@ -244,7 +239,7 @@ export function addAgentsCommand(program: Command, terminal: Terminal): void {
 /** Registers `upgrade` under `parent`. */
 export function addUpgradeCommand(parent: Command, terminal: Terminal): void {
   withAdminOptions(parent.command('upgrade [site[/agent]...]'))
-    .description('upgrade the agents that opted in, in waves, and stop if one fails; run it on a registry host')
+    .description('upgrade the agents that opted in, in waves, and stop if one fails')
     .option(...LABEL_OPTION, append)
     .option('--all', 'select every agent')
     .option(

@@ -52,13 +52,21 @@ export function verifySignedLogin(login: SignedLogin): VerifiedLogin {
 export function findReleaseProblem(
   list: SignerList,
   { checksums, signature: armored }: { readonly checksums: Buffer; readonly signature: string },
-  { version, platform, sha256 }: Readonly<Record<'version' | 'platform' | 'sha256', string>>,
+  file: ReleaseFile,
 ): string | undefined {
   const signature = readSshSignature(armored, RELEASE_NAMESPACE, checksums);
   if (typeof signature === 'string') return `the release's SSH signature is invalid (${signature})`;
-  const name = `xylem-${version}-${platform}.gz`;
-  const lines = checksums.toString().matchAll(/^([0-9a-f]{64}) [ *](?:.*\/)?(.*)$/gim);
-  if (![...lines].some(([, sum, file]) => sum?.toLowerCase() === sha256 && file === name))
-    return `the signed checksums do not list ${name} with the ordered hash`;
+  if (!listsReleaseFile(checksums.toString(), file))
+    return `the signed checksums do not list xylem-${file.version}-${file.platform}.gz with the ordered hash`;
   return findSignerProblem(list, signature, undefined, Date.now());
+}
+
+type ReleaseFile = Readonly<Record<'version' | 'platform' | 'sha256', string>>;
+
+/** Reports whether the text of a SHA256SUMS file has a release file with this hash. */
+export function listsReleaseFile(checksums: string, { version, platform, sha256 }: ReleaseFile): boolean {
+  const lines = checksums.matchAll(/^([0-9a-f]{64}) [ *](?:.*\/)?(.*)$/gim);
+  return [...lines].some(
+    ([, sum, name]) => sum?.toLowerCase() === sha256 && name === `xylem-${version}-${platform}.gz`,
+  );
 }

@@ -890,7 +890,7 @@ export const ReadResponse: MessageFns<ReadResponse> = {
   },
 };
 
-/** Served by registries to their local administrator. */
+/** Served by registries to their local administrator, and for approved releases to other administrators. */
 export type UpgradeSigningServiceService = typeof UpgradeSigningServiceService;
 export const UpgradeSigningServiceService = {
   /** Signs an order that lets one agent install one release file, once. */
