@@ -2,7 +2,7 @@
  * The leaf agent runs inside a leaf cluster, behind its firewall. It dials out to every root proxy, keeps a tunnel to
  * each, authorizes the dials that arrive, and forwards connections to the nodes and networks that it offers.
  *
- * This file owns the agent's startup and shutdown, `components.ts` wires together what serves dials, and
+ * This file owns the agent's startup, `components.ts` wires together what serves dials, `shutdown.ts` ends it, and
  * `features.ts` lists the features.
  */
 import { join } from 'node:path';
@@ -13,7 +13,6 @@ import { openAudit } from '@xylem/audit';
 import type { AuditLog } from '@xylem/audit';
 import type { EnrolmentAddress } from '@xylem/pki';
 import type { LeafStatus } from '@xylem/discovery';
-import { waitForSocketDelivery } from '@xylem/connection';
 import { TransportSelector } from '@xylem/net';
 import { OperatingError, auditHooks, createLog, EVENT, serveOps, startTelemetry } from '@xylem/service';
 import type { ConfigResult, RunningService, Telemetry, TelemetryOptions } from '@xylem/service';
@@ -25,15 +24,15 @@ import { openAgentCredentials } from './credentials.ts';
 import type { DiscoveryAgent } from './discovery/agent.ts';
 import { resolveFleetIdentity } from './fleet-identity.ts';
 import type { FleetIdentityDeps } from './fleet-identity.ts';
-import type { AgentHandover } from './handover/handover.ts';
 import { createTransportSelector, listRegistries, openHttpProxy } from './outbound.ts';
+import { AgentShutdown } from './shutdown.ts';
 import type { AgentUpgrader, UpgraderDeps } from './upgrade/upgrader.ts';
 
 /** Dependencies and settings that tests can override. */
 export interface AgentOverrides extends ComponentOverrides {
   readonly logDestination?: NonNullable<TelemetryOptions['logDestination']>;
   /** Set if a supervisor runs this agent, which then accepts remote upgrades. */
-  readonly supervision?: Pick<UpgraderDeps, 'isTrial' | 'restart'>;
+  readonly supervision?: Pick<UpgraderDeps, 'isTrial' | 'restart'> & { readonly mayRetire: boolean };
   /** Returns the hashes of the machine's hardware IDs. */
   readonly readHardware?: FleetIdentityDeps['readHardware'];
 }
@@ -43,7 +42,7 @@ export interface RunningAgent extends RunningService {
   readonly opsPort: number;
   status(): LeafStatus;
   /** Parks the connections for the next process, or drains like `stop` if it cannot. The process must then exit. */
-  handOver(): Promise<void>;
+  handOver: AgentShutdown['handOver'];
   /** Applies the nodes, networks, databases and lock of a reloaded configuration. An invalid one is logged and ignored. */
   reconfigure(outcome: ConfigResult<AgentConfig>): void;
   /** Applies changes to the files of the switch and the lock, and the end of a timed opening. */
@@ -94,7 +93,8 @@ async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): 
   const tls = await openAgentCredentials(config, { via: proxy, transport }, telemetry);
   const audit: AuditReporter = createAuditReporter(config, ownAudit, () => agent, telemetry);
   const shared = { telemetry, audit, proxy, transport };
-  const { agent, handover, features, owner, site } = createAgent(config, overrides, shared, tls);
+  const components = createAgent(config, overrides, shared, tls);
+  const { agent, features, owner, site, tables } = components;
   tls.renewThrough((body) => agent.renew(body));
   const ops = await serveOps({
     listen: config.ops.listen,
@@ -111,31 +111,27 @@ async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): 
   });
   for (const feature of features) await feature.start?.();
   const upgrader =
-    overrides.supervision && (await acceptUpgrades(config, { agent, owner }, telemetry, overrides.supervision));
+    overrides.supervision && (await acceptUpgrades(config, components, telemetry, overrides.supervision));
   for (const feature of features) feature.reload?.();
   agent.start();
   telemetry.log.info(EVENT.serviceReady, { root: config.root, nodes: config.nodes.map(({ name }) => name) });
-  const leave = async (closeConnections: () => Promise<void>): Promise<void> => {
-    telemetry.log.info(EVENT.serviceStopping);
+  const prepare = (): Promise<void> => {
     upgrader?.stop();
-    for (const feature of features) feature.stop?.();
-    await audit.flush();
-    for (const feature of features) feature.drain?.(config.drain.deadlineMs);
-    await closeConnections();
-    for (const feature of features) await feature.close?.();
+    return audit.flush();
+  };
+  const release = async (): Promise<void> => {
     tls.close();
     site.flush();
     audit.close();
     await ownAudit.close();
     await ops.close();
-    telemetry.log.info(EVENT.serviceStopped);
-    await telemetry.shutdown();
   };
-  let stopped: Promise<void> | undefined;
+  const shutdown = new AgentShutdown({ ...components, config, telemetry, prepare, release });
   return {
     opsPort: ops.port,
     status: () => agent.status(),
     reconfigure: (outcome) => {
+      if (tables.retirement.isRetired) return;
       if (outcome.kind === 'invalid') telemetry.log.warn(EVENT.configurationRefused, { detail: outcome.text });
       if (outcome.kind !== 'loaded') return;
       const nodes = features.reduce((all, feature) => feature.addNodes?.(all) ?? all, outcome.config.nodes);
@@ -144,30 +140,16 @@ async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): 
       for (const feature of features) feature.reload?.();
       telemetry.log.info(EVENT.nodesOffered, { nodes: nodes.map(({ name }) => name) });
     },
-    pollOwnerFiles: () => owner.reload(),
-    stop: () => (stopped ??= leave(() => drain(agent, handover, config.drain.deadlineMs))),
-    handOver: () => (stopped ??= leave(() => handOver(agent, handover, config.drain.deadlineMs))),
+    pollOwnerFiles: () => (tables.retirement.isRetired ? undefined : owner.reload()),
+    stop: () => shutdown.stop(),
+    handOver: (onRetired) => shutdown.handOver(onRetired),
   };
-}
-
-async function drain(agent: DiscoveryAgent, handover: AgentHandover | undefined, deadlineMs: number): Promise<void> {
-  const deadline = performance.now() + deadlineMs;
-  await handover?.discard();
-  await agent.leave(deadlineMs);
-  await waitForSocketDelivery(deadline - performance.now());
-}
-
-async function handOver(agent: DiscoveryAgent, handover: AgentHandover | undefined, deadlineMs: number): Promise<void> {
-  const deadline = performance.now() + deadlineMs;
-  let closed: Promise<void> | undefined;
-  if (await handover?.park(deadlineMs, () => void (closed = agent.closeForHandover()))) return closed;
-  return drain(agent, handover, Math.max(0, Math.round(deadline - performance.now())));
 }
 
 /** Makes the agent carry out signed upgrade orders. */
 async function acceptUpgrades(
   config: AgentConfig,
-  { agent, owner }: Pick<AgentComponents, 'agent' | 'owner'>,
+  { agent, owner, handover, tables }: AgentComponents,
   { log }: Telemetry,
   supervision: NonNullable<AgentOverrides['supervision']>,
 ): Promise<AgentUpgrader> {
@@ -182,6 +164,8 @@ async function acceptUpgrades(
     log,
     tunnels: () => agent.openTunnels,
     isServing: () => agent.hasPolicy && readinessProblems(agent.status()).length === 0,
+    listSessions: () => tables.connections.sessions.flatMap(({ id }) => tables.grants.get(id)?.request ?? []),
+    sessionDeadlineMs: handover && supervision.mayRetire ? config.upgrade.sessionDeadlineMs : config.drain.deadlineMs,
     report: (status) => agent.reportUpgrade(status),
   });
   agent.upgrades = upgrader;

@@ -26,7 +26,10 @@ import type { HttpProxy, TransportSelector } from '@xylem/net';
 import type { Telemetry } from '@xylem/service';
 import { DiscoveryAgent } from './discovery/agent.ts';
 import { FEATURES } from './features.ts';
+import type { ConnectionTables } from './handover/connections.ts';
 import { AgentHandover } from './handover/handover.ts';
+import { Predecessors } from './handover/predecessors.ts';
+import { Retirement } from './handover/retirement.ts';
 import type { HandoverSocket } from './handover/socket.ts';
 import type { DeploymentIdentity } from './handover/state.ts';
 import { listRegistries } from './outbound.ts';
@@ -53,6 +56,7 @@ export interface ComponentOverrides {
 export interface AgentComponents {
   readonly agent: DiscoveryAgent;
   readonly handover: AgentHandover | undefined;
+  readonly tables: ConnectionTables;
   readonly features: readonly AgentFeature[];
   readonly owner: OwnerGate;
   readonly site: SiteObserver;
@@ -67,14 +71,14 @@ interface AgentServices {
 
 function startFeatures(
   { features = FEATURES, resolve }: ComponentOverrides,
-  { telemetry: { log }, audit, proxy, transport }: AgentServices,
-  parts: Pick<AgentContext, 'config' | 'nodes' | 'offer' | 'policy' | 'owner' | 'grants' | 'own' | 'tunnels'>,
+  { telemetry: { log }, proxy, transport }: AgentServices,
+  parts: Omit<AgentContext, 'log' | 'registries' | 'ask' | 'resolve'>,
 ): readonly AgentFeature[] {
   const { config, own } = parts;
   const registries = listRegistries(config, { via: proxy, transport });
   const ask: AgentContext['ask'] = (request) =>
     requestAccountStates(registries, { domain: config.domain, material: own() }, request);
-  return features.map((start) => start({ ...parts, log, audit, registries, ask, resolve }));
+  return features.map((start) => start({ ...parts, log, registries, ask, resolve }));
 }
 
 /** Creates what this machine's own files decide: the nodes and networks, and the conditions of their owner. */
@@ -106,8 +110,7 @@ export function createAgent(
   const { telemetry, audit, proxy, transport } = services;
   const { leaf, agent, domain, root } = config;
   if (!isLeafId(leaf) || !isAgentId(agent)) throw new Error('assertion failed: configuration was not validated');
-  const instance = randomUUID();
-  const trust = (): string => tls.current().ca;
+  const trust = (): string => retirement.services.own().ca;
   const verifier = new StatementVerifier({ domain, trust, hasExternalCa: config.tls !== undefined });
   const policy: LeafPolicyCache = new LeafPolicyCache({ domain, leaf, verifier, tls });
   const { nodes, networks, owner, site } = createSite(config, overrides, telemetry);
@@ -115,18 +118,20 @@ export function createAgent(
   const grants = new OpenGrants({ policy, networks, nodes, owner });
   const resumable = new ResumableConnections({ maxDetachedPerOwner: config.maxConnectionsPerTunnel });
   const connections = new OpenConnections(grants, resumable);
-  const tables = { grants, resumable, connections, telemetry: new DialTelemetry(telemetry, audit, site) };
+  const current = { audit, grants, policy, own: () => tls.current(), tunnels: () => discovery.openTunnels };
+  const retirement: Retirement = new Retirement(config.identity.dir, current);
+  const processes = { retirement, predecessors: new Predecessors(current) };
+  const tables = { grants, resumable, connections, ...processes, telemetry: new DialTelemetry(telemetry, audit, site) };
   const own = { agent: `${leaf}/${agent}`, identityDirectory: config.identity.dir, dials: authenticator.seen };
   const isRemoved = (node: string, port: number): boolean =>
     networks.find(node, port).kind !== 'listed' && !nodes.mayReturn(node);
   const [socket, deployment] = [overrides.handoverSocket, () => identifyDeployment(domain, trust())];
-  const recordingsFinished = (): Promise<unknown> => Promise.all(features.map(async (each) => each.finished?.()));
+  const recordingsFinished = (): Promise<unknown> =>
+    Promise.all([processes.predecessors.exited(), ...features.map(async (each) => each.finished?.())]);
   const shared = { isRemoved, recordingsFinished };
   const handover = socket && AgentHandover.open({ ...own, ...shared, deployment, socket, tables, policy, telemetry });
-  const tunnels = (): DiscoveryAgent['openTunnels'] => discovery.openTunnels;
   const offer: AgentContext['offer'] = (list) => discovery.offer(list);
-  const parts = { config, nodes, offer, policy, owner, grants, tunnels, own: () => tls.current() };
-  const features = startFeatures(overrides, services, parts);
+  const features = startFeatures(overrides, services, { config, nodes, offer, owner, ...retirement.services });
   const route = { root, proxy, transport, domain, tls, metered: config.metered };
   const discovery: DiscoveryAgent = new DiscoveryAgent(
     { ...defaultLeafConfig(leaf, agent), ...(config.metered && METERED_DISCOVERY), ...overrides.discovery },
@@ -134,7 +139,7 @@ export function createAgent(
       ...route,
       telemetry,
       audit,
-      instance,
+      instance: randomUUID(),
       scheduleAttach: overrides.scheduleAttach,
       statements: verifier,
       policy,
@@ -156,7 +161,7 @@ export function createAgent(
       },
     },
   );
-  return { agent: discovery, handover, features, owner, site };
+  return { agent: discovery, handover, tables, features, owner, site };
 }
 
 function identifyDeployment(domain: string, ca: string): DeploymentIdentity {

@@ -11,7 +11,7 @@ import type { RunningAgent } from './app.ts';
 import { ParkedMarker } from './handover/parked-marker.ts';
 import { HANDOVER_SIGNAL, HANDOVER_VARIABLE, announceHandover, findHandoverSocket } from './handover/socket.ts';
 import type { EndedRun } from './upgrade/suspension.ts';
-import { ENDED_VARIABLE, SUPERVISED_VARIABLE } from './upgrade/variables.ts';
+import { ENDED_VARIABLE, RETIRED_SIGNAL, SUPERVISED_VARIABLE, SUPERVISOR_VARIABLE } from './upgrade/variables.ts';
 
 /** Time allowed after the drain deadline for sending GOODBYE and flushing telemetry. */
 const STOP_MARGIN_MS = 10_000;
@@ -64,24 +64,39 @@ async function resumeSupervisor(): Promise<void> {
   if (ended === undefined) return run();
   const config: SupervisorConfig = {
     identity: { dir: ended.identityDirectory },
-    upgrade: { enabled: true },
+    upgrade: { enabled: true, sessionDeadlineMs: 0 },
     drain: { deadlineMs: ended.stopDeadlineMs - STOP_MARGIN_MS },
   };
   const loaded = { kind: 'loaded', config, file: undefined, exitOnStdinEnd: false } as const;
   await runService({ ...service, load: () => loaded, start: () => supervise(config, ended) });
 }
 
-/** Hands over or drains, and exits, so that the agent's supervisor starts another build. */
-function restart(agent: RunningAgent, config: AgentConfig): void {
-  setTimeout(() => process.exit(1), config.drain.deadlineMs + STOP_MARGIN_MS);
-  void agent.handOver().finally(() => process.exit(0));
+/** Makes way for the next build. An earlier release might not lend its tunnels to a retired process. */
+function restart(agent: RunningAgent, config: AgentConfig, isDowngrade = false): void {
+  const late = setTimeout(() => process.exit(1), config.drain.deadlineMs + STOP_MARGIN_MS);
+  const onRetired = (): void => {
+    clearTimeout(late);
+    // The supervisor is about to close this pipe, which would otherwise be a request to stop.
+    process.stdin.destroy();
+    if (hasSupervisor()) process.kill(process.ppid, RETIRED_SIGNAL);
+  };
+  void agent.handOver(hasSupervisor() && !isDowngrade ? onRetired : undefined).finally(() => process.exit(0));
+}
+
+/** Whether the parent is a supervisor that can start the next build while this process still runs. */
+function hasSupervisor(): boolean {
+  return process.env[SUPERVISOR_VARIABLE] === String(process.ppid);
 }
 
 async function startAgent(config: AgentConfig): Promise<RunningService> {
   // With the `tls` keys of 0.1, only the whole configuration supplies `identity.dir`.
   if (isDiscarding) return discard(config).then(() => process.exit(0));
   if (config.upgrade.enabled && role === undefined) return supervise(config);
-  const supervision = { isTrial: role === 'trial', restart: (): void => restart(agent, config) };
+  const supervision = {
+    isTrial: role === 'trial',
+    mayRetire: hasSupervisor(),
+    restart: (isDowngrade?: boolean): void => restart(agent, config, isDowngrade),
+  };
   const overrides = { handoverSocket, ...(config.upgrade.enabled && { supervision }) };
   const { start } = await import('./app.ts');
   const agent: RunningAgent = await start(config, overrides).catch(async (error: unknown) => {

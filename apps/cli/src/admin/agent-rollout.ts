@@ -1,6 +1,9 @@
 /** Upgrades agents in waves. It performs no I/O of its own, apart from waiting. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { errorMessage } from '@xylem/base';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { formatAccessDuration } from '@xylem/policy';
+import type { tunnel } from '@xylem/wire';
 import { ACTIVE_UPGRADE_PHASES } from '@xylem/wire/upgrade';
 import type { upgrade } from '@xylem/wire/upgrade';
 import { compareAgentVersions } from './agent-release.ts';
@@ -33,6 +36,8 @@ export interface RolloutResult {
   readonly from: string;
   readonly result: 'upgraded' | 'rolled-back' | 'failed' | 'skipped' | 'not-started' | 'planned';
   readonly detail: string;
+  /** The sessions that were open before the upgrade, if the agent reports any. */
+  readonly sessions?: tunnel.OpenSessions;
 }
 
 type Outcome = Pick<RolloutResult, 'result' | 'detail'>;
@@ -88,6 +93,7 @@ export async function rollOutUpgrade(
   for (const agent of agents) {
     const detail = findSkipReason(before.get(agent), options);
     if (detail !== undefined) outcomes.set(agent, { result: 'skipped', detail });
+    else for (const line of describeSessions(before.get(agent), options.release)) options.onProgress(line);
   }
   const waves = planUpgradeWaves(
     agents.filter((agent) => !outcomes.has(agent)),
@@ -104,11 +110,26 @@ export async function rollOutUpgrade(
     await findLateRollbacks(client, outcomes, options);
     if ([...outcomes.values()].some(isFailure)) break;
   }
-  return agents.map((agent) => ({
-    agent,
-    from: before.get(agent)?.version ?? '',
-    ...(outcomes.get(agent) ?? { result: 'not-started', detail: 'an earlier wave failed' }),
-  }));
+  return agents.map((agent) => {
+    const { version: from = '', status } = before.get(agent) ?? {};
+    const outcome = outcomes.get(agent) ?? { result: 'not-started', detail: 'an earlier wave failed' };
+    return { agent, from, ...outcome, ...(status?.sessions && { sessions: status.sessions }) };
+  });
+}
+
+/** Says whose sessions the upgrade of an agent affects, and how. */
+function describeSessions(connected: upgrade.ConnectedAgent | undefined, release: AgentRelease): readonly string[] {
+  const { agent = '', version = '', status } = connected ?? {};
+  const kinds = 'recorded, database and kubectl sessions';
+  if (compareAgentVersions(version, '0.5.0') < 0)
+    return [`${agent}: version ${version} closes its ${kinds}, if it has any`];
+  if (status?.sessions === undefined) return [];
+  const { count, examples, deadlineMs } = status.sessions;
+  const fate =
+    compareAgentVersions(version, release.version) > 0
+      ? 'are closed by a downgrade'
+      : `continue on version ${version} for at most ${formatAccessDuration(deadlineMs)}`;
+  return [`${agent}: ${kinds} ${fate} (${count} open)`, ...examples.map((example) => `  ${example}`)];
 }
 
 export function isFailure({ result }: Outcome): boolean {
@@ -162,6 +183,7 @@ class UpgradeWave {
       const current = await this.#client.describe(agents);
       for (const agent of agents) await this.#start(agent, current.get(agent));
     } catch (error) {
+      if (error instanceof CommandError && error.status === STATUS.denied && this.#pending.size === 0) throw error;
       const unordered = agents.filter((agent) => !this.#pending.has(agent) && !this.#outcomes.has(agent));
       for (const agent of unordered) this.#finish(agent, 'failed', `no order was sent: ${errorMessage(error)}`);
     }

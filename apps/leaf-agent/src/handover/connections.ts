@@ -7,26 +7,27 @@ import type { Endpoint, ResumableSnapshot } from '@xylem/connection';
 import type { ParkedSocket, SocketParker } from '@xylem/net/node-internals';
 import type { DialHandlerDeps } from '../tunnel/dial-handler.ts';
 import type { OpenConnection } from '../tunnel/open-connections.ts';
+import type { Predecessors } from './predecessors.ts';
+import type { Retirement } from './retirement.ts';
 import type { HandoverState, ParkedConnection } from './state.ts';
 
-export type ConnectionTables = Pick<DialHandlerDeps, 'connections' | 'grants' | 'resumable' | 'telemetry'>;
+export interface ConnectionTables extends Pick<DialHandlerDeps, 'connections' | 'grants' | 'resumable' | 'telemetry'> {
+  readonly retirement: Retirement;
+  readonly predecessors: Predecessors;
+}
 
-const NOT_HANDED_OVER = 'the agent is restarting, and cannot hand this connection over';
+export const NOT_HANDED_OVER = 'the agent is restarting, and cannot hand this connection over';
 
-/**
- * Stops using all lanes, which clients then lose as with `tunnel-lost`. UDP flows and the sessions that end in the agent
- * are reset first, while their lanes can still say so. Returns their number.
- */
-export function detachConnections({ connections, resumable }: ConnectionTables): number {
+/** Resets UDP flows and whatever else will not be parked, while their lanes can still say so. Returns their number. */
+export function resetUnparkable({ connections }: ConnectionTables, keepsSessions: boolean): number {
   let closed = 0;
-  for (const { node, carried } of connections) {
-    if (node instanceof NodeEndpoint || node instanceof GrantOnlyEndpoint) continue;
+  for (const { node, carried, endsInAgent } of connections) {
+    if (endsInAgent ? keepsSessions : node instanceof NodeEndpoint || node instanceof GrantOnlyEndpoint) continue;
     // A standby channel would report parked connections as gone. Clients open it again.
     const isStandby = node instanceof AgentStandbyChannel;
     carried.abort(isStandby ? 'tunnel-lost' : 'shutdown', NOT_HANDED_OVER);
     if (!isStandby) closed += 1;
   }
-  resumable.abandonLanes();
   return closed;
 }
 
@@ -53,16 +54,20 @@ export async function parkConnections(
 }
 
 function parkConnection(
-  { grants }: ConnectionTables,
+  { grants, retirement }: ConnectionTables,
   parker: SocketParker,
-  { id, node, observer, carried, isSsh }: OpenConnection,
+  connection: OpenConnection,
   resumable: ResumableSnapshot,
 ): ParkedConnection | undefined {
+  const { id, node, observer, carried, isSsh, endsInAgent } = connection;
   const grant = grants.snapshot(id);
   if (grant === undefined) return undefined;
-  const open = { isSsh: isSsh(), grant, identity: observer.identify(carried) };
+  const open = { isSsh: isSsh(), endsInAgent, grant, identity: observer.identify(carried) };
   if (node instanceof GrantOnlyEndpoint) return { resumable, unwritten: [], open };
-  if (!(node instanceof NodeEndpoint)) return undefined;
+  if (!(node instanceof NodeEndpoint)) {
+    const socket = retirement.park(connection, parker);
+    return socket === undefined ? undefined : { resumable, unwritten: [], open: { ...open, socket } };
+  }
   if (node.isFinished) return { resumable, unwritten: [], open };
   const parked = node.park(parker);
   // The node has the early data, so the client must not send those bytes to the next process.
@@ -81,7 +86,7 @@ function parkConnection(
  * it had been reset, its socket is missing or the current policy ends it, and nothing more is then written to the node.
  */
 export function restoreConnection(
-  { connections, grants, resumable, telemetry }: ConnectionTables,
+  { connections, grants, resumable, telemetry, predecessors }: ConnectionTables,
   { resumable: snapshot, unwritten, open }: ParkedConnection,
   sockets: Map<number, ParkedSocket>,
 ): boolean {
@@ -97,13 +102,17 @@ export function restoreConnection(
     node = new NodeEndpoint(socket.adopt(), snapshot.sentBytes > 0);
   }
   const { id, owner } = snapshot;
+  const { endsInAgent = false } = open;
+  // A Unix socket has no reset, and a database session must know that it was cut, to cancel its statement.
+  if (endsInAgent && node instanceof NodeEndpoint)
+    node.onReset = (reason, detail) => predecessors.send({ type: 'reset', id, reason, detail });
   const user = resumable.restore(snapshot);
   const { request, issuedAtMs } = open.grant;
   // An agent of 0.4 hands over no description of the session.
   const since = new Date(issuedAtMs).toISOString();
   const session = { user: request.user, target: `${request.node}:${formatPort(request.port)}`, since };
   const observer = telemetry.restore({ session, ...open.identity });
-  const holder = connections.start({ id, owner, user, node, observer, isKnownSsh: open.isSsh, endsInAgent: false });
+  const holder = connections.start({ id, owner, user, node, observer, isKnownSsh: open.isSsh, endsInAgent });
   grants.restore(id, open.grant, holder);
   if (user.isReset) return false;
   for (const piece of unwritten) node.write([piece], piece.length);

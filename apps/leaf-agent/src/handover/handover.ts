@@ -15,7 +15,7 @@ import type { Parked } from '@xylem/net/node-internals';
 import { EVENT, METRIC } from '@xylem/service';
 import type { CounterBy, Telemetry } from '@xylem/service';
 import { LAST_SEGMENTS_MS } from '../tunnel/agent-tunnel.ts';
-import { detachConnections, finishClosing, parkConnections, restoreConnection } from './connections.ts';
+import { NOT_HANDED_OVER, finishClosing, parkConnections, resetUnparkable, restoreConnection } from './connections.ts';
 import type { ConnectionTables } from './connections.ts';
 import { ParkedMarker } from './parked-marker.ts';
 import { findPrivatePath } from './socket.ts';
@@ -96,13 +96,22 @@ export class AgentHandover {
     return this.#collect('the agent was stopped');
   }
 
+  /** Resolves with whether `park` can keep the sessions that end in the agent. */
+  prepareRetirement(): Promise<boolean> {
+    return this.#deps.tables.retirement.listen().then(
+      () => true,
+      (error: unknown) => this.#warn('recorded, database and kubectl sessions will be closed', error) ?? false,
+    );
+  }
+
   /**
-   * Parks all connections. Resolves with false, without having changed anything, if the socket cannot be reached.
+   * Parks all connections. Resolves with false, and leaves the tunnels open, if the socket cannot be reached.
    *
-   * @param deadlineMs How long to keep serving while there are sessions that end in the agent, which cannot be parked.
+   * @param sessions `keep` after `prepareRetirement`. Otherwise how many milliseconds to keep serving while there are
+   *   sessions that end in the agent.
    * @param closeTunnels Closes the tunnels, so that no more dials are served.
    */
-  async park(deadlineMs: number, closeTunnels: () => void): Promise<boolean> {
+  async park(sessions: number | 'keep', closeTunnels: () => void): Promise<boolean> {
     const { tables, telemetry } = this.#deps;
     this.#isLeaving = true;
     clearTimeout(this.#expiry);
@@ -112,8 +121,7 @@ export class AgentHandover {
       return true;
     }
     await this.#collection;
-    const deadline = performance.now() + deadlineMs;
-    while ([...tables.connections].some((one) => one.endsInAgent) && performance.now() < deadline) await delay(POLL_MS);
+    const cut = sessions === 'keep' ? 0 : await this.#endSessions(sessions);
     await withDeadline(this.#deps.recordingsFinished(), LAST_SEGMENTS_MS);
     const startedAt = performance.now();
     // Opening takes one turn of the event loop, and the parker leaves room for what arrives in it.
@@ -121,15 +129,36 @@ export class AgentHandover {
       this.#warn('draining instead of handing over', error),
     );
     if (parker === undefined) return false;
-    const closed = detachConnections(tables);
+    const closed = cut + resetUnparkable(tables, sessions === 'keep');
+    const lanes = tables.resumable.abandonLanes();
     closeTunnels();
+    if (sessions === 'keep')
+      await tables.retirement
+        .prepare(tables.connections.sessions)
+        .catch((error: unknown) => this.#warn('some sessions will be closed', error));
     const connections = await this.#write(parker);
+    if (tables.retirement.isRetired) {
+      // Otherwise the exit of this process does that.
+      for (const lane of lanes) lane.reset('tunnel-lost', 'the agent is restarting');
+      tables.resumable.close(NOT_HANDED_OVER);
+    }
     telemetry.log.info(EVENT.handoverParked, {
       connections,
       closed,
+      sessions: tables.retirement.size,
       tookMs: Math.round(performance.now() - startedAt),
     });
     return true;
+  }
+
+  /** Returns the number of sessions that were still open at the deadline. */
+  async #endSessions(deadlineMs: number): Promise<number> {
+    const { connections } = this.#deps.tables;
+    const deadline = performance.now() + deadlineMs;
+    while (connections.sessions.length > 0 && performance.now() < deadline) await delay(POLL_MS);
+    const { sessions } = connections;
+    for (const { carried } of sessions) carried.abort('shutdown', NOT_HANDED_OVER);
+    return sessions.length;
   }
 
   /** Returns the number of parked connections. */
@@ -144,7 +173,10 @@ export class AgentHandover {
       revocations: policy.revocationList,
       dials: dials.snapshot(),
     };
-    const state = encodeState({ agent, parkedAtMs: sharedClockMs(), ...trust, earlyData, closing, connections });
+    const predecessors = tables.predecessors.paths.concat(tables.retirement.isRetired ? tables.retirement.path : []);
+    tables.predecessors.close();
+    const parked = { earlyData, closing, connections, predecessors };
+    const state = encodeState({ agent, parkedAtMs: sharedClockMs(), ...trust, ...parked });
     await parker
       .finish(state)
       .catch((error: unknown) => this.#warn('the connections with the most data are lost', error));
@@ -180,6 +212,7 @@ export class AgentHandover {
       if (refusal !== undefined) return;
       if (state.policy !== undefined) await policy.update(state.policy);
       if (state.revocations !== undefined) await policy.updateRevocations(state.revocations);
+      for (const path of state.predecessors ?? []) tables.predecessors.connect(path);
       const parkedMs = Math.round(sharedClockMs() - state.parkedAtMs);
       for (const one of state.connections) {
         const target = one.open?.grant.request;

@@ -1,4 +1,4 @@
-/** Sessions that end in the agent, such as kubectl's, cannot be parked. */
+/** Sessions that end in the agent, such as kubectl's, end with a restart. */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -18,6 +18,8 @@ import { DialTelemetry } from '../telemetry/dial-telemetry.ts';
 import { SiteObserver } from '../telemetry/site-observer.ts';
 import { OpenConnections } from '../tunnel/open-connections.ts';
 import { AgentHandover } from './handover.ts';
+import { Predecessors } from './predecessors.ts';
+import { Retirement } from './retirement.ts';
 
 /** Returns an agent's handover after it has collected, and one open session. */
 async function setUp(t: TestContext, recordingsFinished = () => Promise.resolve()) {
@@ -35,7 +37,14 @@ async function setUp(t: TestContext, recordingsFinished = () => Promise.resolve(
   const { grants, policy } = bench;
   const connections = new OpenConnections(grants, resumable);
   const site = new SiteObserver(identityDirectory, bench.owner, telemetry.log);
-  const tables = { grants, resumable, connections, telemetry: new DialTelemetry(telemetry, { record() {} }, site) };
+  const processes = { retirement: new Retirement(identityDirectory, bench), predecessors: new Predecessors(bench) };
+  const tables = {
+    grants,
+    resumable,
+    connections,
+    ...processes,
+    telemetry: new DialTelemetry(telemetry, { record() {} }, site),
+  };
   const dials = new DialReplayCache({ now: Date.now, wallNow: Date.now });
   const own = { agent: 'a1', deployment: () => ({ domain: 'test', roots: [] }), isRemoved: () => false };
   const parts = { tables, policy, dials, telemetry, recordingsFinished };

@@ -11,6 +11,8 @@ export interface HandoverSocket {
 export const HANDOVER_VARIABLE = 'HANDOVER_FOR_XYLEM';
 export const HANDOVER_SIGNAL = 'SIGUSR2';
 export const SOCKET_NAME = 'handover';
+/** The size of `sun_path`, without its terminator. libuv would silently shorten a longer path. */
+export const MAX_PATH_BYTES = 107;
 /** The first descriptor that is passed as in sd_listen_fds(3). */
 const FIRST_FD = 3;
 /** The supervisor passes a pipe after the socket. A build that writes to it handles HANDOVER_SIGNAL. */

@@ -32,6 +32,8 @@ export interface OpenConnectionState {
   /** The key of the node's socket. There is none for a grant alone, or once both directions have ended at the node. */
   readonly socket?: number | undefined;
   readonly isSsh: boolean;
+  /** Whether the socket leads to a retired process instead of the node. */
+  readonly endsInAgent?: boolean | undefined;
   readonly grant: GrantSnapshot;
   readonly identity: ConnectionIdentity;
 }
@@ -58,6 +60,8 @@ export interface HandoverState {
   /** The keys of sockets that have ended, but have yet to deliver their last bytes. */
   readonly closing: readonly number[];
   readonly connections: readonly ParkedConnection[];
+  /** The sockets of the retired processes. */
+  readonly predecessors?: readonly string[] | undefined;
 }
 
 const count = z.int().min(0);
@@ -99,6 +103,7 @@ const requestSchema = z.object({
   isDatabase: z.boolean().exactOptional(),
   isSsh: z.boolean().optional(),
   isRecorded: z.boolean(),
+  isRecordedByAgent: z.boolean().optional(),
   isSealed: z.boolean(),
 });
 
@@ -125,12 +130,18 @@ const hostSchema = z
   .transform((host) => ({ ...host, networks: host.networks }));
 
 const privilegeSchema = z
-  .object({ kind: z.enum(['account', 'kubernetes-group']), name: z.string().optional(), rules: strings })
+  .object({
+    kind: z.enum(['account', 'kubernetes-group', 'database-role']),
+    name: z.string().optional(),
+    rules: strings,
+  })
+  .extend({ databases: strings.exactOptional() })
   .transform((privilege) => ({ ...privilege, name: privilege.name }));
 
 const openSchema = z.object({
   socket: count.optional(),
   isSsh: z.boolean(),
+  endsInAgent: z.boolean().optional(),
   grant: z.object({
     requester: requesterSchema,
     request: requestSchema,
@@ -177,6 +188,7 @@ const headerSchema = z.object({
   earlyData: z.object({ token: z.string(), delivered: strings }).optional(),
   closing: z.array(count),
   connections: z.array(connectionSchema),
+  predecessors: strings.optional(),
 });
 
 /** Encodes the state. The connections with the most data come last, so that a full queue loses the fewest. */

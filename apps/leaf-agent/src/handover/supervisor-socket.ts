@@ -6,7 +6,14 @@ import { join, resolve } from 'node:path';
 import { errorMessage } from '@xylem/base';
 import { bindWithoutAccepting, replaceStandardInput } from '@xylem/net/node-internals';
 import { ParkedMarker } from './parked-marker.ts';
-import { ANNOUNCEMENT_FD, HANDOVER_SIGNAL, HANDOVER_VARIABLE, SOCKET_NAME, findHandoverSocket } from './socket.ts';
+import {
+  ANNOUNCEMENT_FD,
+  HANDOVER_SIGNAL,
+  HANDOVER_VARIABLE,
+  MAX_PATH_BYTES,
+  SOCKET_NAME,
+  findHandoverSocket,
+} from './socket.ts';
 
 export interface SupervisorSocketOptions {
   readonly identityDirectory: string;
@@ -17,8 +24,6 @@ export interface SupervisorSocketOptions {
   readonly warn: (text: string) => void;
 }
 
-/** The size of `sun_path`, without its terminator. libuv would silently shorten a longer path. */
-const MAX_PATH_BYTES = 107;
 /** Time allowed for a build to start and announce itself. */
 const ANNOUNCEMENT_MS = 10_000;
 const DISCARD_TIMEOUT_MS = 30_000;

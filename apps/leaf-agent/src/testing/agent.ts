@@ -64,7 +64,7 @@ export async function startTestAgent(options: TestAgentOptions): Promise<TestAge
     drain: { deadlineMs: 300 },
     transport: 'auto',
     metered: false,
-    upgrade: { enabled: false },
+    upgrade: { enabled: false, sessionDeadlineMs: 0 },
     maxConnectionsPerTunnel: 900,
     sshAccounts: { onMissing: 'ignore', onUserRemoved: 'keep', authoritiesFile: '' },
     ...options.changes,

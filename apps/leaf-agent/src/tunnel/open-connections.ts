@@ -40,9 +40,15 @@ export class OpenConnections implements Iterable<OpenConnection> {
     return this.#open.values();
   }
 
+  /** The connections that end in this process or a retired one. */
+  get sessions(): readonly OpenConnection[] {
+    return [...this.#open].filter(({ endsInAgent }) => endsInAgent);
+  }
+
   /** Stops following a connection that has been parked, so that closing its socket here is not recorded as its end. */
   forget(connection: OpenConnection): void {
     this.#open.delete(connection);
+    this.#grants.release(connection.id);
   }
 
   /** Starts forwarding. The caller must give the result a grant at once, which is released when the connection ends. */

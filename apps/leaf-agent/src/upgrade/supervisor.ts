@@ -18,7 +18,7 @@ import { UpgradeDirectory } from './state.ts';
 import type { StoredBuild, UpgradeState } from './state.ts';
 import { canSuspend, describeExit, prepareShell, suspend } from './suspension.ts';
 import type { AgentExit, EndedRun } from './suspension.ts';
-import { SUPERVISED_VARIABLE } from './variables.ts';
+import { RETIRED_SIGNAL, SUPERVISED_VARIABLE, SUPERVISOR_VARIABLE } from './variables.ts';
 import { renderWaitingScript } from './waiting-script.ts';
 
 export interface AgentSupervisorOptions {
@@ -256,8 +256,10 @@ export class AgentSupervisor implements RunningService {
     const flags = [...this.#options.flags.filter((flag) => flag !== STOP_FLAG), STOP_FLAG];
     const { promise, resolve } = Promise.withResolvers<AgentExit>();
     const failed = (error: unknown): void => resolve({ status: 1, cause: `could not start: ${errorMessage(error)}` });
+    const retired = (): void => resolve(describeExit(0, null));
+    if (this.#socket.isOpen) process.on(RETIRED_SIGNAL, retired);
     try {
-      const env = { ...this.#options.env, [SUPERVISED_VARIABLE]: role };
+      const env = { ...this.#options.env, [SUPERVISED_VARIABLE]: role, [SUPERVISOR_VARIABLE]: String(process.pid) };
       this.#child = this.#socket.spawn(program, [...args, ...flags], env);
       this.#child.stdin?.on('error', () => undefined);
       this.#child.on('error', failed);
@@ -265,7 +267,7 @@ export class AgentSupervisor implements RunningService {
     } catch (error) {
       failed(error);
     }
-    return promise;
+    return promise.finally(() => process.off(RETIRED_SIGNAL, retired));
   }
 }
 

@@ -45,6 +45,7 @@ function startUpgrader(t: TestContext, served: Buffer = FILE) {
     isServing: () => true,
     report: (status) => status.phase !== 'downloading' && settled.resolve(status),
     restart() {},
+    listSessions: () => [],
   };
   const upgrader = new AgentUpgrader(deps);
   const sign = (changes: Partial<UpgradeOrderStatement> = {}, ca = root, nowMs = Date.now()): string => {

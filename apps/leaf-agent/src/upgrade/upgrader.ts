@@ -1,8 +1,10 @@
 import { randomBytes } from 'node:crypto';
 import { mkdirSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
 import type { OwnerGate } from '@xylem/agent/owner/gate';
-import { errorMessage } from '@xylem/base';
+import { errorMessage, formatTarget } from '@xylem/base';
+import type { Target } from '@xylem/base';
 import type { GrpcChannel } from '@xylem/grpc';
 import { EVENT } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
@@ -10,7 +12,7 @@ import { ownExecutablePlatform } from '@xylem/service/executables';
 import { VERSION } from '@xylem/service/version';
 import type { StatementVerifier, UpgradeOrderStatement } from '@xylem/pki/statements';
 import type { tunnel } from '@xylem/wire';
-import { ACTIVE_UPGRADE_PHASES, ReleaseFileService } from '@xylem/wire/upgrade';
+import { ACTIVE_UPGRADE_PHASES, MAX_SESSION_EXAMPLES, ReleaseFileService } from '@xylem/wire/upgrade';
 import { VerificationBackoff } from '../trust/gossip-admission.ts';
 import { downloadBuild } from './download.ts';
 import type { ReleaseSource } from './download.ts';
@@ -30,8 +32,11 @@ export interface UpgraderDeps {
   /** Reports whether the agent has a tunnel and a verified policy, which it needs to serve users. */
   readonly isServing: () => boolean;
   readonly report: (status: tunnel.UpgradeStatus) => void;
-  /** Hands the connections over and exits, after which the supervisor starts the new build. */
-  readonly restart: () => void;
+  /** Lists the sessions that end in the agent, which last at most `sessionDeadlineMs` after an upgrade. */
+  readonly listSessions: () => readonly (Target & { readonly user: string })[];
+  readonly sessionDeadlineMs: number;
+  /** Hands the connections over, after which the supervisor starts the new build. */
+  readonly restart: (isDowngrade?: boolean) => void;
 }
 
 const READ_MS = 30_000;
@@ -40,6 +45,7 @@ const DOWNLOAD_MS = 3_600_000;
 /** How long a new build must stay connected. With a short reconnect timeout, it is a quarter of that instead. */
 const SETTLE_MS = 10_000;
 const POLL_MS = 100;
+const SESSIONS_INTERVAL_MS = 2_000;
 
 /** Carries out signed upgrade orders, and confirms an upgrade once the new build has stayed connected. */
 export class AgentUpgrader {
@@ -47,6 +53,7 @@ export class AgentUpgrader {
   readonly #directory: UpgradeDirectory;
   readonly #backoff = new VerificationBackoff();
   readonly #stopped = new AbortController();
+  readonly #timer = setInterval(() => this.#reportSessions(), SESSIONS_INTERVAL_MS).unref();
   #status: tunnel.UpgradeStatus;
 
   constructor(deps: UpgraderDeps) {
@@ -85,6 +92,15 @@ export class AgentUpgrader {
 
   stop(): void {
     this.#stopped.abort();
+    clearInterval(this.#timer);
+  }
+
+  #reportSessions(): void {
+    const { listSessions, sessionDeadlineMs: deadlineMs, report } = this.#deps;
+    const all = listSessions().map((session) => `${session.user} on ${formatTarget(session)}`);
+    const examples = [...new Set(all)].slice(0, MAX_SESSION_EXAMPLES);
+    const sessions = all.length === 0 ? undefined : { count: all.length, examples, deadlineMs };
+    if (!isDeepStrictEqual(sessions, this.#status.sessions)) report((this.#status = { ...this.#status, sessions }));
   }
 
   #isBusy(): boolean {
@@ -150,7 +166,7 @@ export class AgentUpgrader {
     const trial = { build, nonce, reconnectTimeoutMs, isStarted: false };
     directory.write({ ...directory.read(), trial, outcome: undefined });
     this.#update({ phase: 'restarting', detail: `from ${VERSION} to ${order.version}` });
-    this.#deps.restart();
+    this.#deps.restart(order.version.localeCompare(VERSION, 'en', { numeric: true }) < 0);
   }
 
   #sources(): ReleaseSource[] {

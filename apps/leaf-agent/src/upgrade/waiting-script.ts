@@ -4,7 +4,7 @@
  */
 import { quoteShellWord } from '@xylem/base';
 import { ANNOUNCEMENT_FD, HANDOVER_VARIABLE, SOCKET_NAME } from '../handover/socket.ts';
-import { ENDED_VARIABLE, SUPERVISED_VARIABLE } from './variables.ts';
+import { ENDED_VARIABLE, SUPERVISED_VARIABLE, SUPERVISOR_VARIABLE } from './variables.ts';
 
 export interface WaitingPlan {
   /** The commands that start the agent and the supervisor, with their flags. */
@@ -68,23 +68,25 @@ export function renderWaitingScript(plan: WaitingPlan): string {
   const pipe = quoteShellWord(plan.pipe);
   const role = `${SUPERVISED_VARIABLE}=${plan.trial === undefined ? 'current' : 'trial'} ${HANDOVER_VARIABLE}=agent`;
   return `${FUNCTIONS}
-_stopping= _signalled= _stop_seconds=${toSeconds(plan.stopDeadlineMs)}
+_stopping= _retired= _signalled= _stop_seconds=${toSeconds(plan.stopDeadlineMs)}
 exec 3<&0 </dev/null 5<>${pipe} 6<${pipe}
 command -p rm -f ${pipe}
 unset LISTEN_PID
 # Otherwise each of V8's threads gets an arena of its own, whose free end glibc does not return.
 export MALLOC_ARENA_MAX="\${MALLOC_ARENA_MAX:-2}"
 export LISTEN_FDS=1 LISTEN_FDNAMES=${SOCKET_NAME}
-(export ${role}; exec ${toCommand(plan.agent)} <&6 ${ANNOUNCEMENT_FD}>/dev/null 5>&- 6<&-) &
+(export ${role} ${SUPERVISOR_VARIABLE}=$$; exec ${toCommand(plan.agent)} <&6 ${ANNOUNCEMENT_FD}>/dev/null 5>&- 6<&-) &
 _agent=$!
 trap 'on_stop 130' INT
 trap 'on_stop 143' TERM
 trap 'stop ${plan.isSocketInherited ? 'hand-over' : 'drain'}' USR2
 trap on_late ALRM
+trap '_retired=1' URG
 ${renderTrialTimer(plan)}
 ${renderDiscardTimer(plan)}
 _woken=1
-while [ -n "$_woken" ]; do _woken=; wait "$_agent" 2>/dev/null; _status=$?; done
+while [ -n "$_woken" ] && [ -z "$_retired" ]; do _woken=; wait "$_agent" 2>/dev/null; _status=$?; done
+[ -z "$_retired" ] || _status=0
 exec 5>&- 6<&-
 export LISTEN_PID=$$ ${ENDED_VARIABLE}="$_status\${_stopping:+ stopped}"
 [ -z "$_stopping" ] || ${plan.afterStop === undefined ? 'exit 0' : `exec ${toCommand(plan.afterStop)}`}

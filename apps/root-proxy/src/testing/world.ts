@@ -237,7 +237,7 @@ export class World {
         telemetry,
         networks: [],
         databases: [],
-        upgrade: { enabled: false },
+        upgrade: { enabled: false, sessionDeadlineMs: 0 },
         discover: { kubernetes: { enabled: false, namespaces: [] }, docker: { enabled: false, socket: '' } },
         kubernetes: { serviceAccountDir: '' },
         transport: 'auto',

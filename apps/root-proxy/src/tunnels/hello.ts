@@ -13,6 +13,7 @@ import type { Identity } from '@xylem/pki';
 import { CAPABILITIES, KUBERNETES_NODE } from '@xylem/policy';
 import type { NetworkPorts } from '@xylem/policy';
 import { carry } from '@xylem/wire';
+import { MAX_SESSION_EXAMPLES } from '@xylem/wire/upgrade';
 import type { tunnel as wire } from '@xylem/wire';
 import { parseOfferedNetworks } from './offered-networks.ts';
 
@@ -184,6 +185,8 @@ function accepted(hello: wire.AgentHello, version: number, nodes: readonly wire.
 /** Bounds and escapes an agent's upgrade status, because it is shown to administrators. */
 export function sanitizeUpgradeStatus(status: wire.UpgradeStatus): wire.UpgradeStatus {
   const token = (text: string): string => (TOKEN.test(text) ? text : '');
+  const { sessions } = status;
+  const examples = (sessions?.examples ?? []).slice(0, MAX_SESSION_EXAMPLES).map((text) => toPrintableAscii(text, 100));
   return {
     obstacle: toPrintableAscii(status.obstacle, MAX_UPGRADE_DETAIL),
     platform: token(status.platform),
@@ -191,6 +194,7 @@ export function sanitizeUpgradeStatus(status: wire.UpgradeStatus): wire.UpgradeS
     orderNonce: token(status.orderNonce),
     phase: token(status.phase),
     detail: toPrintableAscii(status.detail, MAX_UPGRADE_DETAIL),
+    ...(sessions && { sessions: { count: sessions.count, deadlineMs: sessions.deadlineMs, examples } }),
   };
 }
 

@@ -113,6 +113,11 @@ const schema = z.strictObject({
         .describe(
           'accept upgrades that a registry has signed, from xylem machines upgrade; builds are stored in identity.dir',
         ),
+      sessionDeadlineMs: durationMs({ min: 0, max: 604_800_000 })
+        .default(43_200_000)
+        .describe(
+          'how long the previous version keeps serving recorded, database and kubectl sessions after an upgrade',
+        ),
     })
     .prefault({}),
   drain: z

@@ -52,8 +52,12 @@ export interface AgentFeature {
   reload?(): void;
   /** Ends background work, before the agent delivers its last audit events. */
   stop?(): void;
-  /** Announces how long open connections may still last. */
+  /** Gives up the files that the next process needs, because this one keeps serving its sessions beside it. */
+  retire?(): Promise<void>;
+  /** Announces how long open connections may still last. A later call shortens that. */
   drain?(deadlineMs: number): void;
+  /** Shows a line in the terminals of its sessions. */
+  notify?(text: string): void;
   /** Resolves when the recordings that have started so far are stored or given up. The tunnels wait briefly for it. */
   finished?(): Promise<void>;
   /** Releases everything, once the tunnels have closed. */

@@ -70,6 +70,11 @@ export class Connection {
     this.#node.forward();
   }
 
+  /** Stops forwarding, and leaves both endpoints open for another connection. */
+  release(): void {
+    this.#finish('reset', 'shutdown', 'the connection was handed over');
+  }
+
   /** Aborts the connection, sending a reset to both peers. */
   abort(reason: ResetReason, detail: string): void {
     if (this.#finished) return;

@@ -41,9 +41,19 @@ export class SocketEndpoint implements Endpoint {
     return this.#writeFailure !== undefined || this.#socket.errored !== null;
   }
 
+  /** A second call replaces the listener. */
   start(listener: EndpointListener): void {
     this.#listener = listener;
     const socket = this.#socket;
+    if (this.#reader === undefined) this.#watch(socket);
+    else if (socket.writableFinished) queueMicrotask(() => listener.flushed());
+    if (socket.destroyed) queueMicrotask(() => this.#lost('the socket was closed'));
+    // A socket that has already emitted 'end' will not emit it again.
+    else if (socket.readableEnded) queueMicrotask(() => this.#ended());
+    else socket.resume();
+  }
+
+  #watch(socket: Duplex): void {
     if (socket instanceof Socket) socket.setNoDelay(true);
     if (this.#tcp === socket) this.#keepReadingAfterFailedWrites(this.#tcp);
     if (this.#tcp !== undefined) resetOnExit(this.#tcp, socket);
@@ -56,10 +66,6 @@ export class SocketEndpoint implements Endpoint {
       clearTimeout(this.#lingering);
       if (!socket.readableEnded || !socket.writableFinished) this.#lost('the socket was closed');
     });
-    if (socket.destroyed) queueMicrotask(() => this.#lost('the socket was closed'));
-    // A socket that has already emitted 'end' will not emit it again.
-    else if (socket.readableEnded) queueMicrotask(() => this.#ended());
-    else socket.resume();
   }
 
   write(pieces: readonly Buffer[], _bytes?: number, pooled?: PooledBuffer): boolean {

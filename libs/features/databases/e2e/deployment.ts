@@ -13,13 +13,15 @@ export interface DatabaseDeploymentOptions {
   readonly rules: readonly object[];
   /** Entries of the agents' `databases`. A `password` is moved to a `passwordFile`. */
   readonly databases: readonly { readonly name: string; readonly password?: string; readonly [key: string]: unknown }[];
+  readonly program?: JoinedDeployment['program'];
   /** The default is alice. */
   readonly users?: readonly string[];
   /** The default is a1. */
   readonly agents?: readonly string[];
-  /** Further keys of the agents' configuration, the policy and the registry's configuration. */
+  /** Further keys of the agents' configuration, the policy, and the root proxies' and registry's configuration. */
   readonly agentKeys?: object;
   readonly policyKeys?: object;
+  readonly proxyKeys?: object;
   readonly registryKeys?: Readonly<Record<string, unknown>>;
 }
 
@@ -42,10 +44,17 @@ export class DatabaseDeployment {
   }
 
   static async start(options: DatabaseDeploymentOptions): Promise<DatabaseDeployment> {
-    const { rules, policyKeys, users = ['alice'], agents = ['a1'] } = options;
+    const { rules, policyKeys, proxyKeys = {}, users = ['alice'], agents = ['a1'] } = options;
     const policy = stringify({ ...policyKeys, rules }, { aliasDuplicateObjects: false });
     const registry = { keys: options.registryKeys ?? {}, env: {} };
-    const joined = await JoinedDeployment.create({ certificateTtlMs: 3_600_000, policy, registry, isAudited: true });
+    const joined = await JoinedDeployment.create({
+      certificateTtlMs: 3_600_000,
+      policy,
+      registry,
+      proxyKeys,
+      isAudited: true,
+    });
+    joined.program = options.program ?? joined.program;
     const deployment = new DatabaseDeployment(joined, options);
     try {
       await joined.startRegistry();

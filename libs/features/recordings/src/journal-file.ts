@@ -24,7 +24,7 @@ const IS_WINDOWS = process.platform === 'win32';
 
 /** A file of lines with group commit: one write is in progress at a time, and takes every line that has waited for it. */
 export class JournalFile {
-  readonly #deps: JournalFileDeps;
+  #deps: JournalFileDeps;
   #file: FileHandle | undefined;
   /** Where its lines end, and where the zeros after them do. */
   #offset = 0;
@@ -71,6 +71,13 @@ export class JournalFile {
     } catch {
       // It is gone already, or the disk is read-only.
     }
+  }
+
+  async move(path: string): Promise<void> {
+    const old = this.#deps.path;
+    this.#deps = { ...this.#deps, path };
+    // A write that is in progress may still create the old file.
+    await ((await this.compact()) ? rm(old) : rename(old, path)).catch(() => undefined);
   }
 
   async close(): Promise<void> {

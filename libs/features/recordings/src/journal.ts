@@ -131,6 +131,11 @@ export class Journal {
     return this.#bytes <= MAX_JOURNAL_BYTES;
   }
 
+  /** Renames the file. Never rejects. */
+  addSuffix(suffix: string): Promise<void> {
+    return this.#isUsable ? this.#file.move(this.#path + suffix) : Promise.resolve();
+  }
+
   async close(): Promise<void> {
     clearTimeout(this.#compaction);
     if (this.#isUsable) await this.#file.close();

@@ -99,13 +99,18 @@ export class OpenGrants {
     void this.#checkLockedHosts([open]);
   }
 
-  /** Replaces the privileges that a connection depends on. The caller has checked them against the current policy. */
-  setPrivileges(id: string, privileges: GrantSnapshot['privileges']): void {
+  /**
+   * Replaces the privileges that a connection depends on.
+   *
+   * @param mayBeStale Set unless the caller has checked them against the current policy.
+   */
+  setPrivileges(id: string, privileges: GrantSnapshot['privileges'], mayBeStale = false): void {
     const open = this.#open.get(id);
     if (open === undefined) return;
     open.privileges.clear();
     for (const [privilege, untilMs] of privileges) open.privileges.set(privilege, untilMs);
-    this.#awaitExpiry(open);
+    if (mayBeStale) this.#reevaluate(open);
+    else this.#awaitExpiry(open);
   }
 
   snapshot(id: string): GrantSnapshot | undefined {

@@ -11,6 +11,7 @@ export class NodeEndpoint extends SocketEndpoint {
   isSsh = false;
   /** Called before the greeting of an SSH server is passed on. */
   onSsh: (() => void) | undefined;
+  onReset: ((reason: ResetReason, detail: string) => void) | undefined;
   readonly #socket: Socket;
   readonly #hasGreeted: boolean;
   /** The latest writes, which cover those that the socket has not completed. Only the length of the others is valid. */
@@ -49,7 +50,8 @@ export class NodeEndpoint extends SocketEndpoint {
     this.#onRepeated = onRepeated;
   }
 
-  override reset(): void {
+  override reset(reason: ResetReason = 'peer-reset', detail = ''): void {
+    this.onReset?.(reason, detail);
     this.#acceptsEarlyData = false;
     super.reset();
   }

@@ -23,7 +23,7 @@ export interface GrantedDial extends DialRequest, NodeConnectOptions {
 export interface OpenedNode {
   readonly kind: 'connected';
   readonly side: Endpoint;
-  /** Whether the agent itself answers the client. Such a session cannot be handed over, so a restart waits for it. */
+  /** Whether the agent itself answers the client. Such a session lasts no longer than this process. */
   readonly endsInAgent: boolean;
   /** The ID of the session's recording, for the dial's audit events. */
   readonly recording?: string | undefined;

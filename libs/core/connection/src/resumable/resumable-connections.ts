@@ -99,8 +99,8 @@ export class ResumableConnections {
   }
 
   /** Stops using all lanes, for a process whose exit will close them far more quickly than it could itself. */
-  abandonLanes(): void {
-    for (const { side } of this.#all.values()) side.abandonLane();
+  abandonLanes(): Endpoint[] {
+    return [...this.#all.values()].flatMap(({ side }) => side.abandonLane() ?? []);
   }
 
   /** Returns the state of every connection. It is out of date as soon as one of them forwards or acknowledges data. */

@@ -105,11 +105,13 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
     return this.#isHeldBack || this.#buffer.hasSentEnd || this.#buffer.sentBytes !== receivedBytes;
   }
 
-  /** Stops using the lane without closing it. Nothing more is sent or acknowledged. */
-  abandonLane(): void {
-    this.#lane?.pause();
+  /** Stops using the lane without closing it, and returns it. Nothing more is sent or acknowledged. */
+  abandonLane(): Endpoint | undefined {
+    const lane = this.#lane;
+    lane?.pause();
     this.#lane = undefined;
     this.#isLaneFull = false;
+    return lane;
   }
 
   snapshot(): EndpointSnapshot {

@@ -433,6 +433,8 @@ export const EVENT = {
   handoverParked: 'handover.parked',
   /** A leaf agent took over `connections` from its previous process, which parked them `parkedMs` ago, and `reset` others. */
   handoverCollected: 'handover.collected',
+  /** The process that an upgrade replaced exits, because its last session has ended. */
+  handoverFinished: 'handover.finished',
   /** A leaf agent cannot hand over or take over connections; `detail` gives the cause. */
   handoverFailed: 'handover.failed',
   /** A remote upgrade of a leaf agent entered the next `phase`. */

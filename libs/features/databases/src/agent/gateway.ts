@@ -14,6 +14,7 @@ import type { DatabaseDial } from './session.ts';
 
 /** Time allowed for clients to be told, and statements to be cancelled, when the agent stops. */
 const CLOSING_MS = 1_000;
+const LAST_SWEEP_MS = 10_000;
 const STOPPING = 'the agent is stopping or restarting; connect again';
 
 /** Serves the dials to the agent's databases. The rest of this directory is loaded only if there is one. */
@@ -29,6 +30,7 @@ export class DatabaseGateway implements AgentFeature {
   #loaded: Promise<void> = Promise.resolve();
   #drainTimer: NodeJS.Timeout | undefined;
   #isStopped = false;
+  #isRetired = false;
 
   constructor(nodes: Pick<NodeList, 'databases'>, deps: ServedDatabaseDeps) {
     this.#nodes = nodes;
@@ -58,8 +60,14 @@ export class DatabaseGateway implements AgentFeature {
     return nodeDialFailure('refused', 'the agent cannot serve this database; see its log');
   }
 
+  async retire(): Promise<void> {
+    this.#isRetired = true;
+    await (await this.#recovery)?.retire();
+  }
+
   /** Closes the remaining sessions shortly before the deadline, while the tunnels can still carry the reason. */
   drain(deadlineMs: number): void {
+    clearTimeout(this.#drainTimer);
     this.#drainTimer = setTimeout(() => this.#stop(), Math.max(0, deadlineMs - CLOSING_MS));
   }
 
@@ -70,6 +78,9 @@ export class DatabaseGateway implements AgentFeature {
   async close(): Promise<void> {
     this.#stop();
     await withDeadline(Promise.all(Array.from(this.#all, (each) => each.sessionsEnded())), CLOSING_MS);
+    // Only this process knows which accounts had a session cut.
+    if (this.#isRetired)
+      await withDeadline(Promise.all(Array.from(this.#all, async ({ sweeper }) => sweeper?.sweep())), LAST_SWEEP_MS);
     await withDeadline(Promise.all(Array.from(this.#all, (each) => each.close())), CLOSING_MS);
     await (await this.#recovery)?.close();
   }

@@ -1,3 +1,6 @@
+import { existsSync } from 'node:fs';
+import { readdir } from 'node:fs/promises';
+import { basename, dirname } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { errorMessage, nextBackoffMs } from '@xylem/base';
 import { Journal, recoverRecording } from '@xylem/recordings';
@@ -20,7 +23,17 @@ export class JournalRecovery {
   static async open(path: string, deps: AgentRecordingsDeps): Promise<JournalRecovery> {
     const recovery = new JournalRecovery(path, deps);
     for (const id of await recovery.journal.load()) void recovery.deliver(id);
+    for (const name of await readdir(dirname(path)).catch(() => [])) {
+      const [, base, pid] = /^(.*)\.(\d+)$/.exec(name) ?? [];
+      // A retired process was killed before it had delivered its journal.
+      if (base === basename(path) && !existsSync(`/proc/${pid}`)) await JournalRecovery.open(`${path}.${pid}`, deps);
+    }
     return recovery;
+  }
+
+  /** Moves the journal aside, so that the agent's next process does not end the recordings that are still running. */
+  retire(): Promise<void> {
+    return this.journal.addSuffix(`.${process.pid}`);
   }
 
   /** Never rejects. */

@@ -5,8 +5,10 @@ import { KubectlGateway } from './gateway.ts';
 
 export function startKubectl(agent: AgentContext): AgentFeature {
   const { config, log } = agent;
+  const terminals = new Set<(text: string) => void>();
   const gateway = new KubectlGateway(config.kubernetes, {
     ...agent,
+    terminals,
     onProblem: (detail) => log.error(EVENT.recordingFailed, { detail }),
     onRelayRefused: (fields) => log.warn(EVENT.relayRefused, fields),
   });
@@ -15,6 +17,9 @@ export function startKubectl(agent: AgentContext): AgentFeature {
       name: 'kubernetes',
       takesEarlyData: false,
       open: ({ issued, connection, proxy }) => gateway.open(issued, connection, proxy),
+    },
+    notify: (text) => {
+      for (const show of terminals) show(text);
     },
     finished: () => gateway.finished(),
   };

@@ -30,6 +30,7 @@ export function startSsh(agent: AgentContext): AgentFeature {
   return {
     protocol: { name: 'ssh', takesEarlyData: true, open: (dial) => openSshDial(dial, deps) },
     stop: () => watcher?.stop(),
+    notify: (text) => recording.notify(text),
     finished: () => recording.finished(),
   };
 }

@@ -20,6 +20,8 @@ export interface KubectlRecorderDeps extends AgentRecordingsDeps {
   readonly policy: Pick<LeafPolicyCache, 'latest' | 'currentTimeMs' | 'onUpdate'>;
   readonly audit: Pick<AuditLog, 'record'>;
   readonly onRelayRefused: (refusal: RelayRefusal) => void;
+  /** Holds a function for each recorded session, which shows a line to its user. */
+  readonly terminals?: Set<(text: string) => void>;
 }
 
 /** A request of a user whom a record rule covers. */
@@ -47,6 +49,7 @@ const MAX_SUBJECT_CHARACTERS = 256;
 export class KubectlRecorder {
   readonly recordings: AgentRecordings;
   readonly #policy: KubectlRecorderDeps['policy'];
+  readonly #terminals: KubectlRecorderDeps['terminals'];
   readonly #audit: KubectlRecorderDeps['audit'];
   readonly #onRefused: KubectlRecorderDeps['onRelayRefused'];
   readonly #open = new Set<OpenChannel>();
@@ -54,6 +57,7 @@ export class KubectlRecorder {
   constructor(deps: KubectlRecorderDeps) {
     this.recordings = new AgentRecordings(deps);
     this.#policy = deps.policy;
+    this.#terminals = deps.terminals;
     this.#audit = deps.audit;
     this.#onRefused = deps.onRelayRefused;
     deps.policy.onUpdate(() => this.#closeWithdrawn());
@@ -133,6 +137,9 @@ export class KubectlRecorder {
       const session = new RecordedExec(recording, found, report);
       const failure = await recording.drained();
       if (failure !== undefined) throw failure;
+      const show = (text: string): void => session.notify(text);
+      this.#terminals?.add(show);
+      void session.closed.then(() => this.#terminals?.delete(show));
       const started = { kind: 'recording.started', actor: `user/${dial.request.user}`, subject: address } as const;
       this.#audit.record({
         ...started,

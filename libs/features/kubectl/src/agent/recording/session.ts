@@ -62,6 +62,12 @@ export class RecordedExec {
     return far;
   }
 
+  /** Shows a line in the session's terminal, if it has one and no frame is half sent. */
+  notify(text: string): void {
+    if (!this.#hasTerminal || this.#isInFrame || this.#isClosed) return;
+    this.#peers?.client.write(this.#framing.encode('stdout', `\r\nxylem: ${text}\r\n`) ?? '');
+  }
+
   /** Ends the session and its recording. A cause is recorded, and shown to the user if the client can take it. */
   close(cause?: string): void {
     if (this.#isClosed) return;

@@ -37,6 +37,10 @@ export class RecordingGateway {
     return (this.#server ??= new Server(this.#deps));
   }
 
+  notify(text: string): void {
+    for (const show of this.#server?.terminals ?? []) show(text);
+  }
+
   /** Resolves when the recordings that have started so far are stored or given up. */
   async finished(): Promise<void> {
     await this.#server?.recordings.finished();

@@ -70,6 +70,8 @@ const TRIAL_MS = { accepted: 300_000, refused: 10_000 };
 
 export class RecordingSshServer {
   readonly recordings: AgentRecordings;
+  /** Each shows a line to the user of one connection. */
+  readonly terminals = new Set<(text: string) => void>();
   readonly #deps: RecordingSshServerDeps;
   readonly #certificates: LoginCertificates;
   readonly #trials = new BoundedMap<string, { readonly untilMs: number; readonly isUseful: boolean }>(MAX_TRIALS);
@@ -112,7 +114,11 @@ export class RecordingSshServer {
         if (login.isRecorded) transport.send(SshMessage.USERAUTH_BANNER, RECORDING_NOTICE, '');
         login.transport.onProblem = transport.onProblem;
         accept();
-        new SshRelay({ client: transport, node: login, end, dial: () => undefined }).start();
+        const watchNotices = (show: (text: string) => void): void => {
+          if (!stream.destroyed) this.terminals.add(show);
+          stream.once('close', () => this.terminals.delete(show));
+        };
+        new SshRelay({ client: transport, node: { ...login, watchNotices }, end, dial: () => undefined }).start();
       };
       const logIn = this.#logIn.bind(this, dial, recording);
       void new ClientLogin({ connection, transport, userKey, logIn, onLoggedIn, end });

@@ -548,6 +548,18 @@ export interface UpgradeStatus {
   phase: string;
   /** The progress of the download, or the cause of a failure. */
   detail: string;
+  /** Absent if there are none, and before 0.5. */
+  sessions?: OpenSessions | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The recorded SSH, database and kubectl sessions, which the agent's next process cannot take over. */
+export interface OpenSessions {
+  count: number;
+  /** Up to 10, such as `alice on web.berlin:22`. */
+  examples: string[];
+  /** How long they stay open after an upgrade. */
+  deadlineMs: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5421,7 +5433,16 @@ export const SignedRelease: MessageFns<SignedRelease> = {
 };
 
 function createBaseUpgradeStatus(): UpgradeStatus {
-  return { obstacle: "", platform: "", nonce: "", orderNonce: "", phase: "", detail: "", _unknownFields: {} };
+  return {
+    obstacle: "",
+    platform: "",
+    nonce: "",
+    orderNonce: "",
+    phase: "",
+    detail: "",
+    sessions: undefined,
+    _unknownFields: {},
+  };
 }
 
 export const UpgradeStatus: MessageFns<UpgradeStatus> = {
@@ -5443,6 +5464,9 @@ export const UpgradeStatus: MessageFns<UpgradeStatus> = {
     }
     if (message.detail !== "") {
       writer.uint32(50).string(message.detail);
+    }
+    if (message.sessions !== undefined) {
+      OpenSessions.encode(message.sessions, writer.uint32(58).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -5516,6 +5540,14 @@ export const UpgradeStatus: MessageFns<UpgradeStatus> = {
             message.detail = reader.string();
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.sessions = OpenSessions.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5547,6 +5579,104 @@ export const UpgradeStatus: MessageFns<UpgradeStatus> = {
     message.orderNonce = object.orderNonce ?? "";
     message.phase = object.phase ?? "";
     message.detail = object.detail ?? "";
+    message.sessions = (object.sessions !== undefined && object.sessions !== null)
+      ? OpenSessions.fromPartial(object.sessions)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseOpenSessions(): OpenSessions {
+  return { count: 0, examples: [], deadlineMs: 0, _unknownFields: {} };
+}
+
+export const OpenSessions: MessageFns<OpenSessions> = {
+  encode(message: OpenSessions, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.count !== 0) {
+      writer.uint32(8).uint32(message.count);
+    }
+    for (const v of message.examples) {
+      writer.uint32(18).string(v!);
+    }
+    if (message.deadlineMs !== 0) {
+      writer.uint32(24).uint32(message.deadlineMs);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): OpenSessions {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseOpenSessions();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.count = reader.uint32();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.examples.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.deadlineMs = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<OpenSessions>, I>>(base?: I): OpenSessions {
+    return OpenSessions.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<OpenSessions>, I>>(object: I): OpenSessions {
+    const message = createBaseOpenSessions();
+    message.count = object.count ?? 0;
+    message.examples = object.examples?.map((e) => e) || [];
+    message.deadlineMs = object.deadlineMs ?? 0;
     return message;
   },
 };
