@@ -84,8 +84,8 @@ export class Retirement {
     try {
       for (const { id } of sessions) {
         const kept = connect({ path: this.path, allowHalfOpen: true }).on('error', () => undefined);
-        const [[parked]] = await Promise.all([once(this.#server, 'connection'), once(kept, 'connect')]);
-        this.#pairs.set(id, { kept, parked: parked as Socket });
+        const [accepted] = await Promise.all([once(this.#server, 'connection'), once(kept, 'connect')]);
+        this.#pairs.set(id, { kept, parked: accepted[0] as Socket });
       }
     } finally {
       this.#server.on('connection', (socket) => this.#accept(socket));
