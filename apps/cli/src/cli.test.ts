@@ -402,7 +402,7 @@ describe('xylem', LIMIT, () => {
     const shown = await runCommand([...settings(), 'status']);
     assert.equal(shown.status, 0);
     assert.match(shown.out, /^status from p1: registry connected, membership revision 1152921504606846976\n/);
-    assert.match(shown.out, /a1\\u\{1b\}\[31m {2}claimed\n/);
+    assert.match(shown.out, /a1\\u\{1b\}\[31m {2}active\n/);
     assert.match(shown.out, /every site is connected to every live root proxy\n$/);
     const json: unknown = JSON.parse((await runCommand([...settings(), 'status', '--json'])).out);
     assert.ok(typeof json === 'object' && json !== null && 'complete' in json && 'revision' in json);

@@ -190,6 +190,12 @@ describe('xylem sites', { timeout: 170_000 }, () => {
     );
   });
 
+  it("uses the protocol's terms only in JSON", async () => {
+    for (const command of ['status', 'doctor'])
+      assert.doesNotMatch(await succeed(runAs('alice', command)), /claim|standby|leaf|incarnation|mesh/i);
+    assert.match(await succeed(runAs('alice', 'doctor', '--json')), /"what": "leaf berlin"/);
+  });
+
   it('removes nothing without confirmation or for a wrong name', async () => {
     const unconfirmed = await runXylem(['sites', 'rm', 'berlin'], { HOME: join(tempDir, 'alice') });
     assert.match(unconfirmed.err, /add --yes/);

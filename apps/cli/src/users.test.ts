@@ -178,7 +178,7 @@ describe('users, the policy and logins', LIMIT, () => {
     assert.equal(done.out, '');
     assert.match(
       done.err,
-      /^logged in as alice for 12 h, until \w+ \d\d:\d\d; certificate, key and access token are in .*xylem\n$/,
+      /^logged in as alice for 12 h, until \w+,? \d+ \w+ at \d\d:\d\d; certificate, key and access token are in .*xylem\n$/,
     );
     const kept = join(home, '.config', 'xylem');
     for (const [name, mode] of [

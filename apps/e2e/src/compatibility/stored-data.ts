@@ -126,7 +126,7 @@ export function testStoredData(release: Release, store: 'the embedded store' | '
     const stolen = site.spawn('leaf-agent', flags);
     const refusal = () => site.recorder.lines.find((line) => line.at > since && /revoked/.test(JSON.stringify(line)));
     await site.recorder.until('the refusal of the revoked agent', refusal, 60_000);
-    assert.doesNotMatch(await site.xylem(['status']), /stolen.*(claimed|standby)/);
+    assert.doesNotMatch(await site.xylem(['status']), /stolen.*(claimed|standby|active|spare)/);
     await stolen.stop(10_000);
 
     if (etcd === undefined) {

@@ -126,6 +126,6 @@ describe('an agent with a Kubernetes service account token', LONG, () => {
       /its claim sub is "system:serviceaccount:xylem:other"/,
     );
     assert.match(await joinWith('berlin'), /audience is "https:\/\/kubernetes\.default\.svc\.cluster\.local"/);
-    assert.match(await joinWith('berlin', '--audience=127.0.0.1'), /joined xylem\.internal as leaf\/berlin\/agent\/vm/);
+    assert.match(await joinWith('berlin', '--audience=127.0.0.1'), /joined xylem\.internal as machine berlin\/vm/);
   });
 });

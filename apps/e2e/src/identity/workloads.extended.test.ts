@@ -133,7 +133,7 @@ describe('the documented workloads', { timeout: 500_000 }, () => {
     issuer.jobClaims = { repository: 'acme/app' };
     const flags = `--root ${docs.root} --pin ${docs.pin} --name job --dir job --node web=127.0.0.1:8080 --no-start`;
     const joined = await docs.runJob(`xylem join ${flags}; cat job/leaf-agent.yaml`, issuer.githubEnvironment);
-    assert.match(joined.err, /joined xylem\.internal as leaf\/preview\/agent\/job/);
+    assert.match(joined.err, /joined xylem\.internal as machine preview\/job/);
     assert.equal(parse(joined.out).identity.githubAudience, '127.0.0.1');
   });
 });

@@ -11,7 +11,7 @@ import { combineSamples, formatLatency, sumSeries } from './history.ts';
 
 const TUNNEL_STATES = new Map<string, readonly [Severity, string]>([
   ['claimed', ['good', 'Active']],
-  ['standby', ['none', 'Standby']],
+  ['standby', ['none', 'Spare']],
   ['draining', ['partly', 'Draining']],
 ]);
 

@@ -224,7 +224,7 @@ function moveFocus(event: KeyboardEvent): void {
 const CELL_LABELS: Readonly<Record<CellState, { readonly word: string; readonly mood: Severity }>> = {
   claimed: { word: 'Active', mood: 'good' },
   provisional: { word: 'Active', mood: 'good' },
-  standby: { word: 'Standby', mood: 'none' },
+  standby: { word: 'Spare', mood: 'none' },
   draining: { word: 'Draining', mood: 'partly' },
   seeking: { word: 'Connecting', mood: 'partly' },
   backoff: { word: 'Retrying', mood: 'bad' },
@@ -258,7 +258,7 @@ function describeState(state: CellState, agent: string, proxy: string, leaf: str
     case 'provisional':
       return `${agent} has been the active agent at root proxy ${proxy}${since}.`;
     case 'standby':
-      return `${agent} has been on standby at root proxy ${proxy}${since}, and takes over if the active agent of ${leaf} disconnects from that root proxy.`;
+      return `${agent} has been a spare at root proxy ${proxy}${since}, and takes over if the active agent of ${leaf} disconnects from that root proxy.`;
     case 'draining':
       return `${agent} is shutting down its tunnel to root proxy ${proxy} and accepts no new connections through it.`;
     case 'seeking':

@@ -7,6 +7,6 @@ export { formatApproximateDuration, formatColumns, formatSize } from './format.t
 export { describeIdleTraffic } from './idle-traffic.ts';
 export { buildMatrix, describeNeededProxies } from './matrix.ts';
 export type { AgentRow, MatrixCell, CellState, LeafRows, StatusMatrix, ProxyColumn } from './matrix.ts';
-export { NO_SITES_MESSAGE, explainUnclaimed, renderMatrix } from './render.ts';
+export { NO_SITES_MESSAGE, describeTunnelState, explainUnclaimed, renderMatrix } from './render.ts';
 export type { RenderOptions } from './render.ts';
 export { summarizeMachines } from './machines.ts';

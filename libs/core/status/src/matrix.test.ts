@@ -67,12 +67,12 @@ describe('matrix', () => {
     );
     assert.equal(matrix.complete, false);
     assert.deepEqual(renderMatrix(matrix, { color: false }), [
-      '        p2                  p10',
+      '        p2                 p10',
       'berlin',
-      '  a1    claimed via p10 +2  backoff',
-      '  a2    standby             -',
+      '  a1    active via p10 +2  backoff',
+      '  a2    spare              -',
       'tokyo',
-      '  a1    provisional         claimed',
+      '  a1    provisional        active',
       '',
       'berlin is not connected to p10: a1 reports "refused, next dial in 2 s"; a2 has not discovered it',
     ]);

@@ -28,9 +28,9 @@ const STYLES: Readonly<Record<CellState, Parameters<typeof styleText>[0]>> = {
 };
 
 const LABELS: Readonly<Record<CellState, string>> = {
-  claimed: 'claimed',
+  claimed: 'active',
   provisional: 'provisional',
-  standby: 'standby',
+  standby: 'spare',
   draining: 'draining',
   seeking: 'seeking',
   backoff: 'backoff',
@@ -38,6 +38,11 @@ const LABELS: Readonly<Record<CellState, string>> = {
   unused: '.',
   unknown: '-',
 };
+
+/** Returns the word that people read for a tunnel's state. */
+export function describeTunnelState(state: string): string {
+  return Object.entries(LABELS).find(([name]) => name === state)?.[1] ?? state;
+}
 
 /** Renders the matrix as terminal lines: a header, one row per agent, and a list of problems. */
 export function renderMatrix(matrix: StatusMatrix, options: RenderOptions): string[] {
@@ -118,7 +123,7 @@ export function explainUnclaimed({ agents }: LeafRows, proxy: string): string {
   const views = agents.flatMap(({ cells }) => cells.filter((cell) => cell.proxy === proxy));
   const reasons = views.map(({ agent, state, why }) => {
     if (state === 'unused') return `${escapeUnprintable(agent)} has selected other root proxies`;
-    return `${escapeUnprintable(agent)} ${why === '' ? (state === 'unknown' ? 'has not discovered it' : `is ${state}`) : `reports "${escapeUnprintable(why)}"`}`;
+    return `${escapeUnprintable(agent)} ${why === '' ? (state === 'unknown' ? 'has not discovered it' : `is ${LABELS[state]}`) : `reports "${escapeUnprintable(why)}"`}`;
   });
   return `${escapeUnprintable(proxy)}: ${reasons.join('; ')}`;
 }

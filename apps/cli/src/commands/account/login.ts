@@ -148,7 +148,13 @@ function nodesText(nodes: readonly string[]): string {
 
 /** Formats a time in the local time zone. */
 function timeText(ms: number): string {
-  return new Date(ms).toLocaleString('en-GB', { weekday: 'long', hour: '2-digit', minute: '2-digit' });
+  return new Date(ms).toLocaleString('en-GB', {
+    weekday: 'long',
+    day: 'numeric',
+    month: 'long',
+    hour: '2-digit',
+    minute: '2-digit',
+  });
 }
 
 /** Logs out and returns the confirmation message. Rejects with a CommandError if the login could not be revoked. */

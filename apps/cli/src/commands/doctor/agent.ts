@@ -58,7 +58,7 @@ function checkTunnels({ directory, root, process }: LocalAgentStatus): readonly 
     return [{ state: 'fail', what, text: `${process.problem}; ${remedy}` }];
   }
   const { claimed, standby, missing } = process.tunnels;
-  const text = `connected to ${claimed + standby} of ${claimed + standby + missing} root proxies through ${root} (${claimed} claimed, ${standby} standby)`;
+  const text = `connected to ${claimed + standby} of ${claimed + standby + missing} root proxies through ${root} (${claimed} active, ${standby} spare)`;
   return [
     missing === 0 ? { state: 'ok', what, text } : { state: 'warn', what, text: `${text}; ${logHint(directory)}` },
   ];

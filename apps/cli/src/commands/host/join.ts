@@ -148,7 +148,7 @@ async function enrolAndConfigure(
   const { role, domain } = line;
   const transport = selectTransport(plan, flags);
   const joined = await withProgress(`joining at ${formatHostPort(plan.address)}`, obtainIdentity(plan, note));
-  note(`joined ${domain} as ${joined.facts.identity}\n`);
+  note(`joined ${domain} as ${joined.facts.identity.replace(/^leaf\/([^/]+)\/agent/, 'machine $1')}\n`);
   const file = join(directory, `${SERVICES[role]}.yaml`);
   const before = readExistingConfig(file);
   const ops = before?.ops?.listen ?? (await loopbackAddress(role === 'agent' ? AGENT_OPS_PORT : PROXY_OPS_PORT));

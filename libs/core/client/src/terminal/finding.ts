@@ -6,5 +6,6 @@ export interface Finding {
 }
 
 export function formatFinding({ state, what, text }: Finding): string {
-  return `${state.padEnd(4)}  ${what}: ${text}\n`;
+  // Programs select the findings about a site by `leaf` in the JSON output.
+  return `${state.padEnd(4)}  ${what.replace(/^leaf /, 'site ')}: ${text}\n`;
 }

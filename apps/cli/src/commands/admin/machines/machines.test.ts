@@ -108,7 +108,7 @@ describe('xylem machines', () => {
     const text = await succeed('machines', 'show', 'berlin');
     for (const line of [/^machine: +berlin\/a1$/m, /^remote upgrades: +not opted in/m, /^certificate: +expires in/m])
       assert.match(text, line);
-    assert.match(text, /^web\.berlin +80 [^]*^p1 +claimed /m);
+    assert.match(text, /^web\.berlin +80 [^]*^p1 +active /m);
     const offline = await json('show', 'tokyo/t1');
     assert.deepEqual([offline.state, offline.tunnels, offline.device.shared], ['joined', [], true]);
     assert.equal((await json('show', offline.device.id)).name, 'tokyo/t1');

@@ -1,7 +1,7 @@
 /** `xylem machines show`. */
 import { escapeUnprintable, formatPort } from '@xylem/base';
 import { emptySiteLabels, formatLabels } from '@xylem/policy/labels';
-import { describeIdleTraffic, formatApproximateDuration, formatColumns } from '@xylem/status';
+import { describeIdleTraffic, describeTunnelState, formatApproximateDuration, formatColumns } from '@xylem/status';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
 import type { admin } from '@xylem/wire/admin';
@@ -107,7 +107,7 @@ function detailsText(details: MachineDetails): string {
   const networks = (live?.machine?.networks?.entries ?? []).map(({ pattern, ports }) => [pattern, ports.join(' ')]);
   const tunnels = listTunnels(details).map(({ proxy, state, via, ageMs, openConnections }) => [
     proxy,
-    via === '' ? state : `${state}, through ${via}`,
+    describeTunnelState(state) + (via === '' ? '' : `, through ${via}`),
     formatApproximateDuration(Number(ageMs)),
     String(openConnections),
   ]);
