@@ -6,6 +6,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import { EVENT } from '@xylem/service';
 import type { ExecutablePlatform } from '@xylem/service/executables';
 import { VERSION } from '@xylem/service/version';
 import { installDebianPackages } from '@xylem/testkit';
@@ -59,6 +61,22 @@ async function assertRunsOnSameNodeVersion(platform: ExecutablePlatform, blob: B
   assert.equal(xylem('--version'), `${VERSION}\n`);
   assert.match(xylem('--help'), /^Usage: xylem/);
   assert.match(xylem('leaf-agent', '--help'), /^xylem leaf-agent /);
+
+  const deployment = await JoinedDeployment.create({ certificateTtlMs: 3_600_000 });
+  try {
+    deployment.program = [file];
+    await deployment.startRegistry();
+    const root = (await deployment.startProxy('p1')).addresses.public;
+    await deployment.joinAgent('berlin', 'a1', root, await deployment.token('--site', 'berlin'));
+    await deployment.startAgent('berlin', 'a1', root);
+    const isConnected = () => deployment.recorder.events(EVENT.claimRecorded, 'berlin/a1').length > 0;
+    await deployment.recorder.until('the agent has connected', isConnected, 60_000);
+    const flags = ['--root', root, '--identity-dir', deployment.userDir];
+    const { out, err } = await deployment.xylem(['connect', 'echo.berlin:7', ...flags], 'hello');
+    assert.equal(out, 'hello', err);
+  } finally {
+    await deployment.close();
+  }
 }
 
 for (const [platform, cpu, pageBytes] of [

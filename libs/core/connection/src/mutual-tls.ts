@@ -59,7 +59,7 @@ export async function openMutualTls(options: MutualTlsOptions, protocol: string)
   });
   const resumed = socket.isSessionReused() ? offers.get(socket) : undefined;
   const certificate = resumed && new X509Certificate(resumed.certificate);
-  return { socket, peer: new SessionPeer(socket, formatRemoteAddress(socket), certificate) };
+  return { socket, peer: new SessionPeer(socket, formatRemoteAddress(socket), certificate, true) };
 }
 
 /** Starts a handshake, and saves its session if it is a full one. Resuming therefore never extends a session's life. */

@@ -54,13 +54,15 @@ export class SessionPeer implements StreamPeer {
     socket: TLSSocket | undefined,
     address: string,
     presented: X509Certificate | undefined = socket?.getPeerX509Certificate(),
+    isClient = false,
   ) {
     this.address = address;
     this.#socket = socket;
     const certificate = socket?.authorized === true ? presented : undefined;
     this.uris = certificate === undefined ? [] : readUriSans(certificate);
     if (certificate === undefined) return;
-    if (socket?.isSessionReused() === true) this.#certificate = certificate.raw;
+    // Node.js 24.18 and 24.19 return the certificate only once to a client.
+    if (isClient || socket?.isSessionReused() === true) this.#certificate = certificate.raw;
     this.notAfterMs = certificate.validToDate.getTime();
     this.notBeforeMs = certificate.validFromDate.getTime();
     // Cap the remaining time at the certificate's lifetime, in case the wall clock is wrong.

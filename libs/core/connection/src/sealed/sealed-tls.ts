@@ -48,8 +48,12 @@ export async function openSealedLane(options: SealedClientOptions): Promise<{ la
       // data is sent.
       rejectUnauthorized: false,
     });
-  const verify = (socket: TLSSocket) =>
-    certificates.verify(socket.getPeerX509Certificate()?.raw, material.ca, Date.now());
+  // Node.js 24.18 and 24.19 return the certificate only once to a client.
+  const presented = new WeakMap<TLSSocket, Buffer | undefined>();
+  const verify = (socket: TLSSocket) => {
+    if (!presented.has(socket)) presented.set(socket, socket.getPeerX509Certificate()?.raw);
+    return certificates.verify(presented.get(socket), material.ca, Date.now());
+  };
   const wrongPeer = (found: ReturnType<typeof verify>): WrongSealedPeerError => {
     const who =
       found.kind === 'problem'
