@@ -124,6 +124,17 @@ describe('from trial to production', { timeout: 400_000 }, () => {
     assert.equal((await as('bob', 'connect', 'other.berlin:22')).status, 68);
   });
 
+  test('a machine that died with its root proxy is offline too', async () => {
+    const nodes = [{ name: 'mail', port: 22, address: deployment.echoAddress }];
+    const mail = await deployment.startAgent('berlin', 'a2', root, { nodes });
+    await eventually(() => as('carol', 'sites', 'ls'), /a2 +online .*mail/);
+    for (const each of [firstProxy.service, mail]) each.kill('SIGKILL');
+    firstProxy = await deployment.startProxy('p1', root);
+    await eventually(() => as('carol', 'sites', 'ls'), /a1 +online.*\nberlin +a2 +offline/);
+    const dial = () => as('bob', 'connect', 'mail.berlin:22');
+    assert.equal((await eventually(dial, /its machine berlin\/a2 is offline/)).status, 69);
+  });
+
   test('the CI job removes a user who was deleted from git', async () => {
     edit('access/users.yaml', /.*bob.*\n/, '');
     issuer.jobClaims = { workflow_ref: `acme/access/${WORKFLOW}@refs/heads/main`, repository_id: '42' };

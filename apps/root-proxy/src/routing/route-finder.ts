@@ -75,7 +75,11 @@ export class RouteFinder {
     const isUnknown = result.outcome === 'no-such-node' || result.outcome === 'no-such-leaf';
     if (!isUnknown || request.hops > 0 || request.resume !== undefined || pending.route.kind !== 'none') return result;
     const offline = await this.#deps.findOffline?.(request);
-    return offline ? noRoute('leaf-offline', `its machine ${offline.leaf}/${offline.agent} is offline`) : result;
+    if (offline === undefined) return result;
+    const detail = `its machine ${request.leaf}/${offline.agent} is offline`;
+    if (offline.hasLeft || this.#deps.peers.names().length === 0) return noRoute('leaf-offline', detail);
+    // The agent may be connected to a peer, which has yet to report its new list of nodes.
+    return noRoute('no-such-node', `${detail}, or no longer offers it`);
   }
 
   /** Where claims are not broadcast, the only root proxy that knew of a site may be the one that has failed. */

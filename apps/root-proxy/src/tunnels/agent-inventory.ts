@@ -77,16 +77,20 @@ export class AgentInventory {
     }
   }
 
-  /** Returns an agent that is known to have disconnected, and that offered the target until then. */
-  async findOffline({ leaf, node, port }: Target): Promise<access.KnownAgent | undefined> {
+  /** Returns an agent that last offered the target and has no tunnel here, and whether it was seen to disconnect. */
+  async findOffline({ leaf, node, port }: Target): Promise<{ agent: string; hasLeft: boolean } | undefined> {
     const reuseMs = LOOKUP_MS + (this.#lastResponse?.answer.agents.length ?? 0) * REUSE_MS_PER_AGENT;
     if (this.#lookup === undefined || now() - this.#lookup.at > reuseMs)
       this.#lookup = { at: now(), done: this.describe(LOOKUP_MS) };
     await this.#lookup.done;
-    return this.#lastResponse?.answer.agents
+    const absent = this.#lastResponse?.answer.agents
       .filter((each) => each.leaf === leaf && !this.#deps.isAttached(leaf, each.agent))
       .filter(({ nodes }) => nodes.some(({ name, ports }) => name === node && (port === 0 || ports.includes(port))))
-      .find(({ agent, detail }) => detail !== '' || this.#pending.get(`${leaf}/${agent}`)?.left !== undefined);
+      .map(({ agent, detail }) => ({
+        agent,
+        hasLeft: detail !== '' || this.#pending.get(`${leaf}/${agent}`)?.left !== undefined,
+      }));
+    return absent?.find(({ hasLeft }) => hasLeft) ?? absent?.[0];
   }
 
   close(): void {

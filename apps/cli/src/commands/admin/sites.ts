@@ -1,6 +1,5 @@
 import { escapeUnprintable, formatPort, isName } from '@xylem/base';
-import { formatApproximateDuration, formatColumns } from '@xylem/status';
-import type { access } from '@xylem/wire/access';
+import { formatColumns } from '@xylem/status';
 import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
@@ -12,55 +11,32 @@ import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
-import { addCommandGroup, adminFlags, printFromRegistry, withAdminOptions } from '@xylem/client/options/common';
+import { addCommandGroup, adminFlags, withAdminOptions } from '@xylem/client/options/common';
 import { fetchAgents } from '../../admin/admin-lists.ts';
+import { abbreviateNodes, describeMachineState, fetchPresence, presenceJson } from './machines/list.ts';
+import type { MachinePresence } from './machines/list.ts';
 
 interface RemoveSiteFlags extends JsonFlag {
   readonly yes?: boolean;
   readonly force?: boolean;
 }
 
-const MAX_LISTED_NODES = 5;
-
-export function agentState({ absentMs, lastProxy }: access.KnownAgent): 'online' | 'offline' | 'joined' {
-  if (lastProxy === '') return 'joined';
-  return absentMs === 0n ? 'online' : 'offline';
-}
-
-function sitesJson(agents: readonly access.KnownAgent[]): string {
-  const sites = [...Map.groupBy(agents, ({ leaf }) => leaf)].map(([name, members]) => ({
+function sitesJson(agents: readonly MachinePresence[]): string {
+  const sites = [...Map.groupBy(agents, ({ known }) => known.leaf)].map(([name, members]) => ({
     name,
     agents: members.map((member) => ({
-      name: member.agent,
-      state: agentState(member),
-      lastSeenAt: new Date(Date.now() - Number(member.absentMs)).toISOString(),
-      nodes: member.nodes.map((node) => ({ name: node.name, ports: node.ports.map(formatPort) })),
+      name: member.known.agent,
+      ...presenceJson(member),
+      nodes: member.known.nodes.map((node) => ({ name: node.name, ports: node.ports.map(formatPort) })),
     })),
   }));
   return formatJsonOutput({ sites });
 }
 
-export function describeAgentState(state: ReturnType<typeof agentState>, absentMs: bigint): string {
-  const since = formatApproximateDuration(Number(absentMs));
-  return {
-    online: 'online',
-    offline: absentMs === 0n ? 'offline' : `offline for ${since}`,
-    joined: `joined ${since} ago`,
-  }[state];
-}
-
-/** Returns the names of the first few nodes. */
-export function abbreviateNodes({ nodes }: access.KnownAgent): string {
-  const more = nodes.length > MAX_LISTED_NODES ? ['...'] : [];
-  return [...nodes.slice(0, MAX_LISTED_NODES).map(({ name }) => name), ...more].join(', ') || '-';
-}
-
-function sitesText(agents: readonly access.KnownAgent[]): string {
+function sitesText(agents: readonly MachinePresence[]): string {
   if (agents.length === 0) return 'there are no sites; add one: xylem tokens add --site NAME\n';
   const rows = agents.map((each) =>
-    [each.leaf, each.agent, describeAgentState(agentState(each), each.absentMs), abbreviateNodes(each)].map(
-      escapeUnprintable,
-    ),
+    [each.known.leaf, each.known.agent, describeMachineState(each), abbreviateNodes(each.known)].map(escapeUnprintable),
   );
   return `${formatColumns([['SITE', 'AGENT', 'STATE', 'NODES'], ...rows]).join('\n')}\n`;
 }
@@ -151,7 +127,9 @@ export function addSitesCommand(program: Command, terminal: Terminal): void {
     .option(...JSON_OPTION)
     .action(async ({ json }: JsonFlag, self: Command) => {
       const format = json === true ? sitesJson : sitesText;
-      await printFromRegistry(terminal, self, async (registry) => format(await fetchAgents(registry)));
+      const flags = adminFlags(self);
+      const agents = await withRegistry(flags, fetchAgents);
+      terminal.out(format(await fetchPresence(agents, flags, 'recent changes of state', terminal)));
     });
   withAdminOptions(sites.command('rm <site>'))
     .description(

@@ -2,6 +2,7 @@
 import { formatPort } from '@xylem/base';
 import { emptySiteLabels, formatLabels, parseLabelSelector } from '@xylem/policy/labels';
 import type { SiteLabels } from '@xylem/policy/labels';
+import { formatApproximateDuration } from '@xylem/status';
 import type { access } from '@xylem/wire/access';
 import type { admin } from '@xylem/wire/admin';
 import type { upgrade } from '@xylem/wire/upgrade';
@@ -19,7 +20,6 @@ import { fetchSiteLabels } from '../../../admin/site-labels.ts';
 import { createRolloutClient, filterAgents, formatAgentName, formatTable, resolveAccess } from '../agents.ts';
 import type { FleetAccess } from '../agents.ts';
 import { deviceJson, formatDeviceTable } from '../devices.ts';
-import { abbreviateNodes, agentState, describeAgentState } from '../sites.ts';
 
 interface ListFlags extends JsonFlag {
   readonly label?: readonly string[];
@@ -36,25 +36,46 @@ export interface Machine {
   readonly isLive: boolean;
 }
 
+export type MachinePresence = Omit<Machine, 'site'>;
+
+const MAX_LISTED_NODES = 5;
+
 /** The root proxies decide, as in the web UI. The registry learns of a change later, and never from one that crashed. */
-function machineState({ known, connected, isLive }: Machine): ReturnType<typeof agentState> {
+function machineState({ known, connected, isLive }: MachinePresence): 'online' | 'offline' | 'joined' {
   if (connected !== undefined) return 'online';
-  return isLive && agentState(known) === 'online' ? 'offline' : agentState(known);
+  if (known.lastProxy === '') return 'joined';
+  return isLive || known.absentMs > 0n ? 'offline' : 'online';
 }
 
-export function describeMachineState(machine: Machine): string {
-  return describeAgentState(machineState(machine), machine.known.absentMs);
+export function describeMachineState(machine: MachinePresence): string {
+  const { absentMs } = machine.known;
+  const since = formatApproximateDuration(Number(absentMs));
+  return {
+    online: 'online',
+    offline: absentMs === 0n ? 'offline' : `offline for ${since}`,
+    joined: `joined ${since} ago`,
+  }[machineState(machine)];
+}
+
+/** Returns the names of the first few nodes. */
+export function abbreviateNodes({ nodes }: access.KnownAgent): string {
+  const more = nodes.length > MAX_LISTED_NODES ? ['...'] : [];
+  return [...nodes.slice(0, MAX_LISTED_NODES).map(({ name }) => name), ...more].join(', ') || '-';
+}
+
+export function presenceJson(machine: MachinePresence): object {
+  const state = machineState(machine);
+  const absentMs = state === 'online' ? 0 : Number(machine.known.absentMs);
+  return { state, lastSeenAt: new Date(Date.now() - absentMs).toISOString() };
 }
 
 export function machineJson(machine: Machine): object {
   const { known, site, connected } = machine;
-  const state = machineState(machine);
   return {
     name: formatAgentName(known),
     site: known.leaf,
     agent: known.agent,
-    state,
-    lastSeenAt: new Date(Date.now() - (state === 'online' ? 0 : Number(known.absentMs))).toISOString(),
+    ...presenceJson(machine),
     version: connected?.version ?? null,
     labels: site.labels,
     nodes: known.nodes.map(({ name, ports }) => ({
@@ -79,6 +100,20 @@ export async function askRootProxy<T>(
     terminal.note(`warning: ${missing} are not shown: ${error.message}\n`);
     return undefined;
   }
+}
+
+/** Asks the root proxies which of the agents are connected. `missing` names what the output lacks without an answer. */
+export async function fetchPresence(
+  agents: readonly access.KnownAgent[],
+  flags: AdminFlags,
+  missing: string,
+  terminal: Terminal,
+): Promise<readonly MachinePresence[]> {
+  if (agents.length === 0) return [];
+  const live = await askRootProxy(flags, missing, terminal, (fleet) =>
+    createRolloutClient(fleet).describe(agents.map(formatAgentName)),
+  );
+  return agents.map((known) => ({ known, connected: live?.get(formatAgentName(known)), isLive: live !== undefined }));
 }
 
 function formatList(machines: readonly Machine[], pending: readonly admin.Device[]): string {
@@ -112,17 +147,9 @@ export async function listMachines(names: readonly string[], command: Command, t
     ]),
   );
   const selected = filterAgents(agents, labels, names, selector);
-  const connected =
-    selected.length === 0
-      ? undefined
-      : await askRootProxy(flags, 'versions', terminal, (fleet) =>
-          createRolloutClient(fleet).describe(selected.map(formatAgentName)),
-        );
-  const machines = selected.map((known) => ({
-    known,
-    site: labels.get(known.leaf) ?? emptySiteLabels(known.leaf),
-    connected: connected?.get(formatAgentName(known)),
-    isLive: connected !== undefined,
+  const machines = (await fetchPresence(selected, flags, 'versions', terminal)).map((each) => ({
+    ...each,
+    site: labels.get(each.known.leaf) ?? emptySiteLabels(each.known.leaf),
   }));
   if (json === true)
     return terminal.out(formatJsonOutput({ machines: machines.map(machineJson), pending: pending.map(deviceJson) }));
