@@ -89,6 +89,7 @@ describe('from trial to production', { timeout: 400_000 }, () => {
       out,
     );
     for (const user of ['tester', 'bob', 'carol']) await logIn(user);
+    assert.doesNotMatch((await admin('users', 'ls')).out, /none \(required\)/);
   });
 
   test('root is visible from the list to the approval', async () => {

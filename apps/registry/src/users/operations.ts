@@ -9,6 +9,7 @@ import type { IssuedInvitation } from './invitations.ts';
 import { creationWarnings, removalWarnings } from '../policy/name-reuse.ts';
 import type { AccessServices } from '../access/open-access.ts';
 import { isMfaRequiredFor } from '../policy/unconfirmed-groups.ts';
+import { getServiceAccountId } from '../workloads/workload-records.ts';
 import type { UserEdit } from './user-edit.ts';
 import { findLastAdminWarnings, findUserWarnings, isEnabledAdmin } from './user-warnings.ts';
 import type { UserWarningContext } from './user-warnings.ts';
@@ -192,7 +193,7 @@ function userToWire(record: UserRecord, { mirror }: RegistryStore, access: Acces
       passkeys: passkeys.length,
       hasTotp: totp !== undefined,
       recoveryCodes: recoveryCodes.length,
-      isMfaRequired: isMfaRequiredFor(context.policy, record),
+      isMfaRequired: getServiceAccountId(record) === undefined && isMfaRequiredFor(context.policy, record),
       isAdmin: isEnabledAdmin(record, context),
       isAuditor: !disabled && !isEnabledAdmin(record, context) && mayAudit(context.policy, name, all),
       lastLoginMs: BigInt(readLastLogin(mirror, record)),
