@@ -177,6 +177,7 @@ describe('one request for an incident', { timeout: 590_000 }, () => {
     await tester.page.getByLabel('Reason').fill('<b>outage</b>');
     await tester.page.keyboard.press('Enter');
     const path = await tester.page.getByRole('region', { name: 'Pending' }).getByRole('link').getAttribute('href');
+    await tester.page.getByText(`env=prod as ${ME} for 5m`).first().waitFor();
 
     const bob = await signIn('bob', path);
     await bob.page.getByText('all nodes with env=prod (now 3: echo.berlin, shell.berlin, shell.paris)').waitFor();

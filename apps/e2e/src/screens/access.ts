@@ -8,6 +8,7 @@ const PENDING = {
   user: 'carol',
   target: 'all nodes with env=prod',
   targets: [],
+  privileges: ['deploy', 'root'],
   grants: ['*:22'],
   rule: 'on-call',
   approvers: ['group:leads'],

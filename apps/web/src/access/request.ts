@@ -33,6 +33,8 @@ export interface Request {
   readonly comment: string;
   readonly actions: readonly Action[];
   readonly targets?: readonly string[];
+  /** The accounts, roles or groups that an approval grants. Registries of release 0.4 omit them. */
+  readonly privileges?: readonly string[];
   readonly extends?: string | null;
   readonly coverage?: Coverage | null;
 }

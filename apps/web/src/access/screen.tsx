@@ -86,7 +86,7 @@ function Sections({ list, onChoose }: { readonly list: RequestList; readonly onC
 }
 
 function Summary({ request }: { readonly request: Request }) {
-  const { id, user, target, status, reason, comment } = request;
+  const { id, user, target, status, reason, comment, privileges = [] } = request;
   return (
     <div>
       <p>
@@ -94,6 +94,7 @@ function Summary({ request }: { readonly request: Request }) {
         <a href={linkToRequest(id)}>
           <b>{target}</b>
         </a>{' '}
+        {privileges.length > 0 && `as ${privileges.join(', ')} `}
         for {describeDuration(request)}
         <State mood={MOODS[status] ?? 'none'}>{status}</State>
       </p>
