@@ -180,6 +180,13 @@ describe('labelled sites', { timeout: 600_000 }, () => {
     await field.fill((await field.inputValue()).replace(long, ''));
     await field.press('Enter');
     await card.waitFor({ state: 'detached' });
+    await page.getByRole('button', { name: 'Edit labels' }).click();
+    await field.fill('gpu=no');
+    await field.press('Enter');
+    assert.match(await page.getByRole('list', { name: 'Access changes' }).innerText(), /^Loses[^]*tester[^]*berlin/);
+    await assertAccessible(page, 'review of labels');
+    await page.getByRole('button', { name: 'Cancel' }).click();
+    assert.match((await sites.deployment.administer('labels', 'ls', 'berlin')).out, /env=prod/);
     assert.deepEqual(
       problems.filter((text) => !text.includes('400')),
       [],

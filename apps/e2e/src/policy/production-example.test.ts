@@ -110,6 +110,7 @@ describe('from trial to production', { timeout: 400_000 }, () => {
     const command = [...deployment.program, ...relabel, ...deployment.adminFlags];
     assert.match(await onTerminal(command, deployment.directory, [/change the labels\?/, () => 'no\n']), /cancelled/);
     assert.match((await admin('labels', 'ls')).out, /env=prod/);
+    assert.match((await admin('machines', 'label', 'berlin', 'rack=7', '--dry-run')).err, /^No access changes\.$/m);
   });
 
   test('an auditor sees which nodes are not theirs to use', async () => {

@@ -99,6 +99,11 @@ async function captureBulkAction(page: Page, take: (name: string) => Promise<voi
   await page.getByRole('searchbox').fill('stg');
   await take('fleet-selected');
   await press('Edit labels');
+  await page.getByLabel('Labels to set').fill('env=prod');
+  await press('Apply');
+  await page.locator('dialog .danger[aria-disabled=false]').waitFor();
+  await take('confirm-labels');
+  await press('Cancel');
   await page.getByLabel('Labels to set').fill('tier=backend');
   await take('bulk-labels');
   await requireFreshSignIn(page, 'UpdateLabels');

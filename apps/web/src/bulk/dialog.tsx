@@ -4,6 +4,7 @@ import { parseLabelKey, splitLabelList } from '@xylem/policy/labels';
 import { AdminService } from '@xylem/wire/admin';
 import { AccountForm } from '../account/form.tsx';
 import { call } from '../calls.ts';
+import { confirmLabelChange } from '../machines/label-review.tsx';
 import { parseLabelField } from '../machines/labels.tsx';
 import { formatCount } from '../sites/sites.ts';
 import type { Site } from '../sites/sites.ts';
@@ -57,6 +58,8 @@ function LabelForm({ sites, onStart, onClose }: StartProps) {
     const both = remove.find((key) => set.some((label) => label.startsWith(`${key}=`)));
     if (both !== undefined) throw new Error(`The key ${both} is both set and removed. Enter it in one field only.`);
     const owners = await fetchOwners('Labels');
+    const editable = sites.map(({ name }) => name).filter((name) => !owners.has(name));
+    if (!(await confirmLabelChange(editable, { node: '', set, remove }))) return;
     const act = async (leaf: string): Promise<string> => {
       const owner = owners.get(leaf);
       if (owner !== undefined)
@@ -79,7 +82,7 @@ function LabelForm({ sites, onStart, onClose }: StartProps) {
           <input name="remove" placeholder="ring, cost center" {...plain} />
         </label>
         <p class="dim">
-          Other labels stay. Policy rules select by labels, so a change can grant access or close open connections.
+          Other labels stay. Policy rules select by labels, so you will be asked to confirm any change of access.
         </p>
       </AccountForm>
     </Dialog>

@@ -10,6 +10,7 @@ import { LabelTags } from '../sites/label-tags.tsx';
 import { Dialog } from '../ui/dialog.tsx';
 import { Field } from '../ui/field.tsx';
 import { fetchOwners, ManagedNotice } from '../ui/managed.tsx';
+import { confirmLabelChange } from './label-review.tsx';
 
 interface LabelsProps {
   readonly machine: access.Machine;
@@ -77,6 +78,7 @@ function LabelDialog({ machine, onChange, onClose }: LabelsProps & { readonly on
       const after = parseLabelField(text.value);
       const set = after.filter((label) => !before.includes(label));
       const remove = before.filter((label) => !after.includes(label)).map((label) => label.replace(/=.*/, ''));
+      if (!(await confirmLabelChange([leaf], { node, set, remove }))) return;
       await call(AdminService.updateLabels, { leaf, node, set, remove });
       onChange();
       onClose();
@@ -105,7 +107,7 @@ function LabelDialog({ machine, onChange, onClose }: LabelsProps & { readonly on
           placeholder="env=prod, role=web"
           autofocus
         />
-        <p class="dim">Policy rules select by these labels, so a change can grant access or close open connections.</p>
+        <p class="dim">Policy rules select by these labels, so you will be asked to confirm any change of access.</p>
         <p class="problem" role="alert">
           {problem}
         </p>

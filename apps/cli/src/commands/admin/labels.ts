@@ -63,6 +63,7 @@ async function previewLabels(
   registry: Registry,
   { leaf, node, set, remove }: admin.UpdateLabelsRequest,
   terminal: Terminal,
+  isDryRun: boolean,
 ): Promise<admin.UpdateLabelsResponse & { readonly needsConfirmation: boolean }> {
   const before = await fetchAccessState(registry);
   const current = before.policy.siteLabels?.get(leaf) ?? emptySiteLabels(leaf);
@@ -70,7 +71,7 @@ async function previewLabels(
   const response = { site: encodeSiteLabels(site), changed: !isDeepStrictEqual(site, current), warnings: [] };
   if (!response.changed) return { ...response, needsConfirmation: false };
   const siteLabels = new Map(before.policy.siteLabels).set(leaf, site);
-  const isRisky = previewAccess(before, { ...before, policy: { ...before.policy, siteLabels } }, terminal);
+  const isRisky = previewAccess(before, { ...before, policy: { ...before.policy, siteLabels } }, terminal, isDryRun);
   const isManaged = await warnIfManaged(registry, { kind: 'Labels', name: leaf }, terminal);
   return { ...response, needsConfirmation: isManaged || isRisky };
 }
@@ -82,7 +83,9 @@ export async function updateLabels(
 ): Promise<void> {
   const { leaf, node } = request;
   const { dryRun = false, yes, json } = command.opts<UpdateFlags>();
-  const preview = await withRegistry(adminFlags(command), (registry) => previewLabels(registry, request, terminal));
+  const preview = await withRegistry(adminFlags(command), (registry) =>
+    previewLabels(registry, request, terminal, dryRun),
+  );
   // Scripts have always run without --yes.
   const isInteractive = json !== true && process.stdin.isTTY && canPrompt();
   if (preview.needsConfirmation && !dryRun && isInteractive) await confirmOrCancel('change the labels?', yes, terminal);

@@ -37,14 +37,14 @@ export async function fetchAccessState(registry: Registry): Promise<FetchedState
   return { policy: { ...policy, siteLabels }, users: new Map(groups), isUnreadable: !read.ok && yaml !== '' };
 }
 
-/** Prints who gains and loses access, if anyone does, to standard error. Returns whether a protection may end. */
-export function previewAccess(before: FetchedState, after: AccessState, terminal: Terminal): boolean {
+/** Prints who gains and loses access to standard error. Returns whether a protection may end. */
+export function previewAccess(before: FetchedState, after: AccessState, terminal: Terminal, isDryRun = false): boolean {
   if (before.isUnreadable) {
     terminal.note('warning: the effect on access is unknown, because this release cannot read the policy\n');
     return true;
   }
   const diff = diffAccess(before, after, Date.now());
-  if (diff.changes.length > 0 || diff.incomplete)
+  if (isDryRun || diff.changes.length > 0 || diff.incomplete)
     terminal.note(`${listAccessChanges(diff).map(escapeUnprintable).join('\n')}\n`);
   return diff.incomplete || diff.changes.some(({ risk }) => risk === 'protection-removed');
 }

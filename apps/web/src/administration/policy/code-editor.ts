@@ -12,7 +12,7 @@ import { EditorState } from '@codemirror/state';
 import { EditorView, highlightActiveLine, highlightActiveLineGutter, keymap, lineNumbers } from '@codemirror/view';
 import { tags } from '@lezer/highlight';
 
-export { outlinePolicyText, reviewPolicyText } from './parser.ts';
+export { diffAccess, outlinePolicyText, readPolicy, reviewPolicyText } from './parser.ts';
 
 export interface EditorDiagnostic {
   readonly severity: 'error' | 'warning';

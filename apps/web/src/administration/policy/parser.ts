@@ -1,4 +1,5 @@
 /** The policy parser, which is loaded on demand. */
 import './parser-setup.ts';
 
-export { outlinePolicyText, reviewPolicyText } from '@xylem/policy/review';
+export { readPolicy } from '@xylem/policy';
+export { diffAccess, outlinePolicyText, reviewPolicyText } from '@xylem/policy/review';

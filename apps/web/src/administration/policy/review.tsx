@@ -39,7 +39,7 @@ export function describeConcurrentEdit({ version, setBy }: admin.GetPolicyRespon
   return `${setBy.replace(/^user\//, '')} applied version ${version} while you were editing.`;
 }
 
-function AccessChanges({ access }: { readonly access: PolicyAccessDiff }) {
+export function AccessChanges({ access }: { readonly access: PolicyAccessDiff }) {
   const limits = formatAccessDiffLimits(access);
   if (access.changes.length + limits.length === 0) return <p class="dim">No access changes.</p>;
   return (
