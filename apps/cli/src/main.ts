@@ -11,7 +11,7 @@ import { VERSION } from '@xylem/service/version';
 import { clearProgress } from '@xylem/client/terminal/progress';
 import { canRedraw } from '@xylem/client/terminal/terminal';
 import type { Terminal } from '@xylem/client/terminal/terminal';
-import { SERVER_REGISTRY_COMMAND, SUPERVISE_COMMAND } from '@xylem/client/host/self-command';
+import { REPORT_READINESS_COMMAND, SERVER_REGISTRY_COMMAND, SUPERVISE_COMMAND } from '@xylem/client/host/self-command';
 import { SERVICES, startService, superviseService } from './host/services.ts';
 import { CONNECT_COMMANDS, loadFeatures } from './features.ts';
 
@@ -28,6 +28,7 @@ async function run([command = '', ...rest]: readonly string[]): Promise<void> {
   if (SERVICES.has(command) && (rest[0] !== 'join' || command === 'leaf-agent')) return startService(command, rest);
   if (command === SUPERVISE_COMMAND) return superviseService(rest);
   if (command === SERVER_REGISTRY_COMMAND) return (await import('./host/server/own-registry.ts')).runOwnRegistry(rest);
+  if (command === REPORT_READINESS_COMMAND) return (await import('./host/readiness.ts')).reportReadiness(rest);
   const part = isConnectCommand([command, ...rest]) ? 'connect' : 'all';
   const { createProgram } = await (command === 'up'
     ? import('./commands/background/program.ts')

@@ -37,8 +37,14 @@ let root = '';
 let pin = '';
 
 /** Starts a long-running command and resolves with its output once that matches `ready`. */
-async function start(args: readonly string[], ready: RegExp, env: NodeJS.ProcessEnv = {}): Promise<string> {
+async function start(
+  args: readonly string[],
+  ready: RegExp,
+  env: NodeJS.ProcessEnv = {},
+  input?: string,
+): Promise<string> {
   const child = startXylem(args, { HOME: tempDir, ...env });
+  if (input !== undefined) child.stdin.end(input);
   const closed = once(child, 'close');
   stops.push(() => (child.kill('SIGKILL'), closed));
   let output = '';
@@ -233,4 +239,10 @@ describe('xylem sites', { timeout: 170_000 }, () => {
       () => status,
     );
   });
+});
+
+it('join --allow-upgrades in the foreground says when the agent is ready', { timeout: 170_000 }, async () => {
+  const token = await succeed(runAs('alice', 'tokens', 'add', '--site', 'lima'));
+  const args = ['join', '--allow-upgrades', '--name', 'a1', '--node', 'db=127.0.0.1:2', '--dir', join(tempDir, 'lima')];
+  await start(args, /as machine lima\/a1\n[^]*the agent is ready/, {}, token);
 });

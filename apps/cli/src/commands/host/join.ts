@@ -36,7 +36,7 @@ import type { Note, Terminal } from '@xylem/client/terminal/terminal';
 import { readInputFile } from '@xylem/client/terminal/text-file';
 import type { HostHooks } from '@xylem/client/host/host-hooks';
 import { joinAsFleetDevice } from '../../host/fleet-join.ts';
-import { awaitReady } from '../../host/readiness.ts';
+import { describeReadiness, reportReadinessFromChild } from '../../host/readiness.ts';
 import { chooseRunMode } from '../../host/run-mode.ts';
 import type { RunMode } from '../../host/run-mode.ts';
 import { startService } from '../../host/services.ts';
@@ -85,7 +85,6 @@ const DESCRIPTIONS = { agent: AGENT_DESCRIPTION, proxy: 'Xylem root proxy' } as 
 const AGENT_OPS_PORT = 9_102;
 const PROXY_OPS_PORT = 9_101;
 const PEER_PORT = 7_201;
-const READY_DEADLINE_MS = 30_000;
 const READY = {
   agent: ['the agent', 'users can now reach its nodes'],
   proxy: ['the root proxy', 'agents will discover it automatically'],
@@ -125,6 +124,7 @@ interface Member {
   readonly file: string;
   readonly ops: string;
   readonly isClosed: boolean;
+  readonly mayBeSupervised: boolean;
 }
 
 function obtainIdentity(
@@ -182,7 +182,13 @@ async function enrolAndConfigure(
       if (keys !== undefined) writeConfig(file, 'xylem join', Object.assign(settings, keys), false);
     }
   }
-  return { role, file, ops, isClosed: !isOpen(readSwitch(findSwitchFile(settings))) };
+  return {
+    role,
+    file,
+    ops,
+    mayBeSupervised: 'upgrade' in settings,
+    isClosed: !isOpen(readSwitch(findSwitchFile(settings))),
+  };
 }
 
 /**
@@ -370,7 +376,7 @@ function proxyConfig({ address, name }: JoinPlan, before: EarlierConfig | null, 
 }
 
 async function start(member: Member, plan: JoinPlan, flags: JoinFlags, note: Note): Promise<void> {
-  const { role, file, isClosed } = member;
+  const { role, file, ops, isClosed } = member;
   const open = shellCommand([
     'site',
     'open',
@@ -402,7 +408,9 @@ async function start(member: Member, plan: JoinPlan, flags: JoinFlags, note: Not
     return note(`to apply the new configuration: ${BOOT_SERVICES.startCommand(directory, 'restart')}\n`);
   }
   if (runner === 'none') return note(`start it: xylem ${shellCommand(args)}\n`);
-  const connected = async (): Promise<void> => note(await readyText(member));
+  const [subject, then] = READY[role];
+  const report = [ops, subject, isClosed ? 'users see the site as closed' : then] as const;
+  const connected = async (): Promise<void> => note(await withProgress('connecting', describeReadiness(...report)));
   if (runner === 'unit') {
     noteSockets();
     await BOOT_SERVICES.start(unit);
@@ -411,16 +419,10 @@ async function start(member: Member, plan: JoinPlan, flags: JoinFlags, note: Not
   }
   note(`to start it again: xylem ${shellCommand(args)}\n`);
   disableProgress();
-  void connected();
+  // On Linux, the supervisor of an agent with remote upgrades replaces this process with a shell.
+  if (member.mayBeSupervised && process.platform === 'linux') reportReadinessFromChild(...report);
+  else void connected();
   await startService(service, args.slice(1));
-}
-
-async function readyText({ role, ops, isClosed }: Member): Promise<string> {
-  const lacking = await withProgress('connecting', awaitReady(ops, READY_DEADLINE_MS));
-  const [service, then] = READY[role];
-  return lacking === undefined
-    ? `${service} is ready, and ${isClosed ? 'users see the site as closed' : then}\n`
-    : `${service} is not ready (${lacking}); it will keep retrying; check its log for the cause\n`;
 }
 
 /**

@@ -10,6 +10,9 @@ export const SUPERVISE_COMMAND = 'supervise-service';
 /** The internal command for the second process of `xylem server`: `xylem server-registry <directory> [socket]`. */
 export const SERVER_REGISTRY_COMMAND = 'server-registry';
 
+/** The internal command that waits for an agent which `xylem join` runs in the foreground. */
+export const REPORT_READINESS_COMMAND = 'report-readiness';
+
 /** Returns the command that runs this program: the single executable, or Node and the script. */
 export function selfCommand(): readonly string[] {
   const [, script = ''] = process.argv;
