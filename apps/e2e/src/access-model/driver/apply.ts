@@ -18,10 +18,13 @@ type Document = z.output<typeof exported>;
 
 export async function applyChange(
   deployment: ModelDeployment,
-  { change }: Actions['apply'],
+  { change, isComplete = false }: Actions['apply'],
   { users }: State,
 ): Promise<void> {
-  const { files } = await deployment.registry.call(ResourceService.exportResources, { owner: '' });
+  const { files } = await deployment.registry.call(ResourceService.exportResources, {
+    owner: '',
+    declareDeployment: isComplete,
+  });
   const documents = files.flatMap(({ text }) => parseAllDocuments(text).map((each) => exported.parse(each.toJS())));
   // An export leaves out a user who has nothing but a single sign-on.
   if ('user' in change && users.has(change.user) && !documents.some(({ name }) => name === change.user))
@@ -32,7 +35,9 @@ export async function applyChange(
 }
 
 async function apply({ registry }: ModelDeployment, documents: readonly Document[]): Promise<void> {
-  const desired = { files: [{ path: 'model.json', text: JSON.stringify(documents) }], prune: true };
+  // An exported Deployment document has `complete: true`, which must prune without the option.
+  const prune = !documents.some(({ kind }) => kind === 'Deployment');
+  const desired = { files: [{ path: 'model.json', text: JSON.stringify(documents) }], prune };
   const request = resources.ApplyResourcesRequest.fromPartial({ desired });
   const { plan, finished } = await registry.call(ResourceService.applyResources, request);
   if (!finished) throw new Error(`the files were not applied: ${JSON.stringify(plan?.problems)}`);

@@ -81,8 +81,8 @@ export interface Actions {
   decide: { readonly id: string; readonly decision: 'approve' | 'deny' | 'revoke' };
   publish: OfLogin & { readonly place: Place; readonly target: Target };
   unpublish: OfLogin & { readonly place: Place };
-  /** Makes a change with `xylem apply --prune`, which must have the effect of the command for that change. */
-  apply: { readonly change: Action<(typeof FILE_ACTIONS)[number]> };
+  /** Makes a change with `xylem apply`, and `--prune` or complete files. It must have the effect of its own command. */
+  apply: { readonly change: Action<(typeof FILE_ACTIONS)[number]>; readonly isComplete?: boolean };
   /** Makes tokyo's agent present a new ID token, as it does whenever a renewal is due. */
   renewTokyo: object;
   revokeTokyo: { readonly command: 'identities revoke' | 'sites rm' };

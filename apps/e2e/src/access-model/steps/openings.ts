@@ -289,7 +289,7 @@ const IDENTITY_OPENINGS = {
     { do: 'backUp' },
     apply({ do: 'disableUser', user: 'alice' }),
     apply({ do: 'removeSshKey', user: 'bob' }),
-    apply({ do: 'removeUser', user: 'ci' }),
+    { do: 'apply', change: { do: 'removeUser', user: 'ci' }, isComplete: true },
     { do: 'restore' },
     ...[ALICE, BOB, CI].map((login) => echo(login)),
     shell('gateway-key', 'bob', 'deploy'),

@@ -166,7 +166,11 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
     8,
     (source) => {
       const kind = source.random.pick(FILE_ACTIONS);
-      return { change: { do: kind, ...ACTIONS[kind][1](source) } as Actions['apply']['change'] };
+      // The opening `applied-files` removes a user with complete files, and a publication with `--prune`.
+      return {
+        change: { do: kind, ...ACTIONS[kind][1](source) } as Actions['apply']['change'],
+        isComplete: kind !== 'removeUser',
+      };
     },
   ],
   renewTokyo: [0.7, none],
