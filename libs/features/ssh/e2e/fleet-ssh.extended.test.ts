@@ -1,4 +1,4 @@
-/** Follows the disk image recipe of the manual under real systemd and sshd, in namespaces. */
+/** Follows the disk image and cloud-init recipes of the manual under real systemd and sshd, in namespaces. */
 import assert from 'node:assert/strict';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -8,6 +8,7 @@ import { REPOSITORY } from '@xylem/harness';
 import { runUnderSystemd, systemdSkipReason } from '@xylem/e2e-kit/systemd';
 
 const [, UNIT] = /```ini\n([^`]+)```/.exec(readFileSync(join(REPOSITORY, 'docs/operate/fleet-tokens.md'), 'utf8'));
+const [, RUNCMD] = /^runcmd:\n([^`]+)```/m.exec(readFileSync(join(REPOSITORY, 'docs/operate/production.md'), 'utf8'));
 const SCRIPT = `
 ssh-keygen -A
 useradd -m -p '*' deploy
@@ -23,6 +24,7 @@ rules:
 END
 xylem policy set /tmp/policy.yaml
 xylem tokens add --uses 5 --label env=prod --site 'prod-{hostname}' > /etc/xylem-fleet.token
+xylem tokens add --uses 5 --label env=prod --site 'cloud-{hostname}' > /run/xylem-fleet.token
 cat > /etc/systemd/system/xylem-first-boot.service <<'END'
 ${UNIT.replace('--ssh', '--ssh --name web-1 --dns-suffix corp')}END
 systemctl start xylem-first-boot
@@ -35,6 +37,10 @@ xylem ssh prod-web-1 'echo "site: $USER"'
 xylem ssh-authority git.corp.prod-web-1 >> "$(sshd -T | sed -n 's/^trustedusercakeys //p')"
 xylem ssh git.corp.prod-web-1 'echo "suffix: $USER"'
 ssh -F ~/.ssh/config git.corp.prod-web-1 'echo "plain: $USER"'
+xylem uninstall --dir /var/lib/xylem/leaf-agent --yes
+rm -rf /var/lib/xylem/leaf-agent /var/lib/private/xylem/leaf-agent
+env -i PATH="$PATH" setsid -w sh -ec '${RUNCMD.replaceAll('  - ', '')}'
+xylem ssh "$(xylem ls | grep -om1 'shell.cloud-[a-z0-9-]*')" 'echo "cloud: $USER"'
 `;
 
 test(
@@ -44,6 +50,10 @@ test(
     const directory = mkdtempSync(join(tmpdir(), 'xylem-fleet-ssh-'));
     t.after(() => rmSync(directory, { recursive: true, force: true }));
     const log = await runUnderSystemd(directory, SCRIPT);
-    assert.deepEqual(log.match(/^\w+: deploy$/gm), ['site: deploy', 'suffix: deploy', 'plain: deploy'], log);
+    assert.deepEqual(
+      log.match(/^\w+: deploy$/gm),
+      ['site: deploy', 'suffix: deploy', 'plain: deploy', 'cloud: deploy'],
+      log,
+    );
   },
 );
