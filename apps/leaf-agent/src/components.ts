@@ -120,7 +120,7 @@ export function createAgent(
   const connections = new OpenConnections(grants, resumable);
   const current = { audit, grants, policy, own: () => tls.current(), tunnels: () => discovery.openTunnels };
   const retirement: Retirement = new Retirement(config.identity.dir, current);
-  const processes = { retirement, predecessors: new Predecessors(current) };
+  const processes = { retirement, predecessors: new Predecessors(config.identity.dir, current) };
   const tables = { grants, resumable, connections, ...processes, telemetry: new DialTelemetry(telemetry, audit, site) };
   const own = { agent: `${leaf}/${agent}`, identityDirectory: config.identity.dir, dials: authenticator.seen };
   const isRemoved = (node: string, port: number): boolean =>

@@ -1,4 +1,5 @@
 /** The ways in which an agent's process ends: it drains, hands its connections over, or does that and then retires. */
+import { basename } from 'node:path';
 import type { AgentConfig } from '@xylem/agent/config';
 import { waitForSocketDelivery } from '@xylem/connection';
 import { withDeadline } from '@xylem/net';
@@ -28,6 +29,11 @@ export class AgentShutdown {
   constructor(deps: ShutdownDeps) {
     this.#deps = deps;
     deps.tables.retirement.onDrain = (deadlineMs) => this.#announce(deadlineMs, 'is stopping or restarting');
+    deps.tables.predecessors.onEnded = (wasKilled) => {
+      const detail = 'the process that served the sessions from before an upgrade was killed';
+      if (wasKilled) deps.telemetry.log.warn(EVENT.handoverFailed, { detail });
+      if (this.#ended === undefined) for (const feature of deps.features) feature.reload?.();
+    };
   }
 
   stop(): Promise<void> {
@@ -46,8 +52,8 @@ export class AgentShutdown {
     for (const feature of features) feature.stop?.();
     await prepare();
     await closeConnections();
-    const { isRetired, abandoned } = tables.retirement;
-    for (const feature of features) await (isRetired ? feature.retire?.() : feature.close?.());
+    const { isRetired, abandoned, path } = tables.retirement;
+    for (const feature of features) await (isRetired ? feature.releaseFiles?.(basename(path)) : feature.close?.());
     await release();
     if (isRetired) {
       onRetired?.();

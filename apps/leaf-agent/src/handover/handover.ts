@@ -107,11 +107,11 @@ export class AgentHandover {
   /**
    * Parks all connections. Resolves with false, and leaves the tunnels open, if the socket cannot be reached.
    *
-   * @param sessions `keep` after `prepareRetirement`. Otherwise how many milliseconds to keep serving while there are
+   * @param waitMs `keep` after `prepareRetirement`. Otherwise how long to keep serving while there are
    *   sessions that end in the agent.
    * @param closeTunnels Closes the tunnels, so that no more dials are served.
    */
-  async park(sessions: number | 'keep', closeTunnels: () => void): Promise<boolean> {
+  async park(waitMs: number | 'keep', closeTunnels: () => void): Promise<boolean> {
     const { tables, telemetry } = this.#deps;
     this.#isLeaving = true;
     clearTimeout(this.#expiry);
@@ -121,7 +121,7 @@ export class AgentHandover {
       return true;
     }
     await this.#collection;
-    const cut = sessions === 'keep' ? 0 : await this.#endSessions(sessions);
+    const cut = waitMs === 'keep' ? 0 : await this.#endSessions(waitMs);
     await withDeadline(this.#deps.recordingsFinished(), LAST_SEGMENTS_MS);
     const startedAt = performance.now();
     // Opening takes one turn of the event loop, and the parker leaves room for what arrives in it.
@@ -129,10 +129,10 @@ export class AgentHandover {
       this.#warn('draining instead of handing over', error),
     );
     if (parker === undefined) return false;
-    const closed = cut + resetUnparkable(tables, sessions === 'keep');
+    const closed = cut + resetUnparkable(tables, waitMs === 'keep');
     const lanes = tables.resumable.abandonLanes();
     closeTunnels();
-    if (sessions === 'keep')
+    if (waitMs === 'keep')
       await tables.retirement
         .prepare(tables.connections.sessions)
         .catch((error: unknown) => this.#warn('some sessions will be closed', error));
@@ -173,10 +173,8 @@ export class AgentHandover {
       revocations: policy.revocationList,
       dials: dials.snapshot(),
     };
-    const predecessors = tables.predecessors.paths.concat(tables.retirement.isRetired ? tables.retirement.path : []);
     tables.predecessors.close();
-    const parked = { earlyData, closing, connections, predecessors };
-    const state = encodeState({ agent, parkedAtMs: sharedClockMs(), ...trust, ...parked });
+    const state = encodeState({ agent, parkedAtMs: sharedClockMs(), ...trust, earlyData, closing, connections });
     await parker
       .finish(state)
       .catch((error: unknown) => this.#warn('the connections with the most data are lost', error));
@@ -192,6 +190,7 @@ export class AgentHandover {
       .catch((error: unknown) => this.#warn('the connections of the previous process were reset', error))
       .then(() => {
         this.#marker.clear();
+        if (refusal === undefined) this.#deps.tables.predecessors.connectAll();
         this.#isCollected = true;
       }));
   }
@@ -212,7 +211,6 @@ export class AgentHandover {
       if (refusal !== undefined) return;
       if (state.policy !== undefined) await policy.update(state.policy);
       if (state.revocations !== undefined) await policy.updateRevocations(state.revocations);
-      for (const path of state.predecessors ?? []) tables.predecessors.connect(path);
       const parkedMs = Math.round(sharedClockMs() - state.parkedAtMs);
       for (const one of state.connections) {
         const target = one.open?.grant.request;

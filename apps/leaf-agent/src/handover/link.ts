@@ -38,6 +38,7 @@ export type LinkUpdate =
   | {
       readonly type: 'tunnels';
       readonly own: TlsMaterial;
+      readonly isAuditHealthy: boolean;
       readonly tunnels: readonly (readonly [proxy: string, incarnation: string])[];
     }
   | { readonly type: 'policy'; readonly policy: string | undefined; readonly revocations: string | undefined }

@@ -1,6 +1,8 @@
 /** Lends this process's tunnels, policy and audit log to the retired processes that still serve sessions. */
+import { globSync, unlink } from 'node:fs';
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
+import { join } from 'node:path';
 import type { AgentContext } from '@xylem/agent/feature';
 import { errorMessage } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
@@ -11,6 +13,7 @@ import type { LinkCall, LinkResult, LinkUpdate } from './link.ts';
 export type SessionServices = Pick<AgentContext, 'audit' | 'grants' | 'own' | 'policy' | 'tunnels'>;
 
 const TUNNELS_INTERVAL_MS = 1_000;
+const RECONNECT_MS = 1_000;
 const UNAVAILABLE = 14;
 const same = (bytes: Buffer): Buffer => bytes;
 const UNPARSED = {
@@ -19,26 +22,41 @@ const UNPARSED = {
 };
 
 export class Predecessors {
+  /** Called when one has ended, and may have left files behind. */
+  onEnded: ((wasKilled: boolean) => void) | undefined;
+  readonly #directory: string;
   readonly #services: SessionServices;
   readonly #links = new Map<string, Socket>();
+  /** The updates that precede `connectAll`, such as the resets of sessions that the current policy does not allow. */
+  #early: LinkUpdate[] | undefined = [];
+  #isClosed = false;
 
-  constructor(services: SessionServices) {
+  constructor(identityDirectory: string, services: SessionServices) {
+    this.#directory = join(identityDirectory, 'handover');
     this.#services = services;
     services.policy.onUpdate(() => this.#sendPolicy());
   }
 
-  /** The sockets of those that are still running. */
-  get paths(): readonly string[] {
-    return [...this.#links.keys()];
+  /** Call it once there is a policy. After a crash they have no sessions left, but still have to deliver their ends. */
+  connectAll(): void {
+    const early = this.#early ?? [];
+    this.#early = undefined;
+    for (const name of globSync('r?????', { cwd: this.#directory })) this.#connect(join(this.#directory, name));
+    for (const update of early) this.send(update);
   }
 
-  connect(path: string): void {
+  #connect(path: string): void {
+    if (this.#isClosed) return;
     const socket = connect(path);
     const timer = setInterval(() => this.#sendTunnels(), TUNNELS_INTERVAL_MS).unref();
     this.#links.set(path, socket);
     socket.once('close', () => {
       clearInterval(timer);
       this.#links.delete(path);
+      const { code }: Partial<NodeJS.ErrnoException> = socket.errored ?? {};
+      if (code === 'ENOENT') this.onEnded?.(false);
+      else if (code === 'ECONNREFUSED') unlink(path, () => this.onEnded?.(true));
+      else setTimeout(() => this.#connect(path), RECONNECT_MS).unref();
     });
     readMessages(socket, (message: LinkCall & { readonly call: number }) => {
       void this.#serve(message)
@@ -49,6 +67,7 @@ export class Predecessors {
   }
 
   send(update: LinkUpdate): void {
+    this.#early?.push(update);
     for (const socket of this.#links.values()) sendMessage(socket, update);
   }
 
@@ -59,13 +78,14 @@ export class Predecessors {
 
   /** Leaves them to the next process. */
   close(): void {
+    this.#isClosed = true;
     for (const socket of this.#links.values()) socket.destroy();
   }
 
   #sendTunnels(): void {
-    const { own, tunnels } = this.#services;
+    const { own, tunnels, audit } = this.#services;
     const names = tunnels().map(({ proxy, incarnation }) => [proxy, String(incarnation)] as const);
-    this.send({ type: 'tunnels', own: own(), tunnels: names });
+    this.send({ type: 'tunnels', own: own(), tunnels: names, isAuditHealthy: audit.healthy });
   }
 
   #sendPolicy(): void {

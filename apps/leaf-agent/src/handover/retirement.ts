@@ -2,8 +2,9 @@
  * Keeps the sessions that end in this process running after an upgrade. Each is joined to a Unix socket whose other end
  * is parked like a node's, so the next process carries it and enforces its grant.
  */
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdirSync, rmSync } from 'node:fs';
+import { mkdirSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 import type { Socket } from 'node:net';
 import { dirname, resolve } from 'node:path';
@@ -11,6 +12,7 @@ import type { OpenTunnel } from '@xylem/agent/feature';
 import { Connection, RESUME_TIMEOUT_MS, SocketEndpoint } from '@xylem/connection';
 import { StatusError } from '@xylem/grpc';
 import type { SocketParker } from '@xylem/net/node-internals';
+import { listRootNames } from '@xylem/pki';
 import type { TlsMaterial } from '@xylem/pki';
 import type { OpenConnection } from '../tunnel/open-connections.ts';
 import { readMessages, sendMessage } from './link.ts';
@@ -36,15 +38,16 @@ export class Retirement {
   readonly #sessions = new Map<string, Connection>();
   readonly #pending = new Map<number, PromiseWithResolvers<LinkResult> & { readonly message: LinkCall }>();
   #calls = 0;
+  #isAuditHealthy = true;
   #successor: Socket | undefined;
   #waiting: NodeJS.Timeout | undefined;
   #own: TlsMaterial | undefined;
   #tunnels: readonly OpenTunnel[] = [];
 
   constructor(identityDirectory: string, { audit, grants, own, policy, tunnels }: SessionServices) {
-    this.path = resolve(identityDirectory, 'handover', process.pid.toString(36));
+    this.path = resolve(identityDirectory, 'handover', `r${randomUUID().slice(0, 5)}`);
     ({ promise: this.abandoned, resolve: this.#abandon } = Promise.withResolvers<void>());
-    const isHealthy = (): boolean => this.isRetired || audit.healthy;
+    const isHealthy = (): boolean => (this.isRetired ? this.#isAuditHealthy : audit.healthy);
     this.services = {
       policy,
       own: () => this.#own ?? own(),
@@ -73,7 +76,6 @@ export class Retirement {
     if (Buffer.byteLength(this.path) > MAX_PATH_BYTES)
       throw new Error(`${this.path} is too long; shorten identity.dir`);
     mkdirSync(dirname(this.path), { recursive: true, mode: 0o700 });
-    rmSync(this.path, { force: true });
     await once(this.#server.listen(this.path), 'listening');
     process.once('exit', () => this.#server.close());
   }
@@ -88,7 +90,9 @@ export class Retirement {
         this.#pairs.set(id, { kept, parked: accepted[0] as Socket });
       }
     } finally {
-      this.#server.on('connection', (socket) => this.#accept(socket));
+      this.#server.on('connection', (socket) =>
+        readMessages(socket, (update: LinkUpdate) => this.#receive(socket, update)),
+      );
     }
   }
 
@@ -119,18 +123,22 @@ export class Retirement {
     await Promise.all(Array.from(this.#pending.values(), ({ promise }) => promise));
   }
 
-  #accept(socket: Socket): void {
+  #accept(socket: Socket, { ca }: TlsMaterial): void {
+    // An agent that has joined another deployment must not get this one's recordings.
+    const roots = listRootNames(this.services.own().ca);
+    if (!listRootNames(ca).some((root) => roots.includes(root))) return this.#abandon();
     clearTimeout(this.#waiting);
     this.#successor?.destroy();
     this.#successor = socket;
     socket.once('close', () => {
       if (this.#successor === socket) this.#waiting = setTimeout(this.#abandon, RESUME_TIMEOUT_MS);
     });
-    readMessages(socket, (update: LinkUpdate) => this.#receive(update));
     for (const [call, { message }] of this.#pending) sendMessage(socket, { ...message, call });
   }
 
-  #receive(update: LinkUpdate): void {
+  #receive(socket: Socket, update: LinkUpdate): void {
+    if (socket !== this.#successor && update.type === 'tunnels') this.#accept(socket, update.own);
+    if (socket !== this.#successor) return;
     const { policy } = this.services;
     switch (update.type) {
       case 'result':
@@ -138,6 +146,7 @@ export class Retirement {
         return void this.#pending.delete(update.call);
       case 'tunnels':
         this.#own = update.own;
+        this.#isAuditHealthy = update.isAuditHealthy;
         this.#tunnels = update.tunnels.map(([proxy, incarnation]) => this.#borrowTunnel(proxy, BigInt(incarnation)));
         return;
       case 'policy':

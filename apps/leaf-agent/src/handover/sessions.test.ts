@@ -37,7 +37,10 @@ async function setUp(t: TestContext, recordingsFinished = () => Promise.resolve(
   const { grants, policy } = bench;
   const connections = new OpenConnections(grants, resumable);
   const site = new SiteObserver(identityDirectory, bench.owner, telemetry.log);
-  const processes = { retirement: new Retirement(identityDirectory, bench), predecessors: new Predecessors(bench) };
+  const processes = {
+    retirement: new Retirement(identityDirectory, bench),
+    predecessors: new Predecessors(identityDirectory, bench),
+  };
   const tables = {
     grants,
     resumable,

@@ -60,8 +60,6 @@ export interface HandoverState {
   /** The keys of sockets that have ended, but have yet to deliver their last bytes. */
   readonly closing: readonly number[];
   readonly connections: readonly ParkedConnection[];
-  /** The sockets of the retired processes. */
-  readonly predecessors?: readonly string[] | undefined;
 }
 
 const count = z.int().min(0);
@@ -188,7 +186,6 @@ const headerSchema = z.object({
   earlyData: z.object({ token: z.string(), delivered: strings }).optional(),
   closing: z.array(count),
   connections: z.array(connectionSchema),
-  predecessors: strings.optional(),
 });
 
 /** Encodes the state. The connections with the most data come last, so that a full queue loses the fewest. */

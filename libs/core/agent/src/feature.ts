@@ -48,12 +48,16 @@ export interface AgentFeature {
   start?(): Promise<void>;
   /** Returns the nodes of a reloaded configuration together with the feature's own. */
   addNodes?(configured: readonly ListedNode[]): readonly ListedNode[];
-  /** Applies the current nodes: at the start, and after each reload of the configuration. */
+  /** Applies the current nodes: at the start, after a reload of the configuration, and when a retired process has ended. */
   reload?(): void;
   /** Ends background work, before the agent delivers its last audit events. */
   stop?(): void;
-  /** Gives up the files that the next process needs, because this one keeps serving its sessions beside it. */
-  retire?(): Promise<void>;
+  /**
+   * Gives up the files that the next process needs, because this one keeps serving its sessions beside it.
+   *
+   * @param name `handover/<name>` exists in the identity directory while this process runs.
+   */
+  releaseFiles?(name: string): Promise<void>;
   /** Announces how long open connections may still last. A later call shortens that. */
   drain?(deadlineMs: number): void;
   /** Shows a line in the terminals of its sessions. */

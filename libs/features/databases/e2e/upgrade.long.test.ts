@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { execSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir, userInfo } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, before, test } from 'node:test';
@@ -13,7 +13,7 @@ import { startSshd } from '@xylem/testkit';
 import { eventually, ORDERS, PostgresSite } from './access-site.ts';
 
 const LIMIT = { timeout: 170_000 };
-const USERS = ['alice', 'bob'];
+const USERS = ['alice', 'bob', 'carol'];
 const directory = mkdtempSync(join(tmpdir(), 'xylem-releases-'));
 const downloads = join(directory, 'downloads');
 /** Without this flag, a shell waits in the supervisor's place, as it does under systemd. */
@@ -102,7 +102,7 @@ test('sessions outlive a rollback and then an upgrade', LIMIT, async () => {
   sessions.bob = await open('bob');
   const { out, err } = await upgrade('--to', STAND_IN_VERSIONS.good);
   assert.match(out, /1 upgraded/, err);
-  for (const user of USERS) await sessions[user].use('upgraded');
+  for (const user of ['alice', 'bob']) await sessions[user].use('upgraded');
   assert.equal(countFinished(), '0');
 });
 
@@ -120,11 +120,26 @@ test('disabling a user closes their sessions, after which the process that serve
   await sessions.bob.use('unaffected');
 });
 
+test('if the old process is killed, the new one delivers its journal', LIMIT, async () => {
+  const { pid } = site.service('berlin/a1');
+  const children = readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').trim().split(' ');
+  const old = children.find((child) => readFileSync(`/proc/${child}/cmdline`, 'utf8').includes('version-hook'));
+  const psql = await site.connect('carol');
+  await psql.query('SELECT 1');
+  assert.match((await upgrade('--to', STAND_IN_VERSIONS.crashing)).out, /rolled-back/);
+  assert.equal(await psql.query("SELECT 'last words'"), 'last words');
+  process.kill(Number(old), 'SIGKILL');
+  const [{ id }] = JSON.parse((await asAdmin('recordings', 'ls', '--user', 'carol', '--json')).out);
+  const exported = () => asAdmin('recordings', 'export', id).then(({ status, out }) => `${status} ${out}`);
+  await eventually(exported, /^0 [^]*last words/);
+  await sessions.bob.use('still-served');
+});
+
 test('stopping the agent warns in the terminal, and completes the recordings', LIMIT, async () => {
   await site.kill('berlin/a1', 'SIGTERM');
   await sessions.bob.closed;
   assert.match(sessions.bob.output, /xylem: the agent is stopping or restarting, so this session closes in 2s/);
-  assert.match(await sessions.bob.psql.query('SELECT 1'), /the agent is stopping or restarting/);
+  assert.match(await sessions.bob.psql.query('SELECT 1'), /the agent was upgraded/);
   await eventually(countFinished, /2/);
   await assertRecorded('bob');
   const left = readdirSync(site.deployment.joined.agentDirectory('berlin', 'a1'));

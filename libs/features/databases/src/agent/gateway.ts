@@ -16,6 +16,7 @@ import type { DatabaseDial } from './session.ts';
 const CLOSING_MS = 1_000;
 const LAST_SWEEP_MS = 10_000;
 const STOPPING = 'the agent is stopping or restarting; connect again';
+const REPLACED = 'the agent was upgraded, and its previous version is exiting; connect again';
 
 /** Serves the dials to the agent's databases. The rest of this directory is loaded only if there is one. */
 export class DatabaseGateway implements AgentFeature {
@@ -60,9 +61,9 @@ export class DatabaseGateway implements AgentFeature {
     return nodeDialFailure('refused', 'the agent cannot serve this database; see its log');
   }
 
-  async retire(): Promise<void> {
+  async releaseFiles(name: string): Promise<void> {
     this.#isRetired = true;
-    await (await this.#recovery)?.retire();
+    await (await this.#recovery)?.moveAside(name);
   }
 
   /** Closes the remaining sessions shortly before the deadline, while the tunnels can still carry the reason. */
@@ -88,7 +89,7 @@ export class DatabaseGateway implements AgentFeature {
   #stop(): void {
     this.#isStopped = true;
     clearTimeout(this.#drainTimer);
-    for (const database of this.#all) database.interruptSessions(STOPPING);
+    for (const database of this.#all) database.interruptSessions(this.#isRetired ? REPLACED : STOPPING);
   }
 
   async #load(): Promise<void> {
@@ -96,6 +97,7 @@ export class DatabaseGateway implements AgentFeature {
     const recovery = await (this.#recovery ??= import('./journal-recovery.ts').then((loaded) =>
       loaded.JournalRecovery.open(this.#journalFile, this.#deps),
     ));
+    await recovery.adoptOrphans();
     if (this.#isStopped) return;
     const { databases } = this.#nodes;
     for (const [name, database] of this.#current) {

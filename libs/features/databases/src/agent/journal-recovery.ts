@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
 import { readdir } from 'node:fs/promises';
-import { basename, dirname } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { errorMessage, nextBackoffMs } from '@xylem/base';
 import { Journal, recoverRecording } from '@xylem/recordings';
@@ -13,27 +13,40 @@ const RETRY = { minMs: 250, maxMs: 30_000 } as const;
 export class JournalRecovery {
   readonly journal: Journal;
   readonly #deps: AgentRecordingsDeps;
+  readonly #path: string;
+  readonly #adopted = new Map<string, Promise<JournalRecovery>>();
   #isClosed = false;
 
   private constructor(path: string, deps: AgentRecordingsDeps) {
     this.journal = new Journal(path, deps.onProblem);
+    this.#path = path;
     this.#deps = deps;
   }
 
   static async open(path: string, deps: AgentRecordingsDeps): Promise<JournalRecovery> {
     const recovery = new JournalRecovery(path, deps);
     for (const id of await recovery.journal.load()) void recovery.deliver(id);
-    for (const name of await readdir(dirname(path)).catch(() => [])) {
-      const [, base, pid] = /^(.*)\.(\d+)$/.exec(name) ?? [];
-      // A retired process was killed before it had delivered its journal.
-      if (base === basename(path) && !existsSync(`/proc/${pid}`)) await JournalRecovery.open(`${path}.${pid}`, deps);
-    }
     return recovery;
   }
 
-  /** Moves the journal aside, so that the agent's next process does not end the recordings that are still running. */
-  retire(): Promise<void> {
-    return this.journal.addSuffix(`.${process.pid}`);
+  /** Delivers the journals that retired processes have left. */
+  async adoptOrphans(): Promise<void> {
+    const directory = dirname(this.#path);
+    for (const file of await readdir(directory).catch(() => [])) {
+      const [, base, name = ''] = /^(.*)\.(r\w+)$/.exec(file) ?? [];
+      if (base !== basename(this.#path) || this.#adopted.has(name) || existsSync(join(directory, 'handover', name)))
+        continue;
+      this.#adopted.set(name, JournalRecovery.open(join(directory, file), this.#deps));
+    }
+  }
+
+  /** Renames the journal, so that the agent's next process does not end the recordings that are still running. */
+  async moveAside(name: string): Promise<void> {
+    await Promise.all([this.journal.addSuffix(`.${name}`), this.#closeAdopted()]);
+  }
+
+  async #closeAdopted(): Promise<void> {
+    for (const adopted of this.#adopted.values()) await (await adopted).close();
   }
 
   /** Never rejects. */
@@ -55,8 +68,8 @@ export class JournalRecovery {
     uplink.close();
   }
 
-  close(): Promise<void> {
+  async close(): Promise<void> {
     this.#isClosed = true;
-    return this.journal.close();
+    await Promise.all([this.journal.close(), this.#closeAdopted()]);
   }
 }
