@@ -121,6 +121,8 @@ class Planner {
     for (const [id, { resource, ownership }] of this.#deployment.resources) {
       if (ownership?.owner !== owner || declarations.has(id)) continue;
       const change = { ...ownership, source: NO_SOURCE };
+      if (prune && resource.kind === 'Policy')
+        this.warnings.push('the files contain no policy, so every current rule stays in force');
       if (prune && resource.kind !== 'Policy') {
         this.changes.push({ ...change, action: 'remove', before: resource });
         this.outcome.delete(id);
