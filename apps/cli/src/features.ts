@@ -1,5 +1,5 @@
 /**
- * The features of `xylem`. A process keeps what it loads in memory, and ssh starts `xylem` two or three times for each
+ * The features of `xylem`. A process keeps what it loads in memory, and ssh and kubectl start `xylem` for each
  * connection, so a feature has a smaller part for each process that does not need all of it.
  */
 import type { CliFeature } from '@xylem/client/feature';
@@ -8,8 +8,9 @@ type Load = () => Promise<{ readonly FEATURE: CliFeature }>;
 
 interface Parts {
   readonly all: Load;
-  /** The part for `xylem connect`, which also has the commands in `connectCommands`. */
+  /** The part for `xylem connect` and `xylem ls`. */
   readonly connect?: Load;
+  /** Its frequent commands, which are in `connect`, or else in `all`. */
   readonly connectCommands?: readonly string[];
   /** The part for the background client of `xylem up`. */
   readonly background?: Load;
@@ -17,7 +18,11 @@ interface Parts {
 
 /** In the order of their commands in the help, and of their findings in `xylem doctor`. */
 const FEATURES: readonly Parts[] = [
-  { all: () => import('@xylem/kubectl/cli') },
+  {
+    all: () => import('@xylem/kubectl/cli'),
+
+    connectCommands: ['kubernetes-credential'],
+  },
   {
     all: () => import('@xylem/databases/cli'),
     connect: () => import('@xylem/databases/cli/dial'),
@@ -33,10 +38,15 @@ const FEATURES: readonly Parts[] = [
   { all: () => import('@xylem/names/cli'), background: () => import('@xylem/names/client') },
 ];
 
-/** The commands that need only the `connect` parts. */
-export const CONNECT_COMMANDS = ['connect', ...FEATURES.flatMap(({ connectCommands = [] }) => connectCommands)];
+/** The features' commands that need only the `connect` parts. */
+export const CONNECT_COMMANDS = FEATURES.flatMap(({ connectCommands = [] }) => connectCommands);
 
-export async function loadFeatures(part: 'all' | 'connect' | 'background'): Promise<readonly CliFeature[]> {
-  const loaders = FEATURES.flatMap((parts) => parts[part] ?? []);
+export async function loadFeatures(
+  part: 'all' | 'connect' | 'background',
+  command = '',
+): Promise<readonly CliFeature[]> {
+  const loaders = FEATURES.flatMap(
+    (parts) => parts[part] ?? (parts.connectCommands?.includes(command) === true ? parts.all : []),
+  );
   return Promise.all(loaders.map(async (load) => (await load()).FEATURE));
 }

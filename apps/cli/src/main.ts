@@ -12,10 +12,19 @@ import { clearProgress } from '@xylem/client/terminal/progress';
 import { canRedraw } from '@xylem/client/terminal/terminal';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { REPORT_READINESS_COMMAND, SERVER_REGISTRY_COMMAND, SUPERVISE_COMMAND } from '@xylem/client/host/self-command';
+import type { AddCommand } from './commands/base-program.ts';
 import { SERVICES, startService, superviseService } from './host/services.ts';
 import { CONNECT_COMMANDS, loadFeatures } from './features.ts';
 
 const CONNECTION_OPTION = /^--(?:profile|root|identity-dir|domain|timeout-ms|config|transport)(=|$)/;
+
+/** The commands that start often or keep running, and therefore do without the rest of the command tree. */
+const FREQUENT_COMMANDS = new Map<string, () => Promise<AddCommand>>([
+  ['connect', async () => (await import('./commands/connect/connect.ts')).addConnectCommand],
+  ['ls', async () => (await import('./commands/connect/ls.ts')).addListCommand],
+  ['profiles', async () => (await import('./commands/account/profiles.ts')).addProfilesCommand],
+  ['up', async () => (await import('./commands/background/commands.ts')).addBackgroundCommands],
+]);
 
 let hasPrinted = false;
 
@@ -29,27 +38,29 @@ async function run([command = '', ...rest]: readonly string[]): Promise<void> {
   if (command === SUPERVISE_COMMAND) return superviseService(rest);
   if (command === SERVER_REGISTRY_COMMAND) return (await import('./host/server/own-registry.ts')).runOwnRegistry(rest);
   if (command === REPORT_READINESS_COMMAND) return (await import('./host/readiness.ts')).reportReadiness(rest);
-  const part = isConnectCommand([command, ...rest]) ? 'connect' : 'all';
-  const { createProgram } = await (command === 'up'
-    ? import('./commands/background/program.ts')
-    : part === 'connect'
-      ? import('./commands/connect/program.ts')
-      : import('./commands/program.ts'));
+  const name = findCommandName([command, ...rest]);
+  const own = FREQUENT_COMMANDS.get(name);
+  const part = own !== undefined || CONNECT_COMMANDS.includes(name) ? 'connect' : 'all';
   // The background client loads its own part of the features.
-  const features = command === 'up' ? [] : await loadFeatures(part);
-  const { describeFailure } = await import('./commands/base-program.ts');
+  const features = name === 'up' ? [] : await loadFeatures(part, name);
+  const { createPartialProgram, describeFailure } = await import('./commands/base-program.ts');
   const { flushClientTraces } = await import('@xylem/client/dial/tracing');
   const { addLoginHooks } = await import('./commands/login-hooks.ts');
   const terminal: Terminal = {
     out: print,
     note,
-    color: process.env['NO_COLOR'] === undefined && canRedraw(1),
+    get color() {
+      return process.env['NO_COLOR'] === undefined && canRedraw(1);
+    },
     // Reading process.stdout opens it, so do it lazily: `xylem connect` needs exclusive use of the descriptor.
     get rows() {
       return canRedraw(1) ? process.stdout.rows : undefined;
     },
   };
-  const program = createProgram(terminal, features);
+  const program =
+    part === 'all'
+      ? (await import('./commands/program.ts')).createProgram(terminal, features)
+      : createPartialProgram(terminal, features, await own?.());
   const nameProfile = addLoginHooks(program, features, note);
   try {
     await program.parseAsync();
@@ -66,9 +77,9 @@ async function run([command = '', ...rest]: readonly string[]): Promise<void> {
 }
 
 /** After any unknown option, the full command tree decides. */
-function isConnectCommand([first = '', ...rest]: readonly string[]): boolean {
+function findCommandName([first = '', ...rest]: readonly string[]): string {
   const option = CONNECTION_OPTION.exec(first);
-  return option === null ? CONNECT_COMMANDS.includes(first) : isConnectCommand(rest.slice(option[1] === '=' ? 0 : 1));
+  return option === null ? first : findCommandName(rest.slice(option[1] === '=' ? 0 : 1));
 }
 
 function note(text: string): void {

@@ -6,6 +6,7 @@ import { VERSION } from '@xylem/service/version';
 import { backgroundFile } from '@xylem/client/background/control';
 import type { ControlRequest } from '@xylem/client/background/control';
 import { nextSignal } from '@xylem/client/terminal/signals';
+import { lendNodes } from '@xylem/client/cluster/requestable-nodes';
 import { readBackgroundDial } from '@xylem/client/dial/background-dial';
 import { disableProgress } from '@xylem/client/terminal/progress';
 import type { CliFeature } from '@xylem/client/feature';
@@ -97,6 +98,7 @@ export class BackgroundClient {
     const session = this.#profiles.sessionAt(request.directory);
     if (session === undefined) return null;
     if (request.kind === 'dial') return session.relay(socket, request.context, readBackgroundDial(request.open));
+    if (request.kind === 'nodes') return lendNodes(session.config, request.context, request.leaf);
     const { logins } = session;
     if (request.kind === 'factor') return logins.obtainFactor(request.target, request.refused);
     return (logins.login?.notAfterMs ?? 0) > Date.now() || logins.obtainLogin('a command', logins.login?.cert);

@@ -1,6 +1,7 @@
 /** The parts of the command tree that do not depend on which commands it has. */
 import { VERSION } from '@xylem/service/version';
 import { Command, CommanderError } from 'commander';
+import * as z from 'zod';
 import { checkAddressOptions } from '@xylem/client/terminal/address-paths';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { normalizeInput } from '@xylem/client/terminal/normalize-input';
@@ -8,7 +9,25 @@ import { withConnectionOptions } from '@xylem/client/options/common';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import type { CliFeature } from '@xylem/client/feature';
 import { setNameWatchers } from '@xylem/client/cluster/name-cache';
+import { addLegacyOptions } from './compat/options.ts';
 import { addTransportOption } from './transport-option.ts';
+
+export type AddCommand = (program: Command, terminal: Terminal, features: readonly CliFeature[]) => void;
+
+/** Builds a tree with one of the core's commands, or else with those of the features. */
+export function createPartialProgram(
+  terminal: Terminal,
+  features: readonly CliFeature[],
+  add: AddCommand = addFeatures,
+): Command {
+  // Generating a schema's parser takes longer than the few times that these commands use it.
+  z.config({ jitless: true });
+  const program = createBaseProgram(terminal);
+  add(program, terminal, features);
+  addLegacyOptions(program, terminal);
+  setNameWatchers(features);
+  return finishProgram(program);
+}
 
 export function createBaseProgram(terminal: Terminal): Command {
   return withConnectionOptions(new Command('xylem'))
@@ -28,7 +47,7 @@ export function createBaseProgram(terminal: Terminal): Command {
 
 /** Adds the features' commands, and lets them watch the names that any command caches. */
 export function addFeatures(program: Command, terminal: Terminal, features: readonly CliFeature[]): void {
-  for (const { addCommands } of features) addCommands?.(program, terminal);
+  for (const { addCommands } of features) addCommands?.(program, terminal, features);
   setNameWatchers(features);
 }
 

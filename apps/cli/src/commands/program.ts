@@ -2,6 +2,7 @@ import type { Command } from 'commander';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import type { CliFeature } from '@xylem/client/feature';
 import { addFeatures, createBaseProgram, finishProgram } from './base-program.ts';
+import type { AddCommand } from './base-program.ts';
 import { addAccessCommand } from './account/access.ts';
 import { addAccountCommands } from './account/account.ts';
 import { addAgentsCommand } from './admin/agents.ts';
@@ -99,7 +100,7 @@ const GROUPS = new Map([
   ['Other:', ['help', 'version']],
 ]);
 
-const COMMANDS: readonly ((program: Command, terminal: Terminal, features: readonly CliFeature[]) => void)[] = [
+const COMMANDS: readonly AddCommand[] = [
   addAccessCommand,
   addAccountCommands,
   addAgentsCommand,

@@ -71,7 +71,7 @@ export { CountQuota, RateQuota } from './quotas.ts';
 export { formatSshPublicKey, parseSshPublicKeys } from './ssh-public-keys.ts';
 export { formatTarget, parseTarget } from './target.ts';
 export type { Target } from './target.ts';
-export { errorMessage, toPrintableAscii, escapeUnprintable, quoteShellWord } from './text.ts';
+export { compareNames, errorMessage, toPrintableAscii, escapeUnprintable, quoteShellWord } from './text.ts';
 export { MAX_TIMER_MS, roundDown, truncateToSeconds } from './time.ts';
 export type { Clock, Instant, Random } from './time.ts';
 export { upgradeRequiredMessage } from './compat/format-1.ts';

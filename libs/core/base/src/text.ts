@@ -26,3 +26,10 @@ export function errorMessage(thrown: unknown): string {
 export function quoteShellWord(word: string): string {
   return /^[\w%+,./:=@-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }
+
+/** Orders DNS names so that `web2` precedes `web10`. A collator would take 8 ms to load. */
+export function compareNames(a: string, b: string): number {
+  const pad = (name: string): string => name.replaceAll(/\d+/g, (digits) => digits.padStart(20, '0'));
+  const [left, right] = [pad(a), pad(b)];
+  return Number(left > right) - Number(left < right);
+}

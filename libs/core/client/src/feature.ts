@@ -17,7 +17,7 @@ import type { LabelledNode } from './cluster/node-selection.ts';
 export type LoginUse = 'none' | 'connects' | 'for-program';
 
 export interface CliFeature extends DialHooks, HostHooks, NameWatcher {
-  readonly addCommands?: (program: Command, terminal: Terminal) => void;
+  readonly addCommands?: (program: Command, terminal: Terminal, hooks: readonly DialHooks[]) => void;
   /** Places the feature's commands in the full help: each list follows the core's command that is its key. */
   readonly listedAfter?: Readonly<Record<string, readonly string[]>>;
   readonly loginUse?: (command: Command) => LoginUse | undefined;

@@ -42,8 +42,10 @@ const SCHEME_PORTS = new Map([
 export function parseAddress(text: string, defaultPort?: number): HostPort | undefined {
   const [, scheme = '', authority = text.trim()] = URL_FORM.exec(text.trim()) ?? [];
   // `::1:80` could be an address or an address with a port, so it needs brackets.
-  if (isIPv6(authority) && isIPv6(authority.replace(/:\d+$/, '')) && /:\d+$/.test(authority)) return undefined;
-  const bracketed = scheme === '' && isIPv6(authority) ? `[${authority}]` : authority;
+  // The first call of isIPv6 takes 5 ms, which every command would pay.
+  const isBare = /:.*:/.test(authority) && isIPv6(authority);
+  if (isBare && isIPv6(authority.replace(/:\d+$/, '')) && /:\d+$/.test(authority)) return undefined;
+  const bracketed = scheme === '' && isBare ? `[${authority}]` : authority;
   const [, host = '', digits] = /^(\[[^\]]+\]|[^:/@\s]+)(?::(\d+))?\/?$/.exec(bracketed) ?? [];
   const port = digits ?? SCHEME_PORTS.get(scheme.toLowerCase()) ?? defaultPort;
   // An IPv6 zone is an interface name, whose case matters.

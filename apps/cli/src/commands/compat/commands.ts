@@ -1,5 +1,3 @@
-import { VERSION } from '@xylem/service/version';
-import { CommanderError, Option } from 'commander';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
@@ -9,7 +7,8 @@ import { parseIdentityArgument } from '../admin/identities.ts';
 import { explainUnlock } from './identities.ts';
 import { joinService, skipRegistryJoin } from './join.ts';
 import type { LegacyJoinFlags } from './join.ts';
-import { FORMAT_1_COMMANDS, GLOBAL_OPTIONS, LEGACY_COMMANDS } from './names.ts';
+import { LEGACY_COMMANDS } from './names.ts';
+import { addLegacyOptions } from './options.ts';
 
 /** Registers the hidden commands and options of 0.1. Call it after all current commands are registered. */
 export function addLegacyCommands(program: Command, terminal: Terminal): void {
@@ -17,12 +16,7 @@ export function addLegacyCommands(program: Command, terminal: Terminal): void {
   addJoinCommands(program, terminal);
   addAdminCommands(program, terminal);
   refuseRegistryRevocation(commandAt(program, 'identities revoke'));
-  for (const command of program.commands) {
-    for (const each of [command, ...command.commands]) {
-      const path = each === command ? command.name() : `${command.name()} ${each.name()}`;
-      if (FORMAT_1_COMMANDS.some((name) => name === path || name === command.name())) addGlobalOptions(each, terminal);
-    }
-  }
+  addLegacyOptions(program, terminal);
 }
 
 function addJoinCommands(program: Command, terminal: Terminal): void {
@@ -81,18 +75,6 @@ function addHidden(program: Command, terminal: Terminal, path: keyof typeof LEGA
     .command(name, { hidden: true })
     .description(warning)
     .hook('preAction', () => terminal.note(`warning: ${warning}\n`));
-}
-
-function addGlobalOptions(command: Command, terminal: Terminal): void {
-  for (const { flags, repeatable } of GLOBAL_OPTIONS) {
-    const option = new Option(flags).hideHelp();
-    if (command.options.some(({ long }) => long === option.long)) continue;
-    command.addOption(repeatable ? option.argParser(append) : option);
-  }
-  command.addOption(new Option('--version').hideHelp()).on('option:version', () => {
-    terminal.out(`${VERSION}\n`);
-    throw new CommanderError(STATUS.ok, 'commander.version', VERSION);
-  });
 }
 
 function commandAt(program: Command, path: string): Command {

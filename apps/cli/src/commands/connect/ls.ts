@@ -1,4 +1,4 @@
-import { formatPort, escapeUnprintable } from '@xylem/base';
+import { compareNames, formatPort, escapeUnprintable } from '@xylem/base';
 import { formatExpiry } from '@xylem/policy';
 import { formatApproximateDuration, formatColumns } from '@xylem/status';
 import { formatLabelSelector, formatLabels } from '@xylem/policy/labels';
@@ -143,7 +143,7 @@ function listText(response: access.ListNodesResponse, nodes: readonly LabelledNo
       restriction === undefined ? '' : `${escapeUnprintable(restriction)} by its owner`,
       offline === undefined ? '' : `OFFLINE for ${formatApproximateDuration(offline.absentMs)}`,
     ])
-    .toSorted(([a = ''], [b = '']) => a.localeCompare(b, 'en', { numeric: true }));
+    .toSorted(([a = ''], [b = '']) => compareNames(a, b));
   const headings = ['NODE', 'PORTS', 'DATABASE', 'LABELS', 'SELF-REPORTED', 'ACCESS ENDS', '', ''];
   const isUsed = headings.map((_, column) => column < 2 || rows.some((row) => row[column] !== ''));
   const table = [headings, ...rows].map((row) => row.filter((_, column) => isUsed[column]));

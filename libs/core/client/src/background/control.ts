@@ -13,7 +13,10 @@ import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { parseJson } from '@xylem/base';
+import { clientTransport } from '@xylem/net';
+import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';
+import type { ClientConfig } from '../profiles/config.ts';
 import { configDirectory } from '../profiles/profiles.ts';
 
 /** How long a command that can work alone waits for a background client that is stopped or busy. */
@@ -39,6 +42,8 @@ export const controlRequestSchema = z.discriminatedUnion('kind', [
   z.object({ kind: z.literal('factor'), directory: z.string(), target: z.string(), refused: z.string().optional() }),
   /** `open` is a xylem.carry.v1.Open in base64. `context` stands for the command's settings and login. */
   z.object({ kind: z.literal('dial'), directory: z.string(), context: z.string(), open: z.base64() }),
+  /** Asks a root proxy, and returns its ListNodesResponse in base64. */
+  z.object({ kind: z.literal('nodes'), directory: z.string(), context: z.string(), leaf: z.string() }),
 ]);
 export type ControlRequest = z.output<typeof controlRequestSchema>;
 
@@ -54,6 +59,11 @@ export function readControlEndpoint(base?: string): ControlEndpoint | undefined 
   } catch {
     return undefined;
   }
+}
+
+/** Returns the settings that a command must have in common with the background client to use its connections. */
+export function describeSettings({ root, isRootGiven, domain }: ClientConfig): string {
+  return JSON.stringify([VERSION, domain, root, isRootGiven, clientTransport()?.modeFor(root[0] ?? '')]);
 }
 
 export function writeControlMessage(socket: Socket, message: unknown): void {

@@ -1,5 +1,5 @@
 /** Selects nodes by label, for `xylem ls` and `xylem exec`. */
-import { isName } from '@xylem/base';
+import { compareNames, isName } from '@xylem/base';
 import {
   decodeSiteLabels,
   getNodeLabels,
@@ -102,5 +102,5 @@ export function indexHosts(nodes: readonly LabelledNode[], port: number): Readon
       STATUS.protocol,
       `the root proxy listed an invalid node name: ${JSON.stringify(invalid[0])}`,
     );
-  return new Map(hosts.toSorted(([a], [b]) => a.localeCompare(b, 'en', { numeric: true })));
+  return new Map(hosts.toSorted(([a], [b]) => compareNames(a, b)));
 }

@@ -1,10 +1,17 @@
 /** The nodes that the user can reach only through an access request. */
-import { isName } from '@xylem/base';
+import { resolve } from 'node:path';
+import { compareNames, isName } from '@xylem/base';
 import { formatAccessDuration } from '@xylem/policy';
 import { formatLabelSelector, matchesLabelSelector, parseLabels } from '@xylem/policy/labels';
 import type { LabelSelector } from '@xylem/policy/labels';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
+import {
+  connectToBackground,
+  describeSettings,
+  readControlEndpoint,
+  sendControlRequest,
+} from '../background/control.ts';
 import { shellCommand } from '../terminal/quoting.ts';
 import type { ClientConfig } from '../profiles/config.ts';
 import { listDatabases, rememberDatabases } from './known-databases.ts';
@@ -12,6 +19,7 @@ import { withRootProxy } from './root-proxy-client.ts';
 
 const SUGGESTED_DURATION_MS = 3_600_000;
 const MAX_NAMED = 5;
+const BORROW_MS = 3_000;
 
 /**
  * Lists the user's nodes, and those that the user can request. Older root proxies omit the latter.
@@ -19,11 +27,37 @@ const MAX_NAMED = 5;
  * @param leaf The site to list, or an empty string for all sites.
  */
 export async function fetchNodes(config: ClientConfig, leaf: string): Promise<access.ListNodesResponse> {
-  const response = await withRootProxy(config, (root) =>
-    root.unary(AccessService.listNodes, { leaf, includeRequestable: true }, config.timeoutMs),
-  );
+  const response = (await borrowNodes(config, leaf)) ?? (await askForNodes(config, leaf));
   rememberDatabases(config.identityDir, listDatabases(response));
   return response;
+}
+
+function askForNodes(config: ClientConfig, leaf: string): Promise<access.ListNodesResponse> {
+  return withRootProxy(config, (root) =>
+    root.unary(AccessService.listNodes, { leaf, includeRequestable: true }, config.timeoutMs),
+  );
+}
+
+/** Has `xylem up` ask, because it has loaded TLS and gRPC already. After any failure, the command asks by itself. */
+async function borrowNodes(config: ClientConfig, leaf: string): Promise<access.ListNodesResponse | undefined> {
+  const socket = readControlEndpoint()?.pid === process.pid ? 'absent' : await connectToBackground();
+  if (typeof socket === 'string') return undefined;
+  const request = {
+    kind: 'nodes',
+    directory: resolve(config.identityDir),
+    context: describeSettings(config),
+    leaf,
+  } as const;
+  const answer = await sendControlRequest(socket, request, Math.min(BORROW_MS, config.timeoutMs));
+  return typeof answer === 'string'
+    ? AccessService.listNodes.responseDeserialize(Buffer.from(answer, 'base64'))
+    : undefined;
+}
+
+/** Answers a `nodes` request in the background client. */
+export async function lendNodes(config: ClientConfig, context: string, leaf: string): Promise<string | null> {
+  if (context !== describeSettings(config)) return null;
+  return AccessService.listNodes.responseSerialize(await askForNodes(config, leaf)).toString('base64');
 }
 
 /**
@@ -41,7 +75,7 @@ export function selectRequestable(
     .filter(({ name, leaf }) => isName(name) && isName(leaf))
     .map(({ extendedLabels, ...node }) => ({ ...node, labels: [...node.labels, ...(extendedLabels?.pairs ?? [])] }))
     .filter(({ labels }) => matchesLabelSelector(selector, parseLabels(labels)))
-    .toSorted((a, b) => formatNodeName(a).localeCompare(formatNodeName(b), 'en', { numeric: true }));
+    .toSorted((a, b) => compareNames(formatNodeName(a), formatNodeName(b)));
 }
 
 export function formatNodeName({ name, leaf }: Pick<access.RequestableNode, 'name' | 'leaf'>): string {

@@ -16,12 +16,12 @@ import {
   ResumeScheduler,
 } from '@xylem/connection';
 import type { DialOutcome, EarlyDataSource, ResumeResult, Endpoint } from '@xylem/connection';
-import { checkDescriptorReserve, clientTransport } from '@xylem/net';
+import { checkDescriptorReserve } from '@xylem/net';
 import { parseIdentity, readUriSansFromPem, verifyHostKey } from '@xylem/pki';
 import type { FileTlsSource } from '@xylem/pki';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/platform';
-import { VERSION } from '@xylem/service/version';
 import type { carry } from '@xylem/wire';
+import { describeSettings } from '../background/control.ts';
 import { fetchNames, openIdentity } from '../cluster/root-proxy-client.ts';
 import type { ClientConfig } from '../profiles/config.ts';
 import { CommandError, OverloadError, STATUS, exitStatusForDial } from '../terminal/exit.ts';
@@ -265,9 +265,7 @@ export class Dialler {
 
   /** Everything that two processes must have in common for one to dial in place of the other. */
   #context(): string {
-    const { root, isRootGiven, domain } = this.#config;
-    const route = [root, isRootGiven, clientTransport()?.modeFor(root[0] ?? '')];
-    return JSON.stringify([VERSION, domain, route, this.#tls.current().cert]);
+    return describeSettings(this.#config) + this.#tls.current().cert;
   }
 
   /** Dials for another command, and relays between the two lanes. Rejects if the command must dial by itself. */

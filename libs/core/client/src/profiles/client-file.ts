@@ -31,6 +31,9 @@ const remembered = z.object({
 const optionalText = z.string().optional().catch(undefined);
 const peeked = remembered.extend({ identityDir: optionalText, transport: optionalText });
 
+/** A command reads the same file several times. */
+let lastPeeked: { readonly text: string; readonly settings: z.output<typeof peeked> } | undefined;
+
 /** The settings of the last login, which are the defaults for the next one. */
 export interface RememberedLogin {
   readonly root: readonly string[];
@@ -54,7 +57,10 @@ export function isSamePath(left: string, right: string): boolean {
 export function peekSettings(file: string): z.output<typeof peeked> {
   try {
     // A pipe can be read only once.
-    return peeked.parse(statSync(file).isFile() ? parseDocument(removeByteOrderMarks(readInputFile(file))).toJS() : {});
+    const text = statSync(file).isFile() ? readInputFile(file) : '{}';
+    if (lastPeeked?.text !== text)
+      lastPeeked = { text, settings: peeked.parse(parseDocument(removeByteOrderMarks(text)).toJS()) };
+    return lastPeeked.settings;
   } catch {
     return { root: [], oidc: false };
   }

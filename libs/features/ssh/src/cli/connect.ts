@@ -5,14 +5,15 @@ import { addSshCommands } from './commands/ssh.ts';
 import { addSshPrepareCommand } from './commands/ssh-prepare.ts';
 import { addSshLoginCommand } from './compat/ssh-login.ts';
 import { addSshConnectOptions, runSshConnect } from './commands/connect.ts';
+import { fetchAnsibleInventory } from './fleet/ansible-inventory.ts';
 import { forgetSshLogin } from './openssh/certificate-file.ts';
 import { addSshPatterns } from './openssh/installation.ts';
 
 const CONNECTING: ReadonlySet<string> = new Set(['exec', 'scp', 'ssh', 'ssh-login']);
 
 export const FEATURE = {
-  addCommands: (program, terminal) => {
-    for (const add of [addSshCommands, addSshPrepareCommand, addSshLoginCommand]) add(program, terminal);
+  addCommands: (program, terminal, hooks) => {
+    for (const add of [addSshCommands, addSshPrepareCommand, addSshLoginCommand]) add(program, terminal, hooks);
   },
   loginUse(command) {
     if (command.name() === 'connect') return command.getOptionValue('ssh') === true ? 'for-program' : undefined;
@@ -21,5 +22,10 @@ export const FEATURE = {
   },
   connectMode: { name: 'ssh', addOptions: addSshConnectOptions, run: runSshConnect },
   onAccessEnded: (identityDir, target) => forgetSshLogin(identityDir, formatTarget(target)),
-  onNamesCached: addSshPatterns,
+  onNamesCached: (...names) => addSshPatterns(...names),
+  listFormat: {
+    name: 'ansible',
+    description: 'print an Ansible inventory of the SSH nodes, with a group for each site and label',
+    format: (config, nodes) => fetchAnsibleInventory(config, nodes),
+  },
 } satisfies CliFeature;

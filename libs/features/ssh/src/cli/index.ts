@@ -4,7 +4,6 @@ import { addExecCommand } from './fleet/exec.ts';
 import { addSshConfigCommand } from './commands/ssh-config.ts';
 import { addSshAuthorityCommand } from './commands/ssh-authority.ts';
 import { addCreateAccountCommand } from './commands/create-account.ts';
-import { fetchAnsibleInventory } from './fleet/ansible-inventory.ts';
 import { findOpenSshProblem } from './openssh/program.ts';
 import { updateSshTrust } from './sshd/node-trust.ts';
 import { SSH_JOIN } from './sshd/join.ts';
@@ -21,15 +20,10 @@ const COMMANDS = [
 
 export const FEATURE: CliFeature = {
   ...CONNECT,
-  addCommands(program, terminal) {
-    for (const add of COMMANDS) add(program, terminal);
+  addCommands(program, terminal, hooks) {
+    for (const add of COMMANDS) add(program, terminal, hooks);
   },
   listedAfter: { ls: ['ssh', 'scp', 'exec'], access: ['ssh-config', 'ssh-authority'] },
-  listFormat: {
-    name: 'ansible',
-    description: 'print an Ansible inventory of the SSH nodes, with a group for each site and label',
-    format: fetchAnsibleInventory,
-  },
   diagnoseClient() {
     const text = findOpenSshProblem();
     return text === undefined ? [] : [{ state: 'warn', what: 'ssh', text }];

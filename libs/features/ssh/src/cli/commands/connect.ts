@@ -22,16 +22,16 @@ import { runAsProxyCommand } from '../openssh/proxy-command.ts';
 import { explainUncertifiedLogin } from '../openssh/certificates.ts';
 import { saveHostKey } from '../openssh/node-files.ts';
 
-interface ConnectFlags {
+export interface ConnectFlags {
   readonly login?: string;
   readonly checkLogin?: boolean;
   /** Where `xylem ssh` expects the agent that signs a port-bound login, and the user's own agent behind it. */
-  readonly signer?: string;
-  readonly ownAgent?: string;
+  readonly signer?: string | undefined;
+  readonly ownAgent?: string | undefined;
 }
 
 /** Like `connectTo`, but also saves the host key and announces the login. */
-async function connectForSsh(
+export async function connectForSsh(
   config: ClientConfig,
   address: string,
   socket: Duplex,

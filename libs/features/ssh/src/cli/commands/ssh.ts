@@ -2,7 +2,9 @@ import { spawn } from 'node:child_process';
 import { renameSync, writeFileSync } from 'node:fs';
 import { constants, userInfo } from 'node:os';
 import { basename, dirname, isAbsolute, join } from 'node:path';
+import type { Duplex } from 'node:stream';
 import { escapeUnprintable } from '@xylem/base';
+import { withDeadline } from '@xylem/net';
 import { forwardSignal, windowsSshCommand } from '@xylem/platform';
 import { makePrivateDirectory } from '@xylem/pki';
 import type { Command } from 'commander';
@@ -18,6 +20,7 @@ import { shellCommand, sshConfigPath, sshProxyArguments } from '@xylem/client/te
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { installedCommand } from '@xylem/client/host/self-command';
 import { splitFullName, useTransportOf } from '@xylem/client/profiles/full-names';
+import type { DialHooks } from '@xylem/client/dial/dial-hooks';
 import { findPortBound } from '../openssh/certificate-file.ts';
 import type { CachedSshLogin } from '../openssh/certificate-file.ts';
 import { createSignerPath } from '../openssh/signer.ts';
@@ -42,7 +45,15 @@ import {
   userOption,
 } from '../openssh/options.ts';
 import type { SshOption, SshSetup } from '../openssh/options.ts';
+import { openSshPipes } from '../openssh/pipes.ts';
+import { runAsProxyCommand } from '../openssh/proxy-command.ts';
 import { loadSshSetup } from '../openssh/setup.ts';
+import { connectForSsh } from './connect.ts';
+import type { ConnectFlags } from './connect.ts';
+
+/** Time allowed after ssh has exited for the connection to close, and then for traces to be sent. */
+const CLOSE_MS = 1_000;
+const EXIT_MS = 1_000;
 
 /** Overrides the settings in the user's ssh configuration that do not suit a run on many nodes. */
 const UNATTENDED_OPTIONS = [
@@ -70,17 +81,25 @@ function selectSetup(self: Command, host: string): { readonly setup: SshSetup; r
  * Runs the system's ssh and resolves with its exit status. Rejects with a CommandError if the policy does not allow the
  * login name.
  */
-async function runSsh(self: Command, args: readonly string[], note: (text: string) => void): Promise<number> {
+async function runSsh(
+  self: Command,
+  args: readonly string[],
+  note: (text: string) => void,
+  hooks: readonly DialHooks[],
+): Promise<number> {
   const asked = resolveDestination(args);
   if (typeof asked === 'number') return asked;
   const { port, hasLocalCommand } = asked;
   const { setup, name: typed } = selectSetup(self, asked.host);
   const host = await completeNodeName(setup.config, typed, 'reachable-first', Number(port));
   const target = normalizeTarget(`${host}:${port}`);
-  const { login, as, loginOptions } = await resolveLoginOrRequest(setup, target, asked, note);
+  const { login, as, loginOptions, connectFlags } = await resolveLoginOrRequest(setup, target, asked, note);
+  const pipes = openSshPipes(args, asked.settings);
   // Another program may expect the socket at a path that it gave literally.
   const hasLiteralControlPath = args.some((arg) => /^(?:-o *)?ControlPath[ =][^%]*$/i.test(arg));
   const options = [
+    // ssh uses the first value of an option.
+    ...(pipes === undefined ? [] : [['ProxyCommand', pipes.proxyCommand]]),
     ...loginOptions,
     ...hostKeyOptions(asked.settings),
     ...(login === undefined || login.portBound !== undefined
@@ -99,7 +118,14 @@ async function runSsh(self: Command, args: readonly string[], note: (text: strin
   const isLoggedIn = watchSshNotification('logged-in');
   const isFailureReported = watchSshNotification('connect-failed');
   const before = hostKeyModifiedAt(setup.config, target);
-  const status = await runProgram('ssh', [...options.flatMap(([name, value]) => ['-o', `${name}=${value}`]), ...args]);
+  const exited = runProgram('ssh', [...options.flatMap(([name, value]) => ['-o', `${name}=${value}`]), ...args]);
+  const connect = (socket: Duplex): Promise<void> =>
+    connectForSsh(setup.config, target, socket, note, connectFlags, hooks);
+  // A failure is printed there, and ends ssh.
+  const carried = pipes && runAsProxyCommand(process.pid, note, connect, pipes.socket).catch(() => undefined);
+  const status = await exited;
+  // Without a clean close, the agent would wait for the connection to resume.
+  if (carried !== undefined) await withDeadline(carried, CLOSE_MS, () => void pipes?.socket.destroy());
   // The node was reached but authentication failed, or the user cancelled the password prompt.
   if (
     status !== 0 &&
@@ -111,6 +137,8 @@ async function runSsh(self: Command, args: readonly string[], note: (text: strin
   ) {
     note(formatLoginRejected(target, as, login));
   }
+  // A dial that ssh did not wait for would keep the process alive.
+  setTimeout(() => process.exit(status), EXIT_MS).unref();
   return status;
 }
 
@@ -119,6 +147,8 @@ interface ResolvedLogin {
   /** The account to log in as. */
   readonly as: string;
   readonly loginOptions: readonly SshOption[];
+  /** The flags of the ProxyCommand in `loginOptions`. */
+  readonly connectFlags: ConnectFlags;
 }
 
 /** Like `resolveLogin`, but in a terminal it offers to request a login that needs an approval, and waits for that. */
@@ -168,7 +198,7 @@ async function resolveLogin(
         ] as const)),
     ...routeOptions(setup, target, login && sshProxyArguments(['--login', as, ...signerFlags])),
   ];
-  return { login, as, loginOptions };
+  return { login, as, loginOptions, connectFlags: login ? { login: as, signer, ownAgent: agent } : {} };
 }
 
 /**
@@ -292,7 +322,7 @@ function resolveDestination(args: readonly string[]): Destination | number {
 }
 
 /** Registers `xylem ssh` and `xylem scp`. */
-export function addSshCommands(program: Command, terminal: Terminal): void {
+export function addSshCommands(program: Command, terminal: Terminal, hooks: readonly DialHooks[]): void {
   const note = (text: string): void => terminal.note(text);
   program
     .command('ssh')
@@ -303,7 +333,7 @@ export function addSshCommands(program: Command, terminal: Terminal): void {
     .allowUnknownOption()
     .passThroughOptions()
     .action(async (args: readonly string[], _: unknown, self: Command) => {
-      process.exitCode = await runSsh(self, args, note);
+      process.exitCode = await runSsh(self, args, note, hooks);
     });
   program
     .command('scp')

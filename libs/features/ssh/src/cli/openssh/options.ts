@@ -57,7 +57,10 @@ export function hostKeyOptions(settings: SshSettings): readonly SshOption[] {
   const legacy = (settings('hostkeyalgorithms') ?? '').split(',').filter((name) => /^ssh-(?:rsa|dss)$/.test(name));
   return [
     // Since OpenSSH 8.2, a list that only extends the default makes ssh prefer the type of the key in known_hosts.
-    ...(isOpenSshBefore(8, 2) ? [] : [['HostKeyAlgorithms', ['+ssh-ed25519', ...legacy].join()] as const]),
+    // A keyword of 8.7 saves asking ssh for its version.
+    ...(settings('forkafterauthentication') === undefined && isOpenSshBefore(8, 2)
+      ? []
+      : [['HostKeyAlgorithms', ['+ssh-ed25519', ...legacy].join()] as const]),
     // OpenSSH before 8.5 rejects this keyword.
     ...(settings('knownhostscommand') === undefined ? [] : [['KnownHostsCommand', 'none'] as const]),
     ['VerifyHostKeyDNS', 'no'],

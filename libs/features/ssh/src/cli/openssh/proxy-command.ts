@@ -13,15 +13,16 @@ const SSH_EXIT_TIMEOUT_MS = 2_000;
  * signals `xylem ssh` to stop ssh. Standard output stays open until ssh exits, because ssh would otherwise print its
  * own errors about the closed connection.
  *
- * @param wrapperPid Process ID of `xylem ssh`.
+ * @param wrapperPid Process ID of `xylem ssh`, which may be this process.
  */
 export async function runAsProxyCommand(
   wrapperPid: number,
   note: (text: string) => void,
   connect: (socket: StdioDuplex) => Promise<void>,
+  socket = new StdioDuplex(),
 ): Promise<void> {
   const sshPid = process.ppid;
-  const socket = new StdioDuplex().forSsh().keepOpenOnError();
+  socket.forSsh().keepOpenOnError();
   try {
     await connect(socket);
   } catch (error) {
