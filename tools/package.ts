@@ -39,7 +39,7 @@ import {
 
 const root = dirname(import.meta.dirname);
 /** Maximum size of each release artifact. */
-const MAX_ARTIFACT_BYTES = 50_000_000;
+const MAX_ARTIFACT_BYTES = 55_000_000;
 
 function readRelease(): ReleaseArtifacts {
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { readonly version: string };

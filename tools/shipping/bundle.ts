@@ -1,45 +1,31 @@
 import { buildWebAssets } from '@xylem/web/build';
 import { build, transform } from 'esbuild';
-import type { Plugin } from 'esbuild';
+import type { BuildOptions, Plugin } from 'esbuild';
 import { readFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import protobuf from 'protobufjs';
 
-import { narrowIndexes } from './narrow-indexes.ts';
+import { toLazyCommonJs } from './lazy-imports.ts';
 
-const CLI = join('apps', 'cli', 'src', 'main.ts');
+const CLI = 'apps/cli/src/main.ts';
 /** esbuild is needed only to build the web UI, which the bundle already contains. */
 const NEVER_LOADED = ['esbuild'];
 /** Optional native modules that ssh2 works without. */
 const NATIVE = ['cpu-features', '*.node'];
 
-/** Service entry points start with a hashbang because they can also be run directly. */
-const HASHBANG = /^#!.*/;
 /** Modules that depend on class names. Preserving names in all modules would add about 5% to the cost of a dial. */
 const KEEP_NAMES = /\/(?:ssh2\/lib\/server|asn1js\/build\/index(?:\.es)?)\.js$/;
-
-/** Matches a chunk that esbuild generates for `import()` of a CommonJS package. It has only a default export. */
-const WRAPS_COMMONJS = /^export default require_\w+\(\);$/m;
-/** Adds the named exports that Node.js provides for a CommonJS package, so that the bundle behaves like the sources. */
-const NAMED_EXPORTS = `
-module.exports = Object.defineProperties({}, {
-  ...Object.getOwnPropertyDescriptors(module.exports.default),
-  default: { value: module.exports.default, enumerable: true },
-  __esModule: { value: true },
-});
-`;
 
 /** Self-contained CommonJS chunks, keyed by file name. `main.js` loads the others on demand. */
 export type Program = ReadonlyMap<string, string>;
 
 /**
- * Bundles all commands and services. A process retains the source of each chunk it loads, so splitting saves memory.
- * The output is ASCII except for comments, and is not minified so that stack traces stay readable.
+ * Bundles all commands and services, with a chunk for each module. The output is CommonJS, because a single executable
+ * application cannot load ES modules. It is ASCII except for comments, and not minified so that stack traces stay readable.
  */
 export async function bundleProgram(root: string, entryPoint: string = CLI): Promise<Program> {
-  const { outputFiles } = await build({
+  const options = {
     absWorkingDir: root,
-    entryPoints: [entryPoint],
     outdir: root,
     bundle: true,
     splitting: true,
@@ -47,26 +33,31 @@ export async function bundleProgram(root: string, entryPoint: string = CLI): Pro
     platform: 'node',
     target: 'node24',
     external: [...NEVER_LOADED, ...NATIVE],
-    define: { XYLEM_PAGE: await serializeWebAssets() },
-    plugins: [protoFiles, classNames, narrowIndexes],
+    // A string is inlined where it is used. An array would go into the chunk that every process loads.
+    define: { XYLEM_PAGE: JSON.stringify(await serializeWebAssets()) },
+    plugins: [protoFiles, classNames],
     legalComments: 'eof',
     write: false,
     logLevel: 'silent',
-  });
-  const parts = outputFiles.map(async ({ path, text }) => [basename(path), await asCommonJs(text)] as const);
-  return new Map(await Promise.all(parts));
-}
-
-/** Converts a chunk to CommonJS, because a single executable application cannot load ES modules. */
-async function asCommonJs(text: string): Promise<string> {
-  const { code } = await transform(text.replace(HASHBANG, ''), {
-    format: 'cjs',
-    platform: 'node',
-    target: 'node24',
-    supported: { 'dynamic-import': false },
-    logLevel: 'silent',
-  });
-  return WRAPS_COMMONJS.test(text) ? `${code}${NAMED_EXPORTS}` : code;
+  } as const satisfies BuildOptions;
+  const { metafile } = await build({ ...options, entryPoints: [entryPoint], metafile: true });
+  // esbuild never puts two entry points into one chunk.
+  const modules = Object.values(metafile.outputs)
+    .flatMap(({ inputs }) => Object.entries(inputs))
+    .filter(([path, { bytesInOutput }]) => bytesInOutput > 0 && path.endsWith('.ts') && path !== entryPoint)
+    .map(([path]) => ({ in: path, out: path.replaceAll('/', '-') }));
+  const { outputFiles } = await build({ ...options, entryPoints: [{ in: entryPoint, out: 'main' }, ...modules] });
+  const texts = new Map(outputFiles.map((file) => [basename(file.path), file]));
+  const needed = new Map([['main.js', '']]);
+  for (const name of needed.keys()) {
+    const text = texts.get(name)?.text ?? '';
+    needed.set(name, text);
+    for (const [, next = ''] of text.matchAll(/(?:from |import\()"\.\/(.*?)"/g))
+      if (texts.has(next) && !needed.has(next)) needed.set(next, '');
+  }
+  return new Map(
+    await Promise.all([...needed].map(async ([name, text]) => [name, await toLazyCommonJs(text)] as const)),
+  );
 }
 
 /** Inlines or stubs out the .proto files that dependencies would read at run time. */

@@ -53,10 +53,10 @@ export async function makeExecutable(program: Program, platform: ExecutablePlatf
   try {
     const parts = join(directory, 'parts');
     mkdirSync(parts);
-    for (const [name, text] of program)
-      writeFileSync(join(parts, name), `(function (require, module, __dirname) {${text}\n})`);
+    for (const [name, text] of program) writeFileSync(join(parts, name), wrapChunk(text));
     const isCompiled = compile(platform, node, parts);
-    const { bytes, index } = concatenateFiles(parts);
+    const files = readdirSync(parts).map((name) => ({ name, bytes: readFileSync(join(parts, name)) }));
+    const { bytes, index } = concatenateFiles(files);
     // Only Linux can both run a file with appended data and keep reading it after an upgrade has replaced it.
     const isAppended = platform.startsWith('linux-');
     const blob = makeSeaBlob(directory, { index: JSON.stringify(index), ...(isAppended ? {} : { chunks: bytes }) });
@@ -110,12 +110,16 @@ export async function temporaryExecutable(root: string): Promise<string> {
   return file;
 }
 
-/** Concatenates a directory's files and returns the data with each file's offset from the end. */
-function concatenateFiles(directory: string): {
+/** Returns a chunk as the function expression that start.cjs expects. */
+export function wrapChunk(text: string): Buffer {
+  return Buffer.from(`(function (require, module, __dirname) {${text}\n})`);
+}
+
+/** Concatenates files and returns the data with each file's offset from the end. */
+export function concatenateFiles(files: readonly { readonly name: string; readonly bytes: Buffer }[]): {
   readonly bytes: Buffer;
   readonly index: Readonly<Record<string, [number, number]>>;
 } {
-  const files = readdirSync(directory).map((name) => ({ name, bytes: readFileSync(join(directory, name)) }));
   const bytes = Buffer.concat(files.map((file) => file.bytes));
   let fromEnd = bytes.length;
   const index: Record<string, [number, number]> = {};

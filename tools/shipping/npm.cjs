@@ -9,7 +9,4 @@ if ((major || minor || patch) < 0) {
   console.error(needed + '; upgrade Node or use the standalone xylem executable');
   process.exit(1);
 }
-// The compile cache halves startup time, which matters because ssh starts the CLI for every connection.
-// The cache contains executable code, so it must not be in the world-writable /tmp.
-require('node:module').enableCompileCache(`${require('node:os').homedir()}/.cache/xylem/compile`);
-require(`${__dirname}/program/main.js`);
+require(`${__dirname}/program/start.cjs`);

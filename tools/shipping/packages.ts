@@ -18,6 +18,7 @@ import { releaseFileName } from '@xylem/service/executables';
 import { ZipFile } from 'yazl';
 
 import type { Program } from './bundle.ts';
+import { concatenateFiles, wrapChunk } from './executable.ts';
 import { thirdPartyNotices } from './notices.ts';
 import { run } from './run.ts';
 
@@ -127,7 +128,10 @@ export function writeNpmDirectory({ root, version }: ReleaseArtifacts, program: 
   mkdirSync(join(directory, 'program'), { recursive: true });
   writeFileSync(join(directory, 'package.json'), JSON.stringify(manifest, undefined, 2));
   writeLicences(root, directory);
-  for (const [name, text] of program) writeFileSync(join(directory, 'program', name), text);
+  const { bytes, index } = concatenateFiles(Array.from(program, ([name, text]) => ({ name, bytes: wrapChunk(text) })));
+  writeFileSync(join(directory, 'program', 'chunks'), bytes);
+  writeFileSync(join(directory, 'program', 'index.json'), JSON.stringify(index));
+  copyFileSync(join(import.meta.dirname, 'start.cjs'), join(directory, 'program', 'start.cjs'));
   copyFileSync(join(import.meta.dirname, 'npm.cjs'), join(directory, 'xylem.js'));
 }
 

@@ -1,17 +1,18 @@
 /**
  * Entry point of the single executable. It loads `main.js` and other chunks, with their V8 code caches if there are any.
  * On Linux they are read from the end of the executable, so only what V8 retains uses memory. On macOS and Windows they
- * are in an asset, which the operating system maps with the executable.
+ * are in an asset, which the operating system maps with the executable. The npm package has them in one file.
  */
-const { openSync, fstatSync, readSync } = require('node:fs');
-const { getAsset, getAssetKeys, getRawAsset } = require('node:sea');
+const { openSync, fstatSync, readFileSync, readSync } = require('node:fs');
+const { getAsset, getAssetKeys, getRawAsset, isSea } = require('node:sea');
 const { Script } = require('node:vm');
 
 /** @typedef {(target: Uint8Array, fromEnd: number) => void} Reader Fills `target` with stored bytes. */
 
-const fill = getAssetKeys().includes('chunks') ? openAsset() : openExecutable();
+const file = isSea() ? '/proc/self/exe' : `${__dirname}/chunks`;
+const fill = isSea() && getAssetKeys().includes('chunks') ? openAsset() : openFile();
 const index = /** @type {Readonly<Record<string, readonly [fromEnd: number, length: number]>>} */ (
-  JSON.parse(getAsset('index', 'utf8'))
+  JSON.parse(isSea() ? getAsset('index', 'utf8') : readFileSync(`${__dirname}/index.json`, 'utf8'))
 );
 /** @type {Map<string, { exports: unknown }>} */
 const parts = new Map();
@@ -23,11 +24,11 @@ function openAsset() {
 }
 
 /** @returns {Reader} */
-function openExecutable() {
-  // The descriptor still refers to this version if an upgrade replaces the executable.
-  const executable = openSync('/proc/self/exe', 'r');
-  const { size } = fstatSync(executable);
-  return (target, fromEnd) => void readSync(executable, target, 0, target.length, size - fromEnd);
+function openFile() {
+  // The descriptor still refers to this version if an upgrade replaces the file, and works when no others are left.
+  const descriptor = openSync(file, 'r');
+  const { size } = fstatSync(descriptor);
+  return (target, fromEnd) => void readSync(descriptor, target, 0, target.length, size - fromEnd);
 }
 
 /** @param {string} name */

@@ -4,7 +4,7 @@ export type { WebAsset };
 export type { DownloadOffer } from './install/messages.ts';
 
 /** Injected by the bundler: the path, type and gzipped Base64 content of each file. Undefined when running from source. */
-declare const XYLEM_PAGE: readonly (readonly [path: string, type: string, content: string])[] | undefined;
+declare const XYLEM_PAGE: string | undefined;
 
 let files: Promise<ReadonlyMap<string, WebAsset>> | undefined;
 
@@ -16,5 +16,6 @@ export function loadWebAssets(): Promise<ReadonlyMap<string, WebAsset>> {
 
 async function load(): Promise<ReadonlyMap<string, WebAsset>> {
   if (typeof XYLEM_PAGE === 'undefined') return (await import('./build.ts')).buildWebAssets();
-  return new Map(XYLEM_PAGE.map(([path, type, content]) => [path, { type, gzipped: Buffer.from(content, 'base64') }]));
+  const files = JSON.parse(XYLEM_PAGE) as readonly (readonly [path: string, type: string, content: string])[];
+  return new Map(files.map(([path, type, content]) => [path, { type, gzipped: Buffer.from(content, 'base64') }]));
 }
