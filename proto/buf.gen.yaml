@@ -5,6 +5,7 @@ plugins:
     out: ../libs/core/wire/src/gen
     opt:
       - outputServices=grpc-js
+      - outputClientImpl=false
       - env=node
       - esModuleInterop=true
       - importSuffix=.ts

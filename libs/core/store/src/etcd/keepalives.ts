@@ -1,3 +1,4 @@
+import { Client } from '@grpc/grpc-js';
 import type { ChannelCredentials } from '@grpc/grpc-js';
 import type { Instant } from '@xylem/base';
 import { etcd } from '@xylem/wire/etcd';
@@ -23,7 +24,7 @@ const TIMEOUT_MS = 1_500;
 export class LeaseKeepalives {
   readonly #options: KeepalivesOptions;
   readonly #ring: EndpointRing;
-  readonly #clients = new Map<string, InstanceType<typeof etcd.LeaseClient>>();
+  readonly #clients = new Map<string, Client>();
   #closed = false;
 
   constructor(options: KeepalivesOptions) {
@@ -36,7 +37,10 @@ export class LeaseKeepalives {
     const { now, onKeptAlive } = this.#options;
     const { index, current } = this.#ring;
     const sentAt = now();
-    const call = this.#clientOf(current).leaseKeepAlive({ deadline: Date.now() + TIMEOUT_MS });
+    const { path, requestSerialize, responseDeserialize } = etcd.LeaseService.leaseKeepAlive;
+    const call = this.#clientOf(current).makeBidiStreamRequest(path, requestSerialize, responseDeserialize, {
+      deadline: Date.now() + TIMEOUT_MS,
+    });
     call.on('data', ({ TTL }: etcd.LeaseKeepAliveResponse) => {
       if (!this.#closed) onKeptAlive(lease, sentAt, Number(TTL) * 1_000);
     });
@@ -50,10 +54,10 @@ export class LeaseKeepalives {
     for (const client of this.#clients.values()) client.close();
   }
 
-  #clientOf(endpoint: EtcdEndpoint): InstanceType<typeof etcd.LeaseClient> {
+  #clientOf(endpoint: EtcdEndpoint): Client {
     const { target } = endpoint;
     const { credentials, tls } = this.#options;
-    const known = this.#clients.get(target) ?? new etcd.LeaseClient(target, credentials, clientOptions(endpoint, tls));
+    const known = this.#clients.get(target) ?? new Client(target, credentials, clientOptions(endpoint, tls));
     this.#clients.set(target, known);
     return known;
   }

@@ -1,4 +1,4 @@
-import { Metadata } from '@grpc/grpc-js';
+import { Client, Metadata } from '@grpc/grpc-js';
 import type { ChannelCredentials, ClientDuplexStream, ServiceError } from '@grpc/grpc-js';
 import type { Instant } from '@xylem/base';
 import { etcd } from '@xylem/wire/etcd';
@@ -35,7 +35,7 @@ const CHECK_MS = 500;
  */
 export class StoreWatch {
   readonly #options: WatchOptions;
-  readonly #client: InstanceType<typeof etcd.WatchClient>;
+  readonly #client: Client;
   readonly #call: ClientDuplexStream<etcd.WatchRequest, etcd.WatchResponse>;
   readonly #check: NodeJS.Timeout;
   #lastReceivedAt: Instant;
@@ -48,11 +48,12 @@ export class StoreWatch {
     this.#options = options;
     this.#lastReceivedAt = this.#lastProbeAt = options.now();
     const { endpoint, credentials, tls } = options;
-    this.#client = new etcd.WatchClient(endpoint.target, credentials, clientOptions(endpoint, tls));
+    this.#client = new Client(endpoint.target, credentials, clientOptions(endpoint, tls));
     const metadata = new Metadata();
     // With this header, a member that loses its leader closes the stream instead of leaving it idle.
     metadata.set('hasleader', 'true');
-    this.#call = this.#client.watch(metadata);
+    const { path, requestSerialize, responseDeserialize } = etcd.WatchService.watch;
+    this.#call = this.#client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, metadata);
     this.#call.on('data', (response: etcd.WatchResponse) => this.#received(response));
     this.#call.on('error', (error: ServiceError) => this.#end({ kind: 'lost', detail: error.message }));
     this.#call.on('end', () => this.#end({ kind: 'lost', detail: 'the store ended the watch' }));

@@ -6,18 +6,7 @@
 
 /* eslint-disable */
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
-import {
-  type CallOptions,
-  type ChannelCredentials,
-  Client,
-  type ClientOptions,
-  type ClientUnaryCall,
-  type handleUnaryCall,
-  makeGenericClientConstructor,
-  type Metadata,
-  type ServiceError,
-  type UntypedServiceImplementation,
-} from "@grpc/grpc-js";
+import type { handleUnaryCall, UntypedServiceImplementation } from "@grpc/grpc-js";
 
 export const protobufPackage = "xylem.admin.v1";
 
@@ -1746,82 +1735,6 @@ export interface ResourceServiceServer extends UntypedServiceImplementation {
   /** Lists the resources that have an owner. */
   listResourceOwners: handleUnaryCall<ListResourceOwnersRequest, ListResourceOwnersResponse>;
 }
-
-export interface ResourceServiceClient extends Client {
-  /** Returns the resources as files that ApplyResources accepts. They contain no credentials of users or programs. */
-  exportResources(
-    request: ExportResourcesRequest,
-    callback: (error: ServiceError | null, response: ExportResourcesResponse) => void,
-  ): ClientUnaryCall;
-  exportResources(
-    request: ExportResourcesRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: ExportResourcesResponse) => void,
-  ): ClientUnaryCall;
-  exportResources(
-    request: ExportResourcesRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: ExportResourcesResponse) => void,
-  ): ClientUnaryCall;
-  /** Validates files and returns what ApplyResources would change. */
-  diffResources(
-    request: DiffResourcesRequest,
-    callback: (error: ServiceError | null, response: DiffResourcesResponse) => void,
-  ): ClientUnaryCall;
-  diffResources(
-    request: DiffResourcesRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: DiffResourcesResponse) => void,
-  ): ClientUnaryCall;
-  diffResources(
-    request: DiffResourcesRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: DiffResourcesResponse) => void,
-  ): ClientUnaryCall;
-  /** Validates files and makes all of their changes, or none. Root proxies cannot call it on behalf of the web UI. */
-  applyResources(
-    request: ApplyResourcesRequest,
-    callback: (error: ServiceError | null, response: ApplyResourcesResponse) => void,
-  ): ClientUnaryCall;
-  applyResources(
-    request: ApplyResourcesRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: ApplyResourcesResponse) => void,
-  ): ClientUnaryCall;
-  applyResources(
-    request: ApplyResourcesRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: ApplyResourcesResponse) => void,
-  ): ClientUnaryCall;
-  /** Lists the resources that have an owner. */
-  listResourceOwners(
-    request: ListResourceOwnersRequest,
-    callback: (error: ServiceError | null, response: ListResourceOwnersResponse) => void,
-  ): ClientUnaryCall;
-  listResourceOwners(
-    request: ListResourceOwnersRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: ListResourceOwnersResponse) => void,
-  ): ClientUnaryCall;
-  listResourceOwners(
-    request: ListResourceOwnersRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: ListResourceOwnersResponse) => void,
-  ): ClientUnaryCall;
-}
-
-export const ResourceServiceClient = makeGenericClientConstructor(
-  ResourceServiceService,
-  "xylem.admin.v1.ResourceService",
-) as unknown as {
-  new (address: string, credentials: ChannelCredentials, options?: Partial<ClientOptions>): ResourceServiceClient;
-  service: typeof ResourceServiceService;
-  serviceName: string;
-};
 
 type Builtin = Date | Function | Uint8Array | string | number | boolean | bigint | undefined;
 

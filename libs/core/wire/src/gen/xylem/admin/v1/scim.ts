@@ -6,18 +6,7 @@
 
 /* eslint-disable */
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
-import {
-  type CallOptions,
-  type ChannelCredentials,
-  Client,
-  type ClientOptions,
-  type ClientUnaryCall,
-  type handleUnaryCall,
-  makeGenericClientConstructor,
-  type Metadata,
-  type ServiceError,
-  type UntypedServiceImplementation,
-} from "@grpc/grpc-js";
+import type { handleUnaryCall, UntypedServiceImplementation } from "@grpc/grpc-js";
 
 export const protobufPackage = "xylem.admin.v1";
 
@@ -912,82 +901,6 @@ export interface ScimServiceServer extends UntypedServiceImplementation {
   /** Counts what identity providers have provisioned, and names the users that they could not deactivate. */
   getScimStatus: handleUnaryCall<GetScimStatusRequest, GetScimStatusResponse>;
 }
-
-export interface ScimServiceClient extends Client {
-  /** Creates a SCIM token. The token is returned only once, because the registry stores only its hash. */
-  addScimToken(
-    request: AddScimTokenRequest,
-    callback: (error: ServiceError | null, response: AddScimTokenResponse) => void,
-  ): ClientUnaryCall;
-  addScimToken(
-    request: AddScimTokenRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: AddScimTokenResponse) => void,
-  ): ClientUnaryCall;
-  addScimToken(
-    request: AddScimTokenRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: AddScimTokenResponse) => void,
-  ): ClientUnaryCall;
-  /** Lists the SCIM tokens by name, without their secrets. */
-  listScimTokens(
-    request: ListScimTokensRequest,
-    callback: (error: ServiceError | null, response: ListScimTokensResponse) => void,
-  ): ClientUnaryCall;
-  listScimTokens(
-    request: ListScimTokensRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: ListScimTokensResponse) => void,
-  ): ClientUnaryCall;
-  listScimTokens(
-    request: ListScimTokensRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: ListScimTokensResponse) => void,
-  ): ClientUnaryCall;
-  /** Removes a SCIM token. The users that it deactivated stay disabled. */
-  removeScimToken(
-    request: RemoveScimTokenRequest,
-    callback: (error: ServiceError | null, response: RemoveScimTokenResponse) => void,
-  ): ClientUnaryCall;
-  removeScimToken(
-    request: RemoveScimTokenRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: RemoveScimTokenResponse) => void,
-  ): ClientUnaryCall;
-  removeScimToken(
-    request: RemoveScimTokenRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: RemoveScimTokenResponse) => void,
-  ): ClientUnaryCall;
-  /** Counts what identity providers have provisioned, and names the users that they could not deactivate. */
-  getScimStatus(
-    request: GetScimStatusRequest,
-    callback: (error: ServiceError | null, response: GetScimStatusResponse) => void,
-  ): ClientUnaryCall;
-  getScimStatus(
-    request: GetScimStatusRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: GetScimStatusResponse) => void,
-  ): ClientUnaryCall;
-  getScimStatus(
-    request: GetScimStatusRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: GetScimStatusResponse) => void,
-  ): ClientUnaryCall;
-}
-
-export const ScimServiceClient = makeGenericClientConstructor(
-  ScimServiceService,
-  "xylem.admin.v1.ScimService",
-) as unknown as {
-  new (address: string, credentials: ChannelCredentials, options?: Partial<ClientOptions>): ScimServiceClient;
-  service: typeof ScimServiceService;
-  serviceName: string;
-};
 
 type Builtin = Date | Function | Uint8Array | string | number | boolean | bigint | undefined;
 

@@ -6,18 +6,7 @@
 
 /* eslint-disable */
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
-import {
-  type CallOptions,
-  type ChannelCredentials,
-  Client,
-  type ClientOptions,
-  type ClientUnaryCall,
-  type handleUnaryCall,
-  makeGenericClientConstructor,
-  type Metadata,
-  type ServiceError,
-  type UntypedServiceImplementation,
-} from "@grpc/grpc-js";
+import type { handleUnaryCall, UntypedServiceImplementation } from "@grpc/grpc-js";
 
 export const protobufPackage = "xylem.enrolment.v1";
 
@@ -239,33 +228,6 @@ export const RenewalServiceService = {
 export interface RenewalServiceServer extends UntypedServiceImplementation {
   renew: handleUnaryCall<RenewRequest, RenewResponse>;
 }
-
-export interface RenewalServiceClient extends Client {
-  renew(
-    request: RenewRequest,
-    callback: (error: ServiceError | null, response: RenewResponse) => void,
-  ): ClientUnaryCall;
-  renew(
-    request: RenewRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: RenewResponse) => void,
-  ): ClientUnaryCall;
-  renew(
-    request: RenewRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: RenewResponse) => void,
-  ): ClientUnaryCall;
-}
-
-export const RenewalServiceClient = makeGenericClientConstructor(
-  RenewalServiceService,
-  "xylem.enrolment.v1.RenewalService",
-) as unknown as {
-  new (address: string, credentials: ChannelCredentials, options?: Partial<ClientOptions>): RenewalServiceClient;
-  service: typeof RenewalServiceService;
-  serviceName: string;
-};
 
 type Builtin = Date | Function | Uint8Array | string | number | boolean | bigint | undefined;
 

@@ -6,18 +6,7 @@
 
 /* eslint-disable */
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
-import {
-  type CallOptions,
-  type ChannelCredentials,
-  Client,
-  type ClientOptions,
-  type ClientUnaryCall,
-  type handleUnaryCall,
-  makeGenericClientConstructor,
-  type Metadata,
-  type ServiceError,
-  type UntypedServiceImplementation,
-} from "@grpc/grpc-js";
+import type { handleUnaryCall, UntypedServiceImplementation } from "@grpc/grpc-js";
 import {
   GetMachineRequest,
   ListConnectionsResponse,
@@ -759,113 +748,6 @@ export interface PeerServiceServer extends UntypedServiceImplementation {
   /** Searches the audit logs of this root proxy and its registry. */
   searchAudit: handleUnaryCall<SearchAuditRequest, SearchAuditResponse>;
 }
-
-export interface PeerServiceClient extends Client {
-  /** Returns this root proxy's tunnels, which form its column of the status matrix. */
-  describe(
-    request: DescribeRequest,
-    callback: (error: ServiceError | null, response: DescribeResponse) => void,
-  ): ClientUnaryCall;
-  describe(
-    request: DescribeRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: DescribeResponse) => void,
-  ): ClientUnaryCall;
-  describe(
-    request: DescribeRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: DescribeResponse) => void,
-  ): ClientUnaryCall;
-  /** Returns this root proxy's tunnels to one agent, and their traffic and latency in the last hour. */
-  describeMachine(
-    request: GetMachineRequest,
-    callback: (error: ServiceError | null, response: MachineReport) => void,
-  ): ClientUnaryCall;
-  describeMachine(
-    request: GetMachineRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: MachineReport) => void,
-  ): ClientUnaryCall;
-  describeMachine(
-    request: GetMachineRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: MachineReport) => void,
-  ): ClientUnaryCall;
-  /** Tells whether a tunnel of this root proxy leads to a target, without dialling it. */
-  locate(
-    request: LocateRequest,
-    callback: (error: ServiceError | null, response: LocateResponse) => void,
-  ): ClientUnaryCall;
-  locate(
-    request: LocateRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: LocateResponse) => void,
-  ): ClientUnaryCall;
-  locate(
-    request: LocateRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: LocateResponse) => void,
-  ): ClientUnaryCall;
-  /** Lists the connections of users who are connected to this root proxy. */
-  listConnections(
-    request: ListConnectionsRequest,
-    callback: (error: ServiceError | null, response: ListConnectionsResponse) => void,
-  ): ClientUnaryCall;
-  listConnections(
-    request: ListConnectionsRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: ListConnectionsResponse) => void,
-  ): ClientUnaryCall;
-  listConnections(
-    request: ListConnectionsRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: ListConnectionsResponse) => void,
-  ): ClientUnaryCall;
-  endConnection(
-    request: EndConnectionRequest,
-    callback: (error: ServiceError | null, response: EndConnectionResponse) => void,
-  ): ClientUnaryCall;
-  endConnection(
-    request: EndConnectionRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: EndConnectionResponse) => void,
-  ): ClientUnaryCall;
-  endConnection(
-    request: EndConnectionRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: EndConnectionResponse) => void,
-  ): ClientUnaryCall;
-  /** Searches the audit logs of this root proxy and its registry. */
-  searchAudit(
-    request: SearchAuditRequest,
-    callback: (error: ServiceError | null, response: SearchAuditResponse) => void,
-  ): ClientUnaryCall;
-  searchAudit(
-    request: SearchAuditRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: SearchAuditResponse) => void,
-  ): ClientUnaryCall;
-  searchAudit(
-    request: SearchAuditRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: SearchAuditResponse) => void,
-  ): ClientUnaryCall;
-}
-
-export const PeerServiceClient = makeGenericClientConstructor(
-  PeerServiceService,
-  "xylem.peer.v1.PeerService",
-) as unknown as {
-  new (address: string, credentials: ChannelCredentials, options?: Partial<ClientOptions>): PeerServiceClient;
-  service: typeof PeerServiceService;
-  serviceName: string;
-};
 
 type Builtin = Date | Function | Uint8Array | string | number | boolean | bigint | undefined;
 

@@ -6,18 +6,7 @@
 
 /* eslint-disable */
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
-import {
-  type CallOptions,
-  type ChannelCredentials,
-  Client,
-  type ClientOptions,
-  type ClientUnaryCall,
-  type handleUnaryCall,
-  makeGenericClientConstructor,
-  type Metadata,
-  type ServiceError,
-  type UntypedServiceImplementation,
-} from "@grpc/grpc-js";
+import type { handleUnaryCall, UntypedServiceImplementation } from "@grpc/grpc-js";
 
 export const protobufPackage = "xylem.recording.v1";
 
@@ -2076,50 +2065,6 @@ export interface RecordingServiceServer extends UntypedServiceImplementation {
   readRecordingFile: handleUnaryCall<ReadRecordingFileRequest, ReadRecordingFileResponse>;
 }
 
-export interface RecordingServiceClient extends Client {
-  /** Lists the files of recordings on all root proxies and in the bucket, newest recording first. */
-  listRecordingFiles(
-    request: ListRecordingFilesRequest,
-    callback: (error: ServiceError | null, response: ListRecordingFilesResponse) => void,
-  ): ClientUnaryCall;
-  listRecordingFiles(
-    request: ListRecordingFilesRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: ListRecordingFilesResponse) => void,
-  ): ClientUnaryCall;
-  listRecordingFiles(
-    request: ListRecordingFilesRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: ListRecordingFilesResponse) => void,
-  ): ClientUnaryCall;
-  /** Returns a piece of a file as it is stored, for the caller to verify. Fails with NOT_FOUND if the caller may not see it. */
-  readRecordingFile(
-    request: ReadRecordingFileRequest,
-    callback: (error: ServiceError | null, response: ReadRecordingFileResponse) => void,
-  ): ClientUnaryCall;
-  readRecordingFile(
-    request: ReadRecordingFileRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: ReadRecordingFileResponse) => void,
-  ): ClientUnaryCall;
-  readRecordingFile(
-    request: ReadRecordingFileRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: ReadRecordingFileResponse) => void,
-  ): ClientUnaryCall;
-}
-
-export const RecordingServiceClient = makeGenericClientConstructor(
-  RecordingServiceService,
-  "xylem.recording.v1.RecordingService",
-) as unknown as {
-  new (address: string, credentials: ChannelCredentials, options?: Partial<ClientOptions>): RecordingServiceClient;
-  service: typeof RecordingServiceService;
-  serviceName: string;
-};
-
 /** Served by root proxies to root proxies, about the files on their own disks. */
 export type RecordingPeerServiceService = typeof RecordingPeerServiceService;
 export const RecordingPeerServiceService = {
@@ -2160,63 +2105,6 @@ export interface RecordingPeerServiceServer extends UntypedServiceImplementation
   searchOwnFiles: handleUnaryCall<SearchOwnFilesRequest, SearchOwnFilesResponse>;
   readOwnFile: handleUnaryCall<ReadOwnFileRequest, ReadOwnFileResponse>;
 }
-
-export interface RecordingPeerServiceClient extends Client {
-  listOwnFiles(
-    request: ListOwnFilesRequest,
-    callback: (error: ServiceError | null, response: ListOwnFilesResponse) => void,
-  ): ClientUnaryCall;
-  listOwnFiles(
-    request: ListOwnFilesRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: ListOwnFilesResponse) => void,
-  ): ClientUnaryCall;
-  listOwnFiles(
-    request: ListOwnFilesRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: ListOwnFilesResponse) => void,
-  ): ClientUnaryCall;
-  searchOwnFiles(
-    request: SearchOwnFilesRequest,
-    callback: (error: ServiceError | null, response: SearchOwnFilesResponse) => void,
-  ): ClientUnaryCall;
-  searchOwnFiles(
-    request: SearchOwnFilesRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: SearchOwnFilesResponse) => void,
-  ): ClientUnaryCall;
-  searchOwnFiles(
-    request: SearchOwnFilesRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: SearchOwnFilesResponse) => void,
-  ): ClientUnaryCall;
-  readOwnFile(
-    request: ReadOwnFileRequest,
-    callback: (error: ServiceError | null, response: ReadOwnFileResponse) => void,
-  ): ClientUnaryCall;
-  readOwnFile(
-    request: ReadOwnFileRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: ReadOwnFileResponse) => void,
-  ): ClientUnaryCall;
-  readOwnFile(
-    request: ReadOwnFileRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: ReadOwnFileResponse) => void,
-  ): ClientUnaryCall;
-}
-
-export const RecordingPeerServiceClient = makeGenericClientConstructor(
-  RecordingPeerServiceService,
-  "xylem.recording.v1.RecordingPeerService",
-) as unknown as {
-  new (address: string, credentials: ChannelCredentials, options?: Partial<ClientOptions>): RecordingPeerServiceClient;
-  service: typeof RecordingPeerServiceService;
-  serviceName: string;
-};
 
 type Builtin = Date | Function | Uint8Array | string | number | boolean | bigint | undefined;
 

@@ -6,20 +6,7 @@
 
 /* eslint-disable */
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
-import {
-  type CallOptions,
-  type ChannelCredentials,
-  Client,
-  type ClientDuplexStream,
-  type ClientOptions,
-  type ClientUnaryCall,
-  type handleBidiStreamingCall,
-  type handleUnaryCall,
-  makeGenericClientConstructor,
-  type Metadata,
-  type ServiceError,
-  type UntypedServiceImplementation,
-} from "@grpc/grpc-js";
+import type { handleBidiStreamingCall, handleUnaryCall, UntypedServiceImplementation } from "@grpc/grpc-js";
 import { Reason } from "../../carry/v1/carry.ts";
 
 export const protobufPackage = "xylem.tunnel.v1";
@@ -5761,79 +5748,6 @@ export interface TunnelServiceServer extends UntypedServiceImplementation {
    */
   probeIdle: handleUnaryCall<ProbeIdleRequest, ProbeIdleResponse>;
 }
-
-export interface TunnelServiceClient extends Client {
-  /**
-   * The control stream of one tunnel. It starts with `hello`, to which the root proxy responds with `welcome`
-   * or `refused`.
-   */
-  attach(): ClientDuplexStream<AttachRequest, AttachResponse>;
-  attach(options: Partial<CallOptions>): ClientDuplexStream<AttachRequest, AttachResponse>;
-  attach(metadata: Metadata, options?: Partial<CallOptions>): ClientDuplexStream<AttachRequest, AttachResponse>;
-  /**
-   * Stores segments of a session that the agent records, and responds when they are written. It is safe to repeat.
-   * FAILED_PRECONDITION means that the root proxy cannot record.
-   */
-  storeRecording(
-    request: StoreRecordingRequest,
-    callback: (error: ServiceError | null, response: StoreRecordingResponse) => void,
-  ): ClientUnaryCall;
-  storeRecording(
-    request: StoreRecordingRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: StoreRecordingResponse) => void,
-  ): ClientUnaryCall;
-  storeRecording(
-    request: StoreRecordingRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: StoreRecordingResponse) => void,
-  ): ClientUnaryCall;
-  /** Adds an agent's own events to the root proxy's audit log, and responds when they are on disk. It is safe to repeat. */
-  storeAuditEvents(
-    request: StoreAuditEventsRequest,
-    callback: (error: ServiceError | null, response: StoreAuditEventsResponse) => void,
-  ): ClientUnaryCall;
-  storeAuditEvents(
-    request: StoreAuditEventsRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: StoreAuditEventsResponse) => void,
-  ): ClientUnaryCall;
-  storeAuditEvents(
-    request: StoreAuditEventsRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: StoreAuditEventsResponse) => void,
-  ): ClientUnaryCall;
-  /**
-   * Responds after a period of silence, which shows a metered agent whether its NAT keeps a connection idle for so long.
-   * It needs a connection of its own, which is closed afterwards.
-   */
-  probeIdle(
-    request: ProbeIdleRequest,
-    callback: (error: ServiceError | null, response: ProbeIdleResponse) => void,
-  ): ClientUnaryCall;
-  probeIdle(
-    request: ProbeIdleRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: ProbeIdleResponse) => void,
-  ): ClientUnaryCall;
-  probeIdle(
-    request: ProbeIdleRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: ProbeIdleResponse) => void,
-  ): ClientUnaryCall;
-}
-
-export const TunnelServiceClient = makeGenericClientConstructor(
-  TunnelServiceService,
-  "xylem.tunnel.v1.TunnelService",
-) as unknown as {
-  new (address: string, credentials: ChannelCredentials, options?: Partial<ClientOptions>): TunnelServiceClient;
-  service: typeof TunnelServiceService;
-  serviceName: string;
-};
 
 type Builtin = Date | Function | Uint8Array | string | number | boolean | bigint | undefined;
 

@@ -6,18 +6,7 @@
 
 /* eslint-disable */
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
-import {
-  type CallOptions,
-  type ChannelCredentials,
-  Client,
-  type ClientOptions,
-  type ClientUnaryCall,
-  type handleUnaryCall,
-  makeGenericClientConstructor,
-  type Metadata,
-  type ServiceError,
-  type UntypedServiceImplementation,
-} from "@grpc/grpc-js";
+import type { handleUnaryCall, UntypedServiceImplementation } from "@grpc/grpc-js";
 import { SignedRelease, UpgradeStatus } from "../../tunnel/v1/tunnel.ts";
 
 export const protobufPackage = "xylem.upgrade.v1";
@@ -910,34 +899,6 @@ export interface UpgradeSigningServiceServer extends UntypedServiceImplementatio
   signOrder: handleUnaryCall<SignOrderRequest, SignOrderResponse>;
 }
 
-export interface UpgradeSigningServiceClient extends Client {
-  /** Signs an order that lets one agent install one release file, once. */
-  signOrder(
-    request: SignOrderRequest,
-    callback: (error: ServiceError | null, response: SignOrderResponse) => void,
-  ): ClientUnaryCall;
-  signOrder(
-    request: SignOrderRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: SignOrderResponse) => void,
-  ): ClientUnaryCall;
-  signOrder(
-    request: SignOrderRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: SignOrderResponse) => void,
-  ): ClientUnaryCall;
-}
-
-export const UpgradeSigningServiceClient = makeGenericClientConstructor(
-  UpgradeSigningServiceService,
-  "xylem.upgrade.v1.UpgradeSigningService",
-) as unknown as {
-  new (address: string, credentials: ChannelCredentials, options?: Partial<ClientOptions>): UpgradeSigningServiceClient;
-  service: typeof UpgradeSigningServiceService;
-  serviceName: string;
-};
-
 /** Served by root proxies to administrators. */
 export type UpgradeServiceService = typeof UpgradeServiceService;
 export const UpgradeServiceService = {
@@ -973,50 +934,6 @@ export interface UpgradeServiceServer extends UntypedServiceImplementation {
   deliverOrder: handleUnaryCall<DeliverOrderRequest, DeliverOrderResponse>;
 }
 
-export interface UpgradeServiceClient extends Client {
-  /** Describes the listed agents. Agents that have no tunnel to any root proxy are omitted. */
-  describeAgents(
-    request: DescribeAgentsRequest,
-    callback: (error: ServiceError | null, response: DescribeAgentsResponse) => void,
-  ): ClientUnaryCall;
-  describeAgents(
-    request: DescribeAgentsRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: DescribeAgentsResponse) => void,
-  ): ClientUnaryCall;
-  describeAgents(
-    request: DescribeAgentsRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: DescribeAgentsResponse) => void,
-  ): ClientUnaryCall;
-  /** Passes a signed order on to its agent, which reports the outcome in its upgrade status. */
-  deliverOrder(
-    request: DeliverOrderRequest,
-    callback: (error: ServiceError | null, response: DeliverOrderResponse) => void,
-  ): ClientUnaryCall;
-  deliverOrder(
-    request: DeliverOrderRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: DeliverOrderResponse) => void,
-  ): ClientUnaryCall;
-  deliverOrder(
-    request: DeliverOrderRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: DeliverOrderResponse) => void,
-  ): ClientUnaryCall;
-}
-
-export const UpgradeServiceClient = makeGenericClientConstructor(
-  UpgradeServiceService,
-  "xylem.upgrade.v1.UpgradeService",
-) as unknown as {
-  new (address: string, credentials: ChannelCredentials, options?: Partial<ClientOptions>): UpgradeServiceClient;
-  service: typeof UpgradeServiceService;
-  serviceName: string;
-};
-
 /** Served by root proxies to root proxies. The methods are those of UpgradeService, limited to the callee's own tunnels. */
 export type UpgradePeerServiceService = typeof UpgradePeerServiceService;
 export const UpgradePeerServiceService = {
@@ -1048,48 +965,6 @@ export interface UpgradePeerServiceServer extends UntypedServiceImplementation {
   deliverOrder: handleUnaryCall<DeliverOrderRequest, DeliverOrderResponse>;
 }
 
-export interface UpgradePeerServiceClient extends Client {
-  describeAgents(
-    request: DescribeAgentsRequest,
-    callback: (error: ServiceError | null, response: DescribeAgentsResponse) => void,
-  ): ClientUnaryCall;
-  describeAgents(
-    request: DescribeAgentsRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: DescribeAgentsResponse) => void,
-  ): ClientUnaryCall;
-  describeAgents(
-    request: DescribeAgentsRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: DescribeAgentsResponse) => void,
-  ): ClientUnaryCall;
-  deliverOrder(
-    request: DeliverOrderRequest,
-    callback: (error: ServiceError | null, response: DeliverOrderResponse) => void,
-  ): ClientUnaryCall;
-  deliverOrder(
-    request: DeliverOrderRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: DeliverOrderResponse) => void,
-  ): ClientUnaryCall;
-  deliverOrder(
-    request: DeliverOrderRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: DeliverOrderResponse) => void,
-  ): ClientUnaryCall;
-}
-
-export const UpgradePeerServiceClient = makeGenericClientConstructor(
-  UpgradePeerServiceService,
-  "xylem.upgrade.v1.UpgradePeerService",
-) as unknown as {
-  new (address: string, credentials: ChannelCredentials, options?: Partial<ClientOptions>): UpgradePeerServiceClient;
-  service: typeof UpgradePeerServiceService;
-  serviceName: string;
-};
-
 /** Served by root proxies to leaf agents, on the connection of a tunnel. */
 export type ReleaseFileServiceService = typeof ReleaseFileServiceService;
 export const ReleaseFileServiceService = {
@@ -1109,31 +984,6 @@ export interface ReleaseFileServiceServer extends UntypedServiceImplementation {
   /** Reads up to 64 KiB of a release file. Fails with NOT_FOUND if the root proxy does not have the file. */
   read: handleUnaryCall<ReadRequest, ReadResponse>;
 }
-
-export interface ReleaseFileServiceClient extends Client {
-  /** Reads up to 64 KiB of a release file. Fails with NOT_FOUND if the root proxy does not have the file. */
-  read(request: ReadRequest, callback: (error: ServiceError | null, response: ReadResponse) => void): ClientUnaryCall;
-  read(
-    request: ReadRequest,
-    metadata: Metadata,
-    callback: (error: ServiceError | null, response: ReadResponse) => void,
-  ): ClientUnaryCall;
-  read(
-    request: ReadRequest,
-    metadata: Metadata,
-    options: Partial<CallOptions>,
-    callback: (error: ServiceError | null, response: ReadResponse) => void,
-  ): ClientUnaryCall;
-}
-
-export const ReleaseFileServiceClient = makeGenericClientConstructor(
-  ReleaseFileServiceService,
-  "xylem.upgrade.v1.ReleaseFileService",
-) as unknown as {
-  new (address: string, credentials: ChannelCredentials, options?: Partial<ClientOptions>): ReleaseFileServiceClient;
-  service: typeof ReleaseFileServiceService;
-  serviceName: string;
-};
 
 type Builtin = Date | Function | Uint8Array | string | number | boolean | bigint | undefined;
 
