@@ -28,6 +28,7 @@ export const ACCESS_PATHS: Readonly<Record<AccessPath, readonly [Path, ...Path[]
     'up-name',
     'up-forward',
     'up-connect',
+    'up-ssh',
     'ssh',
     'ssh-local',
     'ssh-other-port',

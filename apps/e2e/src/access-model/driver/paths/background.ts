@@ -10,6 +10,7 @@ import { awaitGreeting, greetOn } from '../channel.ts';
 import type { Observation } from '../channel.ts';
 import type { ModelDeployment } from '../deployment.ts';
 import type { Session } from '../people.ts';
+import { runSsh } from './cli.ts';
 
 interface Background {
   readonly home: string;
@@ -60,4 +61,12 @@ export async function connectThroughBackground(deployment: ModelDeployment, atte
   const [{ programs, nodes }, { home }] = [deployment, await backgroundOf(deployment, attempt)];
   const args = ['connect', nodes.locate(attempt.target, attempt.isRespelled).text];
   return awaitGreeting(programs.start(programs.xylem, args, { XDG_CONFIG_HOME: home }));
+}
+
+export async function sshThroughBackground(
+  deployment: ModelDeployment,
+  attempt: Attempt,
+  userId: number,
+): Promise<Observation> {
+  return runSsh(deployment, attempt, userId, { XDG_CONFIG_HOME: (await backgroundOf(deployment, attempt)).home });
 }

@@ -78,7 +78,13 @@ export function forgetCertificates({ directory }: Session): void {
   rmSync(join(directory, 'ssh'), { recursive: true, force: true });
 }
 
-export function runSsh({ programs, people, nodes }: ModelDeployment, attempt: Attempt, userId: number) {
+/** @param env Selects the login in place of its flags. */
+export function runSsh(
+  { programs, people, nodes }: ModelDeployment,
+  attempt: Attempt,
+  userId: number,
+  env?: NodeJS.ProcessEnv,
+) {
   const { as = '', target, account } = attempt;
   const channel = channelOf(attempt) ?? 'command';
   const [session, { name, port }] = [
@@ -93,8 +99,8 @@ export function runSsh({ programs, people, nodes }: ModelDeployment, attempt: At
     files: ['-s', destination, SFTP],
     forward: ['-W', forwardedAddress(nodes, target).join(':'), destination],
   }[channel];
-  const args = [...session.flags, 'ssh', ...SSH_OPTIONS, '-p', String(port), ...words];
-  return greetOnSshChannel(programs.start(programs.xylem, args), channel, userId);
+  const args = [...(env ? [] : session.flags), 'ssh', ...SSH_OPTIONS, '-p', String(port), ...words];
+  return greetOnSshChannel(programs.start(programs.xylem, args, env), channel, userId);
 }
 
 /** Runs `xylem ssh` to the node's other SSH server, and then plain ssh to the target with every saved certificate. */
