@@ -2,6 +2,7 @@ import { TLS_RECORD_BYTES } from '@xylem/net';
 import { MAX_POOLED_BYTES, PooledBuffer } from './buffer-pool.ts';
 import type { ReadThrottle, ReadThrottleFactory } from './read-throttle.ts';
 import { tuneHeap } from './heap.ts';
+import { MEMORY_COST, chargeMemory } from './memory-budget.ts';
 import { countOpen } from './reclaim.ts';
 import type { ResetReason } from './outcome.ts';
 import type { Endpoint, EndpointListener } from './endpoint.ts';
@@ -47,6 +48,8 @@ export class Connection {
     countOpen(1);
     const { promise, resolve } = Promise.withResolvers<ConnectionResult>();
     this.closed = promise;
+    chargeMemory(MEMORY_COST.connection);
+    void promise.then(() => chargeMemory(-MEMORY_COST.connection));
     this.#close = resolve;
     this.#user = new Direction(this, user, node, createThrottle);
     this.#node = new Direction(this, node, user, createThrottle);

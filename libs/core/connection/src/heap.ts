@@ -1,4 +1,5 @@
 import { setFlagsFromString } from 'node:v8';
+import { memoryBudgetUsed } from './memory-budget.ts';
 
 /**
  * V8 flags for a process that forwards data. Payload that is not pooled, such as that of web apps and SSH channels,
@@ -17,12 +18,18 @@ const FORWARDING_FLAGS = ['--heap-growing-percent=300', '--minor-gc-task-trigger
  */
 const BUSY_FLAGS = ['--no-memory-reducer-favors-memory', '--no-flush-bytecode', '--invocation-count-for-turbofan=500'];
 const BUSY_CONNECTION_COUNT = 100;
+/** Beyond this share of the memory budget, a heap of four times its live size might not fit. */
+const TIGHT_HEAP_SHARE = 0.25;
 
 let connections = 0;
+let isTight = false;
 
 /** Tunes V8 as the number of connections grows, so that unused processes stay small. Call it for each connection. */
 export function tuneHeap(): void {
   connections += 1;
   if (connections === 1) FORWARDING_FLAGS.forEach(setFlagsFromString);
   if (connections === BUSY_CONNECTION_COUNT) BUSY_FLAGS.forEach(setFlagsFromString);
+  const wasTight = isTight;
+  isTight = memoryBudgetUsed() > TIGHT_HEAP_SHARE;
+  if (isTight !== wasTight) setFlagsFromString(`--heap-growing-percent=${isTight ? 50 : 300}`);
 }

@@ -60,4 +60,13 @@ export type { Endpoint, EndpointListener } from './endpoint.ts';
 export { SocketEndpoint, resetSocket } from './socket-endpoint.ts';
 export { findSockets, parseSocketRows, readSocketTable, formatSocketTableAddress } from './socket-table.ts';
 export type { SocketRow } from './socket-table.ts';
-export { AVAILABLE_MEMORY_BYTES } from './stalled.ts';
+export {
+  AVAILABLE_MEMORY_BYTES,
+  MEMORY_BUDGET_BYTES,
+  MEMORY_COST,
+  chargeMemory,
+  chargeMemoryDuring,
+  checkMemoryBudget,
+  isMemoryLow,
+  memoryBudgetUsed,
+} from './memory-budget.ts';

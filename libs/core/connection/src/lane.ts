@@ -21,9 +21,10 @@ import type { ResetReason } from './outcome.ts';
 import { toPrintableAscii } from '@xylem/base';
 import { MAX_BUFFERED_BYTES } from './endpoint.ts';
 import type { Endpoint, EndpointListener } from './endpoint.ts';
+import { MEMORY_COST, MemoryCharge } from './memory-budget.ts';
 import { countOpen } from './reclaim.ts';
 import { readStream } from './stream-reader.ts';
-import { releaseAfterWrite } from './stream-writer.ts';
+import { backlogBytes, releaseAfterWrite } from './stream-writer.ts';
 
 const HEADER_BYTES = 4;
 const PAYLOAD = 0;
@@ -88,6 +89,9 @@ export class Lane implements DialTransport {
   failure: LaneFailure | undefined;
   readonly #stream: Duplex;
   readonly #reader: StreamReader;
+  readonly #memory = new MemoryCharge();
+  /** TLS keeps an output buffer of this size until the lane closes. */
+  #largestWriteBytes = 0;
   readonly #resolveClosed: (detail: string) => void;
   /** Resolved when the current connection releases this lane. */
   #done: PromiseWithResolvers<void> | undefined;
@@ -143,9 +147,11 @@ export class Lane implements DialTransport {
     countOpen(1);
     void promise.then(() => countOpen(-1));
     this.#stream = stream;
+    this.#countMemory();
     writeLargeChunksSeparately(stream);
     this.#reader = readStream(stream, (bytes) => this.#readBorrowed(bytes));
     stream.on('drain', () => {
+      this.#countMemory();
       if (this.#lateConfirmation !== undefined) this.confirm(this.#lateConfirmation, false);
       this.#listener?.drained();
       if (this.#awaiting !== undefined) this.#readNext();
@@ -272,7 +278,13 @@ export class Lane implements DialTransport {
     // The header and the payload are written as one buffer, because TLS would copy them into one otherwise.
     if (pooled === undefined) stream.write(Buffer.concat([encodeHeader(PAYLOAD, bytes), ...pieces]));
     else stream.write(pooled.withHeader(PAYLOAD * 2 ** 24 + bytes), releaseAfterWrite(stream, pooled));
+    this.#largestWriteBytes = Math.max(this.#largestWriteBytes, bytes);
+    this.#countMemory();
     return stream.writableLength <= MAX_BUFFERED_BYTES;
+  }
+
+  #countMemory(): void {
+    this.#memory.set(this.#isClosed ? 0 : MEMORY_COST.lane + this.#largestWriteBytes + backlogBytes(this.#stream));
   }
 
   end(): void {
@@ -538,6 +550,7 @@ export class Lane implements DialTransport {
   #lose(detail: string, destroy = true): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
+    this.#countMemory();
     clearImmediate(this.#later);
     this.#unread = undefined;
     if (destroy) this.#stream.destroy();

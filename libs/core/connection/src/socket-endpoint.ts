@@ -8,8 +8,9 @@ import type { PooledBuffer } from './buffer-pool.ts';
 import type { ResetReason } from './outcome.ts';
 import { MAX_BUFFERED_BYTES } from './endpoint.ts';
 import type { Endpoint, EndpointListener } from './endpoint.ts';
+import { MemoryCharge } from './memory-budget.ts';
 import { readStream } from './stream-reader.ts';
-import { finishesWithWrittenBytes, releaseAfterWrite } from './stream-writer.ts';
+import { backlogBytes, finishesWithWrittenBytes, releaseAfterWrite } from './stream-writer.ts';
 
 /** Time to wait for a slow reader before a reset, which discards data that the kernel has not sent. */
 const RESET_DELAY_MS = 1_000;
@@ -23,6 +24,7 @@ const LINGER_MS = 2_000;
 export class SocketEndpoint implements Endpoint {
   readonly #socket: Duplex;
   readonly #tcp: Socket | undefined;
+  readonly #backlog = new MemoryCharge();
   #listener: EndpointListener | undefined;
   #reader: StreamReader | undefined;
   /** The error message of a failed write. Data that the peer sent earlier is still read. */
@@ -59,11 +61,15 @@ export class SocketEndpoint implements Endpoint {
     if (this.#tcp !== undefined) resetOnExit(this.#tcp, socket);
     this.#reader = readStream(socket, (piece) => this.#listener?.read(piece));
     socket.on('end', () => this.#ended());
-    socket.on('drain', () => this.#listener?.drained());
+    socket.on('drain', () => {
+      this.#backlog.set(0);
+      this.#listener?.drained();
+    });
     socket.on('finish', () => this.#listener?.flushed());
     socket.on('error', (error) => this.#lost(error.message));
     socket.on('close', () => {
       clearTimeout(this.#lingering);
+      this.#backlog.set(0);
       if (!socket.readableEnded || !socket.writableFinished) this.#lost('the socket was closed');
     });
   }
@@ -79,6 +85,7 @@ export class SocketEndpoint implements Endpoint {
       for (const piece of pieces) socket.write(piece);
       socket.uncork();
     }
+    if (this.#reader !== undefined) this.#backlog.set(backlogBytes(socket));
     return socket.writableLength <= MAX_BUFFERED_BYTES;
   }
 

@@ -1,8 +1,6 @@
-import { totalmem } from 'node:os';
 import { PreAuthLimiter } from '@xylem/base';
+import { AVAILABLE_MEMORY_BYTES } from './memory-budget.ts';
 
-/** Memory available to this process: the container limit, or else the machine's total memory. */
-export const AVAILABLE_MEMORY_BYTES = Math.min(totalmem(), process.constrainedMemory() || Infinity);
 /** Memory budget per stalled connection, which is twice the amount that a connection can buffer. */
 const BYTES_PER_STALLED_CONNECTION = 4 * 1_048_576;
 

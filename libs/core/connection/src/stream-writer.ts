@@ -9,6 +9,11 @@ export function finishesWithWrittenBytes(stream: Duplex): boolean {
   return stream instanceof Socket || stream instanceof WebSocketStream;
 }
 
+/** Returns the size of a stream's write queue, if it is so long that 'drain' or 'close' will report its end. */
+export function backlogBytes(stream: Duplex): number {
+  return stream.writableNeedDrain ? stream.writableLength : 0;
+}
+
 /** Returns a write callback that releases `buffer`. If that is not safe, it is left to the garbage collector. */
 export function releaseAfterWrite(stream: Duplex, buffer: PooledBuffer | undefined): WriteCallback | undefined {
   if (buffer === undefined || !finishesWithWrittenBytes(stream)) return undefined;

@@ -1,12 +1,12 @@
 import type { PooledBuffer } from '../buffer-pool.ts';
-import { AVAILABLE_MEMORY_BYTES } from '../stalled.ts';
+import { AVAILABLE_MEMORY_BYTES, MemoryCharge, isMemoryLow } from '../memory-budget.ts';
 import { SendWindow } from './send-window.ts';
 
 /** Memory overhead of each buffered chunk. */
 const CHUNK_OVERHEAD_BYTES = 256;
 /** Maximum unacknowledged bytes per direction, sized for the bandwidth-delay product of a fast, long link. */
 const MAX_UNACKED_BYTES = 8 * 1_048_576;
-/** The reduced limit that applies once all connections together exceed PROCESS_BUFFER_BYTES. */
+/** The reduced limit that applies once all connections together exceed PROCESS_BUFFER_BYTES, or memory is low. */
 const REDUCED_UNACKED_BYTES = 524_288;
 const PROCESS_BUFFER_BYTES = Math.min(256 * 1_048_576, AVAILABLE_MEMORY_BYTES / 8);
 /** Once all connections together buffer more than this, each is limited to what its route needs. */
@@ -37,6 +37,7 @@ export interface ReplaySnapshot {
 
 /** Total bytes buffered by all connections in this process. */
 let totalBufferedBytes = 0;
+const memory = new MemoryCharge();
 
 /**
  * Tracks the sent, acknowledged and received bytes at one end of a resumable connection, and buffers unacknowledged
@@ -102,8 +103,9 @@ export class ReplayBuffer {
     return this.bufferedBytes > (totalBufferedBytes > PROCESS_BUFFER_BYTES ? REDUCED_UNACKED_BYTES : MAX_UNACKED_BYTES);
   }
 
-  /** Whether sending more would only use memory that other connections need, without making the transfer faster. */
+  /** Whether sending more would use memory that other connections need. */
   get exceedsWindow(): boolean {
+    if (isMemoryLow()) return this.bufferedBytes > REDUCED_UNACKED_BYTES;
     return totalBufferedBytes > SHARED_BUFFER_BYTES && this.bufferedBytes > this.#window.bytes;
   }
 
@@ -119,6 +121,7 @@ export class ReplayBuffer {
       this.#unacked.push({ bytes: piece, sentAt, pooled: pieces.length === 1 ? pooled : undefined });
     this.#sentBytes += bytes;
     totalBufferedBytes += bytes + pieces.length * CHUNK_OVERHEAD_BYTES;
+    memory.set(totalBufferedBytes);
   }
 
   sendEnd(): void {
@@ -211,6 +214,7 @@ export class ReplayBuffer {
       sentAt = first.sentAt;
     }
     totalBufferedBytes += this.bufferedBytes - before;
+    memory.set(totalBufferedBytes);
     return sentAt;
   }
 }

@@ -1,6 +1,7 @@
 import type { PooledBuffer } from '../buffer-pool.ts';
 import type { ResetReason } from '../outcome.ts';
 import type { Endpoint, EndpointListener } from '../endpoint.ts';
+import { MEMORY_COST, MemoryCharge } from '../memory-budget.ts';
 import { ReplayBuffer } from './replay-buffer.ts';
 import type { ReplaySnapshot } from './replay-buffer.ts';
 
@@ -70,6 +71,8 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
   #listener: EndpointListener | undefined;
   #isPaused = false;
   #isLaneFull = false;
+  /** Keeps new dials from taking the memory that this connection needs in order to resume. */
+  #reserved: MemoryCharge | undefined = new MemoryCharge();
   /** Whether `write` has returned false, so that the listener is waiting for `drained`. */
   #isHeldBack = false;
   /** Set when the connection was reset locally. */
@@ -134,6 +137,7 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
   start(listener: EndpointListener): void {
     this.#listener = listener;
     if (this.#lane !== undefined) this.#readFrom(this.#lane);
+    else this.#reserveLanes();
   }
 
   write(pieces: readonly Buffer[], bytes: number, pooled?: PooledBuffer): boolean {
@@ -158,6 +162,7 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
 
   reset(reason: ResetReason, detail: string): void {
     this.#reset = { reason, detail };
+    this.#reserved?.set(0);
     this.#listener = undefined;
     // Under memory pressure, do not retain the final data either.
     if (reason === 'overloaded') this.close();
@@ -192,6 +197,7 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
   /** Drops the agent's current lane. Returns the number of bytes received, or undefined if the attempt is stale. */
   takeOver(attempt: number): number | undefined {
     if (!this.#buffer.takeAttempt(attempt)) return undefined;
+    this.#reserveLanes();
     this.#dropLane();
     return this.#buffer.receivedBytes;
   }
@@ -221,6 +227,8 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
 
   /** Discards all buffered data. */
   close(): void {
+    this.#reserved?.set(0);
+    this.#reserved = undefined;
     this.#missing = [];
     this.#buffer.close();
   }
@@ -268,12 +276,18 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
   lost(reason: ResetReason, detail: string): void {
     this.#lane = undefined;
     this.#isLaneFull = false;
+    this.#reserveLanes();
     // After a local reset, losing the lane does not restart the period in which the peer can fetch the final data.
     if (reason !== 'tunnel-lost' || this.#events === undefined) this.abort(reason, detail);
     else if (!this.isReset) this.#events.detached(detail);
   }
 
+  #reserveLanes(): void {
+    if (this.#listener !== undefined) this.#reserved?.set(2 * MEMORY_COST.lane);
+  }
+
   #readFrom(lane: Endpoint): void {
+    this.#reserved?.set(0);
     this.#hasPeerEnd = false;
     this.#needsEndAck = false;
     this.#isEndAcked = false;

@@ -1,0 +1,46 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { duplexPair } from 'node:stream';
+import { test } from 'node:test';
+import { Connection } from './connection.ts';
+import { Lane } from './lane.ts';
+import {
+  MEMORY_BUDGET_BYTES,
+  MEMORY_COST,
+  MemoryCharge,
+  checkMemoryBudget,
+  memoryBudgetUsed,
+} from './memory-budget.ts';
+import { ReplayBuffer } from './resumable/replay-buffer.ts';
+import { ResumableEndpoint } from './resumable/resumable-endpoint.ts';
+import { SocketEndpoint } from './socket-endpoint.ts';
+
+const PAYLOAD = Buffer.alloc(600_000);
+const usedBytes = (): number => Math.round(memoryBudgetUsed() * MEMORY_BUDGET_BYTES);
+
+test('transfers slow down before dials are refused', () => {
+  const [buffer, others] = [new ReplayBuffer(), new MemoryCharge()];
+  buffer.send([PAYLOAD], PAYLOAD.length);
+  assert.equal(buffer.exceedsWindow, false);
+  others.set(Math.ceil(0.75 * MEMORY_BUDGET_BYTES));
+  assert.deepEqual([buffer.exceedsWindow, checkMemoryBudget()], [true, undefined]);
+  others.set(MEMORY_BUDGET_BYTES - PAYLOAD.length);
+  assert.match(checkMemoryBudget() ?? '', /no memory/);
+  buffer.close();
+  assert.equal(checkMemoryBudget(), undefined);
+  others.set(0);
+});
+
+test('a connection counts its queues, keeps the memory that it needs to resume, and returns all of it', async () => {
+  const [[stream], [socket, peer]] = [duplexPair(), duplexPair()];
+  peer.on('error', () => undefined);
+  const [lane, node] = [new Lane(stream), new SocketEndpoint(socket)];
+  const connection = new Connection(new ResumableEndpoint(lane, { detached() {}, active() {} }), node);
+  lane.write([PAYLOAD], PAYLOAD.length);
+  node.write([PAYLOAD]);
+  assert.ok(usedBytes() >= MEMORY_COST.connection + MEMORY_COST.lane + 3 * PAYLOAD.length);
+  lane.close();
+  assert.equal(usedBytes(), MEMORY_COST.connection + 2 * MEMORY_COST.lane + PAYLOAD.length);
+  await Promise.all([connection.closed, once(socket.destroy(), 'close')]);
+  assert.equal(usedBytes(), 0);
+});
