@@ -6,7 +6,9 @@ import type { Duplex } from 'node:stream';
 import { after, afterEach, before, beforeEach, describe, test } from 'node:test';
 import { buildSessionProof } from '@xylem/agent/testing/registry';
 import {
+  chargeMemory,
   Connection,
+  MEMORY_BUDGET_BYTES,
   parseResumeResponse,
   SocketEndpoint,
   ResumableClientEndpoint,
@@ -114,6 +116,21 @@ describe('resuming connections', { timeout: 60_000 }, () => {
     await withinTestTimeout(once(one.atNode.resume(), 'end'), 'the end at the node');
     one.atNode.end();
     await withinTestTimeout(once(one.user.resume(), 'end'), 'the end at the user');
+  });
+
+  test('without memory, refuses new dials with the cause but resumes open connections', async () => {
+    const one = await carried();
+    chargeMemory(MEMORY_BUDGET_BYTES);
+    try {
+      const { code, detail } = await tunnel.dial({ target: WEB }, buildSessionProof(root.registry.session(), ALICE));
+      assert.equal(code, OutcomeCode.OUTCOME_CODE_OVERLOADED);
+      assert.match(detail, /^the agent has no memory .* give it more memory/);
+      one.lane.fail('tunnel-lost', 'by the test');
+      await worksBothWays(one);
+    } finally {
+      chargeMemory(-MEMORY_BUDGET_BYTES);
+    }
+    await worksBothWays(await carried());
   });
 
   const STRANGERS: Readonly<Record<string, (resumes: ResumedDial) => carry.UserRequest>> = {

@@ -1,3 +1,4 @@
+import { memoryBudgetUsed } from '@xylem/connection';
 import type { RootTunnelStatus } from '@xylem/discovery';
 import { METRIC } from '@xylem/service';
 import type { Metrics } from '@xylem/service';
@@ -38,6 +39,7 @@ export function registerProxyGauges(metrics: Metrics, { tunnelServer, dials, lin
   metrics.observe(METRIC.claimsUnrecorded, () => tunnelServer.status().unrecorded);
   metrics.observe(METRIC.relayedTunnels, () => tunnelServer.relayedTunnels + relays.tunnels);
   metrics.observe(METRIC.openConnections, () => dials.openConnections);
+  metrics.observe(METRIC.memoryBudgetUsed, memoryBudgetUsed);
   metrics.observe(METRIC.pendingDials, () => dials.pendingDials);
   metrics.observe(METRIC.carriedBytes, () => {
     const { upBytes, downBytes } = dials.carriedTotals();

@@ -4,7 +4,13 @@ import { describeGrant } from '@xylem/audit';
 import type { AuditLog } from '@xylem/audit';
 import { ATTRIBUTE, EVENT, METRIC, SPAN } from '@xylem/service';
 import type { CounterBy, Metrics, SpanHandle, Telemetry } from '@xylem/service';
-import { DIAL_OUTCOMES, RESET_REASONS, USER_ERROR_OUTCOMES, isStandbyRequest } from '@xylem/connection';
+import {
+  DIAL_OUTCOMES,
+  RESET_REASONS,
+  USER_ERROR_OUTCOMES,
+  isStandbyRequest,
+  memoryBudgetUsed,
+} from '@xylem/connection';
 import type { Connection, ConnectionResult, DialOutcome } from '@xylem/connection';
 import { formatTarget, portNumber, formatPort } from '@xylem/base';
 import type { carry } from '@xylem/wire';
@@ -56,6 +62,7 @@ export class DialTelemetry {
     this.#unauthenticatedDials = telemetry.metrics.counterBy(METRIC.dialsUnproven, DIAL_DENIAL_CAUSES);
     this.#counters = createCounters(telemetry.metrics);
     telemetry.metrics.observe(METRIC.openConnections, () => this.#open.size);
+    telemetry.metrics.observe(METRIC.memoryBudgetUsed, memoryBudgetUsed);
     telemetry.metrics.observe(METRIC.carriedBytes, () => this.#bytes());
   }
 

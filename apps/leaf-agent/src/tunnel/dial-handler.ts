@@ -19,8 +19,12 @@ import { assert, isPort, isUdp } from '@xylem/base';
 import {
   UNKNOWN_CONNECTION,
   AgentStandbyChannel,
+  MEMORY_COST,
   RESUME_HEADROOM,
   ResumableEndpoint,
+  chargeMemoryDuring,
+  checkMemoryBudget,
+  isMemoryLow,
   outcomeToWire,
 } from '@xylem/connection';
 import type { DialOutcome, Lane, ResumableConnections } from '@xylem/connection';
@@ -138,7 +142,10 @@ export class TunnelDialHandler {
     this.#dialling.add(abort);
     this.#tunnel.pings.setUsed(true);
     lane.onClosed = () => abort.abort();
-    const result = this.#check(request) ?? (await this.#connect(request, observer, abort.signal));
+    if (onSealedOutcome === undefined && isMemoryLow()) this.#sealed.evictIdle();
+    const result =
+      this.#check(request) ??
+      (await chargeMemoryDuring(MEMORY_COST.connection, this.#connect(request, observer, abort.signal)));
     lane.onClosed = undefined;
     this.#dialling.delete(abort);
     if (result.kind === 'resumed') {
@@ -230,7 +237,11 @@ export class TunnelDialHandler {
       lane,
       { target: { ...target, port: request.port }, claim, traceparent, ticket: seal?.ticket },
       {
-        accept: (ticket) => this.#deps.lanes.acceptSealed(this.#proxy, ticket, requester.user),
+        accept: (ticket) =>
+          chargeMemoryDuring(
+            MEMORY_COST.lane + MEMORY_COST.connection,
+            this.#deps.lanes.acceptSealed(this.#proxy, ticket, requester.user),
+          ),
         dial: (...dial) => this.#dialSealed(sealed, ...dial),
       },
     );
@@ -266,6 +277,8 @@ export class TunnelDialHandler {
     // A connection that resumes has its socket already.
     const shortage = resume === undefined ? checkDescriptorsForDial() : undefined;
     if (shortage !== undefined) return shortage;
+    const noMemory = resume === undefined ? checkMemoryBudget() : undefined;
+    if (noMemory !== undefined) return nodeDialFailure('overloaded', `the agent ${noMemory}`);
     const headroom = resume === undefined ? 0 : RESUME_HEADROOM;
     if (this.size <= limit + headroom && (purpose.kind !== 'sealed-lane' || this.#sealed.hasRoom)) return undefined;
     return nodeDialFailure(

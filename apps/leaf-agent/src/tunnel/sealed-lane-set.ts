@@ -28,16 +28,20 @@ export class SealedLaneSet implements Iterable<SealedLaneHandle> {
 
   /** Adds a lane, which is removed when it closes. It cannot be evicted before its first connection has ended. */
   add(lane: SealedLaneHandle): void {
-    const [oldest] = this.#idle;
-    if (this.#all.size >= this.#limit && oldest !== undefined) {
-      this.#idle.delete(oldest);
-      oldest.retire();
-    }
+    if (this.#all.size >= this.#limit) this.evictIdle();
     this.#all.add(lane);
     void lane.closed.then(() => {
       this.#all.delete(lane);
       this.#idle.delete(lane);
     });
+  }
+
+  /** Closes the lane that has been idle the longest, if there is one. */
+  evictIdle(): void {
+    const [oldest] = this.#idle;
+    if (oldest === undefined) return;
+    this.#idle.delete(oldest);
+    oldest.retire();
   }
 
   setIdle(lane: SealedLaneHandle, isIdle: boolean): void {

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { MEMORY_BUDGET_BYTES, chargeMemory } from '@xylem/connection';
 import type { TestContext } from 'node:test';
 import { claimedBy, connectThrough, eventually, World } from '../testing/world.ts';
 import type { ProxyChanges, WorldProxy } from '../testing/world.ts';
@@ -48,6 +49,15 @@ test('a root proxy at its tunnel limit rejects new agents with a retry delay and
   assert.equal(claimedBy(proxy, 'a1'), true);
   const { head } = await connectThrough(proxy, 'echo.berlin:80');
   assert.match(head, /^HTTP\/1\.1 200 /);
+});
+
+test('a root proxy without memory refuses dials, but still accepts agents', async (t) => {
+  const { world, proxy } = await served(t, {});
+  chargeMemory(MEMORY_BUDGET_BYTES);
+  t.after(() => chargeMemory(-MEMORY_BUDGET_BYTES));
+  assert.match((await connectThrough(proxy, 'echo.berlin:80')).head, /^HTTP\/1\.1 503 /);
+  await world.agent('tokyo', 'b1');
+  await eventually('claimed', () => claimedBy(proxy, 'b1'));
 });
 
 test('a leaf cluster at its connection limit is rejected while another is still served', async (t) => {

@@ -1,7 +1,17 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AuditLog } from '@xylem/audit';
-import { FairScheduler, READ_BUDGET, RESUME_HEADROOM, ResumeScheduler, START_BUDGET } from '@xylem/connection';
+import {
+  FairScheduler,
+  MEMORY_COST,
+  READ_BUDGET,
+  RESUME_HEADROOM,
+  ResumeScheduler,
+  START_BUDGET,
+  chargeMemory,
+  checkMemoryBudget,
+  isMemoryLow,
+} from '@xylem/connection';
 import type { ConnectionResult, Lane, ReadThrottleFactory } from '@xylem/connection';
 import { assert } from '@xylem/base';
 import { checkDescriptorReserve, recentSocketRefusal } from '@xylem/net';
@@ -227,6 +237,7 @@ export class DialRouter implements ConnectionOwner {
     const span = startDialSpan(this.#tracing, original);
     const request = { ...original, traceparent: span.traceparent };
     const connection = randomUUID();
+    if (isMemoryLow()) this.sealed.evictIdle(() => true);
     let admission = this.#checkAdmission(request);
     while (admission.kind === 'refused' && admission.sharesLimit && this.sealed.evictIdle(admission.sharesLimit))
       admission = this.#checkAdmission(request);
@@ -257,6 +268,7 @@ export class DialRouter implements ConnectionOwner {
       response: undefined,
     };
     this.#pending.set(connection, pending);
+    chargeMemory(MEMORY_COST.dial);
     const answer = new Promise<RoutedDialResult>((resolve) => {
       void Promise.race([ended.promise, this.#runWithDeadline(pending, admission.waitMs)]).then((result) =>
         this.#completeDial(pending, result, resolve),
@@ -431,7 +443,10 @@ export class DialRouter implements ConnectionOwner {
     const { problem } = this.#deps.authorizer;
     if (problem !== undefined) return { kind: 'refused', detail: problem };
     // An open connection may resume from the reserve. Each pending dial may still need a lane.
-    const shortage = request.resume === undefined ? checkDescriptorReserve('dial', this.#pending.size) : undefined;
+    const shortage =
+      request.resume === undefined
+        ? (checkDescriptorReserve('dial', this.#pending.size) ?? checkMemoryBudget())
+        : undefined;
     if (shortage !== undefined) return { kind: 'refused', detail: `root proxy ${this.#self} ${shortage}` };
     const headroom = request.resume === undefined ? 0 : RESUME_HEADROOM;
     if (this.#open.size + this.#pending.size < maxOpen + headroom) return quotas.enter(request, now());
@@ -455,6 +470,7 @@ export class DialRouter implements ConnectionOwner {
     stopEarlyData(pending);
     pending.isOver = true;
     this.#pending.delete(id);
+    chargeMemory(-MEMORY_COST.dial);
     const tookMs = now() - startedAt;
     const via = [this.#self, ...downstreamHops(pending)];
     span.setAttribute(ATTRIBUTE.via, via.join());

@@ -12,6 +12,7 @@ import { MAX_IDLE_MS } from '@xylem/discovery';
 import { unreachable } from '@xylem/base';
 import type { ProxyId } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
+import { MEMORY_BUDGET_BYTES, MEMORY_COST, chargeMemory } from '@xylem/connection';
 import type { StreamPeer } from '@xylem/connection';
 import { DISTRUSTED_CODE } from '@xylem/pki';
 import type { Identity } from '@xylem/pki';
@@ -261,6 +262,13 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
         `root proxy ${proxy} has reached its limit of ${maxTunnels} tunnels`,
         RETRY_AFTER_MS.overloaded,
       ];
+    // Connections never keep a tunnel out, because they may need it to resume. Tunnels leave them a tenth of the budget.
+    if (this.#tunnels.size * MEMORY_COST.tunnel >= 0.9 * MEMORY_BUDGET_BYTES)
+      return [
+        Reason.REASON_OVERLOADED,
+        `root proxy ${proxy} has no memory for more than ${this.#tunnels.size} tunnels; give it more memory and restart it`,
+        RETRY_AFTER_MS.overloaded,
+      ];
     const refusal = this.#quotas.enter(hello.leaf, hello.agent, now());
     return refusal && [Reason.REASON_OVERLOADED, refusal.detail, refusal.retryAfterMs];
   }
@@ -285,6 +293,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
     const { proxy, software, liveness } = this.#options;
     const tunnel = new Tunnel({ stream, hello, connection, liveness, observer: this });
     this.#tunnels.set(hello.tunnel, tunnel);
+    chargeMemory(MEMORY_COST.tunnel);
     tuneHeapForFleet(this.#tunnels.size);
     const { incarnation } = this.#runner.claims.status();
     const { intervalMs: pingIntervalMs, deadAfterMs } = liveness;
@@ -368,7 +377,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
   }
 
   ended(tunnel: Tunnel, end: TunnelEnd): void {
-    this.#tunnels.delete(tunnel.id);
+    if (this.#tunnels.delete(tunnel.id)) chargeMemory(-MEMORY_COST.tunnel);
     this.#removeFromLeaf(tunnel);
     this.#quotas.left(tunnel.hello.leaf, tunnel.hello.agent);
     this.#deps.lanePool.tunnelClosed(tunnel);

@@ -1,7 +1,10 @@
 import { errorMessage, formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import {
+  chargeMemoryDuring,
+  checkMemoryBudget,
   Connection,
+  MEMORY_COST,
   outcomeFromWire,
   parseResumeResponse,
   ResumableEndpoint,
@@ -16,7 +19,7 @@ import type { SignedDialFields } from '@xylem/pki/statements';
 import type { carry } from '@xylem/wire';
 import { assertLoggedIn } from '../cluster/root-proxy-client.ts';
 import type { ClientConfig } from '../profiles/config.ts';
-import { CommandError, STATUS } from '../terminal/exit.ts';
+import { CommandError, OverloadError, STATUS } from '../terminal/exit.ts';
 import { parseDatabaseProtocol, rememberDatabases } from '../cluster/known-databases.ts';
 import { RouteLostError, resetToError } from './dial-errors.ts';
 import { RESUME_MS, isConnected, isDeniedFor, isRouteAtFault, sendOpen } from './dial-exchange.ts';
@@ -59,6 +62,12 @@ export class DialRequests {
    * only if the policy requires one, or if the login is signed for locked nodes.
    */
   async exchange(dial: DialAttempt): Promise<Exchange> {
+    const shortage = checkMemoryBudget();
+    if (shortage !== undefined) throw new OverloadError(`this command ${shortage}`);
+    return chargeMemoryDuring(MEMORY_COST.dial, this.#exchange(dial));
+  }
+
+  async #exchange(dial: DialAttempt): Promise<Exchange> {
     assertLoggedIn(this.#tls, this.#config.identityDir);
     if (dial.wantsHostKey === true && this.#readSignature() === undefined) {
       const plain = await this.#request(dial);

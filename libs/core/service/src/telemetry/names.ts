@@ -69,6 +69,11 @@ function metric<const Label extends string = never>(
 export const METRIC = {
   // Root proxy and leaf agent.
   openConnections: metric('gauge', 'xylem.connections', 'Number of open user connections.'),
+  memoryBudgetUsed: metric(
+    'gauge',
+    'xylem.memory_budget_used_ratio',
+    'Share of the memory budget in use. New dials are refused at 1.',
+  ),
   carriedBytes: metric(
     'counter',
     'xylem.carried_bytes',
