@@ -77,6 +77,18 @@ export class LoadConnection {
     await back;
   }
 
+  /** Like `echo`, but returns what came back. */
+  async exchange(message: Buffer): Promise<Buffer> {
+    let reply = Buffer.alloc(0);
+    const back = this.#until(
+      (chunk) => (reply = Buffer.concat([reply, chunk])).length >= message.length,
+      DIAL_DEADLINE_MS,
+    );
+    this.#socket.write(message);
+    await back;
+    return reply;
+  }
+
   close(): void {
     this.#socket.destroy();
   }

@@ -1,7 +1,7 @@
 /** Measures memory when idle, and how much of it is returned after a load with failures. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { ECHO_PORT } from '@xylem/harness';
-import type { Service } from '@xylem/harness';
+import type { Rig, Service } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { LoadConnection, timeDial } from './load.ts';
 import type { ClientEndpoint } from './load.ts';
@@ -22,12 +22,10 @@ export async function benchMemory(run: BenchRun): Promise<void> {
   report.version('xylem', xylemVersion());
   await rig.startRegistry();
   const { service: proxy, addresses } = await rig.startProxy('p1');
-  const [echo, linkPort, port] = [`127.0.0.1:${await startNode(rig)}`, await freePort(rig), await freePort(rig)];
-  const startLink = (): Promise<Service> =>
-    startListening(rig, 'link', helperCommand('relay', `${linkPort}`, addresses.public), linkPort);
-  let link = await startLink();
+  const [echo, port] = [`127.0.0.1:${await startNode(rig)}`, await freePort(rig)];
+  const { root, breakLink } = await startLink(rig, addresses.public);
   const startAgent = async (leaf: string, enabled: boolean): Promise<Service> => {
-    const settings = { root: `127.0.0.1:${linkPort}`, echo, ignoresStdin: true, config: { upgrade: { enabled } } };
+    const settings = { root, echo, ignoresStdin: true, config: { upgrade: { enabled } } };
     const agent = await rig.startAgent(leaf, 'a1', settings);
     await rig.recorder.until('the claim', () => rig.recorder.events(EVENT.claimRecorded, agent.name)[0], READY_MS);
     return agent;
@@ -40,13 +38,6 @@ export async function benchMemory(run: BenchRun): Promise<void> {
   const forward = userCommand(rig, addresses.public, 'forward', `${port}:${NODE}`);
   const loaded = { ...processes, 'xylem forward': await startListening(rig, 'forward', forward, port) };
   const endpoints = [{ port }, { port: await rig.publish(NODE) }];
-  const breakLink = async (): Promise<void> => {
-    link.kill('SIGSTOP');
-    await delay(STALL_MS);
-    link.kill('SIGKILL');
-    await link.exited;
-    link = await startLink();
-  };
   for (let round = 0; round < options.rounds; round += 1) await runBurst(run, endpoints, breakLink);
   record(run, 'at the end of the load', loaded);
   await delay(RECOVERY_MS);
@@ -56,6 +47,21 @@ export async function benchMemory(run: BenchRun): Promise<void> {
     `A burst opens ${options.dials} connections, echoes 32 KiB on each, and transfers ${options.mib} MiB while the agent's link stalls and breaks. Every connection then echoes again, and is replaced by a short one.`,
     "An agent's figures include its supervisor. PSS divides the executable's pages among the processes that share them, so an agent that is alone on its machine needs its RSS.",
   );
+}
+
+/** Starts a relay at `root`. `breakLink` stalls it, and then replaces it. */
+export async function startLink(rig: Rig, to: string): Promise<{ root: string; breakLink: () => Promise<void> }> {
+  const port = await freePort(rig);
+  const start = (): Promise<Service> => startListening(rig, 'link', helperCommand('relay', `${port}`, to), port);
+  let link = await start();
+  const breakLink = async (): Promise<void> => {
+    link.kill('SIGSTOP');
+    await delay(STALL_MS);
+    link.kill('SIGKILL');
+    await link.exited;
+    link = await start();
+  };
+  return { root: `127.0.0.1:${port}`, breakLink };
 }
 
 function record({ report }: BenchRun, row: string, services: Readonly<Record<string, Service>>): void {

@@ -39,6 +39,8 @@ export interface RigOptions {
   readonly logLevel?: 'debug' | 'warn';
   /** The limit on file descriptors, as `soft:hard`, by name of the service. */
   readonly descriptorLimits?: Readonly<Record<string, string>>;
+  /** Commands through which to start processes, by name. */
+  readonly launchers?: Readonly<Record<string, Command>>;
   /** Additional configuration for each root proxy. */
   readonly proxy?: object;
   /** Additional configuration for each registry. */
@@ -192,6 +194,11 @@ export class Rig {
       ...options.config,
     });
     return component;
+  }
+
+  /** Returns the file that holds the output of a process. */
+  logFileOf(name: string): string {
+    return this.#services.findLast((service) => service.name === name)?.logFile ?? '';
   }
 
   /** Starts another program, which is stopped when the rig closes. */
@@ -362,7 +369,8 @@ export class Rig {
   }
 
   #run(spec: Omit<ServiceSpec, 'env'>): Service {
-    const service = new Service({ ...spec, env: childEnvironment() }, this.recorder.record);
+    const [command = '', ...args] = [...(this.#options.launchers?.[spec.name] ?? []), spec.command, ...spec.args];
+    const service = new Service({ ...spec, command, args, env: childEnvironment() }, this.recorder.record);
     this.#services.push(service);
     return service;
   }

@@ -44,6 +44,7 @@ const LINE_LENGTH_MAX = 400;
  */
 export class Service {
   readonly name: string;
+  readonly logFile: string;
   readonly pid: number;
   readonly exited: Promise<Exit>;
   readonly #child: ChildProcess;
@@ -54,6 +55,7 @@ export class Service {
 
   constructor(spec: ServiceSpec, onLine: (line: LogLine) => void) {
     this.name = spec.name;
+    this.logFile = spec.logFile;
     this.#log = createWriteStream(spec.logFile, { flags: 'a', mode: 0o600 });
     const child = spawnService(spec);
     this.#child = child;

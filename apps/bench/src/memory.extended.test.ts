@@ -1,0 +1,144 @@
+/** Runs twice the load of `bench -- memory` while the kernel limits one process to 256 MiB. */
+import assert from 'node:assert/strict';
+import { randomBytes, randomUUID } from 'node:crypto';
+import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
+import { test } from 'node:test';
+import { ECHO_PORT, Rig } from '@xylem/harness';
+import { EVENT } from '@xylem/service';
+import { LoadConnection, timeDial } from './load.ts';
+import type { ClientEndpoint } from './load.ts';
+import { startLink } from './memory.ts';
+import { READY_MS, freePort, retryUntilReady, startListening, startNode } from './run.ts';
+import { userCommand } from './sealing.ts';
+import { readUsage } from './usage.ts';
+
+const NODE = `echo.berlin:${ECHO_PORT}`;
+const MIB = 1_048_576;
+const [ROUNDS, WORKERS, DIALS, BULK_BYTES] = [3, 32, 2_000, 384 * MIB];
+
+/** Creates a cgroup below this process's own, and returns its directory. Returns undefined if that is not allowed. */
+function createMemoryGroup(bytes: number): string | undefined {
+  try {
+    const own = readFileSync('/proc/self/cgroup', 'utf8');
+    const v1 = /:memory:(.*)/.exec(own)?.[1];
+    const group = `/sys/fs/cgroup${v1 === undefined ? /^0::(.*)/m.exec(own)?.[1] : `/memory${v1}`}/xylem-${randomUUID()}`;
+    const limit = `${group}/${v1 === undefined ? 'memory.max' : 'memory.limit_in_bytes'}`;
+    mkdirSync(group);
+    if (!existsSync(limit)) {
+      rmdirSync(group);
+      return undefined;
+    }
+    writeFileSync(limit, `${bytes}`);
+    return group;
+  } catch {
+    return undefined;
+  }
+}
+
+async function assertIntact(connection: LoadConnection): Promise<void> {
+  const message = randomBytes(32_768);
+  assert.ok(message.equals(await connection.exchange(message)));
+}
+
+/** Returns how many connections were open together, and how many dials failed. */
+async function runBurst(
+  endpoints: readonly ClientEndpoint[],
+  breakLink: () => Promise<void>,
+): Promise<{ open: number; refused: number }> {
+  let refused = 0;
+  const dial = async (endpoint: ClientEndpoint): Promise<LoadConnection[]> => {
+    try {
+      const connection = await LoadConnection.open(endpoint);
+      connection.startEcho();
+      await connection.echo(Buffer.from('x'));
+      return [connection];
+    } catch {
+      refused += 1;
+      return [];
+    }
+  };
+  const workers = await Promise.all(
+    endpoints
+      .flatMap((endpoint) => Array.from({ length: WORKERS / endpoints.length }, () => endpoint))
+      .map(async (endpoint) => {
+        const bulk = await LoadConnection.open(endpoint);
+        await bulk.transfer('down', 1);
+        return { endpoint, bulk, echoing: [] as LoadConnection[] };
+      }),
+  );
+  await Promise.all(
+    workers.map(async ({ endpoint, echoing }) => {
+      for (let count = 0; count < DIALS / WORKERS; count += 1) {
+        for (const connection of await dial(endpoint)) {
+          await assertIntact(connection);
+          echoing.push(connection);
+        }
+      }
+    }),
+  );
+  await Promise.all([
+    breakLink(),
+    ...workers.map(({ bulk }, index) => bulk.transfer(index % 2 ? 'up' : 'down', BULK_BYTES / WORKERS)),
+  ]);
+  await Promise.all(
+    workers.map(async ({ endpoint, bulk, echoing }) => {
+      bulk.close();
+      for (const connection of echoing) await assertIntact(connection);
+      for (const connection of echoing) {
+        connection.close();
+        for (const short of await dial(endpoint)) short.close();
+      }
+    }),
+  );
+  return { open: WORKERS + workers.flatMap(({ echoing }) => echoing).length, refused };
+}
+
+const probe = createMemoryGroup(MIB);
+if (probe !== undefined) rmdirSync(probe);
+const skip = probe === undefined && 'cannot create a cgroup with a memory limit';
+
+for (const [name, subject] of [
+  ['berlin/a1', 'the agent'],
+  ['p1', 'root proxy p1'],
+  ['forward', 'this command'],
+] as const) {
+  test(
+    `${name} keeps its connections in 256 MiB, and names memory in each refusal`,
+    { skip, timeout: 300_000 },
+    async (t) => {
+      const group = createMemoryGroup(256 * MIB);
+      assert.ok(group !== undefined);
+      const launcher = ['sh', '-c', 'echo $$ > "$0/cgroup.procs" && exec "$@"', group] as const;
+      const rig = await Rig.create({ logLevel: 'debug', launchers: { [name]: launcher } });
+      t.after(() => rig.close().then(() => rmdirSync(group)));
+      await rig.startRegistry();
+      const { service: proxy, addresses } = await rig.startProxy('p1');
+      const { root, breakLink } = await startLink(rig, addresses.public);
+      const agent = await rig.startAgent('berlin', 'a1', { root, echo: `127.0.0.1:${await startNode(rig)}` });
+      await rig.recorder.until('the claim', () => rig.recorder.events(EVENT.claimRecorded, agent.name)[0], READY_MS);
+      const port = await freePort(rig);
+      const forward = await startListening(
+        rig,
+        'forward',
+        userCommand(rig, addresses.public, 'forward', `${port}:${NODE}`),
+        port,
+      );
+      const services = [agent, proxy, forward];
+      const endpoints = [{ port }, { port: await rig.publish(NODE) }];
+      const cause = `${subject} has no memory for more connections (limit 256 MiB)`;
+      // A published port cannot tell its client the cause, so refusals are counted in the log.
+      const countNamed = (): number => readFileSync(rig.logFileOf(name), 'utf8').split(cause).length - 1;
+
+      let total = 0;
+      for (let round = 0; round < ROUNDS; round += 1) {
+        const { open, refused } = await runBurst(endpoints, breakLink);
+        total += refused;
+        const peaks = services.map((service) => `${service.name} ${Math.round(readUsage(service.pid).peakMib)}`);
+        t.diagnostic(`${open} open, ${refused} refused; peak MiB RSS: ${peaks.join(', ')}`);
+        assert.ok(open >= 300 && refused > 0);
+        await retryUntilReady(services, async () => assert.equal(countNamed(), total));
+        for (const endpoint of endpoints) await timeDial(endpoint);
+      }
+    },
+  );
+}
