@@ -1,7 +1,7 @@
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { networkInterfaces } from 'node:os';
-import type { Rig } from '@xylem/harness';
+import type { Rig, Service } from '@xylem/harness';
 import { LoadConnection, timeDial, timeEchoes } from './load.ts';
 import { quantile } from './report.ts';
 import { READY_MS, helperCommand, startNode } from './run.ts';
@@ -100,12 +100,19 @@ export async function startDelayedLink(
   rig: Rig,
   roundTripMs: number,
   mode: 'report' | 'quiet' = 'quiet',
-): Promise<void> {
+): Promise<Service> {
   const link = rig.run('link', 'perl', ['-e', OPEN_TUN, ...helperCommand('delay', `${roundTripMs / 2}`, mode)]);
   await rig.recorder.until('the link is ready', () => rig.recorder.events('link.ready', link.name)[0], READY_MS);
   execFileSync('sysctl', ['-qw', ...KERNEL_SETTINGS.map((setting) => `net.ipv4.${setting}`)]);
   ip(`link set ${DEVICE} mtu 65535 txqueuelen 10000 up`);
   ip(`route add ${DISTANT_HOST}/32 dev ${DEVICE} src 127.0.0.1 table local`);
+  return link;
+}
+
+/** Gives the link another round trip, Ethernet's MTU, and a rate limit to and from one port. */
+export function narrowLink(link: Service, roundTripMs: number, kbits: number, port: number): void {
+  ip(`link set ${DEVICE} mtu 1500`);
+  link.writeLine(`${roundTripMs / 2} ${kbits} ${port}`);
 }
 
 function ip(command: string): void {

@@ -64,7 +64,8 @@ const USAGE = `Usage: npm run bench -- <name> [options]
               [--rounds 3] [--rest 15] [--dials 1000] [--only ...]
   distance    the same tunnels over a link with a round trip of 40 ms (needs unshare, ip, sysctl and perl)
               [--rounds 3] [--rest 15] [--mib 192, of which it transfers a sixth] [--only ...]
-  trips       round trips of a cold xylem ssh and a first sealed dial on each link (needs sshd, and the same as distance)
+  trips       round trips of a cold xylem ssh and a first sealed dial on each link, and 60 connections at once on a
+              slow link (needs sshd, and the same as distance)
   names       dials by name and through xylem forward, and the idle cost of xylem up (needs root, unshare, ip and nft)
               [--rounds 3] [--rest 15] [--dials 1000]
   fleet       cost of many agents when idle, on a policy change, and when a root proxy is added or replaced

@@ -10,6 +10,7 @@ import type { Rig } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
+import { measureBurst } from './burst.ts';
 import { DISTANT_HOST, startDelayedLink } from './distance.ts';
 import { timeDial } from './load.ts';
 import { READY_MS, freePort, retryUntilReady, startNode, xylemVersion } from './run.ts';
@@ -33,9 +34,10 @@ interface Deployment {
   readonly nodePort: number;
 }
 
-export async function benchRoundTrips({ rig: linkRig, createRig, report }: BenchRun): Promise<void> {
+export async function benchRoundTrips(run: BenchRun): Promise<void> {
+  const { rig: linkRig, createRig, report } = run;
   report.version('xylem', xylemVersion());
-  await startDelayedLink(linkRig, ROUND_TRIP_MS, 'report');
+  const link = await startDelayedLink(linkRig, ROUND_TRIP_MS, 'report');
   const rig = await createRig({ policy: POLICY });
   await rig.startRegistry();
   const root = (await rig.startProxy('p1')).addresses.public;
@@ -53,6 +55,8 @@ export async function benchRoundTrips({ rig: linkRig, createRig, report }: Bench
   report.about(
     `The time for which data or a SYN was in flight on a link with a round trip of ${ROUND_TRIP_MS} ms, divided by that round trip. On a busy machine, heartbeats and acknowledgements add to it.`,
   );
+  await rig.close();
+  await measureBurst(run, link);
 }
 
 /** Starts a site that is named after the distant party, and times its first connections. A distant user stays distant. */

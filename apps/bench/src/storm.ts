@@ -124,7 +124,7 @@ async function timeBusyConnections(crowd: ConnectionCrowd, fail: () => Promise<u
   return running;
 }
 
-async function startForward(rig: Rig, root: string): Promise<{ port: number; forward: Service }> {
+export async function startForward(rig: Rig, root: string): Promise<{ port: number; forward: Service }> {
   const port = await freePort(rig);
   const [program, ...args] = userCommand(rig, root, 'forward', `${port}:echo.berlin:${ECHO_PORT}`);
   const forward = rig.run('forward', program, args);

@@ -2,6 +2,9 @@
  * Delays IPv4 packets: `delay.ts <ms> [report]`, with a TUN device as file descriptor 3. Each packet returns to the device after
  * the delay with its source and destination addresses swapped, so it reaches the host that sent it. The swap does not
  * change any checksum. With `report`, it logs each TCP segment that has data or a SYN.
+ *
+ * The line `<ms> <kbit/s> <port>` on standard input changes the delay, and limits the rate to and from that TCP port.
+ * Packets to the port are then logged with their size.
  */
 import { read, writeSync } from 'node:fs';
 
@@ -12,10 +15,12 @@ const DESTINATION_OFFSET = 16;
 /** The link outlives the tunnels by this long, so that sshd's children see their connections close. */
 const LINGER_MS = 1_500;
 
-const delayMs = Number(process.argv[2]);
+let delayMs = Number(process.argv[2]);
 const isReporting = process.argv[3] === 'report';
 const queue: { readonly buffer: Buffer; readonly length: number; readonly dueAt: number }[] = [];
 const freeBuffers: Buffer[] = [];
+/** The rate limit, and until when each direction is busy. */
+let limit: { readonly kbits: number; readonly port: number; up: number; down: number } | undefined;
 let timer: NodeJS.Timeout | undefined;
 
 function receive(): void {
@@ -28,9 +33,22 @@ function receive(): void {
     buffer.writeUInt32BE(buffer.readUInt32BE(DESTINATION_OFFSET), SOURCE_OFFSET);
     buffer.writeUInt32BE(source, DESTINATION_OFFSET);
     if (isReporting && isAwaited(buffer, length)) console.log(JSON.stringify({ event: 'link.sent', atMs: Date.now() }));
-    queue.push({ buffer, length, dueAt: performance.now() + delayMs });
-    timer ??= setTimeout(sendDuePackets, delayMs);
+    const dueAt = transmit(buffer, length) + delayMs;
+    const index = queue.findLastIndex((packet) => packet.dueAt <= dueAt) + 1;
+    queue.splice(index, 0, { buffer, length, dueAt });
+    if (index > 0) return;
+    clearTimeout(timer);
+    sendDuePackets();
   });
+}
+
+/** Returns when the packet's last bit has been sent. */
+function transmit(packet: Buffer, length: number): number {
+  if (limit === undefined) return performance.now();
+  const direction = packet.readUInt16BE((packet.readUInt8(0) & 0x0f) * 4 + 2) === limit.port ? 'up' : 'down';
+  if (direction === 'up') console.log(JSON.stringify({ event: 'link.upload', bytes: length }));
+  limit[direction] = Math.max(limit[direction], performance.now()) + (8 * length) / limit.kbits;
+  return limit[direction];
 }
 
 function isAwaited(packet: Buffer, length: number): boolean {
@@ -55,5 +73,9 @@ function exitSoon(): void {
 
 receive();
 process.on('SIGTERM', exitSoon);
-process.stdin.on('end', exitSoon).resume();
+process.stdin.on('end', exitSoon).on('data', (line) => {
+  const [ms = 0, kbits = 0, port = 0] = String(line).split(' ').map(Number);
+  delayMs = ms;
+  limit = { kbits, port, up: 0, down: 0 };
+});
 process.stdout.write('{"event":"link.ready"}\n');
