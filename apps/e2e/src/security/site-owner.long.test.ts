@@ -71,7 +71,10 @@ async function ask(t, lane, fields) {
 
 /** Sends a dial with alice's signature and the login in `directory`, on a sealed lane if `inner` is given. */
 async function dialByHand(t, directory, inner) {
-  const [tls, loginSignature] = [memoryTlsSource(readIdentityDirectory(directory).material), readLoginSignature(alice)];
+  const [tls, loginSignature] = [
+    inner?.tls ?? memoryTlsSource(readIdentityDirectory(directory).material),
+    readLoginSignature(alice),
+  ];
   const { lane } = await openLane({ address: root, tls, serverName: DOMAIN });
   const userRequest = { ...createSignedDialRequest(tls.current(), DOMAIN, 'p1', WEB), loginSignature };
   const outcome = await ask(t, lane, { userRequest, seal: inner && { reusable: false } });
@@ -92,6 +95,7 @@ async function dialByHand(t, directory, inner) {
     ticket,
     certificates,
     leaf: 'berlin',
+    agent: 'a1',
   });
   return ask(t, sealed.lane, {
     resume: inner.resume,
@@ -162,6 +166,23 @@ test('locking waits until a listed key has connected, and keeps its connection',
   assert.match(await site('sessions'), /alice +web:7 .*SHA256:/);
   assert.equal(await dial(), '0 hello');
   assert.match(await machine.run(['ls']), /^web\.berlin +7 +locked by its owner$/m);
+});
+
+test('resumed TLS sessions pass the lock only with a signed key', LONG, async (t) => {
+  await steal('alice');
+  for (const [directory, denialReason] of [
+    [alice, undefined],
+    [thief, 'locked'],
+  ]) {
+    const tls = memoryTlsSource(readIdentityDirectory(directory).material);
+    for (const handshake of ['full', 'resumed', 'short']) {
+      const outcome = await dialByHand(t, directory, { tls });
+      assert.deepEqual(
+        [handshake, outcome.denialReason, outcome.grant?.user],
+        [handshake, denialReason, denialReason ? undefined : 'alice'],
+      );
+    }
+  }
 });
 
 test('A234: users whom the server adds or impersonates are refused', LONG, async () => {

@@ -8,6 +8,7 @@ import { Preconnector, checkDescriptorReserve } from '@xylem/net';
 import { parseIdentity } from '@xylem/pki';
 import type { TlsSource } from '@xylem/pki';
 import type { carry } from '@xylem/wire';
+import { HandshakeWindow } from './handshake-window.ts';
 
 /** Serves the dials of one tunnel. */
 interface Dials {
@@ -37,6 +38,7 @@ interface ProxyLanes {
   /** Idle lanes. */
   readonly free: Set<Lane>;
   readonly opening: Set<Promise<void>>;
+  window: HandshakeWindow;
   /** Number of requested lanes that the agent has not started to open. */
   wanted: number;
   /** How many of them are for a dial that asks for a sealed lane. */
@@ -49,11 +51,6 @@ const RETRY_MS = 200;
 const MAX_ATTEMPTS = 32;
 /** Limit on idle and opening lanes per root proxy. It caps their memory at about 15 MB. */
 const MAX_FREE = 256;
-/**
- * Limit on concurrent handshakes per root proxy. They share one CPU, so on a slow machine a larger burst would time out
- * as a whole instead of yielding its first lanes early.
- */
-const MAX_OPENING = 64;
 /** More concurrent handshakes than this count as a burst. */
 const BURST_OPENING = 4;
 const WELCOME_MS = 2_000;
@@ -84,6 +81,7 @@ export class SpareLanePool {
       tunnels: new Map(),
       free: new Set(),
       opening: new Set(),
+      window: new HandshakeWindow(),
       wanted: 0,
       wantedSealed: 0,
     };
@@ -113,6 +111,7 @@ export class SpareLanePool {
   wanted(proxy: string, isSealed = false): void {
     const reached = this.#reached.get(proxy);
     if (reached === undefined) return;
+    if (reached.opening.size === 0) reached.window = new HandshakeWindow();
     reached.wanted += 1;
     if (isSealed) reached.wantedSealed = Math.min(reached.wanted, reached.wantedSealed + 1);
     this.#openWanted(proxy, reached);
@@ -132,7 +131,7 @@ export class SpareLanePool {
     user: string,
   ): Promise<{ lane: Lane; peer: StreamPeer } | undefined> {
     const { root, proxy: httpProxy, transport, domain, tls } = this.#options;
-    this.#sealedServer ??= new TlsServer(tls, [LANE_PROTOCOL], TICKET_TTL_MS);
+    this.#sealedServer ??= new TlsServer(tls, [LANE_PROTOCOL], TICKET_TTL_MS, { resumesSessions: true });
     const route = {
       address: [root, root, root, root],
       proxy: httpProxy,
@@ -140,6 +139,7 @@ export class SpareLanePool {
       resolve: systemResolver,
       preconnector: this.#preconnector,
       timeoutMs: TICKET_TTL_MS,
+      silentMs: this.#reached.get(proxy)?.window.silentMs,
     };
     const options = { ...route, serverName: `${proxy}.${domain}`, ticket };
     // The root proxy logs the failure, and the client tries again.
@@ -153,15 +153,17 @@ export class SpareLanePool {
 
   #openWanted(proxy: string, reached: ProxyLanes): void {
     if (this.#reached.get(proxy) !== reached) return;
-    const { free, opening } = reached;
-    while (reached.wanted > 0 && opening.size < MAX_OPENING && free.size + opening.size < MAX_FREE) {
+    const { free, opening, window } = reached;
+    while (reached.wanted > 0 && opening.size < window.size && free.size + opening.size < MAX_FREE) {
       // Near the limit on file descriptors, one lane is enough to refuse the waiting dials in turn.
       if (free.size + opening.size > 0 && checkDescriptorReserve('dial', opening.size) !== undefined) return;
       reached.wanted -= 1;
       const isSealed = reached.wantedSealed > 0;
       if (isSealed) reached.wantedSealed -= 1;
-      const attempt: Promise<void> = this.#open(proxy).then((isOpen) => {
+      const startedAt = performance.now();
+      const attempt: Promise<void> = this.#open(proxy, window.silentMs).then((isOpen) => {
         opening.delete(attempt);
+        if (isOpen) window.record(performance.now() - startedAt);
         // The dial arrives one round trip from now, which is as long as the sealed lane's TCP handshake takes.
         if (isOpen && isSealed) this.#preconnector.start();
         // After a failure, only a new request or dial starts another attempt, so an outage is not retried forever.
@@ -172,7 +174,7 @@ export class SpareLanePool {
   }
 
   /** Opens one lane to the root proxy, and reports whether that succeeded. */
-  async #open(proxy: string): Promise<boolean> {
+  async #open(proxy: string, silentMs: number): Promise<boolean> {
     const isNamed = this.#reached.size > 1;
     // A lane opened with a TLS server name always reaches the intended root proxy, but may be relayed by another one.
     // Also try to open a direct lane.
@@ -184,7 +186,7 @@ export class SpareLanePool {
       if (leftMs < 1) return false;
       // An agent that is limited to one tunnel alternates, because relaying fails where root proxies cannot reach each other.
       const usesName = isNamed || ((this.hasTunnelLimit || this.#options.metered === true) && attempt % 2 === 0);
-      const reached = await this.#openOne(usesName ? proxy : undefined, leftMs);
+      const reached = await this.#openOne(usesName ? proxy : undefined, leftMs, silentMs);
       if (reached === proxy) return true;
       // During a rolling replacement, the load balancer may briefly have no healthy backend.
       if (reached === undefined) await pause(RETRY_MS);
@@ -201,7 +203,7 @@ export class SpareLanePool {
   }
 
   /** Opens a lane and starts serving it. Returns the ID of the root proxy that it reached, or undefined on failure. */
-  async #openOne(named: string | undefined, timeoutMs: number): Promise<string | undefined> {
+  async #openOne(named: string | undefined, timeoutMs: number, silentMs?: number): Promise<string | undefined> {
     const { root, proxy: httpProxy, transport, domain, tls, refusal } = this.#options;
     // Repeat the address: if the load balancer picks an unresponsive root proxy, a later attempt may avoid it.
     // In a burst, handshakes are slow because they share a CPU, and further attempts would only add to the load.
@@ -210,8 +212,10 @@ export class SpareLanePool {
     const serverName = named === undefined ? domain : `${named}.${domain}`;
     const resolve = systemResolver;
     const options = { address, proxy: httpProxy, tls, serverName, resolve, timeoutMs: Math.ceil(timeoutMs) };
+    const isSameServer = named !== undefined || (this.#reached.size === 1 && !this.hasTunnelLimit);
+    const route = { preconnector: this.#preconnector, transport, silentMs, isSameServer };
     // The error is dropped here because the dial that is waiting for the lane reports the failure.
-    const opened = await openLane({ ...options, preconnector: this.#preconnector, transport }).catch(() => undefined);
+    const opened = await openLane({ ...options, ...route }).catch(() => undefined);
     if (opened === undefined) return undefined;
     const { lane, peer } = opened;
     const identity = parseIdentity(peer.uris, domain);

@@ -11,12 +11,10 @@ import { SessionPeer } from './session-peer.ts';
 import {
   endWithClientIssuers,
   endWithServerChain,
-  findClientSession,
-  saveClientSession,
+  SessionOffer,
   TLS_SESSION_LIFETIME_MS,
   VerifiedPeriod,
 } from './tls-sessions.ts';
-import type { TlsClientSession } from './tls-sessions.ts';
 
 /** Mutual TLS for all Xylem connections: TLS 1.3, carrying HTTP/2 or a lane. */
 
@@ -35,6 +33,8 @@ export interface MutualTlsOptions extends TlsDialOptions {
   readonly tls: TlsSource;
   /** Name sent as SNI and required in the server certificate. Defaults to the host of the address. */
   readonly serverName?: string;
+  /** Allows short handshakes (see SessionOffer). Set it only if the server name keeps leading to the same process. */
+  readonly isSameServer?: boolean;
 }
 
 /** An established TLS connection and its authenticated peer. */
@@ -45,19 +45,21 @@ export interface SecuredConnection {
 
 /** Opens one connection, and resumes an earlier session if the server allows it. Rejects with a ConnectError. */
 export async function openMutualTls(options: MutualTlsOptions, protocol: string): Promise<SecuredConnection> {
-  const offers = new WeakMap<TLSSocket, TlsClientSession | undefined>();
+  const offers = new WeakMap<TLSSocket, SessionOffer>();
   const startTls = (tcp: Socket, host: string): TLSSocket => {
     const { tls, serverName = host } = options;
     const material = tls.current();
-    const offer = findClientSession(material, serverName);
-    const started = startClientHandshake(tcp, { material, serverName, protocol }, offer?.state);
+    const offer = new SessionOffer(material, serverName, options.isSameServer === true);
+    const started = startClientHandshake(tcp, { material, serverName, protocol }, offer);
     offers.set(started, offer);
     return started;
   };
   const socket = await openTls(options, startTls, (started) => {
-    if (started.isSessionReused() && offers.get(started)?.period.isValid !== true) throw createExpiryError();
+    if (started.isSessionReused() && offers.get(started)?.session?.period.isValid !== true) throw createExpiryError();
   });
-  const resumed = socket.isSessionReused() ? offers.get(socket) : undefined;
+  const offer = offers.get(socket);
+  if (offer?.settle(socket) === false) return openMutualTls({ ...options, isSameServer: false }, protocol);
+  const resumed = socket.isSessionReused() ? offer?.session : undefined;
   const certificate = resumed && new X509Certificate(resumed.certificate);
   return { socket, peer: new SessionPeer(socket, formatRemoteAddress(socket), certificate, true) };
 }
@@ -70,14 +72,14 @@ function startClientHandshake(
     serverName,
     protocol,
   }: { readonly material: TlsMaterial; readonly serverName: string; readonly protocol: string },
-  session: Buffer | undefined,
+  offer: SessionOffer,
 ): TLSSocket {
   const period = new VerifiedPeriod(material);
   let certificate: Buffer | undefined;
   const socket = connect({
-    secureContext: getClientContext(material),
+    secureContext: getClientContext(material, offer),
     socket: tcp,
-    session,
+    session: offer.session?.state,
     ALPNProtocols: [protocol],
     // SNI cannot carry an IP address (RFC 6066 section 3), but the certificate is still verified against it.
     servername: isIP(serverName) === 0 ? serverName : '',
@@ -89,8 +91,7 @@ function startClientHandshake(
     },
   });
   return socket.once('session', (state: Buffer) => {
-    if (socket.authorized && certificate !== undefined)
-      saveClientSession(material, serverName, { state, certificate, period });
+    if (socket.authorized && certificate !== undefined) offer.replace({ state, certificate, period });
   });
 }
 
@@ -245,11 +246,17 @@ function toContextOptions(material: TlsMaterial): SecureContextOptions {
 }
 
 const clientContexts = new WeakMap<TlsMaterial, SecureContext>();
+const shortContexts = new WeakMap<TlsMaterial, SecureContext>();
 
 /** Returns a cached client context, because parsing the certificates takes as long as half a handshake. */
-export function getClientContext(material: TlsMaterial): SecureContext {
-  const context =
-    clientContexts.get(material) ?? createSecureContext({ ...toContextOptions(material), ecdhCurve: CLIENT_GROUPS });
-  clientContexts.set(material, context);
+export function getClientContext(material: TlsMaterial, { isShort }: SessionOffer): SecureContext {
+  const contexts = isShort ? shortContexts : clientContexts;
+  // A short handshake has no client certificate. A server that declines the session therefore refuses the connection,
+  // and never sends data under keys that are not post-quantum.
+  const options: SecureContextOptions = isShort
+    ? { ca: material.ca, minVersion: 'TLSv1.3', ecdhCurve: 'X25519' }
+    : { ...toContextOptions(material), ecdhCurve: CLIENT_GROUPS };
+  const context = contexts.get(material) ?? createSecureContext(options);
+  contexts.set(material, context);
   return context;
 }

@@ -4,13 +4,15 @@
  * and nothing in the chain has expired. Callers check revocation on the SessionPeer, as they do after a full handshake.
  */
 import { X509Certificate } from 'node:crypto';
-import type { DetailedPeerCertificate, PeerCertificate } from 'node:tls';
+import type { DetailedPeerCertificate, PeerCertificate, TLSSocket } from 'node:tls';
 import { pemToDer } from '@xylem/pki';
 import type { TlsMaterial } from '@xylem/pki';
 
 /** Longest time for which a peer can connect without proving again that it has its private key. */
 export const TLS_SESSION_LIFETIME_MS = 3_600_000;
-/** A client keeps one session for each server name. */
+/** How long after a hybrid key exchange has resumed a session the client may leave out ML-KEM. */
+const SHORT_HANDSHAKES_MS = 10_000;
+/** A client keeps one session for each server name or agent. */
 const MAX_SESSIONS = 256;
 /** A larger session's ticket might not fit in a ClientHello that a root proxy accepts. */
 const MAX_SESSION_BYTES = 8_192;
@@ -64,24 +66,56 @@ export interface TlsClientSession {
   /** The server's certificate in DER. Node does not return it for a resumed session. */
   readonly certificate: Buffer;
   readonly period: VerifiedPeriod;
+  /** When a hybrid key exchange last resumed the session. Cleared when the server declines it. */
+  acceptedAt?: number | undefined;
 }
 
-/** Sessions by server name. They exist only in memory, and are dropped together with the credentials. */
+/**
+ * A session that one handshake offers. A short handshake runs X25519 alone, which saves 1.1 kB each way. Its keys also
+ * depend on the session's secret, and thus on the ML-KEM exchange of the full handshake.
+ */
+export class SessionOffer {
+  readonly session: TlsClientSession | undefined;
+  /** A declined short handshake wastes a connection, so it is tried only with a session that has just been accepted. */
+  readonly isShort: boolean;
+  readonly #sessions: Map<string, TlsClientSession>;
+  readonly #name: string;
+  readonly #previous: TlsClientSession | undefined;
+
+  constructor(material: TlsMaterial, name: string, mayBeShort: boolean) {
+    this.#sessions = clientSessions.get(material) ?? new Map();
+    clientSessions.set(material, this.#sessions);
+    this.#name = name;
+    this.#previous = this.#sessions.get(name);
+    this.session = this.#previous?.period.isResumable === true ? this.#previous : undefined;
+    this.isShort = mayBeShort && Date.now() < (this.session?.acceptedAt ?? -Infinity) + SHORT_HANDSHAKES_MS;
+  }
+
+  /** Records the server's answer. If it declined a short handshake, closes the socket and returns false. */
+  settle(socket: TLSSocket): boolean {
+    if (this.session === undefined) return true;
+    if (socket.isSessionReused()) {
+      if (!this.isShort) this.session.acceptedAt = Date.now();
+      return true;
+    }
+    this.session.acceptedAt = undefined;
+    if (this.isShort) socket.destroy();
+    return !this.isShort;
+  }
+
+  /** Saves the session of a full, hybrid handshake, unless a concurrent handshake has already saved one. */
+  replace(session: TlsClientSession): void {
+    const sessions = this.#sessions;
+    if (this.isShort || sessions.get(this.#name) !== this.#previous) return;
+    sessions.delete(this.#name);
+    if (session.state.length <= MAX_SESSION_BYTES) sessions.set(this.#name, session);
+    const [oldest] = sessions.keys();
+    if (oldest !== undefined && sessions.size > MAX_SESSIONS) sessions.delete(oldest);
+  }
+}
+
+/** Sessions by server name or agent. They exist only in memory, and are dropped together with the credentials. */
 const clientSessions = new WeakMap<TlsMaterial, Map<string, TlsClientSession>>();
-
-export function findClientSession(material: TlsMaterial, serverName: string): TlsClientSession | undefined {
-  const session = clientSessions.get(material)?.get(serverName);
-  return session?.period.isResumable === true ? session : undefined;
-}
-
-export function saveClientSession(material: TlsMaterial, serverName: string, session: TlsClientSession): void {
-  const sessions = clientSessions.get(material) ?? new Map<string, TlsClientSession>();
-  clientSessions.set(material, sessions);
-  sessions.delete(serverName);
-  if (session.state.length <= MAX_SESSION_BYTES) sessions.set(serverName, session);
-  const [oldest] = sessions.keys();
-  if (oldest !== undefined && sessions.size > MAX_SESSIONS) sessions.delete(oldest);
-}
 
 type ChainLink = PeerCertificate & Partial<Pick<DetailedPeerCertificate, 'issuerCertificate'>>;
 

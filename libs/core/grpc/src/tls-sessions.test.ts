@@ -28,10 +28,13 @@ async function createPair(t: TestContext, given: Partial<Record<End, TlsMaterial
   const record = (end: End, { uris, notBeforeMs, notAfterMs, certificate }: StreamPeer): void => {
     seen[end] = { uris, notBeforeMs, notAfterMs, certificate };
   };
+  /** The bytes that the server has read in each handshake that it accepted. */
+  const sizes: number[] = [];
   const listener = createServer((raw) => {
     tls.accept(raw, 'test').then(
       ({ socket, peer }) => {
         record('client', peer);
+        sizes.push(raw.bytesRead);
         socket.resume().end(socket.isSessionReused() ? 'resumed' : 'full');
       },
       () => undefined,
@@ -43,7 +46,7 @@ async function createPair(t: TestContext, given: Partial<Record<End, TlsMaterial
   /** Resolves with the server's verdict. Rejects if the client refuses the server. */
   const dial = async (serverName = NAME): Promise<string> => {
     const { socket, peer } = await openMutualTls(
-      { address: `127.0.0.1:${port}`, tls: client, serverName },
+      { address: `127.0.0.1:${port}`, tls: client, serverName, isSameServer: true },
       LANE_PROTOCOL,
     );
     record('server', peer);
@@ -58,7 +61,7 @@ async function createPair(t: TestContext, given: Partial<Record<End, TlsMaterial
   };
   for (const each of [dial, dialUnchecked])
     assert.deepEqual([await each(), await each()], ['full', resumesSessions ? 'resumed' : 'full']);
-  return { port, client, server, seen, dial, dialUnchecked };
+  return { port, client, server, seen, sizes, dial, dialUnchecked };
 }
 
 /** Issues credentials in whose chain one certificate expires at the given time. */
@@ -92,6 +95,20 @@ test('a client refuses a server whose root it no longer trusts, although it has 
   const { client, dial } = await createPair(t);
   client.renew({ ...client.current(), ca: otherAuthority.pem });
   await assert.rejects(dial(), { reason: 'untrusted-ca' });
+});
+
+test('a handshake without ML-KEM can only resume, and only soon after one with it', async (t) => {
+  const { server, sizes, dial } = await createPair(t);
+  const MLKEM_KEY_BYTES = 1_184;
+  const observe = async () => {
+    sizes.length = 0;
+    return [await dial(), ...sizes.map((bytes) => (bytes > MLKEM_KEY_BYTES ? 'hybrid' : 'short'))].join();
+  };
+  assert.equal(await observe(), 'resumed,short');
+  server.renew({ ...server.current() });
+  for (const expected of ['full,hybrid', 'resumed,hybrid', 'resumed,short']) assert.equal(await observe(), expected);
+  t.mock.timers.enable({ apis: ['Date'], now: Date.now() + 10_000 });
+  assert.equal(await observe(), 'resumed,hybrid');
 });
 
 test('a ticket from a refused handshake admits nobody', async (t) => {

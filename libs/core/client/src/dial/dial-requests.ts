@@ -115,7 +115,8 @@ export class DialRequests {
     const grant = await this.#request({ ...dial, resume, seal: { reusable: this.#reusesLanes } });
     if (grant.answer?.$case !== 'outcome' || !isConnected(grant) || grant.answer.value.sealed !== true) return grant;
     const entry = this.#lanes.entryOf(grant.lane);
-    const lane = await this.#lanes.sealed.open(grant.lane, entry, dial.target).catch((error: unknown) => {
+    const agent = grant.answer.value.via.at(-1);
+    const lane = await this.#lanes.sealed.open(grant.lane, entry, dial.target, agent).catch((error: unknown) => {
       if (error instanceof SealedLaneLostError) throw resetToError(error.reason, error.message);
       if (error instanceof WrongSealedPeerError)
         throw new CommandError(

@@ -73,12 +73,13 @@ export class ClientSealedLanes {
   }
 
   /**
-   * Opens the sealed lane that was granted on `controlLane`. Rejects with a SealedLaneLostError, a ConnectError or a
-   * WrongSealedPeerError.
+   * Opens the sealed lane that was granted on `controlLane`. Rejects with a SealedLaneLostError, or as
+   * `openSealedLane` does.
    *
    * @param entry The root proxy at the other end of the control lane.
+   * @param agent The agent that granted the lane, according to that root proxy.
    */
-  async open(controlLane: Lane, entry: string, target: Target): Promise<Lane> {
+  async open(controlLane: Lane, entry: string, target: Target, agent: string | undefined): Promise<Lane> {
     const { domain, tls, dialOptions, release } = this.#options;
     const key = this.#options.poolKey(target);
     const control = new ControlLane(controlLane);
@@ -107,7 +108,7 @@ export class ClientSealedLanes {
       cancel.signal.throwIfAborted();
       const login = tls.current();
       const peer = { serverName: `${entry}.${domain}`, ticket, leaf: target.leaf, certificates: this.#certificates };
-      const opened = await openSealedLane({ ...dialOptions(controlLane), ...peer, tls, signal: cancel.signal });
+      const opened = await openSealedLane({ ...dialOptions(controlLane), ...peer, agent, tls, signal: cancel.signal });
       lane = opened.lane;
       cancel.signal.throwIfAborted();
       this.#open.set(lane, { key, agent: opened.agent, login });

@@ -2,7 +2,7 @@ import { equalJitterMs, nextBackoffMs } from '@xylem/base';
 import type { Instant, Random } from '@xylem/base';
 
 const INITIAL_WINDOW = 4;
-/** Limit on concurrent attempts. It equals the number of lanes that an agent opens at a time. */
+/** Limit on concurrent attempts. It equals the most lanes that an agent opens at a time. */
 const MAX_WINDOW = 64;
 /** The window grows while an attempt takes at most this much longer than the fastest, and shrinks at twice that. */
 const QUEUEING_MS = 500;

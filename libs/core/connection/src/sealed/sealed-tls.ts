@@ -11,6 +11,7 @@ import { Lane } from '../lane.ts';
 import { getClientContext } from '../mutual-tls.ts';
 import type { TlsServer } from '../mutual-tls.ts';
 import type { SessionPeer } from '../session-peer.ts';
+import { SessionOffer, VerifiedPeriod } from '../tls-sessions.ts';
 import { buildTicketHello, ticketProtocols } from './ticket.ts';
 
 export interface SealedDialOptions extends TlsDialOptions {
@@ -28,19 +29,23 @@ export interface SealedClientOptions extends SealedDialOptions {
   readonly certificates: VerifiedCertificateCache;
   /** The leaf cluster that the agent must belong to. */
   readonly leaf: string;
+  /** The agent that the root proxy named. It only selects the session to offer. */
+  readonly agent?: string | undefined;
 }
 
 /** The other endpoint of a sealed lane is not an agent of the requested leaf cluster. */
 export class WrongSealedPeerError extends Error {}
 
-/** Opens the client's end of a sealed lane. Rejects with a ConnectError or a WrongSealedPeerError. */
+/** Opens the client's end of a sealed lane. After any error but a WrongSealedPeerError, a new ticket may succeed. */
 export async function openSealedLane(options: SealedClientOptions): Promise<{ lane: Lane; agent: string }> {
   const { serverName, ticket, certificates, leaf } = options;
   const material = options.tls.current();
+  const offer = new SessionOffer(material, `${leaf}/${options.agent}`, true);
   const startTls = (tcp: Socket): TLSSocket =>
     connect({
-      secureContext: getClientContext(material),
+      secureContext: getClientContext(material, offer),
       socket: tcp,
+      session: offer.session?.state,
       servername: serverName,
       ALPNProtocols: ticketProtocols(ticket),
       // OpenSSL's own verification would reject an agent's certificate, which has no server usage or DNS name. The
@@ -51,7 +56,11 @@ export async function openSealedLane(options: SealedClientOptions): Promise<{ la
   // Node.js 24.18 and 24.19 return the certificate only once to a client.
   const presented = new WeakMap<TLSSocket, Buffer | undefined>();
   const verify = (socket: TLSSocket) => {
-    if (!presented.has(socket)) presented.set(socket, socket.getPeerX509Certificate()?.raw);
+    if (!presented.has(socket))
+      presented.set(
+        socket,
+        socket.isSessionReused() ? offer.session?.certificate : socket.getPeerX509Certificate()?.raw,
+      );
     return certificates.verify(presented.get(socket), material.ca, Date.now());
   };
   const wrongPeer = (found: ReturnType<typeof verify>): WrongSealedPeerError => {
@@ -73,10 +82,18 @@ export async function openSealedLane(options: SealedClientOptions): Promise<{ la
     throw invalid ?? error;
   });
   const verified = verify(socket);
-  if (verified.kind === 'verified' && verified.identity.kind === 'agent' && verified.identity.leaf === leaf)
-    return { lane: new Lane(socket), agent: verified.identity.agent };
-  socket.destroy();
-  throw wrongPeer(verified);
+  if (verified.kind !== 'verified' || verified.identity.kind !== 'agent' || verified.identity.leaf !== leaf) {
+    socket.destroy();
+    throw wrongPeer(verified);
+  }
+  if (!offer.settle(socket)) throw new Error('the agent declined to resume the TLS session');
+  const certificate = presented.get(socket);
+  if (!socket.isSessionReused() && certificate !== undefined) {
+    const period = new VerifiedPeriod(material);
+    period.endBy(verified.notAfterMs);
+    socket.once('session', (state: Buffer) => offer.replace({ state, certificate, period }));
+  }
+  return { lane: new Lane(socket), agent: verified.identity.agent };
 }
 
 /** Opens the agent's end of a sealed lane. The caller must verify the peer's identity. */
