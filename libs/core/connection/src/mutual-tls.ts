@@ -60,7 +60,7 @@ export async function openMutualTls(options: MutualTlsOptions, protocol: string)
   const offer = offers.get(socket);
   if (offer?.settle(socket) === false) return openMutualTls({ ...options, isSameServer: false }, protocol);
   const resumed = socket.isSessionReused() ? offer?.session : undefined;
-  const certificate = resumed && new X509Certificate(resumed.certificate);
+  const certificate = resumed && (resumed.parsed ??= new X509Certificate(resumed.certificate));
   return { socket, peer: new SessionPeer(socket, formatRemoteAddress(socket), certificate, true) };
 }
 

@@ -65,6 +65,8 @@ export interface TlsClientSession {
   readonly state: Buffer;
   /** The server's certificate in DER. Node does not return it for a resumed session. */
   readonly certificate: Buffer;
+  /** The same certificate, once a resumed handshake has needed it. */
+  parsed?: X509Certificate;
   readonly period: VerifiedPeriod;
   /** When a hybrid key exchange last resumed the session. Cleared when the server declines it. */
   acceptedAt?: number | undefined;

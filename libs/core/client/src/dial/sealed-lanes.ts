@@ -87,7 +87,7 @@ export class ClientSealedLanes {
     const cancel = new AbortController();
     let lane: Lane | undefined;
     const lost = (reason: ResetReason, detail: string): void => {
-      lane?.fail(reason, detail);
+      if (lane !== undefined) return lane.fail(reason, detail);
       cancel.abort(new SealedLaneLostError(reason, detail));
       issued.resolve('');
     };
