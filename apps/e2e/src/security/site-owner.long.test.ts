@@ -175,7 +175,7 @@ test('resumed TLS sessions pass the lock only with a signed key', LONG, async (t
     [thief, 'locked'],
   ]) {
     const tls = memoryTlsSource(readIdentityDirectory(directory).material);
-    for (const handshake of ['full', 'resumed', 'short']) {
+    for (const handshake of ['full', 'resumed']) {
       const outcome = await dialByHand(t, directory, { tls });
       assert.deepEqual(
         [handshake, outcome.denialReason, outcome.grant?.user],

@@ -10,7 +10,7 @@ import type { TlsMaterial } from '@xylem/pki';
 
 /** Longest time for which a peer can connect without proving again that it has its private key. */
 export const TLS_SESSION_LIFETIME_MS = 3_600_000;
-/** How long after a hybrid key exchange has resumed a session the client may leave out ML-KEM. */
+/** How long after a hybrid key exchange with the server the client may leave out ML-KEM. */
 const SHORT_HANDSHAKES_MS = 10_000;
 /** A client keeps one session for each server name or agent. */
 const MAX_SESSIONS = 256;
@@ -68,7 +68,7 @@ export interface TlsClientSession {
   /** The same certificate, once a resumed handshake has needed it. */
   parsed?: X509Certificate;
   readonly period: VerifiedPeriod;
-  /** When a hybrid key exchange last resumed the session. Cleared when the server declines it. */
+  /** When a hybrid key exchange last showed that the server can resume the session. Cleared if it declines. */
   acceptedAt?: number | undefined;
 }
 
@@ -85,7 +85,7 @@ export class SessionOffer {
   readonly #previous: TlsClientSession | undefined;
 
   constructor(material: TlsMaterial, name: string, mayBeShort: boolean) {
-    this.#sessions = clientSessions.get(material) ?? new Map();
+    this.#sessions = clientSessions.get(material) ?? new Map<string, TlsClientSession>();
     clientSessions.set(material, this.#sessions);
     this.#name = name;
     this.#previous = this.#sessions.get(name);

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
-import type { AddressInfo } from 'node:net';
+import type { AddressInfo, Socket } from 'node:net';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { CertificateIssuer, createRootCa } from '@xylem/pki';
@@ -41,7 +41,7 @@ async function createPair(t: TestContext, resumesSessions = true) {
   const agent = await createSource({ kind: 'agent', leaf: 'berlin', agent: 'a1' }, 20 * MINUTE_MS);
   const server = new TlsServer(agent, [LANE_PROTOCOL], 10_000, { resumesSessions });
   const accepted: string[] = [];
-  const listener = createServer(async (raw) => {
+  const serve = async (raw: Socket): Promise<void> => {
     await once(raw, 'readable');
     const hello: Buffer = raw.read();
     raw.unshift(hello);
@@ -54,7 +54,8 @@ async function createPair(t: TestContext, resumesSessions = true) {
     const [group] = Object.entries(KEY_SHARES).find(([, start]) => hello.includes(start, 0, 'hex')) ?? [];
     accepted.push(`${secured.socket.isSessionReused() ? 'resumed' : 'full'} ${group}`);
     new Lane(secured.socket).send({ $case: 'outcome', value: { code: 0, detail: '', via: [] } });
-  }).listen(0, '127.0.0.1');
+  };
+  const listener = createServer((raw) => void serve(raw)).listen(0, '127.0.0.1');
   await once(listener, 'listening');
   t.after(() => listener.close());
   const route = { address: `127.0.0.1:${(listener.address() as AddressInfo).port}`, serverName: `p1.${domain}` };
@@ -78,10 +79,12 @@ async function createPair(t: TestContext, resumesSessions = true) {
 
 test('only a session that began with ML-KEM continues without it', async (t) => {
   const { agent, dial, first } = await createPair(t);
-  assert.deepEqual(first, ['full X25519MLKEM768', 'resumed X25519MLKEM768', 'resumed X25519']);
+  assert.deepEqual(first, ['full X25519MLKEM768', 'resumed X25519', 'resumed X25519']);
   agent.change({});
   await assert.rejects(dial(), /declined to resume/);
   assert.deepEqual([await dial(), await dial(), await dial()], first);
+  t.mock.timers.tick(10_000);
+  assert.equal(await dial(), 'resumed X25519MLKEM768');
 });
 
 test('an agent that resumes no sessions always gets ML-KEM', async (t) => {

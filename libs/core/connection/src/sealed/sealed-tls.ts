@@ -14,6 +14,9 @@ import type { SessionPeer } from '../session-peer.ts';
 import { SessionOffer, VerifiedPeriod } from '../tls-sessions.ts';
 import { buildTicketHello, ticketProtocols } from './ticket.ts';
 
+/** An agent that resumes no sessions, as up to 0.4, sends only a session ID as its session ticket. */
+const SESSION_ID_BYTES = 32;
+
 export interface SealedDialOptions extends TlsDialOptions {
   /** The TLS server name that routes the connection to the root proxy that issued the ticket. */
   readonly serverName: string;
@@ -91,7 +94,10 @@ export async function openSealedLane(options: SealedClientOptions): Promise<{ la
   if (!socket.isSessionReused() && certificate !== undefined) {
     const period = new VerifiedPeriod(material);
     period.endBy(verified.notAfterMs);
-    socket.once('session', (state: Buffer) => offer.replace({ state, certificate, period }));
+    socket.once('session', (state: Buffer) => {
+      if ((socket.getTLSTicket()?.length ?? 0) > SESSION_ID_BYTES)
+        offer.replace({ state, certificate, period, acceptedAt: Date.now() });
+    });
   }
   return { lane: new Lane(socket), agent: verified.identity.agent };
 }
