@@ -20,9 +20,15 @@ const SEQUENTIAL_DIAL_DIVISOR = 5;
 
 /** Measures connection setup and keystroke latency through each tunnel. */
 export async function benchLatency(run: BenchRun): Promise<void> {
-  const { options, report } = run;
   const node = await startNode(run.rig);
-  const tunnels = await startTunnels(run, options.only, { node });
+  await measureLatency(run, await startTunnels(run, run.options.only, { node }), node);
+  run.report.about(
+    'OpenSSH can stall for about 44 ms on consecutive dials, probably because of delayed ACKs. Its "after idle" dials avoid the stall.',
+  );
+}
+
+export async function measureLatency(run: BenchRun, tunnels: readonly BenchTunnel[], node: number): Promise<void> {
+  const { options, report } = run;
   const turns = new Turns(tunnels, options.restMs);
   // Warm up the JIT compiler in this process, the node and the tunnels that run on Node.js.
   const warmUp = async (endpoint: ClientEndpoint): Promise<void> => {
@@ -42,7 +48,6 @@ export async function benchLatency(run: BenchRun): Promise<void> {
     `Each tunnel was warmed up with up to ${2 * options.dials} connections, and was idle for at least ${options.restMs / 1_000} s before each round. Rounds: ${options.rounds}.`,
     `A dial is complete when the first byte from the node arrives. In each round, ${SPACED_SAMPLES} "after idle" dials and ${SPACED_SAMPLES} keystrokes were sent ${PAUSE_MS} ms apart, and up to ${options.dials / SEQUENTIAL_DIAL_DIVISOR} "warm" dials were sent back to back.`,
     `Connections per second and their CPU time were measured over ${options.dials} dials or ${SERIES_MS / 1_000} s, whichever ended first, with ${CONCURRENCY} dials at a time.`,
-    'OpenSSH can stall for about 44 ms on consecutive dials, probably because of delayed ACKs. Its "after idle" dials avoid the stall.',
   );
 }
 

@@ -1,8 +1,9 @@
 /** The context of a benchmark run, and helpers that start processes for it. */
-import { spawnSync } from 'node:child_process';
+import { execFile, spawnSync } from 'node:child_process';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { REPOSITORY } from '@xylem/harness';
+import { promisify } from 'node:util';
+import { childEnvironment, REPOSITORY } from '@xylem/harness';
 import type { Rig, RigOptions, Service } from '@xylem/harness';
 import { LoadConnection } from './load.ts';
 import type { ClientEndpoint } from './load.ts';
@@ -37,6 +38,14 @@ const POLL_MS = 50;
 /** Returns the command for one of the programs in processes/. */
 export function helperCommand(name: string, ...args: readonly string[]): BenchCommand {
   return [process.execPath, fileURLToPath(new URL(`./processes/${name}.ts`, import.meta.url)), ...args];
+}
+
+/** Resolves with the output of a short command, and rejects if it fails. */
+export async function runCommand(
+  [program, ...args]: BenchCommand,
+  env: NodeJS.ProcessEnv = childEnvironment(),
+): Promise<string> {
+  return (await promisify(execFile)(program, args, { env, timeout: READY_MS })).stdout;
 }
 
 /** Starts processes/node.ts and resolves with its port. */

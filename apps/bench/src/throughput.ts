@@ -21,8 +21,8 @@ export async function benchThroughput(run: BenchRun): Promise<void> {
   for (const tunnel of tunnels) recordMemory(run, tunnel, 'after start', 'residentMib');
   for (let round = 0; round < options.rounds; round += 1) {
     for (const connections of [1, CONCURRENCY]) {
-      await turns.each((tunnel) => transfer(run, tunnel, connections, 'up'));
-      await turns.each((tunnel) => transfer(run, tunnel, connections, 'down'));
+      await turns.each((tunnel) => measureTransfer(run, tunnel, connections, 'up'));
+      await turns.each((tunnel) => measureTransfer(run, tunnel, connections, 'down'));
     }
   }
   for (const tunnel of tunnels) recordMemory(run, tunnel, 'peak under load', 'peakMib');
@@ -38,7 +38,12 @@ export async function benchThroughput(run: BenchRun): Promise<void> {
   );
 }
 
-async function transfer(run: BenchRun, tunnel: BenchTunnel, connections: number, direction: Direction): Promise<void> {
+export async function measureTransfer(
+  run: BenchRun,
+  tunnel: BenchTunnel,
+  connections: number,
+  direction: Direction,
+): Promise<void> {
   const { name, table, endpoint, processes } = tunnel;
   const each = Math.ceil((run.options.mib * MIB) / connections);
   const gib = run.options.mib / MIB_PER_GIB;
@@ -63,7 +68,12 @@ async function transfer(run: BenchRun, tunnel: BenchTunnel, connections: number,
   for (const connection of open) connection.close();
 }
 
-function recordMemory({ report }: BenchRun, tunnel: BenchTunnel, when: string, field: 'residentMib' | 'peakMib'): void {
+export function recordMemory(
+  { report }: BenchRun,
+  tunnel: BenchTunnel,
+  when: string,
+  field: 'residentMib' | 'peakMib',
+): void {
   const { name, table, processes, registry } = tunnel;
   let total = 0;
   for (const [role, service] of Object.entries({ ...processes, registry })) {

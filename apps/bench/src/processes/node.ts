@@ -1,5 +1,5 @@
 /**
- * The target server for every tunnel: `node.ts <port>`. A request is a command byte followed by an 8-byte count.
+ * The target server for every tunnel: `node.ts <port> [host]`. A request is a command byte followed by an 8-byte count.
  * `d` downloads that many bytes, `u` uploads that many and is acknowledged with one byte, and `e` starts echoing.
  */
 import { createServer } from 'node:net';
@@ -46,5 +46,5 @@ const server = createServer({ noDelay: true }, (socket) => {
   };
   socket.on('error', () => socket.destroy()).on('data', read);
 });
-server.listen(Number(process.argv[2]), '127.0.0.1');
+server.listen(Number(process.argv[2]), process.argv[3] ?? '127.0.0.1');
 process.stdin.on('end', () => process.exit(0)).resume();
