@@ -32,12 +32,15 @@ import { benchStartup } from './start.ts';
 import { MAX_STEAL_PERCENT, watchStealTime } from './steal.ts';
 import { benchStorm } from './storm.ts';
 import { benchFailover } from './survive.ts';
+import { buildTailscale } from './tailscale/build.ts';
+import { benchTailscale } from './tailscale/compare.ts';
 import { benchThroughput } from './throughput.ts';
 
 const BENCHES: Readonly<Record<string, (run: BenchRun) => Promise<void>>> = {
   throughput: benchThroughput,
   latency: benchLatency,
   distance: benchDistance,
+  tailscale: benchTailscale,
   trips: benchRoundTrips,
   names: benchNames,
   memory: benchMemory,
@@ -64,6 +67,9 @@ const USAGE = `Usage: npm run bench -- <name> [options]
               [--rounds 3] [--rest 15] [--dials 1000] [--only ...]
   distance    the same tunnels over a link with a round trip of 40 ms (needs unshare, ip, sysctl and perl)
               [--rounds 3] [--rest 15] [--mib 192, of which it transfers a sixth] [--only ...]
+  tailscale   throughput, latency and idle memory of xylem forward and of Tailscale, direct and relayed (needs root,
+              unshare, nsenter, setpriv, ip, /dev/net/tun, and Go to build Tailscale once)
+              [--rounds 3] [--rest 12] [--mib 192] [--dials 1000]
   trips       round trips of a cold xylem ssh and a first sealed dial on each link, and 60 connections at once on a
               slow link (needs sshd, and the same as distance)
   names       dials by name and through xylem forward, and the idle cost of xylem up (needs root, unshare, ip and nft)
@@ -81,7 +87,8 @@ const USAGE = `Usage: npm run bench -- <name> [options]
               [--rounds 3] [--seconds 20]
   database    pgbench and logins through a database node, with and without recording, and through a plain node
               [--rounds 3] [--seconds 3]
-  start       time from process start to first output
+  start       time of everyday commands and of one SSH command, beside plain ssh and Tailscale (needs sshd, unshare,
+              nsenter and ip, and for Tailscale's rows the same as tailscale)
               [--rounds 3]
   survive     pauses in scp, pg_dump, a WebSocket and shells while root proxies, the load balancer and the network fail,
               followed by storm [--mib 1024]
@@ -99,6 +106,7 @@ const USAGE = `Usage: npm run bench -- <name> [options]
   report      copy new results to apps/bench/results, and generate docs/reference/performance.md, its chart and the
               table in README.md from that directory
 The benchmarks measure the release executable and any other tunnels that are found in PATH.
+To measure another executable, run: SHIPPED_XYLEM=/path/to/xylem node apps/bench/src/main.ts <name> --results DIRECTORY
 --only accepts ${Object.keys(TUNNEL_CATALOG).join(', ')}.
 Results are saved in --results (default: .xylem/bench), unless steal time exceeded ${MAX_STEAL_PERCENT} %.
 `;
@@ -110,7 +118,7 @@ const SYNTAX = {
     help: { type: 'boolean', short: 'h' },
     only: { type: 'string', default: DEFAULT_TUNNELS.join(',') },
     rounds: { type: 'string', default: '3' },
-    rest: { type: 'string', default: '15' },
+    rest: { type: 'string' },
     mib: { type: 'string' },
     dials: { type: 'string', default: '1000' },
     agents: { type: 'string', default: '500' },
@@ -137,7 +145,7 @@ const flags = tokens.flatMap((token) =>
 const options: BenchOptions = {
   only: values.only.split(','),
   rounds: Number(values.rounds),
-  restMs: Number(values.rest) * 1_000,
+  restMs: Number(values.rest ?? (command === 'tailscale' ? 12 : 15)) * 1_000,
   mib: Number(values.mib ?? (['recorded', 'recordings', 'survive'].includes(command) ? 1_024 : 192)),
   dials: Number(values.dials),
   agents: Number(values.agents),
@@ -162,7 +170,8 @@ function closeRigs(): Promise<unknown> {
 }
 
 async function bench(name: string, extras: Pick<BenchRun, 'whileIdle'> = {}): Promise<void> {
-  if (name === 'distance' || name === 'idle' || name === 'trips' || name === 'names') {
+  if (name === 'start' || name === 'tailscale') buildTailscale();
+  if (['distance', 'idle', 'trips', 'names', 'start', 'tailscale'].includes(name)) {
     if (!isInEmptyNetwork()) return runInEmptyNetwork([name, ...flags, '--results', values.results]);
     enableLoopback();
   }

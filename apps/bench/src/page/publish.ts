@@ -11,6 +11,7 @@ const PUBLISHED = [
   'throughput',
   'latency',
   'distance',
+  'tailscale',
   'trips',
   'names',
   'memory',
