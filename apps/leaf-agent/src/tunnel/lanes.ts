@@ -1,7 +1,16 @@
 import { EventEmitter, once } from 'node:events';
 import { setImmediate as yieldToEventLoop, setTimeout as pause } from 'node:timers/promises';
 import { systemResolver } from '@xylem/agent/dns/resolve';
-import { LANE_PROTOCOL, TICKET_TTL_MS, TlsServer, acceptSealedLane, outcomeToWire, openLane } from '@xylem/connection';
+import {
+  LANE_PROTOCOL,
+  TICKET_TTL_MS,
+  TlsServer,
+  acceptSealedLane,
+  outcomeToWire,
+  openLane,
+  MEMORY_COST,
+  chargeMemoryDuring,
+} from '@xylem/connection';
 import type { Lane, StreamPeer } from '@xylem/connection';
 import type { HttpProxy, TransportSelector } from '@xylem/net';
 import { Preconnector, checkDescriptorReserve } from '@xylem/net';
@@ -161,7 +170,8 @@ export class SpareLanePool {
       const isSealed = reached.wantedSealed > 0;
       if (isSealed) reached.wantedSealed -= 1;
       const startedAt = performance.now();
-      const attempt: Promise<void> = this.#open(proxy, window.silentMs).then((isOpen) => {
+      const opened = chargeMemoryDuring(MEMORY_COST.lane, this.#open(proxy, window.silentMs));
+      const attempt: Promise<void> = opened.then((isOpen) => {
         opening.delete(attempt);
         if (isOpen) window.record(performance.now() - startedAt);
         // The dial arrives one round trip from now, which is as long as the sealed lane's TCP handshake takes.
