@@ -4,10 +4,10 @@ import { formatFigure } from '../report.ts';
 import type { BenchResult } from '../report.ts';
 import { MAX_STEAL_PERCENT } from '../steal.ts';
 import { HEADLINES, TIE_FACTOR, compareRows, listLosses } from './comparisons.ts';
-import { drawTable, renderTables } from './tables.ts';
+import { collectRows, drawTable, formatCell, renderTables } from './tables.ts';
 
 const METHOD = `The user, the tunnel and the node all run on one machine, and the tunnels take turns in the same run. Compare them with
-each other, not with figures from another machine. Every figure is the median of its rounds. Xylem runs with its default
+each other, not with figures from another machine or day. Every figure is the median of its rounds. Xylem runs with its default
 limits, and the other tunnels with their defaults except as listed here.
 
 The *server* faces the internet, the *agent* runs next to the node, and the *client* runs next to the user. CPU time
@@ -18,6 +18,8 @@ const SHOWN = new Set([
   'throughput',
   'latency',
   'distance',
+  'tailscale',
+  'start',
   'fleet',
   'outage',
   'idle',
@@ -38,6 +40,12 @@ const SHOWN_TUNNEL_ROWS = new Set<string>([
   'resident MiB, after start',
   'resident MiB, 60 s after the load',
 ]);
+const SUMMARY_ROWS = {
+  'Download, 1 connection (MB/s)': 'MB/s, 1 connection down, after idle',
+  'CPU time (s/GiB)': 'CPU seconds per GiB, 1 connection down, after idle',
+  'Dial to first byte (ms)': 'ms per dial, after idle, p50',
+  'Idle memory (MiB)': 'resident MiB, idle',
+};
 
 export function renderPage(results: readonly BenchResult[]): string {
   const shown = results.filter(({ bench }) => SHOWN.has(bench));
@@ -87,7 +95,7 @@ function selectRows(result: BenchResult): BenchResult {
 }
 
 /** Renders the headline figures of Xylem and of the best other tunnel on each path. */
-export function renderHeadlines(results: readonly BenchResult[]): string {
+function renderHeadlines(results: readonly BenchResult[]): string {
   const paths = Object.values(TUNNEL_PATHS).map((table) => compareRows(results, table));
   const lines = HEADLINES.map(({ row, title, unit }) => [
     `${title} (${unit})`,
@@ -98,6 +106,26 @@ export function renderHeadlines(results: readonly BenchResult[]): string {
     }),
   ]);
   return drawTable([['', 'Published port', 'Best other', '`xylem forward`', 'Best other'], ...lines]);
+}
+
+/** Renders the README's table: the sealed path and one SSH command, beside Tailscale. */
+export function renderSummary(results: readonly BenchResult[]): string {
+  const cell = (table: string, row: string, column: string): string =>
+    formatCell(new Map(collectRows(results, table)).get(row)?.[column]);
+  const paths = ['direct', 'relayed'];
+  const ssh = [
+    cell('Startup time', 'ms, xylem ssh node true', 'xylem'),
+    ...paths.map((path) => cell('Startup time', `ms, ssh node true, Tailscale ${path}`, 'other')),
+  ];
+  const columns = ['xylem-forward', ...paths.map((path) => `tailscale-${path}`)];
+  return drawTable([
+    ['', 'Xylem, relayed and sealed', ...paths.map((path) => `Tailscale, ${path}`)],
+    ['One SSH command (ms)', ...ssh],
+    ...Object.entries(SUMMARY_ROWS).map(([title, row]) => [
+      title,
+      ...columns.map((column) => cell('Beside Tailscale', row, column)),
+    ]),
+  ]);
 }
 
 function renderScores(results: readonly BenchResult[]): readonly string[] {

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { REPOSITORY } from '@xylem/harness';
 import { loadResult, saveResult } from '../report.ts';
 import { renderChart } from './chart.ts';
-import { renderHeadlines, renderPage, renderResult } from './performance-page.ts';
+import { renderSummary, renderPage, renderResult } from './performance-page.ts';
 
 /** The benchmarks on the performance page, in page order. */
 const PUBLISHED = [
@@ -40,7 +40,7 @@ export function renderPublishedFiles(root = REPOSITORY): Readonly<Record<string,
   return {
     'docs/reference/performance.md': renderPage(results),
     'docs/pictures/performance.svg': renderChart(results),
-    'README.md': readme.replace(README_TABLE, () => `${renderHeadlines(results)}\n`),
+    'README.md': readme.replace(README_TABLE, () => `${renderSummary(results)}\n`),
   };
 }
 

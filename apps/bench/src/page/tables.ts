@@ -30,7 +30,7 @@ export function renderTables(results: readonly BenchResult[]): string {
   return sections.join('\n\n');
 }
 
-function formatCell(samples: readonly number[] | undefined): string {
+export function formatCell(samples: readonly number[] | undefined): string {
   return samples === undefined ? '' : formatFigure(medianOf(samples));
 }
 
