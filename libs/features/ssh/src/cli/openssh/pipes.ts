@@ -30,10 +30,18 @@ export function openSshPipes(args: readonly string[], settings: SshSettings): Ss
     return undefined;
   if (LASTING_SETTINGS.some((name) => settings(name) !== undefined) || args.some((arg) => QUERY_OPTION.test(arg)))
     return undefined;
-  const directory = mkdtempSync(join(tmpdir(), 'xylem-ssh-'));
+  let directory: string;
+  try {
+    directory = mkdtempSync(join(tmpdir(), 'xylem-ssh-'));
+  } catch {
+    return undefined;
+  }
   const remove = (): void => rmSync(directory, { recursive: true, force: true });
   const [up, down] = [join(directory, 'up'), join(directory, 'down')];
-  if (spawnSync('mkfifo', ['--', up, down], { stdio: 'ignore', timeout: 10_000 }).status !== 0) return void remove();
+  if (spawnSync('mkfifo', ['--', up, down], { stdio: 'ignore', timeout: 10_000 }).status !== 0) {
+    remove();
+    return undefined;
+  }
   process.once('exit', remove);
   // Neither call waits for the other end.
   const input = new Socket({ fd: openSync(up, constants.O_RDONLY | constants.O_NONBLOCK), writable: false });
