@@ -75,7 +75,7 @@ for (const [command, maxKilobytes, absent] of [
   ['ssh-prepare --installed web.berlin.xylem.internal:22', 1_200, ['grpc-js', 'wire/']],
   ['connect echo.berlin:7', 1_500, ['grpc-js', 'commands/admin']],
   ['whoami', 2_800, ['apps/root-proxy', 'apps/web']],
-])
+] as const)
   test(`xylem ${command} loads only what it runs`, (t) => assertLoads(t, () => run(command), maxKilobytes, absent));
 
 test('with xylem up, commands open no TLS connection of their own', async (t) => {

@@ -16,6 +16,6 @@ export function loadWebAssets(): Promise<ReadonlyMap<string, WebAsset>> {
 
 async function load(): Promise<ReadonlyMap<string, WebAsset>> {
   if (typeof XYLEM_PAGE === 'undefined') return (await import('./build.ts')).buildWebAssets();
-  const files = JSON.parse(XYLEM_PAGE) as readonly (readonly [path: string, type: string, content: string])[];
-  return new Map(files.map(([path, type, content]) => [path, { type, gzipped: Buffer.from(content, 'base64') }]));
+  const built = JSON.parse(XYLEM_PAGE) as readonly (readonly [path: string, type: string, content: string])[];
+  return new Map(built.map(([path, type, content]) => [path, { type, gzipped: Buffer.from(content, 'base64') }]));
 }
