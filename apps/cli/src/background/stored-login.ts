@@ -19,7 +19,7 @@ export function readStoredLogin(directory: string): StoredLoginFacts | undefined
   try {
     if (!hasIdentity(directory)) return undefined;
     const { facts, material } = readIdentityDirectory(directory);
-    return { ...facts, user: facts.identity.replace(/^user\//, ''), cert: material.cert };
+    return { ...facts, user: facts.identity.replace(/^(?:user|delegate)\/([^/]+).*/, '$1'), cert: material.cert };
   } catch (error) {
     if (error instanceof KeyFileError) return undefined;
     throw error;

@@ -7,7 +7,7 @@ import { peekSettings } from '@xylem/client/profiles/client-file';
 import { listProfiles, selectLogin } from '@xylem/client/profiles/profiles';
 
 /** The commands with which any user changes something. Administrative ones are recognized by `--admin-dir`. */
-const USER_COMMANDS = ['access', 'kill', 'mfa', 'passkeys', 'passwd', 'publish', 'ssh-keys'];
+const USER_COMMANDS = ['access', 'delegate', 'kill', 'mfa', 'passkeys', 'passwd', 'publish', 'ssh-keys'];
 /** The last words of those among both kinds that only read. A new command counts as a change until it is listed. */
 const READING = 'audit backup check diff doctor export get history ls report show ssh-authority status verify'.split(
   ' ',

@@ -48,6 +48,7 @@ import { addUsersCommand } from './admin/users.ts';
 import { addWorkloadRulesCommand } from './admin/workload-rules.ts';
 import { addLegacyCommands } from './compat/commands.ts';
 import { SERVICES } from '../host/services.ts';
+import { addDelegateCommand } from './account/delegate.ts';
 
 export { useFullHelp } from './first-screen.ts';
 
@@ -72,7 +73,7 @@ const GROUPS = new Map([
       'completion',
     ],
   ],
-  ['Access:', ['up', 'down', 'ls', 'forward', 'proxy', 'connect', 'publish', 'access']],
+  ['Access:', ['up', 'down', 'ls', 'forward', 'proxy', 'connect', 'publish', 'delegate', 'access']],
   ['Monitoring and troubleshooting:', ['doctor', 'status', 'ready', 'top', 'kill']],
   [
     'Administration (log in as an administrator, or run on the server):',
@@ -112,6 +113,7 @@ const COMMANDS: readonly AddCommand[] = [
   addCaCommand,
   addCompletionCommand,
   addConnectCommand,
+  addDelegateCommand,
   addDoctorCommand,
   addForwardCommand,
   addHelpCommands,

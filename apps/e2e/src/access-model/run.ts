@@ -184,7 +184,8 @@ export class ModelRun {
     const channel = channelOf(attempt);
     const address = nodes.locate(dialledFor(attempt.target, channel)).text;
     const user = this.#userOf(attempt);
-    const login = isDatabase(attempt.target) ? `${user.name}/${databaseOf(attempt)}` : (attempt.account ?? CONTAINER);
+    const account = isDatabase(attempt.target) ? `${user.name}/${databaseOf(attempt)}` : (attempt.account ?? CONTAINER);
+    const login = this.#state.logins.get(attempt.as ?? '')?.scope ? `${account} (delegate script)` : account;
     const session = { user, login, address, channel: channel ?? 'statements', name: attempt.keep } as const;
     let last = '';
     for await (const _ of this.#tries()) if ((last = await recordings.describeNew(session)) === expected) break;

@@ -14,6 +14,7 @@ import type { ReplayCacheSnapshot } from '@xylem/agent/trust/dial-admission';
 import { RESET_REASONS } from '@xylem/connection';
 import type { ResumableSnapshot } from '@xylem/connection';
 import * as z from 'zod';
+import { delegationSchema } from '@xylem/pki';
 import type { ConnectionIdentity } from '../telemetry/dial-telemetry.ts';
 import type { EarlyDataSnapshot } from '../tunnel/early-data.ts';
 
@@ -103,6 +104,8 @@ const requestSchema = z.object({
   isRecorded: z.boolean(),
   isRecordedByAgent: z.boolean().optional(),
   isSealed: z.boolean(),
+  // A build that ignores this also refuses the login that could resume the connection.
+  delegation: delegationSchema.optional(),
 });
 
 const networkSchema = z.object({

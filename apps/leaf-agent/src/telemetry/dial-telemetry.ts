@@ -118,6 +118,7 @@ export class DialTelemetry {
           outcome,
           detail,
           by: admitted?.requester.by ?? 'nobody',
+          ...(admitted?.requester.delegation && { delegate: admitted.requester.delegation.name }),
           ...(isSealed && { sealed: true }),
           ...(request.grantOnly === true && { grantOnly: true }),
           ...(isStandbyRequest(request.resume) && { standby: true }),

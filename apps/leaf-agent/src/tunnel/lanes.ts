@@ -14,7 +14,7 @@ import {
 import type { Lane, StreamPeer } from '@xylem/connection';
 import type { HttpProxy, TransportSelector } from '@xylem/net';
 import { Preconnector, checkDescriptorReserve } from '@xylem/net';
-import { parseIdentity } from '@xylem/pki';
+import { parseIdentity, isLogin } from '@xylem/pki';
 import type { TlsSource } from '@xylem/pki';
 import type { carry } from '@xylem/wire';
 import { HandshakeWindow } from './handshake-window.ts';
@@ -155,7 +155,7 @@ export class SpareLanePool {
     const accepted = await acceptSealedLane(options, this.#sealedServer).catch(() => undefined);
     if (accepted === undefined) return undefined;
     const identity = parseIdentity(accepted.peer.uris, domain);
-    if (identity.kind === 'user' && identity.user === user) return accepted;
+    if (isLogin(identity) && identity.user === user) return accepted;
     accepted.lane.fail('denied', 'this sealed lane was set up for another user');
     return undefined;
   }

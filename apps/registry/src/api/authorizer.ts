@@ -4,9 +4,8 @@ import type { RateLimits } from '@xylem/base';
 import type { StreamPeer } from '@xylem/connection';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import type { Call, Role } from '@xylem/operations/operation';
-import { BACKDATE_MS, DISTRUSTED_CODE, describeIdentity, parseIdentity } from '@xylem/pki';
+import { BACKDATE_MS, DISTRUSTED_CODE, describeIdentity, parseIdentity, formatActor } from '@xylem/pki';
 import type { Identity } from '@xylem/pki';
-import { formatIdentityPath } from '../ca/enrolments.ts';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
 import type { ActivePolicy } from '../policy/active-policy.ts';
 import { NOT_LOADED } from '../users/callers.ts';
@@ -60,9 +59,13 @@ export class RegistryAuthorizer {
     const { domain, callers, audit } = this.#deps;
     const { path, caller: role } = method;
     const identity = parseIdentity(peer.uris, domain);
-    const actor = identity.kind === 'problem' ? 'anonymous' : formatIdentityPath(identity, domain);
+    const actor = formatActor(identity, domain);
     const deny = (why: string, reason = 'role'): RegistryRequestError => {
-      const details = { source: peer.address, cause: identity.kind === 'problem' ? 'identity' : reason };
+      const details = {
+        source: peer.address,
+        cause: identity.kind === 'problem' ? 'identity' : reason,
+        ...(identity.kind === 'delegate' && { delegate: identity.delegation.name }),
+      };
       audit.record({ kind: 'request.denied', actor, subject: path, outcome: 'denied', details });
       if (identity.kind === 'problem') return new RegistryRequestError('denied', why);
       // A gRPC path means nothing to people. The audit event has it.
@@ -71,6 +74,7 @@ export class RegistryAuthorizer {
       return new RegistryRequestError('denied', message, '', { reason });
     };
     if (identity.kind === 'problem') throw deny(identity.detail);
+    if (identity.kind === 'delegate') throw deny('it may only list and connect to its nodes');
     const distrust = callers.issuerRefusal(peer);
     if (distrust !== undefined) throw deny(distrust, DISTRUSTED_CODE);
     const issuedAtMs = (peer.notBeforeMs ?? 0) + BACKDATE_MS;

@@ -22,6 +22,7 @@ import {
   joinTokenHash,
   parseIdentity,
   csrKeyFingerprint,
+  isLogin,
 } from '@xylem/pki';
 import type {
   CertificateGrant,
@@ -178,7 +179,7 @@ export class EnrolmentService {
     address: string,
   ): Promise<EnrolmentResult> {
     const { store, domain, absenceMs, returns, now } = this.#deps;
-    if (certificate.identity.kind === 'user') {
+    if (isLogin(certificate.identity)) {
       throw new RegistryRequestError('invalid', 'user certificates cannot be renewed', 'log in again: xylem login');
     }
     const name = formatIdentityPath(certificate.identity, domain);

@@ -2,7 +2,7 @@ import { SEALING_PATH } from '@xylem/api';
 import { parseTarget } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { enrolmentOperation, operation } from '@xylem/operations/operation';
-import { authenticateSignature } from '@xylem/operations/proofs';
+import { requireLogin, verifySignature } from '@xylem/operations/proofs';
 import { readTarget, signedBody } from '@xylem/operations/request-body';
 import { RegistryService } from '@xylem/wire/registry';
 import * as z from 'zod';
@@ -36,7 +36,7 @@ export const GRANT_OPERATIONS: readonly Operation[] = [
     {
       caller: 'user',
       viaRootProxy: 'never',
-      proof: authenticateSignature,
+      proof: (body, context) => requireLogin(verifySignature(body, context), context),
       handle: ({ request }, { access }, { user }) => ({
         rule: access.activePolicy.sealRuleFor({ ...readTarget(parseTarget(request)), user }) ?? '',
       }),

@@ -22,12 +22,13 @@ import {
   signedBody,
   webAuthnField,
 } from '@xylem/operations/request-body';
-import { isUserName } from '@xylem/pki';
+import { isUserName, isLogin } from '@xylem/pki';
 import { UserService, selectPage } from '@xylem/wire/admin';
 import * as z from 'zod';
 import type { EnrolmentContext, Operation } from '../api/services.ts';
 import { completeLogin } from './complete-login.ts';
 import type { LoginService } from './logins.ts';
+import { DELEGATIONS, revokeDelegation } from './delegation-operations.ts';
 
 /** Chosen so that the token and a certificate request fit within the body size limit. */
 const MAX_ID_TOKEN = 60_000;
@@ -138,6 +139,7 @@ export const LOGIN_OPERATIONS: readonly Operation[] = [
       },
     },
   ),
+  DELEGATIONS,
   // A login that is no longer valid may log out too.
   enrolmentOperation(
     { path: LOGOUT_PATH, body: logoutBody },
@@ -191,8 +193,10 @@ async function logOut(body: z.output<typeof logoutBody>, context: EnrolmentConte
     return {};
   }
   const { identity, issuedAtMs, notAfterMs } = verifySignature(body, context);
-  if (identity.kind !== 'user') throw new RegistryRequestError('invalid', 'only users can log out');
-  await logins.end(identity.user, issuedAtMs, notAfterMs, address);
+  if (!isLogin(identity)) throw new RegistryRequestError('invalid', 'only users can log out');
+  const { user, delegation } = identity;
+  if (delegation === undefined) await logins.end(user, issuedAtMs, notAfterMs, address);
+  else await revokeDelegation(user, { parentAtMs: issuedAtMs, delegation }, context);
   return {};
 }
 

@@ -1,6 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { parseAddressLabel } from '@xylem/base';
+import type { Delegation } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { POLICY_KEY, USERS_PREFIX } from '@xylem/pki';
 import {
@@ -19,8 +20,20 @@ import {
   listLoginExpiries,
   listPortBoundLogins,
   needsTicket,
+  evaluateGrant,
+  listPrivileges,
 } from '@xylem/policy';
-import type { GrantedRole, PolicyDecision, PolicyQuery, RequestableRule, Policy, Rule, Subject } from '@xylem/policy';
+import type {
+  GrantedRole,
+  PolicyDecision,
+  PolicyQuery,
+  RequestableRule,
+  Policy,
+  Rule,
+  Subject,
+  Grant,
+  GrantDenial,
+} from '@xylem/policy';
 import { ACCESS_REQUESTS_PREFIX, decodeAccessRequest } from '../access-requests/access-request-record.ts';
 import type { AccessRequestRecord } from '../access-requests/access-request-record.ts';
 import { APPLY_PROGRESS_KEY } from '../resources/resource-records.ts';
@@ -195,6 +208,22 @@ export class ActivePolicy {
    */
   decide(question: UserTarget, extra: readonly string[] = []): PolicyDecision {
     return evaluatePolicy(this.#rules.policy, this.#buildQuery(question, extra));
+  }
+
+  /** Decides a connection that meets every record and seal rule, and lists what of it may be delegated. */
+  decideDelegation(
+    question: UserTarget,
+    delegation?: Delegation,
+  ): (Grant & { readonly privileges: readonly string[] }) | GrantDenial {
+    const policy = { ...this.#rules.policy, userLogins: this.#rules.userLogins };
+    const request = { ...this.#buildQuery(question), aliases: [], isRecorded: true, isSealed: true, delegation };
+    const grant = evaluateGrant(policy, request, request.nowMs);
+    if (grant.kind === 'denied') return grant;
+    const rules = grant.rules.filter(({ forbidsDelegation }) => !forbidsDelegation);
+    return {
+      ...grant,
+      privileges: listPrivileges(policy, request, { ...grant, rules }).flatMap(({ name }) => name ?? []),
+    };
   }
 
   /** Whether a rule may restrict the target's server for the user, who must then hold no certificate that logs in. */

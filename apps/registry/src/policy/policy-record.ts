@@ -5,7 +5,7 @@ import {
   withoutDatabaseKeys,
   withoutExtendedNameRules,
   withoutPostQuantumRecipients,
-  withoutSessionRoles,
+  withoutDatabaseAndDelegateKeys,
 } from '@xylem/policy';
 import * as z from 'zod';
 import { jsonDecoder } from '../store/collection.ts';
@@ -56,7 +56,7 @@ export function policyTextKey(text: string): string {
 }
 
 export function encodePolicyRecord(record: PolicyRecord): string {
-  const { yaml: withoutRoles, undo: rolesUndo } = withoutSessionRoles(record.yaml);
+  const { yaml: withoutRoles, undo: rolesUndo } = withoutDatabaseAndDelegateKeys(record.yaml);
   const { yaml: withoutRecipients, undo: recipientsUndo } = withoutPostQuantumRecipients(withoutRoles);
   const { yaml: withoutNames, undo: namesUndo } = withoutExtendedNameRules(withoutRecipients);
   const { yaml: withoutDatabases, undo: databaseUndo } = withoutDatabaseKeys(withoutNames);

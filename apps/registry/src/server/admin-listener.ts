@@ -3,7 +3,7 @@ import { HTTP2_PROTOCOL, TlsServer } from '@xylem/connection';
 import type { StreamPeer } from '@xylem/connection';
 import { GrpcServer } from '@xylem/grpc';
 import type { GrpcServerOptions } from '@xylem/grpc';
-import { parseIdentity } from '@xylem/pki';
+import { parseIdentity, isLogin } from '@xylem/pki';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
 
 const HANDSHAKE_TIMEOUT_MS = 5_000;
@@ -33,7 +33,7 @@ export class RemoteAdminServer {
     if (secured === undefined) return false;
     const identity = parseIdentity(secured.peer.uris, this.#domain);
     // The local administrator can read the CA key, so those credentials work only on the private gRPC port.
-    if (identity.kind !== 'user' || identity.user.startsWith(ADMIN_PREFIX)) {
+    if (!isLogin(identity) || identity.user.startsWith(ADMIN_PREFIX)) {
       secured.socket.destroy();
       return false;
     }

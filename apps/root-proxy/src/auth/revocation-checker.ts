@@ -9,6 +9,8 @@ import {
   formatDistrustMessage,
   isRootRevocationName,
   listRootNames,
+  delegationRevocationName,
+  parseIdentity,
 } from '@xylem/pki';
 import type { RevocationRecord } from '@xylem/pki';
 import { isStatementSignedBy } from '@xylem/pki/statements';
@@ -39,11 +41,13 @@ export class RevocationChecker {
   readonly #deactivated = new WeakSet<RevocationRecord>();
   readonly #roots = new KnownRoots();
   readonly #self: string;
+  readonly #domain: string;
   readonly #prefix: string;
   readonly #audit: Pick<AuditLog, 'record'>;
 
   constructor(self: string, domain: string, audit: Pick<AuditLog, 'record'>) {
     this.#self = self;
+    this.#domain = domain;
     this.#prefix = `spiffe://${domain}/`;
     this.#audit = audit;
   }
@@ -80,7 +84,9 @@ export class RevocationChecker {
       : { source, cause: 'revoked', reason };
     this.#audit.record({
       kind: 'request.denied',
-      actor: isDistrusted ? (peer.uris[0]?.slice(this.#prefix.length) ?? 'anonymous') : identity,
+      actor: isDistrusted
+        ? (peer.uris[0]?.slice(this.#prefix.length).replace(/^delegate(\/[^/]+).*/, 'user$1') ?? 'anonymous')
+        : identity,
       subject: `proxy/${this.#self}`,
       outcome: 'denied',
       details,
@@ -111,10 +117,20 @@ export class RevocationChecker {
       notBeforeMs,
     } = peer;
     if (uri === undefined || notBeforeMs === undefined || !uri.startsWith(this.#prefix)) return undefined;
-    const own = this.#revocations.find(uri.slice(this.#prefix.length), notBeforeMs + BACKDATE_MS);
+    const own = this.#findOwn(uri, notBeforeMs + BACKDATE_MS);
     // Reading a peer's certificate is costly, and most deployments never distrust a root.
     const root = own !== undefined || this.#roots.isEmpty ? undefined : this.#roots.findIssuer(peer.certificate);
     return root === undefined ? own : this.#revocations.find(root, 0);
+  }
+
+  #findOwn(uri: string, issuedAtMs: number): RevocationRecord | undefined {
+    const identity = parseIdentity([uri], this.#domain);
+    if (identity.kind !== 'delegate') return this.#revocations.find(uri.slice(this.#prefix.length), issuedAtMs);
+    const { user, delegation } = identity;
+    return (
+      this.#revocations.find(`user/${user}`, issuedAtMs) ??
+      this.#revocations.find(delegationRevocationName(user, delegation.id), 0)
+    );
   }
 
   /** Reports whether a peer is refused only for the root of its certificate. It may already have one from another root. */

@@ -1,6 +1,6 @@
 /** Builds the servers that a client passes on its way from a port to an operation or a dial. Nothing listens yet. */
 import { formatTarget, PreAuthLimiter } from '@xylem/base';
-import { parseIdentity } from '@xylem/pki';
+import { parseIdentity, isLogin } from '@xylem/pki';
 import { EVENT } from '@xylem/service';
 import { GrpcServer } from '@xylem/grpc';
 import type { ServerFault } from '@xylem/grpc';
@@ -112,7 +112,7 @@ function makeServers(
   });
   const publicServer = new GrpcServer({
     ...base('public'),
-    endsWithCertificate: (certificate) => parseIdentity(certificate.uris, config.domain).kind === 'user',
+    endsWithCertificate: (certificate) => isLogin(parseIdentity(certificate.uris, config.domain)),
     maxAnswerBytes: MAX_ANSWER_BYTES,
     takesPayload: true,
     services: methods.public,

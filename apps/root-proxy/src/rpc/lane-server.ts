@@ -58,6 +58,7 @@ const MAX_REQUEST_BYTES = 16 * 1_024;
 export type DialCaller = Pick<
   RouterDialRequest,
   | 'user'
+  | 'delegation'
   | 'path'
   | 'grantOnly'
   | 'login'
@@ -132,7 +133,7 @@ export class ProxyLaneServer {
       lane.fail('denied', holder.detail);
       return undefined;
     }
-    this.#keep(lane, peer, holder.kind);
+    this.#keep(lane, peer, holder.kind === 'delegate' ? 'user' : holder.kind);
     if (holder.kind !== 'agent') return this.#serveDials(lane, peer, holder, arrivedViaPeer);
     lanePool.opened(holder.leaf, holder.agent, lane, arrivedViaPeer);
     return undefined;
@@ -142,7 +143,7 @@ export class ProxyLaneServer {
   async #serveDials(
     lane: Lane,
     peer: StreamPeer,
-    holder: Extract<Identity, { kind: 'user' | 'proxy' }>,
+    holder: Extract<Identity, { kind: 'user' | 'delegate' | 'proxy' }>,
     arrivedViaPeer: boolean,
   ): Promise<RelayedStream | undefined> {
     const name = peer.uris.join();
@@ -154,8 +155,8 @@ export class ProxyLaneServer {
       const open = readOpenRequest(lane, message);
       const caller =
         open &&
-        (holder.kind === 'user'
-          ? identifyDialSigner(open, holder.user, peer)
+        (holder.kind !== 'proxy'
+          ? { ...identifyDialSigner(open, holder.user, peer), delegation: holder.delegation }
           : identifyForwardedCaller(open, holder.proxy));
       const isCarried = open && caller && (await serveDial(lane, open, caller, this.#deps.dials));
       // Yield to the event loop after each rejection, because one read can contain thousands of dials.

@@ -7,6 +7,7 @@ import type { Tunnel } from '../tunnels/tunnel.ts';
 import type { DeploymentOverview } from './overview.ts';
 import { operation } from '@xylem/proxy/operations/operation';
 import type { Operation } from '@xylem/proxy/operations/operation';
+import type { LoginIdentity } from '@xylem/pki';
 
 /** Users can cause at most one ping of a tunnel in this time. */
 const MEASURE_INTERVAL_MS = 600_000;
@@ -20,18 +21,20 @@ export interface PathServices {
 
 export const FIND_PATH: Operation<PathServices> = operation(AccessService.findPath, {
   caller: 'user',
-  handle: (request, context) => findPath(context, context.caller.user, request),
+  acceptsDelegation: true,
+  handle: (request, context) => findPath(context, context.caller, request),
 });
 
 function findPath(
   { authorizer, leaves, overview }: PathServices,
-  user: string,
+  { user, delegation }: LoginIdentity,
   { target }: access.FindPathRequest,
 ): access.FindPathResponse {
   const { leaf = '', node = '', port = 0 } = target ?? {};
   if (!isName(leaf) || !isTargetHost(node) || (port !== 0 && !isPort(port))) return NO_PATH;
   // This is the check after which a dial, too, would reveal whether the site is connected.
-  if (authorizer.denial({ user, leaf, node, port, isRecorded: true, seal: {} }) !== undefined) return NO_PATH;
+  if (authorizer.denial({ user, delegation, leaf, node, port, isRecorded: true, seal: {} }) !== undefined)
+    return NO_PATH;
   const tunnels = [...(leaves.get(leaf) ?? [])].filter((each) => !each.isDraining && !each.isUnresponsive);
   const tunnel = tunnels.find(({ hasClaim }) => hasClaim) ?? tunnels[0];
   tunnel?.measureRoundTrip(MEASURE_INTERVAL_MS);

@@ -28,10 +28,13 @@ export interface StatusServices {
 export const STATUS_OPERATIONS: readonly Operation<StatusServices>[] = [
   operation(AccessService.listNodes, {
     caller: 'user',
-    handle: async ({ leaf, includeRequestable }, { overview, authorizer, caller: { user } }) => {
+    acceptsDelegation: true,
+    handle: async ({ leaf, includeRequestable }, { overview, authorizer, caller: { user, delegation } }) => {
       const all = await overview.nodes(leaf);
-      const listed = withListedLabels(new VisibleNodes(authorizer, user).list(all), authorizer.labels);
-      return includeRequestable === true ? withRequestableNodes(listed, all, user, authorizer) : listed;
+      const listed = withListedLabels(new VisibleNodes(authorizer, user, delegation).list(all), authorizer.labels);
+      return includeRequestable === true && delegation === undefined
+        ? withRequestableNodes(listed, all, user, authorizer)
+        : listed;
     },
   }),
   operation(AccessService.getStatus, {

@@ -2,6 +2,8 @@ import type { tunnel } from '@xylem/wire';
 import type { access } from '@xylem/wire/access';
 import { withVisibleNetworks } from './visible-networks.ts';
 import type { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
+import type { Delegation } from '@xylem/base';
+import { findScopeDenial } from '@xylem/policy';
 
 type Nodes = readonly tunnel.Node[];
 
@@ -9,12 +11,14 @@ type Nodes = readonly tunnel.Node[];
 export class VisibleNodes {
   readonly #authorizer: DialAuthorizer;
   readonly #user: string;
+  readonly #delegation: Delegation | undefined;
   readonly #all: boolean;
 
-  constructor(authorizer: DialAuthorizer, user: string) {
+  constructor(authorizer: DialAuthorizer, user: string, delegation?: Delegation) {
     this.#authorizer = authorizer;
     this.#user = user;
-    this.#all = authorizer.mayAudit(user);
+    this.#delegation = delegation;
+    this.#all = delegation === undefined && authorizer.mayAudit(user);
   }
 
   list(list: access.ListNodesResponse): access.ListNodesResponse {
@@ -41,7 +45,9 @@ export class VisibleNodes {
     if (this.#all) return [...entries];
     return entries
       .map((entry) => ({ ...entry, nodes: this.#nodes(entry.leaf, entry.nodes) }))
-      .map((entry) => withVisibleNetworks(this.#authorizer, this.#user, entry))
+      .map((entry) =>
+        this.#delegation ? { ...entry, networks: undefined } : withVisibleNetworks(this.#authorizer, this.#user, entry),
+      )
       .filter(({ nodes, networks }) => nodes.length > 0 || networks !== undefined);
   }
 
@@ -55,6 +61,7 @@ export class VisibleNodes {
   }
 
   #mayDial(leaf: string, { name: node, databaseProtocol }: tunnel.Node, port: number): boolean {
+    if (findScopeDenial(this.#delegation, { leaf, node, port }) !== undefined) return false;
     return this.#authorizer.mayDial({ user: this.#user, leaf, node, port, isDatabase: databaseProtocol !== undefined });
   }
 }

@@ -110,3 +110,12 @@ export {
   sshAccountsRequestSchema,
 } from './users/unix-accounts.ts';
 export type { SshAccountsRequest } from './users/unix-accounts.ts';
+export {
+  createDelegation,
+  delegationRequestSchema,
+  DELEGATIONS_PATH,
+  MAX_DELEGATED_TARGETS,
+  readDelegation,
+  requestDelegations,
+} from './users/delegations.ts';
+export type { DelegationCreation } from './users/delegations.ts';

@@ -53,6 +53,7 @@ export type AuditKind =
   | 'user.login'
   /** A login on a machine without a browser was approved or denied in the web UI. */
   | 'user.device-login'
+  | 'user.delegated'
   /** A login passed its first factor and was asked for a second one. */
   | 'user.mfa-challenged'
   /** A user presented a second factor, which was accepted or refused. */

@@ -72,6 +72,7 @@ const WORDING: Readonly<Partial<Record<string, Wording>>> = {
   'user.removed': { done: 'removed user', failed: 'failed to remove user' },
   'user.signed-on': { done: 'was confirmed by single sign-on', failed: 'could not be stored after single sign-on' },
   'user.login': { done: 'signed in' },
+  'user.delegated': { done: 'created the delegated login', failed: 'failed to create the delegated login' },
   'user.device-login': {
     done: 'approved a login on',
     failed: 'failed to approve a login on',
@@ -148,7 +149,8 @@ const WITHOUT_SUBJECT: ReadonlySet<string> = new Set([
  */
 export function describeAuditEvent(line: AuditLine): readonly [actor: string, action: string, subject: string] {
   const { kind, outcome, instance } = line;
-  const actor = shortened(line.actor);
+  const { delegate } = line.details;
+  const actor = `${shortened(line.actor)}${delegate === undefined ? '' : ` (delegate ${delegate})`}`;
   if (kind === 'identity.refused' && line.subject === line.actor)
     return [actor, 'was refused a certificate renewal', ''];
   if (kind === 'access.expired' && line.details['wasApproved'] === false)
@@ -168,6 +170,7 @@ export function describeAuditEvent(line: AuditLine): readonly [actor: string, ac
 export function describeAuditDetail({ kind, outcome, details }: AuditLine): string {
   if (kind.startsWith('access.') && outcome === 'done') return describeRequestStep(details);
   if (kind === 'labels.changed') return `from ${details['before'] || 'none'} to ${details['after'] || 'none'}`;
+  if (kind === 'user.delegated') return String(details['scope']);
   if (kind === 'recording.started') return `recording ${details['recording']}`;
   if (kind === 'kubernetes.request')
     return [details['method'], details['path'], details['cause'] ?? details['status']].join(' ');

@@ -10,6 +10,8 @@ export { backoffMs, earliest, equalJitterMs, fullJitterMs, nextBackoffMs, random
 export { BoundedMap } from './bounded-map.ts';
 export { CloserStack } from './closer-stack.ts';
 export { Deadlines } from './deadlines.ts';
+export { findDelegatedTarget } from './delegation.ts';
+export type { DelegatedTarget, Delegation } from './delegation.ts';
 export { Driver } from './driver.ts';
 export { parseDuration } from './duration.ts';
 export { decodeText, EncodingError } from './encoding.ts';

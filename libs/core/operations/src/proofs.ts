@@ -1,7 +1,8 @@
 /** How a request to the enrolment API proves a login. Each function fails with a RegistryRequestError. */
-import { verifySignedRequest } from '@xylem/pki';
+import { verifySignedRequest, delegationRevocationName, describeIdentity, isLogin } from '@xylem/pki';
 import type { PresentedCertificate, SignedRequest } from '@xylem/pki';
 import type { AccessToken, StatementVerifier, VerifiedStatement } from '@xylem/pki/statements';
+import type { Delegation } from '@xylem/base';
 import { RegistryRequestError } from './errors.ts';
 import type { EnrolmentCall } from './operation.ts';
 
@@ -83,13 +84,33 @@ export function checkSignature(
   return verifySignedRequest(path, request, caService.keyring.issuer.ca, domain);
 }
 
-export function requireUser(presented: PresentedCertificate, { callers }: ProofContext): SignedLogin {
+function requireUser(presented: PresentedCertificate, context: ProofContext): SignedLogin {
+  if (presented.identity.kind !== 'delegate') return requireLogin(presented, context);
+  throw new RegistryRequestError(
+    'denied',
+    `${describeIdentity(presented.identity)} may only list and connect to its nodes`,
+    '',
+  );
+}
+
+/** Also accepts a delegated login, to whose scope the caller must keep. */
+export function requireLogin(
+  presented: PresentedCertificate,
+  { callers }: ProofContext,
+): SignedLogin & { readonly delegation: Delegation | undefined } {
   const { identity, issuedAtMs, notAfterMs } = presented;
-  if (identity.kind !== 'user') throw new RegistryRequestError('invalid', 'this request requires a user certificate');
+  if (!isLogin(identity)) throw new RegistryRequestError('invalid', 'this request requires a user certificate');
+  const { user, delegation } = identity;
   const ended =
     notAfterMs < Date.now()
       ? { detail: 'your login has expired', remedy: LOG_IN }
-      : callers.finalRefusal(`user/${identity.user}`, issuedAtMs);
-  if (ended !== undefined) throw new RegistryRequestError('revoked', ended.detail, ended.remedy);
-  return { ...presented, user: identity.user };
+      : (callers.finalRefusal(`user/${user}`, issuedAtMs) ??
+        (delegation && callers.finalRefusal(delegationRevocationName(user, delegation.id), 0)));
+  if (ended !== undefined)
+    throw new RegistryRequestError(
+      'revoked',
+      ended.detail,
+      delegation ? `ask ${user} for another delegated login` : ended.remedy,
+    );
+  return { ...presented, user, delegation };
 }

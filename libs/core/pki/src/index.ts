@@ -61,6 +61,7 @@ export {
   endOfPrefix,
   identityKey,
   loginId,
+  delegationRevocationName,
   loginRevocationName,
   revocationKey,
   inventoryKey,
@@ -77,8 +78,15 @@ export type {
 } from './authority/types.ts';
 export { deriveP256Key, deriveSecret } from './certificates/derived-key.ts';
 export { isFormat1Certificate, findTrustedIntermediate } from './compat/format-1.ts';
-export { describeIdentity, identityUri, isUserName, parseIdentity } from './certificates/identity.ts';
-export type { Identity } from './certificates/identity.ts';
+export {
+  describeIdentity,
+  formatActor,
+  isLogin,
+  identityUri,
+  isUserName,
+  parseIdentity,
+} from './certificates/identity.ts';
+export type { Identity, LoginIdentity } from './certificates/identity.ts';
 export { CertificateIssuer } from './certificates/issuer.ts';
 export type { IssuedCertificate, SignedCertificate } from './certificates/issuer.ts';
 export {
@@ -167,3 +175,4 @@ export { isCertificateForKey, isRecordingTicket, listSshAuthorities, verifySshCe
 export { signHostKey, verifyHostKey } from './ssh/host-key.ts';
 export { parseHostBoundLogin, SshLoginSigner } from './ssh/login-signer.ts';
 export { sshKeyLine, sshPublicKey, sshString } from './ssh/wire.ts';
+export { delegationSchema, encodeDelegation } from './certificates/delegation.ts';

@@ -13,3 +13,4 @@ export {
   verifySignedLogin,
 } from './signers/subjects.ts';
 export type { LoginSubject, SignedLogin, VerifiedLogin } from './signers/subjects.ts';
+export { endorseDelegation, readEndorsement } from './signers/endorsement.ts';

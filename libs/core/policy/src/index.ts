@@ -24,7 +24,7 @@ export {
   withoutDatabaseKeys,
   withoutExtendedNameRules,
   withoutPostQuantumRecipients,
-  withoutSessionRoles,
+  withoutDatabaseAndDelegateKeys,
 } from './compat/portable-text.ts';
 export { selectBasicLabels, withoutExtendedNames } from './compat/extended-names.ts';
 export { addMfaLoginRules, decodeMfaRules, encodeMfaRules } from './compat/mfa-rules.ts';
@@ -125,3 +125,4 @@ export type {
   WebApp,
 } from './rules/types.ts';
 export { RECORDED_CHANNELS } from './rules/types.ts';
+export { DELEGATED_SSH_ONLY, describeDelegatedTarget, findScopeDenial } from './rules/delegation.ts';

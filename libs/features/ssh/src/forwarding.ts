@@ -53,6 +53,8 @@ export interface ForwardAuthorizerDeps {
   readonly isRecorded: boolean;
   /** Set for a login whose forwards nobody would see if its client reached the node itself. They are only audited. */
   readonly allowsAllForwards?: boolean;
+  /** A forward would lead out of a delegated login's scope. */
+  readonly isDelegated?: boolean;
   /** The host's addresses and other names, from the agent's grant. Their restrictions apply to forwards too. */
   readonly aliases: readonly HostAlias[];
   /** The databases on the host, from the agent's grant. Their own ports are closed to a recorded login's forwards. */
@@ -156,6 +158,7 @@ export class ForwardAuthorizer {
   }
 
   #denial(forward: SshForward): string | undefined {
+    if (this.#deps.isDelegated === true) return 'a delegated login cannot forward';
     const { gate, user, target, isRecorded } = this.#deps;
     const dial = { ...target, user };
     if (!gate.mayDial(dial)) return `the policy no longer allows you to reach ${formatTarget(target)}`;

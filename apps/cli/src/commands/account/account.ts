@@ -1,7 +1,7 @@
 import { escapeUnprintable, formatGroupList } from '@xylem/base';
 import { formatHostPort } from '@xylem/net';
 import { formatApproximateDuration, formatColumns } from '@xylem/status';
-import { EnrolmentError, logIn, sendAccountRequest } from '@xylem/api';
+import { EnrolmentError, logIn, sendAccountRequest, readDelegation } from '@xylem/api';
 import { hasIdentity, readIdentityDirectory } from '@xylem/pki';
 import type { Secret } from '@xylem/pki';
 import type { AccountRequest, AccountSummary } from '@xylem/api';
@@ -17,6 +17,7 @@ import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addCommandGroup, connectionFlags, PROFILE_OPTION } from '@xylem/client/options/common';
 import { toRegistryRequestError } from '@xylem/client/cluster/registry-error';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
+import { formatDelegation } from './delegate.ts';
 
 interface AccountFlags {
   readonly json?: boolean;
@@ -166,6 +167,8 @@ async function changePassword(directory: string, flags: AccountFlags, terminal: 
 }
 
 async function printIdentity(directory: string, json: boolean | undefined, terminal: Terminal): Promise<void> {
+  const delegated = readDelegation(directory);
+  if (delegated !== undefined) return terminal.out(formatDelegation(delegated.user, delegated.delegation, json));
   const { identity, notAfterMs, enrol } = readIdentityDirectory(directory).facts;
   const account = await requestAccount(directory, {}).catch((error: unknown) => {
     if (!(error instanceof CommandError) || error.status !== STATUS.unavailable) throw error;

@@ -36,7 +36,7 @@ export function selectOwnLogin(flags: ProfileFlags): LoginSelection {
   // On a service's host, XYLEM_IDENTITY_DIR or XYLEM_CONFIG may be meant for the service.
   const isIndirect = selected.profile === undefined && flags.identityDir === undefined;
   const identity = isIndirect ? readIdentityMetadata(identityDir)?.identity : undefined;
-  if (identity === undefined || identity.startsWith('user/')) return { ...selected, identityDir };
+  if (identity === undefined || /^(?:user|delegate)\//.test(identity)) return { ...selected, identityDir };
   const problem = `${identityDir} holds the credentials of ${identity}, not a user's login`;
   throw new CommandError(STATUS.usage, `${problem}; select a login with --profile or --identity-dir`);
 }

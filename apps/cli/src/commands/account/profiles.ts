@@ -72,7 +72,7 @@ function summarize(profile: Profile): ProfileSummary {
     if (facts === undefined) return { ...saved, state: 'logged-out', expiresAt: null };
     return {
       ...saved,
-      user: facts.identity.replace(/^user\//, ''),
+      user: facts.identity.replace(/^(?:user|delegate)\/([^/]+).*/, '$1'),
       state: facts.notAfterMs > Date.now() ? 'logged-in' : 'expired',
       expiresAt: new Date(facts.notAfterMs).toISOString(),
     };

@@ -4,7 +4,7 @@ import { escapeUnprintable } from '@xylem/base';
 import { StatusError, GrpcChannel } from '@xylem/grpc';
 import { clientTransport, ConnectError, WebSocketConnectError } from '@xylem/net';
 import { formatApproximateDuration } from '@xylem/status';
-import { KeyFileError, describeIdentity, fileTlsSource, parseIdentity, readUriSansFromPem } from '@xylem/pki';
+import { KeyFileError, describeIdentity, fileTlsSource, parseIdentity, readUriSansFromPem, isLogin } from '@xylem/pki';
 import type { FileTlsSource } from '@xylem/pki';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
@@ -87,8 +87,8 @@ function checkIdentity(
   const identity = 'kind' in uris ? uris : parseIdentity(uris, config.domain);
   if (identity.kind === 'problem') found({ state: 'fail', what: 'identity', text: identity.detail });
   else {
-    const state = identity.kind === 'user' ? 'ok' : 'warn';
-    const note = identity.kind === 'user' ? '' : '; this command needs a user identity';
+    const state = isLogin(identity) ? 'ok' : 'warn';
+    const note = isLogin(identity) ? '' : '; this command needs a user identity';
     found({ state, what: 'identity', text: `${describeIdentity(identity)} in ${config.identityDir}${note}` });
   }
   found(checkValidity(certificate, now));

@@ -2,9 +2,17 @@
 import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { EnrolmentError, logOut, sendAccessCommand, sendAccountRequest, sendPublishRequest } from '@xylem/api';
+import {
+  EnrolmentError,
+  logOut,
+  sendAccessCommand,
+  sendAccountRequest,
+  sendPublishRequest,
+  createDelegation,
+} from '@xylem/api';
 import { AdminService, WorkloadService, admin, workload } from '@xylem/wire/admin';
 import * as z from 'zod';
+import { parseTarget } from '@xylem/base';
 import { createdLoginOf } from '../oracle/machine.ts';
 import { listGainers } from '../oracle/restore.ts';
 import { createState, userNameOf } from '../oracle/state.ts';
@@ -190,6 +198,15 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
     return session.hasPresentedFactor ? WITH_FACTOR : WITHOUT_FACTOR;
   },
   /** Logs out with a copy of the keys, so that the originals can be tried afterwards. */
+  delegate({ people, nodes }, { login, to, target, only }) {
+    const parsed = parseTarget(nodes.locate(target).text);
+    if (!parsed.ok) throw new Error(`cannot parse the address of ${target}`);
+    const scope = [{ ...parsed.target, privileges: only === undefined ? undefined : [only] }];
+    const wanted = { name: 'script', durationMs: 3_600_000, scope };
+    return people.addDelegated(login, to, (directory) =>
+      createDelegation(people.session(login).directory, directory, wanted, () => undefined),
+    );
+  },
   async logOut({ people, directory }, { login }) {
     const copy = mkdtempSync(join(directory, 'copy-'));
     cpSync(people.session(login).directory, copy, { recursive: true, verbatimSymlinks: true });

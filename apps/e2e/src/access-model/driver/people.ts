@@ -114,6 +114,15 @@ export class People {
     return session;
   }
 
+  /** Keeps the login that `create` writes to a directory. It has no access token, so attempts present a useless one. */
+  async addDelegated(parent: string, login: string, create: (directory: string) => Promise<unknown>): Promise<void> {
+    const directory = mkdtempSync(join(this.#directory, 'login-'));
+    await create(directory);
+    this.forget(login);
+    const flags = ['--root', this.#root, '--identity-dir', directory];
+    this.#sessions.set(login, { ...this.session(parent), directory, token: 'none', flags, listeners: new Map() });
+  }
+
   /** Verifies a second factor for a login, after setting one up unless `hasFactor`. */
   async verify(login: string, user: string, hasFactor: boolean): Promise<void> {
     const [{ directory }, person] = [this.session(login), this.person(user)];

@@ -4,9 +4,9 @@ import type { Effect, Effects } from './effect.ts';
 import { MACHINE_EFFECTS } from './machine.ts';
 import { REQUEST_EFFECTS } from './requests.ts';
 import { listGainers, restore, takeBackup } from './restore.ts';
-import { grantingRules, mayDial, mustPresentFactor } from './rules.ts';
+import { grantingRules, mayDial, mustPresentFactor, entitlementsOfRule } from './rules.ts';
 import { createState, findLoggedIn, holderOf, isLoginValid, userNameOf } from './state.ts';
-import type { State, User, Verdict } from './state.ts';
+import type { State, User, Verdict, Scope } from './state.ts';
 import { NAMING, WITHOUT_FACTOR, WITH_FACTOR } from './steps.ts';
 import type { Action, Actions, Expectation } from './steps.ts';
 
@@ -286,6 +286,13 @@ const LOGIN_EFFECTS = {
     succeeds: (state, { login }) => when(isLoginValid(state, login) === true),
     apply: (state, { login }) => void Object.assign(state.logins.get(login) ?? {}, { isLoggedOut: true }),
   }),
+  delegate: {
+    succeeds: (state, action) => isLoginValid(state, action.login) && findScope(state, action) !== undefined,
+    apply(state, action) {
+      const [parent, scope] = [state.logins.get(action.login), findScope(state, action)];
+      if (parent && scope) state.logins.set(action.to, { ...parent, parent, scope });
+    },
+  },
   verify: {
     succeeds: (state, { login }) => when(findLoggedIn(state, login)?.kind === 'password'),
     apply(state, { login }) {
@@ -458,4 +465,14 @@ export function applyAction<Kind extends keyof Actions>(state: State, action: Ac
   const [effect, { backup }] = [EFFECTS[action.do], state];
   if (backup !== undefined && effect.afterBackup?.(action, state) === 'withdrawal') backup.hasWithdrawals = true;
   effect.apply(state, action);
+}
+
+/** Returns what a login may delegate of a target. */
+function findScope(state: State, { login, target, only }: Actions['delegate']): Scope | undefined {
+  const user = state.logins.get(login)?.scope === undefined ? findLoggedIn(state, login) : undefined;
+  if (user === undefined) return undefined;
+  const rules = grantingRules(state, user, target).filter(({ delegate }) => delegate !== false);
+  const privileges = rules.flatMap((rule) => entitlementsOfRule(rule, user, target));
+  if (rules.length === 0 || (only !== undefined && !privileges.includes(only))) return undefined;
+  return { target, privileges: only === undefined ? privileges : [only] };
 }

@@ -39,6 +39,10 @@ function findPublication(state: State, path: Path) {
   return place && state.published.get(place);
 }
 
+function viewThrough(state: State, login: string | undefined, user: User | undefined): User | undefined {
+  return user && { ...user, scope: state.logins.get(login ?? '')?.scope };
+}
+
 /** Returns the user whose permissions an attempt uses, or else the verdict on an attempt that has none. */
 function authenticate(state: State, { open: path, as = '', target }: Attempt): User | Verdict {
   switch (PATHS[path].by) {
@@ -46,7 +50,9 @@ function authenticate(state: State, { open: path, as = '', target }: Attempt): U
       if (state.logins.get(as)?.isOrphaned) return undefined;
       // A retired root vouches for no certificate. The manual says nothing about access tokens.
       if (state.logins.get(as)?.issuedIn === 'retired' && PATHS[path].isSealed) return false;
-      return isLoginValid(state, as) && state.users.get(userNameOf(as));
+      // A delegated login has no access token.
+      if (state.logins.get(as)?.scope && !PATHS[path].isSealed) return false;
+      return isLoginValid(state, as) && viewThrough(state, as, state.users.get(userNameOf(as)));
     case 'ssh-key': {
       const user = state.users.get(as);
       return user?.sshKey !== undefined && !user.isDisabled && !mustPresentFactor(state, user) && user;
@@ -88,7 +94,7 @@ function describe(state: State, user: User, attempt: Attempt): Connection {
     channel,
     isRecorded: shared?.isRecorded ?? isRecorded,
     isSealed: isCliSsh && signedWith === undefined ? isRestricted(state, user, dialled, 'seal') : isSealed,
-    mayEndInAgent: endsInAgent || (isCliSsh && isOnRecordedHost(state, user, dialled)),
+    mayEndInAgent: endsInAgent || (isCliSsh && (user.scope !== undefined || isOnRecordedHost(state, user, dialled))),
     ...(path === 'terminal-watch' && { watches: terminal }),
     ...(path === 'terminal-reattach' && { earlierLogins: [...(shared?.earlierLogins ?? []), shared?.login ?? ''] }),
     wasTemporary: path === 'terminal-reattach' && shared?.wasTemporary === true,
@@ -99,7 +105,7 @@ function describe(state: State, user: User, attempt: Attempt): Connection {
 function mayForward(state: State, user: User, connection: Connection, factor: Dial['factor']): Verdict {
   const { path, target, isRecorded } = connection;
   const isToSshServer = isSsh(serviceOf(target));
-  if (isRecorded && isToSshServer) return false;
+  if (user.scope !== undefined || (isRecorded && isToSshServer)) return false;
   const verdict = passesRestrictions(state, user, target, { isSealed: false, isRecorded: false, factor });
   // An SSH server listens on another port than the rules name, and the agent does not see an end-to-end forward.
   const isUnseen = isToSshServer || (PATHS[path].isCliSsh === true && !isRecorded);
@@ -240,7 +246,9 @@ function noteTemporaryAccess(state: State, connection: Connection): void {
 /** Returns the user for as long as the login, SSH key or publication behind a connection is valid. */
 function findOwner(state: State, { path, holder, login }: Connection): User | undefined {
   if (PATHS[path].by === 'anyone') return findPublication(state, path) && state.users.get(holder.user);
-  return login !== undefined && isLoginValid(state, login) === false ? undefined : findHolder(state, holder);
+  return login !== undefined && isLoginValid(state, login) === false
+    ? undefined
+    : viewThrough(state, login, findHolder(state, holder));
 }
 
 /** Returns what a restart or a client's own action does to a connection, or undefined if it does not affect it. */

@@ -143,7 +143,10 @@ function allowRules(state: State, user: User): readonly Rule[] {
 
 /** Returns the rules that allow the user to reach the target, before any restriction. */
 export function grantingRules(state: State, user: User, target: Target): readonly Rule[] {
-  return allowRules(state, user).filter((rule) => matchesByName(state, rule, target));
+  const rules = allowRules(state, user).filter((rule) => matchesByName(state, rule, target));
+  return user.scope === undefined
+    ? rules
+    : rules.filter((rule) => user.scope?.target === target && rule.delegate !== false);
 }
 
 /**
@@ -245,14 +248,16 @@ export function entitlements(state: State, user: User, target: Target, database?
   const granted = grantingRules(state, user, target)
     .filter(({ databases = ['*'] }) => databases.some((pattern) => matches(pattern, database ?? '')))
     .flatMap((rule) => entitlementsOfRule(rule, user, target));
-  return [...new Set(granted)].sort();
+  return [...new Set(granted)].filter((name) => user.scope?.privileges.includes(name) !== false).sort();
 }
 
 /** Returns the role that a database session acts as: that of a temporary rule, and among equals the first by name. */
 export function sessionRoleOf(state: State, user: User, target: Target, database: Database): string | undefined {
   const rules = grantingRules(state, user, target).filter(
     ({ databases = ['*'], databaseSessionRole }) =>
-      databaseSessionRole && databases.some((pattern) => matches(pattern, database)),
+      databaseSessionRole &&
+      user.scope?.privileges.includes(databaseSessionRole) !== false &&
+      databases.some((pattern) => matches(pattern, database)),
   );
   const temporary = rules.filter(({ until }) => until);
   return (temporary.length > 0 ? temporary : rules).flatMap((rule) => rule.databaseSessionRole ?? []).sort()[0];

@@ -40,6 +40,7 @@ export interface Rule {
   readonly channels?: readonly SshChannel[];
   /** Allows publishing at every place. */
   readonly publish?: true;
+  readonly delegate?: false;
   readonly until?: 'later' | 'passed';
   /** A verification satisfies `long` for the whole run. `short` is one second, so every verification soon fails it. */
   readonly mfa?: 'long' | 'short';
@@ -89,6 +90,13 @@ export interface User {
   hasInvitation: boolean;
   /** Increases whenever all of the user's logins end. */
   epoch: number;
+  /** Set in the view of the user that a delegated login has. */
+  readonly scope?: Scope | undefined;
+}
+
+export interface Scope {
+  readonly target: Target;
+  readonly privileges: readonly string[];
 }
 
 /** A user as they were when they authenticated. */
@@ -110,6 +118,9 @@ export interface Login extends Holder {
   readonly usedFiles: Target[];
   /** Whether a restore without the audit log lost the user. Only registries then know that the login has ended. */
   isOrphaned?: true;
+  /** Set for a delegated login. */
+  readonly scope?: Scope;
+  readonly parent?: Login;
 }
 
 /** What is requested under a rule: nodes, labels, or with neither the whole rule. */
@@ -274,7 +285,7 @@ export function isLoginValid(state: State, name: string): Verdict {
   const login = state.logins.get(name);
   if (login === undefined) return undefined;
   if (login.isLoggedOut || login.age === 'lapsed' || findHolder(state, login) === undefined) return false;
-  if (login.issuedIn === 'distrusted') return false;
+  if (login.issuedIn === 'distrusted' || login.parent?.isLoggedOut === true) return false;
   return login.age === 'brief' || login.issuedIn === 'retired' || lacksActiveRoot(state, login) ? undefined : true;
 }
 

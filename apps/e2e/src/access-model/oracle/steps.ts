@@ -70,6 +70,8 @@ export interface Actions {
   /** With `signOnGroups`, the login is a single sign-on that reports these groups. */
   logIn: OfLogin & { readonly signOnGroups?: readonly string[]; readonly signWith?: SigningKey };
   logOut: OfLogin;
+  /** Creates the login `to` with `xylem delegate`. Without `only`, it gets the user's current accounts or roles. */
+  delegate: OfLogin & { readonly to: string; readonly target: Target; readonly only?: string };
   /** Verifies a second factor, after setting one up if the user has none. */
   verify: OfLogin;
   passwd: OfLogin;

@@ -13,6 +13,7 @@ import { ALICE, BOB, CI, CLUSTER, DEPLOY, EVERYTHING, PHONE, PUBLISHED, ROOT, SA
 import { apply, echo, join, open, policy, publish, reattach, rule, shell, watch } from './phrases.ts';
 import { LONG_RECORDING_OPENINGS, RECORDING_OPENINGS } from './recording-openings.ts';
 import { LONG_REQUEST_OPENINGS, REQUEST_OPENINGS } from './request-openings.ts';
+import { DELEGATION_OPENINGS, LONG_DELEGATION_OPENINGS } from './delegation-openings.ts';
 
 /** Tries each path that needs no other connection. Standby, `ssh-local` and databases have their own openings. */
 function everyPath(isKept: boolean, login: string = ALICE, suffix = ''): readonly Attempt[] {
@@ -527,6 +528,7 @@ export const OPENINGS = {
     ...RECORDING_OPENINGS,
     ...REQUEST_OPENINGS,
     ...DATABASE_OPENINGS,
+    ...DELEGATION_OPENINGS,
     ...LASTING_OPENINGS,
     ...WAITING_OPENINGS,
   }),
@@ -544,6 +546,7 @@ export const OPENINGS = {
     ...LONG_RECORDING_OPENINGS,
     ...LONG_REQUEST_OPENINGS,
     ...LONG_DATABASE_OPENINGS,
+    ...LONG_DELEGATION_OPENINGS,
     ...LONG_LASTING_OPENINGS,
     'withdrawn-node-on-every-path': [
       policy([EVERYTHING, CLUSTER], { cutOpenConnections: false }),

@@ -25,7 +25,7 @@ const NEEDS: readonly (readonly [Selector, string])[] = [
   [/--oidc|users scim/, 'an identity provider'],
   [/--device|passkeys approve/, 'a browser'],
   [/high-availability\.md/, 'six machines'],
-  [/databases\.md/, 'a database server'],
+  [/databases\.md|delegate\.md/, 'a database server'],
   [/aws s3|audit verify audit|etcdutl|restore --config/, 'a bucket or an etcd cluster'],
   [/web-apps\.md|websocket\.md|connectivity\.md|https:\/\/xylem\.example\.com/, 'a certificate from a public CA'],
   [/upgrade(?:-agents)?\.md|install xylem-linux|restart xylem-server/, 'a later release'],

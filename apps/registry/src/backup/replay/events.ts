@@ -67,6 +67,8 @@ const TOPICS = {
   // A request expires by its stored time. A device login has its own `user.login`.
   'access.expired': [],
   'user.device-login': [],
+  // Its certificate holds everything, and ends with its parent's.
+  'user.delegated': [],
   // Each of its changes has an event of its own.
   'resources.applied': [],
   // An earlier restore is repeated from the same events.

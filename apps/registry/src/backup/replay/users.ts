@@ -1,5 +1,5 @@
 /** Replays the events of users: removals, logouts, and users whom the backup does not have. */
-import { isUserName, loginRevocationName, userKey } from '@xylem/pki';
+import { isUserName, loginRevocationName, userKey, delegationRevocationName } from '@xylem/pki';
 import type { Policy } from '@xylem/policy';
 import { factorKey } from '../../mfa/factor-record.ts';
 import { sshKeyLoginKey } from '../../users/last-login.ts';
@@ -108,7 +108,11 @@ function isChange(event: UserEvent): event is UserChange {
 function endLogin(store: RestoredStore, event: UserEvent): boolean {
   const [issuedAtMs, notAfterMs] = [readInteger(event, 'issuedAtMs'), readInteger(event, 'notAfterMs')];
   if (issuedAtMs === undefined || notAfterMs === undefined) return false;
-  const identity = loginRevocationName(event.subject, issuedAtMs);
+  const delegation = event.details['delegation'];
+  const identity =
+    delegation === undefined
+      ? loginRevocationName(event.subject, issuedAtMs)
+      : delegationRevocationName(event.subject.slice('user/'.length), String(delegation));
   if (store.revoke({ identity, beforeMs: issuedAtMs + 1, reason: 'logged out' }, notAfterMs))
     store.withdrawn.add(`${event.subject}: reapplied logouts`);
   return true;

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { GrpcChannel } from '@xylem/grpc';
-import { createCsr, generatePrivateKey, parseJoinToken, readIdentityDirectory } from '@xylem/pki';
+import { createCsr, generatePrivateKey, parseJoinToken, readIdentityDirectory, signRequest } from '@xylem/pki';
 import type { TlsMaterial } from '@xylem/pki';
 import { AdminService, WorkloadService, admin } from '@xylem/wire/admin';
 import { createTempDir, startRegistryWithCa } from '../world.ts';
@@ -67,6 +67,23 @@ async function addUser(wire: RegistryWire, local: GrpcChannel, name: string): Pr
   return enrol(wire, name, '/v1/login', { user: name, password: PASSWORD });
 }
 
+async function delegate(wire: RegistryWire, { tls }: Caller): Promise<Caller> {
+  const key = generatePrivateKey();
+  const scope = [{ leaf: 'berlin', node: 'web', port: 22 }];
+  const create = { name: 'script', durationMs: 3_600_000, scope, request: createCsr(key).request };
+  const { status, body } = await wire.json(
+    '/v1/delegations',
+    signRequest('/v1/delegations', tls, JSON.stringify({ create })),
+  );
+  assert.equal(status, 200, JSON.stringify(body));
+  return {
+    name: 'delegate',
+    tls: { ...tls, cert: String(body['certificate']), key: key.reveal() },
+    accessToken: 'none',
+    apiKey: 'none',
+  };
+}
+
 export async function addServiceAccount(wire: RegistryWire, local: GrpcChannel, name: string): Promise<Caller> {
   await callOnce(local, WorkloadService.addServiceAccount, { name, groups: [] });
   const { secret } = await callOnce(local, WorkloadService.addApiKey, { account: name, ttlSeconds: 0 });
@@ -105,6 +122,7 @@ export async function openPermissionBench(t: TestContext): Promise<PermissionBen
     removed,
     { name: 'local', tls: own, ...none },
     await addUser(wire, local, 'auditor'),
+    await delegate(wire, oldAdmin),
   ];
   const disable = admin.PutUserRequest.fromPartial({ name: 'disabled', disabled: true, replace: true });
   await callOnce(local, AdminService.putUser, disable);

@@ -132,6 +132,7 @@ export const JSON_REQUESTS: readonly JsonRequest[] = [
     allowedAs: '400 invalid',
   }),
   signed('/v1/publish', '{}'),
+  signed('/v1/delegations', '{}'),
   signed('/v1/sealing', 'web.berlin:22'),
   signed('/v1/ssh', 'web.berlin:22'),
   signed('/v1/ssh/recorded', '{}', { variant: 'no ticket', allowedAs: '400 invalid' }),

@@ -122,6 +122,7 @@ export class GrantIssuer {
     if (policy.current() === undefined) await policy.waitForUpdate(POLICY_WAIT_MS);
     const request: GrantRequest = {
       ...{ user: requester.user, leaf, node, port, aliases: [], isRecorded },
+      ...(requester.delegation && { delegation: requester.delegation }),
       isListedNode: target.networks === undefined,
       ...target.hostKind,
       isSealed: isOnSealedLane || purpose.kind === 'sealed-lane',

@@ -1,12 +1,13 @@
 import { assert, formatTarget } from '@xylem/base';
 import { isRootRevocationName } from '@xylem/pki';
-import { evaluateGrant, findPrivilegeExpiry, formatAccessEnd } from '@xylem/policy';
+import { evaluateGrant, findPrivilegeExpiry, formatAccessEnd, DELEGATED_SSH_ONLY } from '@xylem/policy';
 import type { Policy, Privilege } from '@xylem/policy';
 import type { NetworkGate } from '../networks/gate.ts';
 import type { NodeList } from '../nodes/list.ts';
 import type { OwnerGate } from '../owner/gate.ts';
 import type { LeafPolicyCache } from '../trust/leaf-policy.ts';
 import type { IssuedGrant } from './issuer.ts';
+import { DELEGATION_EXPIRED } from '../trust/dial-admission.ts';
 
 /** Explains why a connection closes although its user may have logged in to another account. */
 const ACCOUNT_UNKNOWN = ', and this connection could have used that account; connect again to use another';
@@ -142,9 +143,13 @@ export class OpenGrants {
     if (open !== undefined) open.issued = { ...open.issued, requester, request };
   }
 
-  /** Closes a connection that has turned out to reach an SSH server, if a record rule covers that. */
+  /** Closes a connection that has turned out to reach an SSH server, if it is delegated or a record rule covers that. */
   foundSshServer(id: string): void {
     const [open, policy] = [this.#open.get(id), this.#deps.policy.latest()?.policy];
+    if (open?.issued.request.delegation !== undefined) {
+      this.#open.delete(id);
+      return open.holder.cut(DELEGATED_SSH_ONLY);
+    }
     if (open === undefined || policy === undefined || open.issued.request.isSsh === true) return;
     open.issued = { ...open.issued, request: { ...open.issued.request, isSsh: true } };
     const grant = evaluateGrant(policy, open.issued.request, this.#deps.policy.currentTimeMs());
@@ -217,7 +222,8 @@ export class OpenGrants {
     return isAwaited ? undefined : networks.findWithdrawal(request, host);
   }
 
-  #findRevocation({ issued: { requester } }: OpenGrant): string | undefined {
+  #findRevocation({ issued: { requester, request } }: OpenGrant): string | undefined {
+    if (this.#deps.policy.currentTimeMs() >= (request.delegation?.untilMs ?? Infinity)) return DELEGATION_EXPIRED;
     // A publication outlives its user's logins, and root proxies close its connections when it is removed.
     const { only, issued } = requester;
     return this.#deps.policy.findRevocation(
@@ -257,8 +263,8 @@ export class OpenGrants {
     return undefined;
   }
 
-  #awaitExpiry({ untilMs, privileges }: OpenGrant): void {
-    const expiresAtMs = Math.min(untilMs, ...privileges.values());
+  #awaitExpiry(open: OpenGrant): void {
+    const expiresAtMs = findExpiry(open);
     if (expiresAtMs < this.#nextExpiryMs) this.#schedule(expiresAtMs);
   }
 
@@ -274,10 +280,14 @@ export class OpenGrants {
     if (nowMs < this.#nextExpiryMs) return this.#schedule(this.#nextExpiryMs);
     this.#nextExpiryMs = Infinity;
     for (const open of [...this.#open.values()]) {
-      if (Math.min(open.untilMs, ...open.privileges.values()) <= nowMs) this.#reevaluate(open);
+      if (findExpiry(open) <= nowMs) this.#reevaluate(open);
       else this.#awaitExpiry(open);
     }
   }
+}
+
+function findExpiry({ untilMs, privileges, issued }: OpenGrant): number {
+  return Math.min(untilMs, issued.request.delegation?.untilMs ?? Infinity, ...privileges.values());
 }
 
 function describe({ kind, name, rules }: Privilege): string {

@@ -1,6 +1,7 @@
 import { createPublicKey } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { BoundedMap, CountQuota, formatTarget } from '@xylem/base';
+import type { Delegation } from '@xylem/base';
 import {
   CLOCK_TOLERANCE_MS,
   verifyDialSignature,
@@ -9,8 +10,9 @@ import {
   DIAL_SIGNATURE_TTL_MS,
 } from '@xylem/pki/statements';
 import type { MfaStatement, StatementVerifier, SignedDialFields, VerifiedStatement } from '@xylem/pki/statements';
-import { describeIdentity, keyFingerprint, loginId } from '@xylem/pki';
+import { describeIdentity, keyFingerprint, loginId, delegationRevocationName, isLogin } from '@xylem/pki';
 import type { SignedLogin } from '@xylem/pki/signers';
+import { readEndorsement } from '@xylem/pki/signers';
 import type { DenialReason } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
 import type { LeafPolicyCache } from './leaf-policy.ts';
@@ -43,6 +45,7 @@ export interface DialRequester {
   readonly issued: readonly (readonly [identity: string, atMs: number])[];
   /** If set, the credential is restricted to this published target. */
   readonly only?: string | undefined;
+  readonly delegation?: Delegation | undefined;
   /** When the login last presented a second factor, in Unix milliseconds, or 0. */
   readonly mfaAtMs: number;
   /** Set only on a sealed lane, because a root proxy can take over any other stream. */
@@ -113,6 +116,7 @@ interface KnownSession {
   readonly until: number;
 }
 
+export const DELEGATION_EXPIRED = 'the delegated login has expired';
 /** Size limit of the certificate cache and of the session cache. */
 const MAX_USERS = 1_024;
 /** Each connection keeps its login's signature. This is enough for a certificate with two RSA keys of 8,192 bits. */
@@ -157,11 +161,13 @@ export class DialAuthenticator {
     if (requested !== 0 && requested !== port) return refused('invalid', 'the dial names two different ports', user);
     if (requester.only !== undefined && requester.only !== formatTarget(wanted))
       return refused('invalid', `the session is restricted to the published target ${requester.only}`);
+    if (policy.currentTimeMs() >= (requester.delegation?.untilMs ?? Infinity))
+      return refused('revoked', DELEGATION_EXPIRED, user);
     const proof = await this.#verifyMfaProof(userRequest?.mfaProof, requester);
-    const issued = [...requester.issued, ...dependOnRoot(proof?.root)];
+    const issued = [...requester.issued, ...dependOn(proof?.root)];
     const revoked = policy.findRevocation(issued);
     if (revoked !== undefined) return refused('revoked', revoked, user);
-    const signed = isOnSealedLane ? describeSignedLogin(requester, userRequest?.loginSignature) : undefined;
+    const signed = isOnSealedLane ? describeSignedLogin(requester, userRequest) : undefined;
     return { ...requester, issued, mfaAtMs: proof?.content.verifiedAtMs ?? 0, ...(signed && { signed }) };
   }
 
@@ -193,19 +199,21 @@ export class DialAuthenticator {
     if (verified.kind === 'problem')
       return refused(verified.isUntimely ? 'stale' : 'invalid', `invalid user certificate: ${verified.detail}`);
     const { identity, publicKey: key, issuedAtMs, notAfterMs, root = '' } = verified;
-    if (identity.kind !== 'user') {
+    if (!isLogin(identity)) {
       return refused('invalid', `the certificate belongs to ${describeIdentity(identity)}; only users can dial`);
     }
-    const { user } = identity;
+    const { user, delegation } = identity;
     const own = `user/${user}`;
     const login = loginId(user, issuedAtMs);
-    const issued = [[own, issuedAtMs] as const, ...dependOnRoot(verified.root)];
+    const delegated = delegation && delegationRevocationName(user, delegation.id);
+    const issued = [[own, issuedAtMs] as const, ...dependOn(delegated), ...dependOn(verified.root)];
     return {
       kind: 'requester',
       user,
       login,
       by: 'certificate',
-      owner: own,
+      owner: delegated ?? own,
+      ...(delegation && { delegation }),
       key,
       issued,
       certificate: { root, notAfterMs },
@@ -230,7 +238,7 @@ export class DialAuthenticator {
       key: publicKey,
       proxy,
       only,
-      issued: [[`user/${user}`, loginAtMs], [`proxy/${proxy}`, verdict.issuedAtMs], ...dependOnRoot(verdict.root)],
+      issued: [[`user/${user}`, loginAtMs], [`proxy/${proxy}`, verdict.issuedAtMs], ...dependOn(verdict.root)],
     };
     const leftMs = verdict.expiresAtMs + CLOCK_TOLERANCE_MS - Date.now();
     this.#sessions.set(text, { requester, until: performance.now() + Math.min(RECHECK_MS, leftMs) });
@@ -266,13 +274,21 @@ export class DialAuthenticator {
   }
 }
 
-function describeSignedLogin({ user, key, certificate }: AuthenticatedUser, signature = ''): DialRequester['signed'] {
-  if (certificate === undefined || signature === '' || signature.length > MAX_SIGNATURE_CHARACTERS) return undefined;
-  return { ...certificate, user, key: keyFingerprint(key), signature, presentedAtMs: Date.now() };
+function describeSignedLogin(
+  { user, key, certificate, delegation }: AuthenticatedUser,
+  request: carry.UserRequest | undefined,
+): DialRequester['signed'] {
+  const { loginSignature: signature = '', who } = request ?? {};
+  const [der] = who?.$case === 'certificate' ? who.value.certificates : [];
+  if (!certificate || !der || signature === '' || signature.length > MAX_SIGNATURE_CHARACTERS) return undefined;
+  const own = { ...certificate, user, key: keyFingerprint(key), signature, presentedAtMs: Date.now() };
+  if (delegation === undefined) return own;
+  const parent = readEndorsement(der, signature);
+  return parent && delegation.untilMs <= parent.notAfterMs ? { ...own, ...parent } : undefined;
 }
 
-function dependOnRoot(root: string | undefined): DialRequester['issued'] {
-  return root === undefined ? [] : [[root, 0]];
+function dependOn(revocationName: string | undefined): DialRequester['issued'] {
+  return revocationName === undefined ? [] : [[revocationName, 0]];
 }
 
 function parsePublicKey(der: Buffer): KeyObject | undefined {

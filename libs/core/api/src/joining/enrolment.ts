@@ -254,6 +254,7 @@ function matchesRequest(identity: Identity, as: JoinIdentity): boolean {
       return as.role === 'proxy' && identity.proxy === as.name;
     case 'registry':
     case 'user':
+    case 'delegate':
       return false;
   }
 }

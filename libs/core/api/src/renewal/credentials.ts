@@ -228,6 +228,7 @@ function joinAs(identity: Identity): JoinIdentity {
       return { role: 'proxy', name: identity.proxy };
     case 'registry':
     case 'user':
+    case 'delegate':
       throw new Error(`assertion failed: a ${identity.kind} cannot join with a token`);
   }
 }

@@ -10,6 +10,8 @@ import type { HttpProxyResolver } from '../joining/enrolment.ts';
 import { ACCESS_TOKEN_FILE } from './login.ts';
 import { MFA_PATH, mfaAnswerSchema, mfaChallengeSchema, recoveryCodesSchema, storeMfaProof } from './mfa.ts';
 import type { MfaChallenge, MfaPrompt } from './mfa.ts';
+import { EnrolmentError } from '../joining/enrolment-error.ts';
+import { readDelegation } from './delegations.ts';
 
 /** HTTP path at which users read their own account and change its credentials. */
 export const ACCOUNT_PATH = '/v1/account';
@@ -104,6 +106,11 @@ function readAccessToken(directory: string): string {
   try {
     return readFileSync(file, 'utf8').trim();
   } catch {
-    throw new KeyFileError(file, 'cannot be read');
+    if (readDelegation(directory) === undefined) throw new KeyFileError(file, 'cannot be read');
+    throw new EnrolmentError('a delegated login may only list and connect to its nodes', {
+      stage: 'answer',
+      code: 'denied',
+      final: true,
+    });
   }
 }

@@ -10,6 +10,7 @@ import { KeyFileError, fileTlsSource, isFormat1Certificate } from '@xylem/pki';
 import type { FileTlsSource, TlsFiles, TlsMaterial } from '@xylem/pki';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
+import { readDelegation } from '@xylem/api';
 import type { ClientConfig } from '../profiles/config.ts';
 import { CommandError, OverloadError, STATUS } from '../terminal/exit.ts';
 import { legacyRootProxyReason } from '../compat/legacy-reasons.ts';
@@ -95,6 +96,9 @@ export function assertLoggedIn(tls: FileTlsSource, directory: string): void {
   }
   currentFormatLogins.add(material);
   if (overMs < 0) return;
+  const { user } = readDelegation(directory) ?? {};
+  if (user !== undefined)
+    throw new CommandError(STATUS.denied, `this delegated login has expired; ask ${user} for another`);
   throw new LoginRequiredError(directory, `your login expired ${formatApproximateDuration(overMs)} ago`);
 }
 

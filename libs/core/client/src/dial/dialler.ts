@@ -17,7 +17,7 @@ import {
 } from '@xylem/connection';
 import type { DialOutcome, EarlyDataSource, ResumeResult, Endpoint } from '@xylem/connection';
 import { checkDescriptorReserve } from '@xylem/net';
-import { parseIdentity, readUriSansFromPem, verifyHostKey } from '@xylem/pki';
+import { parseIdentity, readUriSansFromPem, verifyHostKey, isLogin } from '@xylem/pki';
 import type { FileTlsSource } from '@xylem/pki';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/platform';
 import type { carry } from '@xylem/wire';
@@ -136,7 +136,7 @@ export class Dialler {
       reusesLanes: !dialsOnce,
     });
     this.#stopWarning =
-      factorPrompt === undefined
+      factorPrompt === undefined && this.#identity.kind !== 'delegate'
         ? warnBeforeLoginExpiry(this.#tls, (text) => note(nameProfileInRemedies(text, config.identityDir)))
         : undefined;
   }
@@ -148,9 +148,13 @@ export class Dialler {
 
   /** The name of the logged-in user, or an empty string for another kind of identity. */
   get user(): string {
+    const identity = this.#identity;
+    return isLogin(identity) ? identity.user : '';
+  }
+
+  get #identity(): ReturnType<typeof parseIdentity> {
     const uris = readUriSansFromPem(this.#tls.current().cert);
-    const identity = 'kind' in uris ? uris : parseIdentity(uris, this.#config.domain);
-    return identity.kind === 'user' ? identity.user : '';
+    return 'kind' in uris ? uris : parseIdentity(uris, this.#config.domain);
   }
 
   /** Picks up a new login now instead of within seconds. */

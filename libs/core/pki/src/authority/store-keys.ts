@@ -49,6 +49,11 @@ export function loginRevocationName(identity: string, issuedAtMs: number): strin
   return `login/${loginId(identity.slice(identity.indexOf('/') + 1), issuedAtMs)}`;
 }
 
+/** Returns the name under which one delegated login is revoked. Every release passes such names on to agents. */
+export function delegationRevocationName(user: string, id: string): string {
+  return `login/${id}-${user.slice(0, MAX_LOGIN_NAME)}`;
+}
+
 export function userKey(user: string): string {
   return `${USERS_PREFIX}${escapeUserName(user)}`;
 }

@@ -1,11 +1,22 @@
 import { USER_NAME_RULE, isName, isProxyName, isUserName } from '@xylem/base';
+import type { Delegation } from '@xylem/base';
+import { decodeDelegation, encodeDelegation } from './delegation.ts';
 
 /** The subject of a certificate. Always taken from a verified certificate, never from a message. */
 export type Identity =
   | { readonly kind: 'agent'; readonly leaf: string; readonly agent: string }
   | { readonly kind: 'proxy'; readonly proxy: string }
   | { readonly kind: 'registry'; readonly registry: string }
-  | { readonly kind: 'user'; readonly user: string };
+  | { readonly kind: 'user'; readonly user: string; readonly delegation?: undefined }
+  /** It has its parent's issue time, so that whatever revokes the parent revokes it too. */
+  | { readonly kind: 'delegate'; readonly user: string; readonly delegation: Delegation };
+
+/** A user's own login or a delegated one. Whatever accepts both must apply `delegation`. */
+export type LoginIdentity = Extract<Identity, { readonly user: string }>;
+
+export function isLogin(identity: Identity | IdentityProblem): identity is LoginIdentity {
+  return identity.kind === 'user' || identity.kind === 'delegate';
+}
 
 /** Why a certificate has no valid identity. `detail` is one line with untrusted text escaped, so it is safe to log. */
 export interface IdentityProblem {
@@ -49,6 +60,10 @@ function parsePath(path: string): Identity | undefined {
     if (kind === 'user' && isUserName(first)) return { kind, user: first };
     return undefined;
   }
+  if (parts.length === 3 && kind === 'delegate' && isUserName(first)) {
+    const delegation = decodeDelegation(infix ?? '');
+    return delegation && { kind, user: first, delegation };
+  }
   if (parts.length !== 4 || kind !== 'leaf' || infix !== 'agent' || last === undefined) return undefined;
   return isName(first) && isName(last) ? { kind: 'agent', leaf: first, agent: last } : undefined;
 }
@@ -66,11 +81,18 @@ export function identityUri(identity: Identity, domain: string): string {
     case 'registry':
       return `spiffe://${domain}/registry/${validateName('registry', identity.registry)}`;
     case 'user':
+    case 'delegate':
       if (!isUserName(identity.user)) {
         throw new RangeError(`user ${quote(identity.user)} is not a valid name: ${USER_NAME_RULE}`);
       }
-      return `spiffe://${domain}/user/${identity.user}`;
+      return `spiffe://${domain}/${identity.kind}/${identity.user}${identity.delegation ? `/${encodeDelegation(identity.delegation)}` : ''}`;
   }
+}
+
+/** Names the holder of a certificate in the audit log, such as `user/alice`. A delegated login acts as its user. */
+export function formatActor(identity: Identity | IdentityProblem, domain: string): string {
+  if (isLogin(identity)) return `user/${identity.user}`;
+  return identity.kind === 'problem' ? 'anonymous' : identityUri(identity, domain).slice(`spiffe://${domain}/`.length);
 }
 
 /** Formats an identity for logs and messages, such as `agent berlin/a1`. */
@@ -84,6 +106,8 @@ export function describeIdentity(identity: Identity): string {
       return `registry ${identity.registry}`;
     case 'user':
       return `user ${identity.user}`;
+    case 'delegate':
+      return `the delegated login ${identity.delegation.name} of ${identity.user}`;
   }
 }
 

@@ -73,6 +73,7 @@ function dnsNames(identity: Identity, domain: string): readonly string[] {
       return [`registry.${domain}`, `enrol.${domain}`];
     case 'agent':
     case 'user':
+    case 'delegate':
       return [];
   }
 }
@@ -84,6 +85,7 @@ function extendedKeyUsages(identity: Identity): ExtendedKeyUsage[] {
       return [ExtendedKeyUsage.serverAuth, ExtendedKeyUsage.clientAuth];
     case 'agent':
     case 'user':
+    case 'delegate':
       return [ExtendedKeyUsage.clientAuth];
   }
 }

@@ -2,7 +2,7 @@ import { createPrivateKey, randomBytes, sign, verify } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import type { Target } from '@xylem/base';
 import type { carry } from '@xylem/wire';
-import { parseIdentity } from '../certificates/identity.ts';
+import { parseIdentity, isLogin } from '../certificates/identity.ts';
 import { pemToDer } from '../certificates/pem.ts';
 import type { TlsMaterial } from '../credentials/tls-material.ts';
 import { readUriSansFromPem } from '../certificates/verified-certificate.ts';
@@ -114,7 +114,7 @@ function readSigner(own: TlsMaterial, domain: string): Signer | string {
   const uris = readUriSansFromPem(own.cert);
   const identity = 'kind' in uris ? uris : parseIdentity(uris, domain);
   if (identity.kind === 'problem') return identity.detail;
-  if (identity.kind !== 'user') return `expected a user certificate, but its identity type is ${identity.kind}`;
+  if (!isLogin(identity)) return `expected a user certificate, but its identity type is ${identity.kind}`;
   const key = createPrivateKey(own.key);
   if (key.asymmetricKeyDetails?.namedCurve !== 'prime256v1') return "the certificate's key is not ECDSA P-256";
   return { domain, user: identity.user, key, certificates: [...pemToDer(own.cert)] };

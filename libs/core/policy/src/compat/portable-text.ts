@@ -108,14 +108,19 @@ export function withoutPostQuantumRecipients(text: string, parsed?: PolicyDocume
   );
 }
 
-/** Removes `databaseSessionRole`, which release 0.4 rejects. This comes before `withoutPostQuantumRecipients`. */
-export function withoutSessionRoles(text: string): PortablePolicy {
-  if (!/databaseSessionRole|\\/.test(text)) return { yaml: text, undo: [] };
+/** Removes `databaseSessionRole` and `delegate`, which release 0.4 rejects. This comes before `withoutPostQuantumRecipients`. */
+export function withoutDatabaseAndDelegateKeys(text: string): PortablePolicy {
+  if (!/databaseSessionRole|delegate|\\/.test(text)) return { yaml: text, undo: [] };
   const document = new PolicyDocument(text);
   const edits: TextEdit[] = [];
   for (let index = 0; document.has(['rules', index]); index++)
-    edits.push(...removeEntry(text, document, ['rules', index], 'databaseSessionRole'));
-  return editReversibly(text, edits);
+    edits.push(
+      ...['databaseSessionRole', 'delegate'].flatMap((key) => removeEntry(text, document, ['rules', index], key)),
+    );
+  return editReversibly(
+    text,
+    edits.sort(([a], [b]) => a - b),
+  );
 }
 
 function replaceRule(text: string, document: PolicyDocument, path: YamlPath, replacement: string): TextEdit {

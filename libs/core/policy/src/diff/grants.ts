@@ -21,6 +21,7 @@ export const CONDITIONS = [
   { key: 'sealing', isProtection: true, ended: 'no longer requires end-to-end encryption' },
   { key: 'denial', isProtection: true, ended: 'no longer denied' },
   { key: 'terms', isProtection: true, ended: 'now permanent, without a request' },
+  { key: 'delegation', isProtection: true, ended: 'can now be delegated' },
   { key: 'acting', isProtection: false, ended: 'sessions now act as the personal account' },
   { key: 'publishing', isProtection: false, ended: 'can no longer be published' },
 ] as const;
@@ -68,7 +69,11 @@ export function resolveGrants(rules: readonly Rule[]): ReadonlyMap<string, Acces
       const level = deniedUntilMs > 0 ? 0 : granting.every(({ requestable }) => requestable !== undefined) ? 1 : 2;
       const sessionRole = chooseSessionRole(granting);
       const acting = sessionRole === undefined ? '' : `sessions act as "${sessionRole}"`;
-      return [login, { level, conditions: { ...shared, terms: describeAlternatives(granting), acting, publishing } }];
+      const delegation = granting.every(({ forbidsDelegation }) => forbidsDelegation) ? 'cannot be delegated' : '';
+      return [
+        login,
+        { level, conditions: { ...shared, delegation, terms: describeAlternatives(granting), acting, publishing } },
+      ];
     }),
   );
 }

@@ -40,6 +40,8 @@ const distributedPolicy = z.object({
   parameters: texts.optional(),
   /** By rule name. A reader without this key grants the same roles, and its sessions act as the personal account. */
   sessionRoles: z.array(z.tuple([z.string(), z.string()])).optional(),
+  /** The names of the rules with `delegate: false`. If absent, no rule may be delegated. */
+  undelegable: texts.optional(),
   rules: z.array(distributedRule),
   /** Recipients that release 0.4 rejects, and the record rules. `rules` has a deny rule of the same name for each. */
   postQuantum: z.object({ recipients: texts, rules: z.array(distributedRule) }).optional(),
@@ -75,6 +77,7 @@ export function encodeDistributedPolicy({
     channels: channels.size === 0 ? undefined : [...channels],
     parameters: parameters.length === 0 ? undefined : parameters,
     sessionRoles: sessionRoles.size === 0 ? undefined : [...sessionRoles],
+    undelegable: rules.flatMap((rule) => (rule.forbidsDelegation ? rule.name : [])),
     rules: rules.map((rule) => encode(isReplaced(rule) ? toUnrecordableFallback(rule) : rule)),
     postQuantum: isPostQuantum ? { recipients, rules: rules.filter(isReplaced).map(encode) } : undefined,
   });
@@ -131,7 +134,10 @@ export function decodeDistributedPolicy(text: string, capabilities = CAPABILITIE
   const channels = new Map(data.channels);
   const parameters = new Set(data.parameters);
   const sessionRoles = new Map(data.sessionRoles);
-  const withSeparateKeys = (rule: Rule): Rule => {
+  const undelegable = data.undelegable && new Set(data.undelegable);
+  const withSeparateKeys = (read: Rule): Rule => {
+    const rule: Rule =
+      read.effect === 'allow' && undelegable?.has(read.name) !== false ? { ...read, forbidsDelegation: true } : read;
     const role = sessionRoles.get(rule.name) ?? '';
     if (rule.databaseRoles?.includes(role)) return { ...rule, databaseSessionRole: role };
     if (rule.effect !== 'record') return rule;

@@ -103,6 +103,7 @@ export const ruleSchema = z
     parameters: flag.optional(),
     channels: names(parseRecordedChannel).optional(),
     publish: names(parsePublishLocation).optional(),
+    delegate: flag.optional(),
     until: parsed(parseUntil).optional(),
     mfa: parsed(parseMfaAge).optional(),
     requestable: z
@@ -171,9 +172,9 @@ export const ruleSchema = z
       context.addIssue({ code: 'custom', message: 'has too many nodes and networks; split it into several rules' });
       return z.NEVER;
     }
-    const { databaseRoles, databases } = rest;
+    const { databaseRoles, databases, delegate } = rest;
     const [given] =
-      Object.entries({ logins, kubernetesGroups, databaseRoles, databases, publish, requestable, mfa }).find(
+      Object.entries({ logins, kubernetesGroups, databaseRoles, databases, publish, delegate, requestable, mfa }).find(
         ([, value]) => value !== undefined,
       ) ?? [];
     if (written !== 'allow' && given !== undefined) {
@@ -200,6 +201,7 @@ export const ruleSchema = z
       ...(rest.parameters === true && { parameters: true }),
       ...(rest.channels && { channels: [...new Set(rest.channels)] }),
       ...(publish === undefined ? {} : { publish }),
+      ...(delegate === false && { forbidsDelegation: true }),
       ...(until === undefined ? {} : { untilMs: until }),
       ...(requestable === undefined ? {} : { requestable }),
       ...(mfa === undefined ? {} : { mfaMs: mfa }),
@@ -289,6 +291,7 @@ const RULE_KEYS = [
   'channels',
   'parameters',
   'publish',
+  'delegate',
   'until',
   'requestable',
   'mfa',

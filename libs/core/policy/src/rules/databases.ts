@@ -104,6 +104,6 @@ export function formatDatabaseRole(role: string, database: Pattern): string {
   return database === EVERY_DATABASE ? role : `${role} in ${database}`;
 }
 
-function coversDatabase({ databases = [EVERY_DATABASE] }: Rule, name: string): boolean {
+export function coversDatabase({ databases = [EVERY_DATABASE] }: Rule, name: string): boolean {
   return databases.some((pattern) => matchesPattern(pattern, name));
 }

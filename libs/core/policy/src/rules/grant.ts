@@ -2,7 +2,8 @@
  * A grant is an agent's decision to let one login reach one target. `evaluateGrant` decides a new dial, and decides
  * again for as long as the connection is open.
  */
-import type { Target } from '@xylem/base';
+import type { Target, Delegation } from '@xylem/base';
+import { findDelegatedTarget, formatTarget } from '@xylem/base';
 import { EVERY_DATABASE, findRoleExpiry, isDatabaseRule, listRoleDatabases, listRoleNames } from './databases.ts';
 import { listMatchingRules, OWN_NAME } from './decide.ts';
 import { toDenial } from './denial.ts';
@@ -14,6 +15,7 @@ import { permitsConnection } from './reason.ts';
 import { mayAgentRecord } from './recording.ts';
 import { getRequestOfRule } from './requests.ts';
 import type { MfaRequirement, Policy, PolicyQuery, Rule } from './types.ts';
+import { findScopeDenial, narrowRules } from './delegation.ts';
 
 /** The ways in which a root proxy is asked for a grant. Every dial names one, and the audit log records it. */
 export type AccessPath =
@@ -43,6 +45,8 @@ export interface GrantRequest
   /** Whether the agent ends the session's protocol and records it. */
   readonly isRecordedByAgent?: boolean | undefined;
   readonly isSealed: boolean;
+  /** Set for a delegated login, whose grant has only what is in its scope. */
+  readonly delegation?: Delegation | undefined;
 }
 
 export interface Grant {
@@ -65,6 +69,17 @@ export interface GrantDenial extends Denial {
 
 /** Decides a request. Whatever is decided beside a connection, such as a certificate or an account, uses it too. */
 export function evaluateGrant(policy: Policy, request: GrantRequest, nowMs: number): Grant | GrantDenial {
+  const { delegation, user } = request;
+  const grant = evaluateUserGrant(policy, request, nowMs);
+  if (delegation === undefined || grant.kind === 'denied') return grant;
+  const rules = narrowRules(policy, user, grant.rules, findDelegatedTarget(delegation, request));
+  if (rules.length > 0)
+    return { ...grant, rules, untilMs: Math.max(...rules.map(({ untilMs = Infinity }) => untilMs)) };
+  const detail = `no rule that may be delegated gives ${user} this access to ${formatTarget(request)}`;
+  return { kind: 'denied', reason: 'policy', detail, ...findScopeDenial(delegation, request), isWithdrawn: true };
+}
+
+function evaluateUserGrant(policy: Policy, request: GrantRequest, nowMs: number): Grant | GrantDenial {
   const query = { groups: [], ...request, nowMs };
   const decision = evaluatePolicyWithAliases(policy, query, request.aliases);
   const { allowed, mfa, recordedBy, sealedBy, untilMs = Infinity } = decision;

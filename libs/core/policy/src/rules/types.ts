@@ -53,6 +53,8 @@ export interface Rule {
   readonly databaseRoles?: readonly string[];
   /** The one of `databaseRoles` that a PostgreSQL session acts as. */
   readonly databaseSessionRole?: string;
+  /** Set by `delegate: false`. The rule then grants nothing to delegated logins. */
+  readonly forbidsDelegation?: true;
   /** The databases for which `databaseRoles` are granted. Defaults to all. */
   readonly databases?: readonly Pattern[];
   /** Whether a record rule also records the parameters of prepared statements. */

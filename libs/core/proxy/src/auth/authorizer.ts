@@ -1,5 +1,5 @@
 import { formatTarget, isNetworkPattern, matchesNetworkPattern, parsePort, unescapeUserName } from '@xylem/base';
-import type { Target } from '@xylem/base';
+import type { Target, Delegation } from '@xylem/base';
 import type { AccessEnd } from '@xylem/api';
 import type { SiteLabelMap } from '@xylem/policy/labels';
 import {
@@ -27,6 +27,7 @@ import {
   permitsConnection,
   mayPublish,
   toDenial,
+  findScopeDenial,
 } from '@xylem/policy';
 import type {
   Denial,
@@ -53,6 +54,7 @@ const OWN_ADMIN = 'admin@';
 /** A dial to authorise. Port 0 means that the user gave no port; it is later resolved to the node's only port. */
 export interface DialAccessRequest extends Target {
   readonly user: string;
+  readonly delegation?: Delegation | undefined;
   /** Whether the session is recorded, on this root proxy or on the one that forwarded the dial. */
   readonly isRecorded?: boolean | undefined;
   /** Set if the dial is on a sealed lane or asks for one. */
@@ -230,6 +232,8 @@ export class DialAuthorizer {
   /** Like `denial`, with a reason code. */
   refusal(dial: DialAccessRequest): Denial | undefined {
     if (this.#problem !== undefined) return { reason: 'other', detail: this.#problem };
+    const outside = dial.delegation && findScopeDenial(dial.delegation, dial);
+    if (outside !== undefined) return outside;
     const question = this.#questionOf(dial);
     const denial = this.#decide(dial, question);
     if (denial === undefined || question.isDatabase !== undefined || !this.#hasDatabaseRules) return denial;

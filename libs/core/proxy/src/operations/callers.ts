@@ -2,7 +2,7 @@
 import { status } from '@grpc/grpc-js';
 import type { StreamPeer } from '@xylem/connection';
 import { StatusError } from '@xylem/grpc';
-import { describeIdentity, identityUri, parseIdentity } from '@xylem/pki';
+import { describeIdentity, formatActor, isLogin, parseIdentity } from '@xylem/pki';
 import type { Identity } from '@xylem/pki';
 import type { DialAuthorizer } from '../auth/authorizer.ts';
 
@@ -16,11 +16,16 @@ const CERTIFICATE_OF_ROLE = {
 } as const;
 
 export type Role = keyof typeof CERTIFICATE_OF_ROLE;
-export type Caller<Of extends Role> = Extract<Identity, { readonly kind: (typeof CERTIFICATE_OF_ROLE)[Of] }>;
+export type Caller<Of extends Role> = Extract<
+  Identity,
+  { readonly kind: (typeof CERTIFICATE_OF_ROLE)[Of] | (Of extends 'user' ? 'delegate' : never) }
+>;
 
 export interface Permission<Of extends Role = Role> {
   readonly path: string;
   readonly caller: Of;
+  /** Whether a delegated login counts as a `user`. The handler must then keep to its scope. */
+  readonly acceptsDelegation?: boolean;
   /** Tells a user who is not an `auditor` or `admin` why the call is refused. */
   readonly refusal?: string;
 }
@@ -45,25 +50,33 @@ type Peer = Pick<StreamPeer, 'uris' | 'address'>;
 
 /** Returns the identity in the caller's verified certificate. Throws PERMISSION_DENIED unless it has the role. */
 export function authorize<Of extends Role>(
-  { path, caller: role, refusal = 'your role does not allow this' }: Permission<Of>,
+  { path, caller: role, acceptsDelegation = false, refusal = 'your role does not allow this' }: Permission<Of>,
   peer: Peer,
   { domain, roles, denied }: RoleGuard,
 ): Caller<Of> {
   const identity = parseIdentity(peer.uris, domain);
-  if (identity.kind !== 'problem' && hasCertificateOf(role, identity)) {
+  if (identity.kind !== 'problem' && hasCertificateOf(role, identity, acceptsDelegation)) {
     if (isListedAs(role, identity, roles)) return identity;
     throw new StatusError(status.PERMISSION_DENIED, refusal, { reason: 'role' });
   }
   const detail =
     identity.kind === 'problem'
       ? identity.detail
-      : `${describeIdentity(identity)} may not call ${path}: the method requires a certificate of type ${CERTIFICATE_OF_ROLE[role]}`;
-  denied({ actor: actorOf(identity, domain), subject: path, source: peer.address, detail });
+      : identity.kind === 'delegate'
+        ? `${describeIdentity(identity)} may only list and connect to its nodes`
+        : `${describeIdentity(identity)} may not call ${path}: the method requires a certificate of type ${CERTIFICATE_OF_ROLE[role]}`;
+  denied({ actor: formatActor(identity, domain), subject: path, source: peer.address, detail });
   throw new StatusError(status.PERMISSION_DENIED, detail);
 }
 
-function hasCertificateOf<Of extends Role>(role: Of, identity: Identity): identity is Caller<Of> {
-  return identity.kind === CERTIFICATE_OF_ROLE[role];
+function hasCertificateOf<Of extends Role>(
+  role: Of,
+  identity: Identity,
+  acceptsDelegation: boolean,
+): identity is Caller<Of> {
+  return identity.kind === 'delegate'
+    ? acceptsDelegation && role === 'user'
+    : identity.kind === CERTIFICATE_OF_ROLE[role];
 }
 
 function isListedAs(role: Role, identity: Identity, roles: RoleGuard['roles']): boolean {
@@ -79,14 +92,10 @@ export function isAgent({ uris }: Pick<StreamPeer, 'uris'>, domain: string): boo
 export function authorizeLane(
   peer: Peer,
   { domain, denied }: RoleGuard,
-): Extract<Identity, { kind: 'agent' | 'user' | 'proxy' }> | { readonly kind: 'problem'; readonly detail: string } {
+): Exclude<Identity, { kind: 'registry' }> | { readonly kind: 'problem'; readonly detail: string } {
   const identity = parseIdentity(peer.uris, domain);
-  if (identity.kind === 'agent' || identity.kind === 'user' || identity.kind === 'proxy') return identity;
+  if (identity.kind === 'agent' || isLogin(identity) || identity.kind === 'proxy') return identity;
   const detail = identity.kind === 'problem' ? identity.detail : `${describeIdentity(identity)} may not open a lane`;
-  denied({ actor: actorOf(identity, domain), subject: 'lane', source: peer.address, detail });
+  denied({ actor: formatActor(identity, domain), subject: 'lane', source: peer.address, detail });
   return { kind: 'problem', detail };
-}
-
-function actorOf(identity: ReturnType<typeof parseIdentity>, domain: string): string {
-  return identity.kind === 'problem' ? 'anonymous' : identityUri(identity, domain).slice(`spiffe://${domain}/`.length);
 }

@@ -1,7 +1,7 @@
 /** The details that connection events have in the audit log. */
 import { deriveSessionId, describeGrant, MAX_LABELS_CHARACTERS } from '@xylem/audit';
 import { escapeUnprintable } from '@xylem/base';
-import type { Target } from '@xylem/base';
+import type { Target, Delegation } from '@xylem/base';
 import { isStandbyRequest } from '@xylem/connection';
 import { formatLabels, getNodeLabels } from '@xylem/policy/labels';
 import type { SiteLabelMap } from '@xylem/policy/labels';
@@ -11,6 +11,7 @@ import type { registry } from '@xylem/wire/registry';
 /** The attributes of a dial that appear in logs, spans and the audit log. */
 export interface DialSummary extends Target {
   readonly user: string;
+  readonly delegation?: Delegation | undefined;
   readonly userRequest: Pick<carry.UserRequest, 'who' | 'signature' | 'sshLogin'>;
   /** Set if this root proxy signs the dial, and so resumes the connection itself. */
   readonly reauthorize?: unknown;
@@ -64,6 +65,7 @@ export function describeDial(dial: DialSummary, { labels, approvedRequests }: Di
     sealed: seal !== undefined,
     path,
     grantOnly,
+    delegate: dial.delegation?.name,
     ...describeGrant(grant),
     // On a sealed lane, only the agent sees the dial.
     ...(seal === undefined ? describeOpenDial(dial) : { resumed: grant?.isResumed, standby: grant?.isStandby }),

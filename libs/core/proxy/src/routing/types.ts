@@ -1,4 +1,4 @@
-import type { Target } from '@xylem/base';
+import type { Target, Delegation } from '@xylem/base';
 import type { Lane } from '@xylem/connection';
 import type { AccessPath } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
@@ -19,6 +19,7 @@ export interface EarlyDataSender {
 /** A request for a connection. The user is already authenticated, and the names are valid DNS labels. */
 export interface RouterDialRequest extends Target {
   readonly user: string;
+  readonly delegation?: Delegation | undefined;
   /** How the user asked, or `peer` if another root proxy forwarded the dial. */
   readonly path: AccessPath | 'peer';
   /** Set to ask for a grant without a connection to the node. */

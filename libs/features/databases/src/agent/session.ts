@@ -1,7 +1,7 @@
 /** Decides, records and audits one client's login to a database. */
 import type { IssuedGrant } from '@xylem/agent/grants/issuer';
 import type { OpenGrants } from '@xylem/agent/grants/open-grants';
-import { describeSession } from '@xylem/agent/grants/session';
+import { describeSession, formatRecordedLogin } from '@xylem/agent/grants/session';
 import type { GrantedDial } from '@xylem/agent/protocols/protocol';
 import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
 import type { AuditLog } from '@xylem/audit';
@@ -32,7 +32,6 @@ export interface ClientSessionDeps {
 
 /** The client chooses names, which messages and the audit log repeat. */
 const MAX_SHOWN_NAME = 128;
-const MAX_RECORDED_LOGIN = 256;
 /** A session that enters more databases depends on its roles in every database that its dial was granted. */
 const MAX_TRACKED_DATABASES = 64;
 
@@ -139,7 +138,7 @@ export class ClientSession implements DatabaseSession {
   async #record({ name, user }: PersonalAccount, database: string | undefined): Promise<StatementLog> {
     const { recordings, protocol, policy } = this.#deps;
     const { issued, proxy } = this.#dial;
-    const login = (database === undefined ? name : `${name}/${show(database)}`).slice(0, MAX_RECORDED_LOGIN);
+    const login = formatRecordedLogin(issued, database === undefined ? name : `${name}/${show(database)}`);
     const onFailed = (message: string): void => this.interrupt('unavailable', message);
     try {
       const recording = (this.#recording = recordings.join(

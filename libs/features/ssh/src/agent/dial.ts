@@ -48,6 +48,7 @@ export async function openSshDial(dial: GrantedDial, deps: SshDialDeps): Promise
   // A registry issues a ticket wherever a rule may apply, and only the agent can use it.
   const endsSshInAgent =
     mustRecord ||
+    issued.request.delegation !== undefined ||
     (sshLogin !== undefined &&
       isRecordingTicket(sshLogin.certificate) &&
       (await recording.isTicketUseful(issued, sshLogin, hostKey.key, () => connectNode(dial))));

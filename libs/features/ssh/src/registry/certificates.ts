@@ -1,6 +1,6 @@
 import type { KeyObject } from 'node:crypto';
 import { formatTarget } from '@xylem/base';
-import type { Target } from '@xylem/base';
+import type { Target, Delegation } from '@xylem/base';
 import { CLOCK_TOLERANCE_MS } from '@xylem/pki/statements';
 import {
   parseHostBoundLogin,
@@ -10,7 +10,7 @@ import {
   verifySshCertificate,
 } from '@xylem/pki';
 import type { SshCertificateResponse } from '@xylem/api';
-import { formatDenial } from '@xylem/policy';
+import { formatDenial, findScopeDenial } from '@xylem/policy';
 import type { LoginPolicy, SshServices, UserTarget } from './services.ts';
 
 /** A request for a certificate that lets a user log in to one node with the given key. */
@@ -22,6 +22,8 @@ interface SshCertificateIssueRequest extends UserTarget {
   readonly isForRootProxy?: boolean;
   /** Set if an agent holds the key, to log in to `login` and record the session. */
   readonly agent?: string;
+  /** A delegated login gets only tickets, so that the agent decides each of its logins. */
+  readonly delegation?: Delegation | undefined;
 }
 
 interface SshCertificateIssueResult {
@@ -67,20 +69,20 @@ export class SshCertificateIssuer {
     return this.#deps.keyring.secrets.map((secret) => new SshNodeAuthority(secret, `${node}.${leaf}`, port).line);
   }
 
-  answer({
-    user,
-    leaf,
-    node,
-    port,
-    key,
-    login,
-    isForRootProxy = false,
-    agent,
-  }: SshCertificateIssueRequest): SshCertificateIssueResult {
+  answer(request: SshCertificateIssueRequest): SshCertificateIssueResult {
+    const { user, leaf, node, port, key, login, isForRootProxy = false, agent, delegation } = request;
     const { policy, audit, keyring } = this.#deps;
     const question = { user, leaf, node, port };
     const keys = { authorities: this.authorities(node, leaf), portAuthorities: this.authorities(node, leaf, port) };
-    const logins = policy.loginsFor(question);
+    const logins = delegation ? this.#listDelegatedLogins(question, delegation, login) : policy.loginsFor(question);
+    if (typeof logins === 'string')
+      return {
+        ...keys,
+        certificate: '',
+        logins: [],
+        notAfterMs: 0,
+        denial: this.#refuse(question, logins, delegation),
+      };
     const isWrongLogin = login !== undefined && logins.length > 0 && !logins.includes(login);
     if (logins.length === 0 || isWrongLogin) {
       const denial = isWrongLogin
@@ -108,7 +110,10 @@ export class SshCertificateIssuer {
         notBeforeMs: nowMs - CLOCK_TOLERANCE_MS,
         notAfterMs,
       });
-    const details = agent === undefined ? { logins: logins.join(' '), port } : { logins: login ?? '', port, agent };
+    const details =
+      agent === undefined
+        ? { logins: logins.join(' '), port, ...(delegation && { delegate: delegation.name }) }
+        : { logins: login ?? '', port, agent };
     audit.record({ kind: 'user.ssh', actor: `user/${user}`, subject: `${node}.${leaf}`, outcome: 'done', details });
     const issued = { ...keys, logins, notAfterMs, denial: '' };
     if (agent !== undefined)
@@ -120,7 +125,8 @@ export class SshCertificateIssuer {
         ),
       };
     if (isForRootProxy) return { ...issued, certificate: certify(key, logins) };
-    if (policy.needsTicket(question)) return { ...issued, certificate: certify(key, logins, RECORDING_TICKETS) };
+    if (delegation || policy.needsTicket(question))
+      return { ...issued, certificate: certify(key, logins, RECORDING_TICKETS) };
     const bound = policy.portBoundLoginsFor(question);
     if (bound.length === 0) return { ...issued, certificate: certify(key, logins) };
     const portBound = {
@@ -167,9 +173,24 @@ export class SshCertificateIssuer {
     return new SshLoginSigner(keyring.secrets[0], question.user, question).sign(data);
   }
 
+  /** Returns the accounts, or why there is none. */
+  #listDelegatedLogins(question: UserTarget, delegation: Delegation, wanted?: string): readonly string[] | string {
+    const { policy } = this.#deps;
+    const grant = findScopeDenial(delegation, question) ?? policy.decideDelegation(question, delegation);
+    if ('detail' in grant) return grant.detail;
+    const logins = policy.loginsFor(question).filter((name) => grant.privileges.includes(name));
+    return logins.includes(wanted ?? logins[0] ?? '')
+      ? logins
+      : `this delegated login may not use that account on ${formatTarget(question)}; see: xylem whoami`;
+  }
+
   /** Audits a refusal, and returns its cause. */
-  #refuse({ user, ...target }: UserTarget, cause: string): string {
-    const entry = { actor: `user/${user}`, subject: formatTarget(target), details: { cause } };
+  #refuse({ user, ...target }: UserTarget, cause: string, delegation?: Delegation): string {
+    const entry = {
+      actor: `user/${user}`,
+      subject: formatTarget(target),
+      details: { cause, ...(delegation && { delegate: delegation.name }) },
+    };
     this.#deps.audit.record({ ...entry, kind: 'user.ssh-refused', outcome: 'denied' });
     return cause;
   }

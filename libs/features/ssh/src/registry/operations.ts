@@ -14,7 +14,7 @@ import { isName, isTargetHost, parseTarget } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { enrolmentOperation, operation } from '@xylem/operations/operation';
 import type { Call, Operation } from '@xylem/operations/operation';
-import { authenticateAgent, authenticateSignature, requireUser, verifySignature } from '@xylem/operations/proofs';
+import { authenticateAgent, authenticateSignature, requireLogin, verifySignature } from '@xylem/operations/proofs';
 import { parseBody, parsePublicKey, parseRequestJson, readTarget, signedBody } from '@xylem/operations/request-body';
 import { sshGatewayKey, verifyHostKey } from '@xylem/pki';
 import { RegistryService } from '@xylem/wire/registry';
@@ -55,13 +55,13 @@ export const SSH_OPERATIONS: readonly Operation<SshServices>[] = [
         const presented = verifySignature(body, context);
         const { identity } = presented;
         const isOwnSite = identity.kind === 'agent' && identity.leaf === readTarget(parseSshTarget(body.request)).leaf;
-        return isOwnSite ? { ...presented, user: undefined } : requireUser(presented, context);
+        return isOwnSite ? { ...presented, user: undefined, delegation: undefined } : requireLogin(presented, context);
       },
-      handle: ({ request }, context, { user, publicKey: key }) => {
+      handle: ({ request }, context, { user, delegation, publicKey: key }) => {
         const ssh = new SshCertificateIssuer(context);
         const { node, leaf, port } = readTarget(parseSshTarget(request));
         const login = LOGIN_PREFIX.exec(request)?.[1];
-        if (user !== undefined) return ssh.answer({ user, leaf, node, port, key, login });
+        if (user !== undefined) return ssh.answer({ user, leaf, node, port, key, login, delegation });
         // Agents fetch the CA keys to configure the SSH servers in their own leaf cluster.
         const keys = {
           authorities: ssh.authorities(node, leaf),

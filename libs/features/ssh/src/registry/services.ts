@@ -1,6 +1,6 @@
 /** What SSH uses of the registry. */
 import type { AuditLog } from '@xylem/audit';
-import type { Target } from '@xylem/base';
+import type { Target, Delegation } from '@xylem/base';
 import type { ProofServices } from '@xylem/operations/proofs';
 import type { AccountState } from '@xylem/pki';
 import type { PolicyDecision, RequestableRule, Subject } from '@xylem/policy';
@@ -11,6 +11,10 @@ export type UserTarget = Target & { readonly user: string };
 export interface LoginPolicy {
   readonly rules: { readonly userLogins: ReadonlyMap<string, readonly string[]> };
   decide(question: UserTarget): PolicyDecision;
+  decideDelegation(
+    question: UserTarget,
+    delegation: Delegation,
+  ): { readonly privileges: readonly string[] } | { readonly detail: string };
   isDatabase(target: Target): boolean;
   needsTicket(question: UserTarget): boolean;
   loginsFor(question: UserTarget): readonly string[];

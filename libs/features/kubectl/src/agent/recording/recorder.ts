@@ -1,7 +1,7 @@
 /** Applies record rules to the requests of kubectl. Load it on demand. */
 import type { Duplex } from 'node:stream';
 import type { IssuedGrant } from '@xylem/agent/grants/issuer';
-import { describeSession } from '@xylem/agent/grants/session';
+import { describeSession, formatRecordedLogin } from '@xylem/agent/grants/session';
 import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
 import type { AuditLog } from '@xylem/audit';
 import { errorMessage, formatTarget } from '@xylem/base';
@@ -133,7 +133,8 @@ export class KubectlRecorder {
     const [login, address] = [found.subject.slice(0, MAX_SUBJECT_CHARACTERS), formatTarget(dial.request)];
     const report = (detail: string): void => this.#onRefused({ user: dial.request.user, node: address, detail });
     try {
-      const recording = this.recordings.start({ id, user: dial.request.user, login, address, startedAtMs }, proxy);
+      const header = { id, user: dial.request.user, login: formatRecordedLogin(dial, login), address, startedAtMs };
+      const recording = this.recordings.start(header, proxy);
       const session = new RecordedExec(recording, found, report);
       const failure = await recording.drained();
       if (failure !== undefined) throw failure;

@@ -3,7 +3,7 @@ import { generateKeyPairSync } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import type { Socket } from 'node:net';
 import type { IssuedGrant } from '@xylem/agent/grants/issuer';
-import { describeSession } from '@xylem/agent/grants/session';
+import { describeSession, formatRecordedLogin } from '@xylem/agent/grants/session';
 import { aliasToWire } from '@xylem/agent/grants/wire';
 import type { connectNode } from '@xylem/agent/nodes/connect';
 import { createStreamPair } from '@xylem/agent/nodes/stream-pair';
@@ -20,6 +20,7 @@ import type { carry } from '@xylem/wire';
 import ssh2 from 'ssh2';
 import { AgentRecordings } from '@xylem/recordings/agent';
 import type { AgentRecordingsDeps, RelayRefusal } from '@xylem/recordings/agent';
+import { DELEGATED_SSH_ONLY } from '@xylem/policy';
 import {
   explainOversizedPackets,
   ForwardAuthorizer,
@@ -196,6 +197,7 @@ export class RecordingSshServer {
       auditRefusal(errorMessage(error));
       throw error;
     };
+    if (own === undefined && request.delegation !== undefined) fail(new Error(DELEGATED_SSH_ONLY));
     if (missing !== undefined) fail(new Error(missing.detail));
     const onRejected = (): void => auditRefusal('the node refused the password');
     const authenticator = new NodeAuthenticator({ login, dialogue, onRejected });
@@ -211,6 +213,7 @@ export class RecordingSshServer {
       login,
       isRecorded,
       allowsAllForwards: !isRecorded,
+      isDelegated: request.delegation !== undefined,
       databases: issued.hostDatabases ?? [],
       aliases: request.aliases.map(aliasToWire),
       mfaAtMs: requester.mfaAtMs,
@@ -219,7 +222,8 @@ export class RecordingSshServer {
     let unusedId = firstRecording;
     const record: AgentLogin['record'] = async ({ columns, rows }) => {
       const startedAtMs = Date.now();
-      const header = { id: unusedId ?? createRecordingId(startedAtMs), user, login, address, startedAtMs };
+      const id = unusedId ?? createRecordingId(startedAtMs);
+      const header = { id, user, login: formatRecordedLogin(issued, login), address, startedAtMs };
       unusedId = undefined;
       const recording = this.recordings.start(header, proxy);
       recording.resize(columns, rows);
@@ -229,14 +233,7 @@ export class RecordingSshServer {
       audit.record({ kind: 'recording.started', actor: `user/${user}`, subject: address, outcome: 'done', details });
       return recording;
     };
-    return {
-      ...connection,
-      user,
-      forwards,
-      isRecorded,
-      record,
-      denial: () => undefined,
-      end: () => logOutOfNode(connection),
-    };
+    const end = (): void => logOutOfNode(connection);
+    return { ...connection, user, forwards, isRecorded, record, denial: () => undefined, end };
   }
 }

@@ -1,0 +1,218 @@
+/** `xylem delegate`: narrow, short logins for scripts and other programs. */
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { basename, join, resolve } from 'node:path';
+import { EnrolmentError, MAX_DELEGATED_TARGETS, createDelegation, requestDelegations } from '@xylem/api';
+import type { DelegationCreation } from '@xylem/api';
+import { errorMessage, escapeUnprintable, formatTarget, isName, parseDuration } from '@xylem/base';
+import type { Delegation } from '@xylem/base';
+import { toRegistryRequestError } from '@xylem/client/cluster/registry-error';
+import { openIdentity, proxyTo } from '@xylem/client/cluster/root-proxy-client';
+import { completeNodeName } from '@xylem/client/cluster/short-names';
+import { addClientCommand, append, connectionFlags } from '@xylem/client/options/common';
+import { clientFile } from '@xylem/client/profiles/client-file';
+import { loadClientConfig, loadTransportSettings, serviceEnvironment } from '@xylem/client/profiles/config';
+import type { ClientConfig } from '@xylem/client/profiles/config';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { runInForeground } from '@xylem/client/terminal/foreground';
+import { expandIdPrefix } from '@xylem/client/terminal/id-prefix';
+import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
+import type { JsonFlag } from '@xylem/client/terminal/json';
+import { readTarget } from '@xylem/client/terminal/parse-target';
+import { shellCommand } from '@xylem/client/terminal/quoting';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { makePrivateDirectory } from '@xylem/pki';
+import { describeDelegatedTarget, formatExpiry } from '@xylem/policy';
+import { formatColumns } from '@xylem/status';
+import type { Command } from 'commander';
+import { stringify } from 'yaml';
+
+interface DelegateFlags extends JsonFlag {
+  readonly role?: readonly string[];
+  readonly database?: readonly string[];
+  readonly for: string;
+  readonly name?: string;
+  readonly out?: string;
+}
+
+const EXAMPLES = `
+A program under your own account can also read your full login. Run one that you do not trust as another account or in a container.
+
+Examples:
+  xylem delegate orders.berlin --role reader --for 1h --out ./login
+  xylem delegate deploy@web.berlin --for 10m -- ./deploy.sh`;
+
+/** Registers `xylem delegate`. */
+export function addDelegateCommand(program: Command, terminal: Terminal): void {
+  const command = addClientCommand(program, 'delegate', 'give a program a short login for part of your access')
+    .usage('[options] <[account@]node.site[:port]...> [-- command...]')
+    .argument('<target...>')
+    .option(
+      '--role <name>',
+      'a database role or Kubernetes group (repeatable; default: those that you have now)',
+      append,
+    )
+    .option('--database <name>', 'a database on the node (repeatable; default: all of yours)', append)
+    .option('--for <duration>', 'how long it lasts, at most as long as your own login', '1h')
+    .option('--name <name>', "its name in the audit log and in recordings (default: the command's, or script)")
+    .option('--out <directory>', 'a new or empty directory for the login (default: a temporary one)')
+    .option(...JSON_OPTION)
+    .helpCommand(false)
+    .addHelpText('after', EXAMPLES)
+    .action((words: readonly string[], _: unknown, self: Command) => delegate(words, self, terminal));
+  addClientCommand(command, 'ls', 'list your delegated logins')
+    .option(...JSON_OPTION)
+    .action(async ({ json }: JsonFlag, self: Command) => {
+      const delegations = await request(loadLogin(self));
+      terminal.out(
+        json === true ? formatJsonOutput({ delegations: delegations.map(toJson) }) : formatList(delegations),
+      );
+    });
+  addClientCommand(command, 'rm <id-or-name>', 'revoke delegated logins, and close their connections').action(
+    async (text: string, _: unknown, self: Command) => {
+      const config = loadLogin(self);
+      const all = await request(config);
+      const ids = all.flatMap(({ id, name }) => (name === text ? id : []));
+      if (ids.length === 0)
+        ids.push(
+          expandIdPrefix(
+            text,
+            all.map(({ id }) => id),
+            'delegated login',
+            'xylem delegate ls',
+          ),
+        );
+      for (const id of ids) await request(config, id).then(() => terminal.out(`revoked the delegated login ${id}\n`));
+    },
+  );
+}
+
+/** Describes a delegated login, as `xylem whoami` does for its holder. */
+export function formatDelegation(user: string, delegation: Delegation, json: boolean | undefined, more = {}): string {
+  if (json === true) return formatJsonOutput({ user, ...toJson(delegation), ...more });
+  const { id, name, untilMs, scope } = delegation;
+  const targets = scope.map((target) => `  ${escapeUnprintable(describeDelegatedTarget(target))}\n`).join('');
+  return `delegated login ${name} (${id}) of ${user}, until ${formatTime(untilMs)}:\n${targets}`;
+}
+
+async function delegate(words: readonly string[], self: Command, terminal: Terminal): Promise<void> {
+  const flags = self.opts<DelegateFlags>();
+  const typed = self.parent?.args ?? [];
+  const command = typed.includes('--') ? typed.slice(typed.indexOf('--') + 1) : [];
+  const config = loadLogin(self);
+  const wanted = await readRequest(config, words.slice(0, words.length - command.length), flags, command[0]);
+  if (command.length > 0 && flags.out !== undefined)
+    throw new CommandError(STATUS.usage, 'the login of a command is deleted when it exits; leave out --out');
+  const directory = prepareDirectory(flags.out);
+  const remove = (): void =>
+    flags.out === undefined ? rmSync(directory, { recursive: true, force: true }) : undefined;
+  const { user, delegation, mfaUntilMs } = await createDelegation(config.identityDir, directory, wanted, proxyTo).catch(
+    (error: unknown) => {
+      remove();
+      return explain(error);
+    },
+  );
+  const { mode: transport } = loadTransportSettings(connectionFlags(self));
+  writeFileSync(clientFile(directory), stringify({ root: config.root, domain: config.domain, transport }));
+  if (mfaUntilMs !== undefined)
+    terminal.note(`xylem: your second factor lets it open connections only until ${formatTime(mfaUntilMs)}\n`);
+  if (command.length === 0) {
+    terminal.out(formatDelegation(user, delegation, flags.json, { directory }));
+    return terminal.note(`use it with: XYLEM_IDENTITY_DIR=${shellCommand([directory])} xylem ls\n`);
+  }
+  try {
+    const others = { XYLEM_PROFILE: undefined, XYLEM_CONFIG: undefined, XYLEM_ADMIN_DIR: undefined };
+    process.exitCode = await runInForeground(command, {
+      ...serviceEnvironment(),
+      ...others,
+      XYLEM_IDENTITY_DIR: directory,
+    });
+  } finally {
+    remove();
+    await request(config, delegation.id).catch((error: unknown) =>
+      terminal.note(`xylem: the delegated login ${delegation.id} was not revoked: ${errorMessage(error)}\n`),
+    );
+  }
+}
+
+async function readRequest(
+  config: ClientConfig,
+  targets: readonly string[],
+  flags: DelegateFlags,
+  program = '',
+): Promise<Omit<DelegationCreation, 'request'>> {
+  const refuse = (message: string): never => {
+    throw new CommandError(STATUS.usage, message);
+  };
+  const durationMs = parseDuration(flags.for) ?? 0;
+  const name = flags.name ?? basename(program).toLowerCase().split('.').find(isName) ?? 'script';
+  if (durationMs < 1_000) refuse(`invalid --for ${JSON.stringify(flags.for)}; use a duration such as 30m or 8h`);
+  if (!isName(name)) refuse(`invalid --name ${JSON.stringify(name)}; use up to 63 characters of a-z, 0-9 and -`);
+  if (targets.length === 0 || targets.length > MAX_DELEGATED_TARGETS)
+    refuse(`name 1 to ${MAX_DELEGATED_TARGETS} nodes`);
+  if (targets.some((text) => text.includes('@')) && (flags.role ?? flags.database) !== undefined)
+    refuse('--role and --database apply to every node, so they cannot be combined with account@node; write role@node');
+  const scope = new Map<string, DelegationCreation['scope'][number]>();
+  for (const text of targets) {
+    const [, account, host = '', port = ''] = /^(?:(.+)@)?(.*?)(:[^:]*)?$/s.exec(text) ?? [];
+    const target = readTarget(`${await completeNodeName(config, host)}${port}`);
+    const earlier = scope.get(formatTarget(target))?.privileges ?? [];
+    const limits =
+      account === undefined
+        ? { privileges: flags.role?.slice(), databases: flags.database?.slice() }
+        : { privileges: [...earlier, account] };
+    scope.set(formatTarget(target), { ...target, ...limits });
+  }
+  return { name, durationMs, scope: [...scope.values()] };
+}
+
+/** Refuses a directory with files, which may be another login. */
+function prepareDirectory(out: string | undefined): string {
+  const directory = out === undefined ? mkdtempSync(join(tmpdir(), 'xylem-delegate-')) : resolve(out);
+  mkdirSync(directory, { recursive: true, mode: 0o700 });
+  if (readdirSync(directory).length > 0)
+    throw new CommandError(STATUS.usage, `${directory} is not empty; delete it, or name another with --out`);
+  makePrivateDirectory(directory);
+  return directory;
+}
+
+function loadLogin(command: Command): ClientConfig {
+  const config = loadClientConfig(connectionFlags(command));
+  openIdentity(config).close();
+  return config;
+}
+
+function request({ identityDir }: ClientConfig, revoke?: string): Promise<readonly Delegation[]> {
+  return requestDelegations(identityDir, proxyTo, revoke).catch(explain);
+}
+
+function explain(error: unknown): never {
+  if (error instanceof EnrolmentError && error.code === 'unknown')
+    throw new CommandError(STATUS.protocol, 'the registry is too old for delegated logins; upgrade it');
+  throw toRegistryRequestError(error);
+}
+
+function formatTime(ms: number): string {
+  return formatExpiry(ms - (ms % 1_000));
+}
+
+function toJson({ id, name, untilMs, scope }: Delegation): object {
+  const targets = scope.map(({ privileges, databases = null, ...target }) => ({
+    target: formatTarget(target),
+    privileges,
+    databases,
+  }));
+  return { id, name, expiresAt: new Date(untilMs).toISOString(), targets };
+}
+
+function formatList(delegations: readonly Delegation[]): string {
+  const rows = delegations.map(({ id, name, untilMs, scope }) => [
+    id,
+    name,
+    formatTime(untilMs),
+    escapeUnprintable(scope.map(describeDelegatedTarget).join('; ')),
+  ]);
+  return rows.length === 0
+    ? 'no delegated logins\n'
+    : `${formatColumns([['ID', 'NAME', 'UNTIL', 'ACCESS'], ...rows]).join('\n')}\n`;
+}

@@ -1,0 +1,98 @@
+/** Creates, lists and revokes delegated logins. See "Enrolment" in docs/reference/protocol.md. */
+import { isName } from '@xylem/base';
+import type { Delegation } from '@xylem/base';
+import {
+  createCsr,
+  delegationSchema,
+  generatePrivateKey,
+  parseIdentity,
+  pemToDer,
+  readIdentityDirectory,
+  readIdentityMetadata,
+} from '@xylem/pki';
+import { endorseDelegation } from '@xylem/pki/signers';
+import * as z from 'zod';
+import { EnrolmentError } from '../joining/enrolment-error.ts';
+import { ENROLMENT_RESPONSE_SCHEMAS } from '../joining/enrolment-exchange.ts';
+import {
+  sendSignedRequest,
+  storeIssuedCertificate,
+  tryUntilSent,
+  verifyIssuedCertificate,
+} from '../joining/enrolment.ts';
+import type { HttpProxyResolver } from '../joining/enrolment.ts';
+import { readLoginSignature, storeLoginSignature } from './login-signature.ts';
+import { readMfaProof, storeMfaProof } from './mfa.ts';
+
+export const DELEGATIONS_PATH = '/v1/delegations';
+export const MAX_DELEGATED_TARGETS = 8;
+
+const creationSchema = z.strictObject({
+  name: z.string().refine(isName),
+  durationMs: z.int().min(1_000),
+  /** The registry fills in a missing port, and without `privileges` those that the user may delegate now. */
+  scope: z
+    .array(delegationSchema.shape.scope.element.partial({ privileges: true }))
+    .min(1)
+    .max(MAX_DELEGATED_TARGETS),
+  request: z.string().max(2_048),
+  mfaProof: z.string().max(4_096).optional(),
+});
+export type DelegationCreation = z.output<typeof creationSchema>;
+
+/** It is signed as JSON. */
+export const delegationRequestSchema = z.strictObject({
+  create: creationSchema.optional(),
+  revoke: z.string().max(64).optional(),
+});
+
+export interface CreatedDelegation {
+  readonly user: string;
+  readonly delegation: Delegation;
+  /** When the parent's second factor becomes too old for one of the targets. */
+  readonly mfaUntilMs: number | undefined;
+}
+
+/** Delegates from the login in `from`, and stores the result in `to`. Rejects with an EnrolmentError or a KeyFileError. */
+export async function createDelegation(
+  from: string,
+  to: string,
+  wanted: Omit<DelegationCreation, 'request' | 'mfaProof'>,
+  proxyFor: HttpProxyResolver,
+): Promise<CreatedDelegation> {
+  const [parent, csr] = [readIdentityDirectory(from), createCsr(generatePrivateKey())];
+  const { domain, enrol, notAfterMs } = parent.facts;
+  const text = JSON.stringify({ create: { ...wanted, request: csr.request, mfaProof: readMfaProof(from) } });
+  const shape = ENROLMENT_RESPONSE_SCHEMAS.granted.extend({
+    mfaProof: z.string().optional(),
+    mfaUntilMs: z.int().optional(),
+  });
+  const answer = await sendSignedRequest(parent, DELEGATIONS_PATH, text, shape, proxyFor, tryUntilSent);
+  const identity = verifyIssuedCertificate(answer, csr, domain);
+  const [certificate] = pemToDer(answer.certificate);
+  if (identity.kind !== 'delegate' || certificate === undefined)
+    throw new EnrolmentError('the registry issued a login that is not a delegated one', { stage: 'http' });
+  const signature = readLoginSignature(from);
+  storeLoginSignature(to, signature && endorseDelegation(certificate, parent.material.key, { notAfterMs, signature }));
+  storeMfaProof(to, answer.mfaProof);
+  storeIssuedCertificate(to, enrol, answer, csr);
+  return { user: identity.user, delegation: identity.delegation, mfaUntilMs: answer.mfaUntilMs };
+}
+
+/** Returns the user's delegated logins, after revoking the one with the ID `revoke`. */
+export async function requestDelegations(
+  directory: string,
+  proxyFor: HttpProxyResolver,
+  revoke?: string,
+): Promise<readonly Delegation[]> {
+  const shape = z.object({ delegations: z.array(delegationSchema) });
+  const login = readIdentityDirectory(directory);
+  return (await sendSignedRequest(login, DELEGATIONS_PATH, JSON.stringify({ revoke }), shape, proxyFor)).delegations;
+}
+
+/** Returns undefined unless the directory holds a delegated login. */
+export function readDelegation(directory: string): Omit<CreatedDelegation, 'mfaUntilMs'> | undefined {
+  const { identity: path = '', domain = '' } = readIdentityMetadata(directory) ?? {};
+  const identity = parseIdentity([`spiffe://${domain}/${path}`], domain);
+  return identity.kind === 'delegate' ? identity : undefined;
+}

@@ -1,0 +1,49 @@
+/** Narrows what the policy grants a user to the scope of a delegated login. */
+import { findDelegatedTarget, formatTarget } from '@xylem/base';
+import type { DelegatedTarget, Delegation, Target } from '@xylem/base';
+import { coversDatabase } from './databases.ts';
+import { OWN_NAME } from './decide.ts';
+import type { Denial } from './denial.ts';
+import type { Policy, Rule } from './types.ts';
+
+export function findScopeDenial(delegation: Delegation | undefined, target: Target): Denial | undefined {
+  if (delegation === undefined || findDelegatedTarget(delegation, target) !== undefined) return undefined;
+  const scope = delegation.scope.map((each) => formatTarget(each)).join(', ');
+  return { reason: 'policy', detail: `this delegated login reaches only ${scope}` };
+}
+
+/** Returns those of a user's allow rules that may be delegated, with only the accounts, roles and groups of the scope. */
+export function narrowRules(
+  { userLogins }: Policy,
+  user: string,
+  rules: readonly Rule[],
+  scope: DelegatedTarget | undefined,
+): Rule[] {
+  // The form for earlier releases has neither the users' accounts nor `delegate: false`.
+  if (scope === undefined || userLogins === undefined) return [];
+  const keep = (names: readonly string[]): string[] => names.filter((name) => scope.privileges.includes(name));
+  const own = [user, ...(userLogins.get(user) ?? [])];
+  return rules.flatMap(({ databaseSessionRole: sessionRole, ...rule }): Rule | [] => {
+    const { logins = [OWN_NAME], kubernetesGroups, forbidsDelegation } = rule;
+    if (forbidsDelegation) return [];
+    if (kubernetesGroups !== undefined) return { ...rule, kubernetesGroups: keep(kubernetesGroups) };
+    if (rule.databaseRoles === undefined)
+      return { ...rule, logins: keep(logins.flatMap((login) => (login === OWN_NAME ? own : login))) };
+    const databaseRoles = keep(rule.databaseRoles);
+    const databases = scope.databases?.filter((name) => !name.includes('*') && coversDatabase(rule, name));
+    if (databaseRoles.length === 0 || databases?.length === 0) return [];
+    const acting = sessionRole !== undefined &&
+      databaseRoles.includes(sessionRole) && { databaseSessionRole: sessionRole };
+    return { ...rule, databaseRoles, ...(databases && { databases }), ...acting };
+  });
+}
+
+/** Describes one target of a scope, such as `orders.berlin:5432 as reader in shop`. */
+export function describeDelegatedTarget({ privileges, databases, ...target }: DelegatedTarget): string {
+  const as = privileges.length === 0 ? '' : ` as ${privileges.join(', ')}`;
+  return `${formatTarget(target)}${as}${databases === undefined ? '' : ` in ${databases.join(', ')}`}`;
+}
+
+/** On any other connection, the agent would see neither the account nor the forwards. */
+export const DELEGATED_SSH_ONLY =
+  'a delegated login reaches an SSH server only with xylem ssh or scp, as one of its accounts';
