@@ -7,6 +7,7 @@ import { isProductCode } from './workspace.ts';
 /** The files that may match text, each with the author of that text: another program or an earlier release. */
 const TEXT_MATCHERS: ReadonlyMap<string, string> = new Map([
   ['libs/core/client/src/compat/legacy-reasons.ts', 'earlier releases'],
+  ['libs/core/client/src/compat/publish-request.ts', 'earlier releases'],
   ['apps/registry/src/backup/replay/user-replay.ts', 'earlier releases'],
   ['apps/registry/src/compat/legacy-reasons.ts', 'earlier releases'],
   ['apps/registry/src/users/user-state-record.ts', 'earlier releases'],

@@ -260,6 +260,10 @@ function encodePolicy({ activePolicy }: AccessServices, appPins: AppPinStore): S
     groups,
     published,
   } = activePolicy.rules;
+  const publications = [...published.values()].map(({ at, user, leaf, node, port, keys }) => ({
+    served: { at, target: { leaf, node, port }, user },
+    keys,
+  }));
   return {
     policyVersion: BigInt(version),
     policy: version === 0 ? '' : canonical,
@@ -281,11 +285,8 @@ function encodePolicy({ activePolicy }: AccessServices, appPins: AppPinStore): S
         originalId: getOriginalId(record),
       })),
     groups: [...groups].sort(([a], [b]) => (a < b ? -1 : 1)).map(([user, own]) => ({ user, groups: [...own] })),
-    published: [...published.values()].map(({ at, user, leaf, node, port }) => ({
-      at,
-      target: { leaf, node, port },
-      user,
-    })),
+    published: publications.flatMap(({ keys, served }) => (keys === undefined ? served : [])),
+    keyedHosts: publications.flatMap(({ keys, served }) => (keys === undefined ? [] : { published: served, keys })),
   };
 }
 

@@ -241,6 +241,7 @@ export const AUDIT_EVENTS: Readonly<Record<AuditEntry['kind'], Coverage>> = {
   'dial.unproven': OUTCOME,
   'grant.refused': OUTCOME,
   'gossip.refused': OUTCOME,
+  'published.refused': OUTCOME,
   'log.chained': READS,
   'log.continued': READS,
   'log.dropped': READS,

@@ -171,6 +171,8 @@ describe('the console of a fleet', { timeout: 480_000 }, () => {
     await follow('Published ports');
     await press('Stop: 20001');
     assert.deepEqual(await takeCommand(), ['publish', 'rm', '20001']);
+    await press('Revoke: phone');
+    assert.deepEqual(await takeCommand(), ['publish', 'rm', 'ci.apps.example', '--key', 'phone']);
     assert.deepEqual(problems, []);
   });
 

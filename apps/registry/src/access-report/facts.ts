@@ -28,6 +28,9 @@ type Mirror = Pick<StoreMirror, 'get' | 'under'>;
 export type Fact = readonly [key: string, value: string | undefined];
 
 const texts = z.array(z.string());
+const keyFact = z
+  .object({ name: z.string(), sinceMs: z.int(), expiresAtMs: z.int() })
+  .transform((key) => ({ ...key, hash: '' }));
 const userFact = z.object({
   name: z.string(),
   kind: z.string(),
@@ -35,7 +38,16 @@ const userFact = z.object({
   logins: texts.optional(),
   createdAtMs: z.int().optional(),
   external: z.object({ groups: texts, withdrawnGroups: texts.optional(), complete: z.boolean().optional() }).optional(),
-  published: z.array(z.object({ at: z.string(), leaf: z.string(), node: z.string(), port: z.int(), sinceMs: z.int() })),
+  published: z.array(
+    z.object({
+      at: z.string(),
+      leaf: z.string(),
+      node: z.string(),
+      port: z.int(),
+      sinceMs: z.int(),
+      keys: z.array(keyFact).optional(),
+    }),
+  ),
 });
 
 export const decodePolicyFact = jsonDecoder(z.object({ version: z.int(), yaml: z.string() }));

@@ -96,7 +96,7 @@ function replayLabels(sites: readonly ReportSite[]): (atMs: number) => ReadonlyM
   };
 }
 
-/** Returns a row for each service that a user has opened to everyone, while the policy permits it. */
+/** Returns a row for each service that a user has published, or for each of its keys, while the policy permits it. */
 export function* listPublications(
   state: ReportState,
   users: readonly RecordedUser[],
@@ -125,7 +125,7 @@ export function* listPublications(
           const active = approved.filter((each) => overlaps(each.period, period)).map(({ rule }) => rule);
           const rules = active.length === 0 ? state.policy.rules : [...state.policy.rules, ...active];
           const siteLabels = new Map(site.labels === undefined ? [] : [[site.leaf, site.labels]]);
-          yield void rows.push(...toPublishedRow({ ...state.policy, rules, siteLabels }, user, publication, period));
+          yield void rows.push(...toPublishedRows({ ...state.policy, rules, siteLabels }, user, publication, period));
         }
       }
     }
@@ -138,10 +138,10 @@ function selectsPublication(filter: ReportFilter, site: ReportSite, { node, port
   return names.some((name) => name.node === node && port === (name.port ?? port));
 }
 
-function toPublishedRow(
+function toPublishedRows(
   policy: Policy,
   { name, kind, groups }: ReportUser,
-  { at, leaf, node, port }: PublicationRecord,
+  { at, leaf, node, port, keys }: PublicationRecord,
   period: Period,
 ): readonly ReportRow[] {
   const query = { user: name, groups, leaf, node, port, nowMs: period.fromMs };
@@ -151,15 +151,14 @@ function toPublishedRow(
   const always = { fromMs: 0, untilMs: Infinity };
   const users = [{ name, kind, period: always, via: [], ownAccounts: [] }];
   const terms = { accounts: [], ports: [{ from: port, to: port }], conditions: [], exceptions: [] };
-  return [
-    {
-      kind: 'published',
-      publishedAt: at,
-      period,
-      rule,
-      ...terms,
-      users,
-      targets: [{ leaf, host: node, period: always }],
-    },
-  ];
+  const targets = [{ leaf, host: node, period: always }];
+  const row = { kind: 'published', publishedAt: at, period, rule, ...terms, users, targets } as const;
+  if (keys === undefined) return [row];
+  return keys.flatMap(({ name: publishedKey, expiresAtMs: untilMs }) => {
+    const valid = { fromMs: 0, untilMs };
+    const expiring = { ...rule, untilMs: Math.min(untilMs, rule.untilMs ?? untilMs) };
+    return overlaps(period, valid)
+      ? { ...row, publishedKey, rule: expiring, period: intersectPeriods(period, valid) }
+      : [];
+  });
 }

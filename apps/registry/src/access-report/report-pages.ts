@@ -110,6 +110,7 @@ function encodeRow({ row, isSample, ...part }: RowPart, whole: Period): admin.Ac
     approvers: rule.requestable?.approvers.map(formatSubject) ?? [],
     maxDuration: rule.requestable === undefined ? '' : formatAccessDuration(rule.requestable.maxDurationMs),
     publishedAt: row.publishedAt ?? '',
+    publishedKey: row.publishedKey ?? '',
   };
 }
 

@@ -16,6 +16,7 @@ export type SecurityPolicyFields = Pick<
   | 'policy'
   | 'groups'
   | 'published'
+  | 'keyedHosts'
   | 'appsWithOptions'
   | 'appPins'
   | 'approvedRequests'
@@ -170,6 +171,7 @@ function serializeContent(security: wire.Security): string {
     pageCertificate,
     browserKeys?.keySet,
     published,
+    security.keyedHosts,
     security.appPins,
     security.acmeKeyAuthorizations,
     security.approvedRequests,

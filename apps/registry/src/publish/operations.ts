@@ -1,7 +1,9 @@
 import { publishRequestSchema } from '@xylem/api';
+import type { PublishResponse } from '@xylem/api';
 import { operation } from '@xylem/operations/operation';
 import { parseBody } from '@xylem/operations/request-body';
 import { UserService, selectPage } from '@xylem/wire/admin';
+import type { user } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import type { Operation } from '../api/services.ts';
 
@@ -14,7 +16,7 @@ export const PUBLISH_OPERATIONS: readonly Operation[] = [
     handle: async (request, { access, callerName, issuedAtMs }) => {
       const { published } = await access.publications.answer(callerName, issuedAtMs, {});
       const { records, nextPageToken } = selectPage(published, ({ at }) => at, request);
-      return { publications: records, nextPageToken };
+      return { publications: records.map(encodePublication), nextPageToken };
     },
   }),
   operation(UserService.publish, {
@@ -28,7 +30,7 @@ export const PUBLISH_OPERATIONS: readonly Operation[] = [
         issuedAtMs,
         parseBody(publishRequestSchema, { at, to }),
       );
-      return { publication: answer.published.find((each) => each.at === answer.at), root: answer.root };
+      return { publication: findPublished(answer), root: answer.root };
     },
   }),
   operation(UserService.unpublish, {
@@ -40,6 +42,30 @@ export const PUBLISH_OPERATIONS: readonly Operation[] = [
       return {};
     },
   }),
+  operation(UserService.createPublicationKey, {
+    route: 'POST /v1/publications/{at}/keys',
+    caller: 'user',
+    viaRootProxy: 'never',
+    creates: true,
+    handle: async ({ at, to, name, ttlSeconds }, { access, callerName, issuedAtMs }) => {
+      const request = parseBody(publishRequestSchema, { at, to, key: { name, ttlSeconds } });
+      const answer = await access.publications.answer(callerName, issuedAtMs, request);
+      return { publication: findPublished(answer), secret: answer.secret ?? '' };
+    },
+  }),
+  operation(UserService.revokePublicationKey, {
+    route: 'DELETE /v1/publications/{at}/keys/{name}',
+    caller: 'user',
+    viaRootProxy: 'never',
+    handle: async ({ at, name }, { access, callerName, issuedAtMs }) => {
+      await access.publications.answer(
+        callerName,
+        issuedAtMs,
+        parseBody(publishRequestSchema, { remove: at, key: name }),
+      );
+      return {};
+    },
+  }),
   // A root proxy calls this when it first connects to an HTTPS app.
   operation(RegistryService.pinAppCertificate, {
     caller: 'root-proxy',
@@ -47,3 +73,11 @@ export const PUBLISH_OPERATIONS: readonly Operation[] = [
     handle: async (request, { appPins, callerName }) => ({ fingerprint: await appPins.pin(request, callerName) }),
   }),
 ];
+
+function findPublished({ published, at }: PublishResponse): user.Publication | undefined {
+  return published.filter((each) => each.at === at).map(encodePublication)[0];
+}
+
+function encodePublication({ keys, ...publication }: PublishResponse['published'][number]): user.Publication {
+  return { ...publication, requiresKey: keys !== undefined, keys: keys ?? [] };
+}

@@ -3,6 +3,7 @@ import {
   parseHostName,
   formatPublishLocation,
   formatDenial,
+  formatExpiry,
   matchesPublishLocation,
   mayPublish,
   allowedPublishLocations,
@@ -11,7 +12,7 @@ import type { PolicyQuery, PublishLocation } from '@xylem/policy';
 import type { PublishResponse, PublishRequest } from '@xylem/api';
 import { formatTarget, isUdp, parsePort, formatPort, parseTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
-import { MAX_PUBLISHED } from '../users/user-record.ts';
+import { addPublication, createPublicationKey } from '../users/publication-keys.ts';
 import type { PublicationRecord } from '../users/user-record.ts';
 import type { ActivePolicy, UserPublication } from '../policy/active-policy.ts';
 import type { UserDirectory } from '../users/user-directory.ts';
@@ -48,8 +49,9 @@ export class PublicationService {
   async answer(user: string, issuedAtMs: number, update: PublishRequest): Promise<PublishResponse> {
     const { hosts, activePolicy } = this.#deps;
     await activePolicy.catchUp();
-    const at = 'to' in update ? await this.#publish(user, issuedAtMs, update.at, update.to) : '';
-    if ('remove' in update) await this.#remove(user, update.remove);
+    const key = 'to' in update ? update.key && createPublicationKey(update.at, update.key) : undefined;
+    const at = 'to' in update ? await this.#publish(user, issuedAtMs, update.at, update.to, key && [key.record]) : '';
+    if ('remove' in update) await this.#remove(user, update.remove, update.key);
     const all = [...activePolicy.rules.published.values()];
     const visible = activePolicy.mayAudit(user) ? all : all.filter((publication) => publication.user === user);
     return {
@@ -59,7 +61,11 @@ export class PublicationService {
         at: publication.at,
         to: formatTarget(publication),
         user: publication.user,
+        ...(publication.keys && {
+          keys: publication.keys.map(({ name, expiresAtMs }) => ({ name, expiresAt: formatExpiry(expiresAtMs) })),
+        }),
       })),
+      ...(key && { secret: key.secret }),
     };
   }
 
@@ -77,33 +83,47 @@ export class PublicationService {
       : undefined;
   }
 
-  async #publish(user: string, issuedAtMs: number, wanted: string, to: string): Promise<string> {
+  async #publish(
+    user: string,
+    issuedAtMs: number,
+    wanted: string,
+    to: string,
+    keys: PublicationRecord['keys'],
+  ): Promise<string> {
     const target = parsePublishedTarget(to);
     const { leaf, node, port } = target;
     const places = this.#placesFor(this.#buildQuery(user, target));
     const at = wanted === '' ? this.#findFreePort(places, port) : canonicalPlace(wanted);
     this.#check(user, at, places, port);
     // Even if this replica's clock is slow, no revocation from before the login may cover the publication.
-    const published = { at, leaf, node, port, sinceMs: Math.max(Date.now(), issuedAtMs) };
-    const add = (own: readonly PublicationRecord[]): PublicationRecord[] => {
-      const others = own.filter((publication) => publication.at !== at);
-      if (others.length < MAX_PUBLISHED) return [...others, published];
-      const problem = `you have already published ${MAX_PUBLISHED} ports and host names, which is the limit`;
-      throw new RegistryRequestError('invalid', problem, 'remove one with: xylem publish rm');
-    };
-    await this.#deps.users.changePublished(user, `user/${user}`, at, add, issuedAtMs);
-    await this.#deps.activePolicy.until((rules) => rules.published.get(at)?.sinceMs === published.sinceMs);
+    const published = { at, leaf, node, port, sinceMs: Math.max(Date.now(), issuedAtMs), ...(keys && { keys }) };
+    await this.#change(user, `user/${user}`, at, (own) => addPublication(own, published), issuedAtMs);
     return at;
   }
 
-  async #remove(user: string, place: string): Promise<void> {
+  async #remove(user: string, place: string, keyName: string | undefined): Promise<void> {
     const at = canonicalPlace(place);
-    const { users, activePolicy } = this.#deps;
+    const { activePolicy } = this.#deps;
     const publication = activePolicy.rules.published.get(at);
     if (publication === undefined || (publication.user !== user && !activePolicy.isAdmin(user)))
       throw notFoundError('invalid', `you have not published anything at ${at}; see: xylem publish ls`);
-    await users.changePublished(publication.user, `user/${user}`, at, (own) => own.filter((each) => each.at !== at));
-    await activePolicy.until((rules) => rules.published.get(at)?.sinceMs !== publication.sinceMs);
+    if (keyName !== undefined && publication.keys?.some(({ name }) => name === keyName) !== true)
+      throw notFoundError('invalid', `${at} has no key of that name; see: xylem publish ls`);
+    const reduce = (one: PublicationRecord): PublicationRecord[] =>
+      keyName === undefined ? [] : [{ ...one, keys: one.keys?.filter(({ name }) => name !== keyName) }];
+    await this.#change(publication.user, `user/${user}`, at, (own) =>
+      own.flatMap((each) => (each.at === at ? reduce(each) : each)),
+    );
+  }
+
+  /** Resolves once this registry serves the change. */
+  async #change(...change: Parameters<UserStore['changePublished']>): Promise<void> {
+    const [, , at] = change;
+    const version = (one: PublicationRecord | undefined): string =>
+      [one?.sinceMs, one?.keys?.map(({ hash }) => hash)].join();
+    const { published } = await this.#deps.users.changePublished(...change);
+    const wanted = version(published.find((each) => each.at === at));
+    await this.#deps.activePolicy.until((rules) => version(rules.published.get(at)) === wanted);
   }
 
   #buildQuery(user: string, { leaf, node, port }: Pick<PolicyQuery, 'leaf' | 'node' | 'port'>): PolicyQuery {

@@ -79,8 +79,10 @@ export async function readDeployment(snapshot: StoreSnapshot): Promise<Deploymen
   for (const { leaf, labels, nodes } of list(LABELS_PREFIX, decodeLabelRecord).map(encodeSiteLabels))
     add({ kind: 'Labels', name: leaf, labels, nodes });
   // Of two publications at one port or host name, the older one is served.
-  for (const one of publications.sort((a, b) => b.sinceMs - a.sinceMs))
-    add({ kind: 'Publication', name: one.at, user: one.record.name, to: formatTarget(one) }, one.id);
+  for (const one of publications.sort((a, b) => b.sinceMs - a.sinceMs)) {
+    const keys = one.keys && { keys: one.keys.map(({ name }) => name).sort() };
+    add({ kind: 'Publication', name: one.at, user: one.record.name, to: formatTarget(one), ...keys }, one.id);
+  }
   const sorted = new Map([...resources].sort(([a], [b]) => (a < b ? -1 : 1)));
   const orphans = [...owners].flatMap(([id, record]) => (resources.get(id)?.ownership === undefined ? record : []));
   const inactiveNames = listInactiveNames(

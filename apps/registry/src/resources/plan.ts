@@ -8,7 +8,7 @@ import type { DeployedResource, Deployment } from './deployed.ts';
 import { normalizeText } from './read-files.ts';
 import type { Declaration } from './read-files.ts';
 import { NO_SOURCE, formatResource, getResourceId, isUserResource } from './resource.ts';
-import type { Problem, Resource, Source } from './resource.ts';
+import type { Problem, Resource, Source, PublicationResource } from './resource.ts';
 import type { OwnerRecord } from './resource-records.ts';
 
 export interface PlanOptions {
@@ -103,7 +103,10 @@ class Planner {
     if (resource.kind === 'Publication' && !this.#mayPublish(resource.user, name, source)) return;
     const isInactive = resource.kind === 'User' && before === undefined && this.#deployment.inactiveNames.has(name);
     if (isInactive) this.warnings.push(`${name} is created disabled, because SCIM has deactivated or deleted them`);
-    const after = this.#fillDefaults(isInactive ? { ...resource, disabled: true } : resource, deployed);
+    const after =
+      resource.kind === 'Publication'
+        ? this.#keepExistingKeys(resource, before)
+        : this.#fillDefaults(isInactive ? { ...resource, disabled: true } : resource, deployed);
     const written = listWritten(resource);
     const change = { kind, name, instance, written, before, after, source };
     this.outcome.set(id, after);
@@ -191,6 +194,26 @@ class Planner {
     if (!isUserResource(user)) this.#report(source, `Publication ${at}: user ${name} does not exist; declare the user`);
     else if (user.disabled === true) this.warnings.push(`${at} is not published, because ${name} is disabled`);
     return isUserResource(user) && user.disabled !== true;
+  }
+
+  /** Files can require and revoke keys. They cannot create one, change its target, or open its host to anyone. */
+  #keepExistingKeys(wanted: PublicationResource, before: Resource | undefined): PublicationResource {
+    const { name, user, to } = wanted;
+    const earlier = before?.kind === 'Publication' ? before : undefined;
+    const names = wanted.keys ?? earlier?.keys;
+    if (names === undefined) return wanted;
+    if (wanted.keys === undefined)
+      this.warnings.push(
+        `${name} needs a key, but these files would recreate it without; add keys: [${names.join(', ')}]`,
+      );
+    const keys =
+      (earlier?.user === user && earlier.to === to && earlier.keys?.filter((key) => names.includes(key))) || [];
+    const missing = names.filter((key) => !keys.includes(key));
+    if (missing.length > 0)
+      this.warnings.push(
+        `${name} has no key ${missing.join(' or ')}; as ${user}, run: xylem publish ${name}:${to} --key ${missing[0]}`,
+      );
+    return { ...wanted, keys };
   }
 
   #fillDefaults(resource: Resource, deployed: DeployedResource | undefined): Resource {

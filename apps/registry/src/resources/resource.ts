@@ -37,6 +37,8 @@ export interface PublicationResource {
   readonly name: string;
   readonly user: string;
   readonly to: string;
+  /** The names of its keys, if clients need one. Files cannot create a key, so they never bring back a revoked one. */
+  readonly keys?: readonly string[] | undefined;
 }
 
 export type Resource = PolicyResource | UserResource | WorkloadRuleResource | LabelsResource | PublicationResource;

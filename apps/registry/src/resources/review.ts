@@ -80,7 +80,8 @@ function subtract(all: ReadonlySet<string>, some: ReadonlySet<string>): string[]
 function listValues(resource: Resource | undefined): Set<string> {
   if (resource === undefined) return new Set();
   const flatten = (path: string, value: unknown): string[] => {
-    if (Array.isArray(value)) return value.flatMap((item) => flatten(path, item));
+    if (Array.isArray(value))
+      return value.length === 0 ? [`${path}: []`] : value.flatMap((item) => flatten(path, item));
     if (typeof value !== 'object' || value === null)
       return String(value)
         .trim()
@@ -122,7 +123,10 @@ function describeGrantee(resource: Resource | undefined): string {
 }
 
 function listGrants(resource: Resource | undefined): Set<string> {
-  if (resource?.kind === 'Publication') return new Set([`${resource.to} at ${resource.name}`]);
+  if (resource?.kind === 'Publication') {
+    const access = `${resource.to} at ${resource.name}`;
+    return new Set(resource.keys?.map((key) => `${access} with the key ${key}`) ?? [access]);
+  }
   if (resource?.kind === 'WorkloadRule')
     return new Set([resource.leaf === '' ? `logins as ${resource.account}` : `joining site ${resource.leaf}`]);
   if (!isUserResource(resource)) return new Set();

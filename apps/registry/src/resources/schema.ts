@@ -140,6 +140,12 @@ const publication = z
     name: text.max(100, 'expected a port, or a host name of at most 100 characters').transform(canonicalPlace),
     user: userName,
     to: text.transform(checked((to) => formatTarget(parsePublishedTarget(to)))),
+    keys: z
+      .preprocess(
+        (value) => (value === '' ? [] : value),
+        z.array(shortName, 'expected a list of key names').transform(sortUnique).optional(),
+      )
+      .optional(),
   })
   .transform((fields): Resource => ({ kind: 'Publication', ...fields }));
 

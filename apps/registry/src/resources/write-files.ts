@@ -36,7 +36,9 @@ export async function writeResourceFiles(resources: readonly Resource[]): Promis
 export function listFields(resource: Resource): Readonly<Record<string, unknown>> {
   const isEmpty = (value: unknown): boolean =>
     value === undefined || value === '' || (typeof value === 'object' && Object.keys({ ...value }).length === 0);
-  return Object.fromEntries(Object.entries(listAllFields(resource)).filter(([, value]) => !isEmpty(value)));
+  // With `keys: []` a host admits nobody, and without it everybody.
+  const isKept = ([key, value]: [string, unknown]): boolean => (key === 'keys' ? value !== undefined : !isEmpty(value));
+  return Object.fromEntries(Object.entries(listAllFields(resource)).filter(isKept));
 }
 
 function listAllFields(resource: Resource): object {
@@ -69,6 +71,6 @@ function listAllFields(resource: Resource): object {
       return { labels: parseLabels(resource.labels), nodes };
     }
     case 'Publication':
-      return { user: resource.user, to: resource.to };
+      return { user: resource.user, to: resource.to, keys: resource.keys };
   }
 }

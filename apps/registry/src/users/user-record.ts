@@ -67,6 +67,14 @@ export const passkey = z.object({
   addedAtMs: instant,
 });
 
+const publicationKey = z.object({
+  name: text.refine(isName),
+  /** SHA-256 of the key, in lower-case hex. */
+  hash: text.regex(/^[0-9a-f]{64}$/),
+  sinceMs: instant,
+  expiresAtMs: instant,
+});
+
 const published = z.object({
   /** The public port (`25565`, `5353/udp`) or host name. */
   at: text.min(1).max(100),
@@ -74,6 +82,8 @@ const published = z.object({
   node: text.refine(isName),
   port: z.int().refine(isPort),
   sinceMs: instant,
+  /** If present, even if empty, clients need one of these. */
+  keys: z.array(publicationKey).optional(),
 });
 
 const invitation = z.object({
@@ -104,6 +114,11 @@ const userRecord = z.object({
   changedAtMs: instant,
 });
 
+/** Hosts with keys are stored apart, because a 0.4 registry would ignore their keys and serve them to anyone. */
+const storedUser = userRecord
+  .extend({ keyedHosts: z.array(published.required()).default([]) })
+  .transform(({ keyedHosts, ...user }) => ({ ...user, published: [...user.published, ...keyedHosts] }));
+
 /** A stored scrypt hash and its parameters. It is never sent to clients. */
 export type PasswordHash = z.output<typeof passwordHash> & { readonly needsMfa?: boolean };
 
@@ -122,11 +137,14 @@ export type UserRecord = z.output<typeof userRecord>;
 /** Encodes a user, escaping names so that a 0.2 registry on the same store preserves the record and its groups. */
 export function encodeUser(record: UserRecord): string {
   const password = record.password && encodePassword(record.password);
+  const { open = [], keyed } = Object.groupBy(record.published, ({ keys }) => (keys === undefined ? 'open' : 'keyed'));
   return JSON.stringify({
     ...record,
     name: escapeUserName(record.name),
     groups: record.groups.map(encodeGroup),
     password,
+    published: open,
+    keyedHosts: keyed,
   });
 }
 
@@ -147,7 +165,7 @@ function decodeGroup(stored: string): string {
 }
 
 /** Decodes a user, ignoring unknown fields. Returns undefined if the value is not a valid user record. */
-export const decodeUser = jsonDecoder<UserRecord>(userRecord);
+export const decodeUser = jsonDecoder<UserRecord>(storedUser);
 
 /** Returns the SSO groups that have expired or were withdrawn. */
 export function listLapsedGroups({ external: signOn }: UserRecord, nowMs: number): readonly string[] {

@@ -24,6 +24,7 @@ import type { Passkey, PasswordHash, PublicationRecord, UserRecord } from './use
 import { Collection } from '../store/collection.ts';
 import { commitAudited, conflictError, mergeTransactions, retryOnConflict } from '../store/transaction.ts';
 import type { ChangeEntry } from '../store/transaction.ts';
+import { describeKeyChange } from './publication-keys.ts';
 
 export interface UserStoreDeps {
   readonly store: RegistryStore;
@@ -276,7 +277,8 @@ export class UserStore {
     return this.change(name, (read) => {
       const record = requireValidUser(read, issuedAtMs);
       const published = change(record.published);
-      const details = { published: published.map(({ at }) => at).join(' ') };
+      const [before, after] = [record.published, published].map((all) => all.find(({ at }) => at === subject));
+      const details = { published: published.map(({ at }) => at).join(' '), ...describeKeyChange(before, after) };
       const entry = { kind: 'user.published', actor, subject, details } as const;
       return { record: { ...record, published }, steps: [], entry };
     });

@@ -100,7 +100,7 @@ function buildStatusServices(context: BuildContext, core: TunnelCore, features: 
 }
 
 function buildWebServices(
-  { proxy, config, telemetry, recorder }: BuildContext,
+  { proxy, config, telemetry, recorder, audit }: BuildContext,
   { link, peers, dials, security }: TunnelCore,
   catalog: ExecutableCatalog,
   findMethod: (path: string) => MethodBinding | undefined,
@@ -108,6 +108,7 @@ function buildWebServices(
   const { authorizer, sessions, browsers, revoked } = security;
   const onFault = (where: string, cause: unknown): void => recorder.fault('public', { kind: 'handler', where, cause });
   const apps = new WebAppProxy({
+    audit,
     browsers,
     dials,
     sessions,

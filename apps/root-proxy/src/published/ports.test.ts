@@ -45,6 +45,7 @@ async function published(t: TestContext, suffix: '' | '/udp', maxClients: number
     maxClients,
     dials: {
       closeAllFor: () => 0,
+      closeMatching: () => 0,
       dial: ({ source }: RouterDialRequest) => {
         sources.push(source);
         const [near, far] = duplexPair();
@@ -132,7 +133,7 @@ test('closes the connections of a published host name when it is unpublished', (
   const ports = new PublishedPorts({
     host: '127.0.0.1',
     balancers: [],
-    dials: { closeAllFor: (_, login) => closed.push(login), dial: unused },
+    dials: { closeAllFor: (_, login) => closed.push(login), closeMatching: () => 0, dial: unused },
     sessions: { visit: unused },
     refused: unused,
     opened: unused,

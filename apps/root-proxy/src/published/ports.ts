@@ -13,6 +13,7 @@ import type { PublishedDial } from '@xylem/proxy/auth/authorizer';
 import type { TokenSessions } from '../auth/token-sessions.ts';
 import { TcpListener } from '../net/tcp-listener.ts';
 import type { TcpListenerOptions } from '../net/tcp-listener.ts';
+import { listValidKeys } from './keys.ts';
 
 export interface PublishedPortsDeps {
   /** Local address to listen on. */
@@ -20,7 +21,7 @@ export interface PublishedPortsDeps {
   readonly balancers: readonly string[];
   /** How long a client may be unresponsive before it is disconnected (`limits.clientTimeoutMs`). */
   readonly clientTimeoutMs?: number | undefined;
-  readonly dials: Pick<DialRouter, 'dial' | 'closeAllFor'>;
+  readonly dials: Pick<DialRouter, 'dial' | 'closeAllFor' | 'closeMatching'>;
   readonly sessions: Pick<TokenSessions, 'visit'>;
   readonly refused: TcpListenerOptions['refused'];
   /** Default 4_096. */
@@ -53,18 +54,29 @@ export class PublishedPorts {
     this.#clients = new PreAuthLimiter(deps.maxClients ?? MAX_CLIENTS);
   }
 
-  /** Opens newly published ports, and closes unpublished ones along with their connections. */
+  /** Opens newly published ports, and closes unpublished ones along with their connections and those of expired or revoked keys. */
   update(published: ReadonlyMap<string, PublishedDial>): void {
     if (this.#closed) return;
     for (const [at, { publication, close }] of [...this.#open]) {
-      if (isDeepStrictEqual(published.get(at), publication)) continue;
+      const current = published.get(at);
+      if (
+        isDeepStrictEqual({ ...current, keys: current?.keys && [] }, { ...publication, keys: publication.keys && [] })
+      )
+        continue;
       close();
       this.#open.delete(at);
-      this.#deps.dials.closeAllFor('login', publicationLoginId(at), 'the port is no longer published');
+      const detail =
+        current?.keys === undefined ? 'the port is no longer published' : 'the host now requires a new key';
+      this.#deps.dials.closeAllFor('login', publicationLoginId(at), detail);
     }
     for (const [at, publication] of published) {
       if (!this.#open.has(at)) this.#start(at, publication, this.#deps.failed);
     }
+    const valid = new Set([...published.values()].flatMap(listValidKeys).map(({ hash }) => hash));
+    this.#deps.dials.closeMatching(
+      ({ key }) => key !== undefined && !valid.has(key.hash),
+      'the key was revoked or has expired',
+    );
   }
 
   /**

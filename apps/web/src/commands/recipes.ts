@@ -98,12 +98,18 @@ export const ADD_WORKLOAD_RULE: CommandRecipe = {
 export const PUBLISH_PORT: CommandRecipe = {
   title: 'Publish a port',
   explanation:
-    'Run this where you are logged in with xylem. Anyone who reaches the public address can then connect, without signing in.',
+    'Run this where you are logged in with xylem. Without a key, anyone who reaches the public address can then connect.',
   fields: [
     { name: 'to', label: 'Node and port', placeholder: 'web.berlin:80', isRequired: true },
     { name: 'at', label: 'Public port or host name', placeholder: 'Any free port' },
+    { name: 'key', label: 'Name of a new key (host names only)', placeholder: 'No key' },
+    { name: 'for', label: 'Lifetime of the key', placeholder: '90d' },
   ],
-  format: (valueOf) => formatCommand('publish add', [[valueOf('at'), valueOf('to')].filter(Boolean).join(':')]),
+  format: (valueOf) =>
+    formatCommand('publish add', [[valueOf('at'), valueOf('to')].filter(Boolean).join(':')], {
+      key: valueOf('key'),
+      for: valueOf('for'),
+    }),
 };
 
 function actOn(title: string, effect: string, command: string, operand: string): CommandRecipe {
@@ -129,10 +135,10 @@ export function removeWorkloadRule(name: string): CommandRecipe {
   return actOn(`Remove workload rule ${name}`, effect, 'workload-rules rm', name);
 }
 
-export function unpublishPort(at: string): CommandRecipe {
+export function unpublishPort(at: string, key = ''): CommandRecipe {
   return {
-    title: `Stop publishing ${at}`,
+    title: key === '' ? `Stop publishing ${at}` : `Revoke the key ${key} of ${at}`,
     explanation: 'Its open connections are closed. Run this where you are logged in with xylem.',
-    format: () => formatCommand('publish rm', [at]),
+    format: () => formatCommand('publish rm', [at], { key }),
   };
 }

@@ -36,7 +36,9 @@ export function PublishedScreen() {
     >
       <QueryResult query={publications} what="published ports">
         {(all) => {
-          const found = all.filter((each) => `${each.at} ${each.to} ${each.user}`.includes(text));
+          const found = all.filter((each) =>
+            [each.at, each.to, each.user, ...each.keys.map(({ name }) => name)].join(' ').includes(text),
+          );
           if (found.length > 0) return <PublicationTable key={text} publications={found} onChange={refresh} />;
           return (
             <Empty title={all.length === 0 ? 'Nothing is published' : 'No published ports match'}>
@@ -54,26 +56,51 @@ interface TableProps {
   readonly onChange: () => void;
 }
 
+/** Each key has a row below that of its host. */
 export function PublicationTable({ publications, onChange }: TableProps) {
-  const headings = ['Public address', 'Leads to', { extra: 'Published by' }, { unseen: 'Actions' }];
+  const headings = ['Public address', 'Open to', { extra: 'Published by' }, { unseen: 'Actions' }];
+  const rows = publications.flatMap((each) => [undefined, ...each.keys].map((key) => ({ ...each, key })));
   return (
-    <PagedTable label="Published ports" headings={headings} items={publications}>
-      {({ at, to, user: owner }) => (
-        <tr key={at}>
+    <PagedTable label="Published ports" headings={headings} items={rows}>
+      {({ at, to, user: owner, requiresKey, keys, key }) => (
+        <tr key={`${at} ${key?.name}`}>
           <th scope="row" class="wrap">
-            {/^\d+(?:\/udp)?$/.test(at) ? `${location.hostname}:${at}` : at}
+            {key === undefined ? (
+              <>
+                {/^\d+(?:\/udp)?$/.test(at) ? `${location.hostname}:${at}` : at}
+                <small>to {to}</small>
+              </>
+            ) : (
+              <span class="unseen">{at}</span>
+            )}
           </th>
-          <td class="wrap">{to}</td>
-          <td class="extra">
-            <UserLink name={owner} />
+          <td class="wrap">
+            {key === undefined ? describeClients(requiresKey, keys.length) : `Key ${key.name}`}
+            {key && (
+              <p class="dim">
+                {Date.parse(key.expiresAt) > Date.now() ? 'until' : 'expired'}{' '}
+                {new Date(key.expiresAt).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'short' })}
+              </p>
+            )}
           </td>
+          <td class="extra">{key === undefined && <UserLink name={owner} />}</td>
           <td class="row-actions">
             {(session.value?.isAdmin || session.value?.user === owner) && (
-              <CommandButton label="Stop" name={at} recipe={unpublishPort(at)} onClose={onChange} />
+              <CommandButton
+                label={key ? 'Revoke' : 'Stop'}
+                name={key?.name ?? at}
+                recipe={unpublishPort(at, key?.name)}
+                onClose={onChange}
+              />
             )}
           </td>
         </tr>
       )}
     </PagedTable>
   );
+}
+
+function describeClients(requiresKey: boolean, keyCount: number): string {
+  if (!requiresKey) return 'Anyone';
+  return keyCount === 0 ? 'Nobody: it has no keys' : 'Clients with a key';
 }

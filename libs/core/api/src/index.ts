@@ -69,8 +69,16 @@ export { readLoginSignature, storeLoginSignature } from './users/login-signature
 export { MFA_PATH, mfaAnswerSchema, mfaChallengeSchema, readMfaProof, storeMfaProof } from './users/mfa.ts';
 export type { MfaAnswer, MfaChallenge, MfaPrompt } from './users/mfa.ts';
 export { APPROVE_PASSKEY_PATH, approvePasskey } from './users/passkeys.ts';
-export { PUBLISH_PATH, sendPublishRequest, publishRequestSchema, publicationLoginId } from './users/publish.ts';
-export type { PublishResponse, PublishRequest } from './users/publish.ts';
+export {
+  PUBLICATION_KEY_PREFIX,
+  PUBLISH_PATH,
+  SHARE_LINK_PATH,
+  hashPublicationKey,
+  sendPublishRequest,
+  publishRequestSchema,
+  publicationLoginId,
+} from './users/publish.ts';
+export type { NewPublicationKey, PublishResponse, PublishRequest } from './users/publish.ts';
 export { SEALING_PATH, fetchSealRule } from './users/sealing.ts';
 export {
   ID_TOKEN_LOGIN_PATH,

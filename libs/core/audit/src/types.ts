@@ -150,6 +150,8 @@ export type AuditKind =
   | 'grant.refused'
   /** An agent rejected a member list that no registry had signed. */
   | 'gossip.refused'
+  /** A client of a published host presented a wrong or expired key. */
+  | 'published.refused'
   /** Events of an agent did not reach the audit log of a root proxy. */
   | 'agent.events-lost'
   /** The hash chain resumed after lines without a hash. */

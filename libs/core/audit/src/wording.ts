@@ -68,6 +68,7 @@ const WORDING: Readonly<Partial<Record<string, Wording>>> = {
   'scim-token.added': { done: 'created the SCIM token', failed: 'failed to create the SCIM token' },
   'scim-token.removed': { done: 'removed the SCIM token', failed: 'failed to remove the SCIM token' },
   'user.passkeys': { done: 'changed the passkeys of', failed: 'failed to change the passkeys of' },
+  'published.refused': { denied: 'presented an invalid key to' },
   'user.published': { done: 'changed what is published:', failed: 'failed to change what is published:' },
   'user.removed': { done: 'removed user', failed: 'failed to remove user' },
   'user.signed-on': { done: 'was confirmed by single sign-on', failed: 'could not be stored after single sign-on' },
@@ -149,8 +150,9 @@ const WITHOUT_SUBJECT: ReadonlySet<string> = new Set([
  */
 export function describeAuditEvent(line: AuditLine): readonly [actor: string, action: string, subject: string] {
   const { kind, outcome, instance } = line;
-  const { delegate } = line.details;
-  const actor = `${shortened(line.actor)}${delegate === undefined ? '' : ` (delegate ${delegate})`}`;
+  const { delegate, publishedKey } = line.details;
+  const through = delegate === undefined ? publishedKey && `key ${publishedKey}` : `delegate ${delegate}`;
+  const actor = `${shortened(line.actor)}${through === undefined ? '' : ` (${through})`}`;
   if (kind === 'identity.refused' && line.subject === line.actor)
     return [actor, 'was refused a certificate renewal', ''];
   if (kind === 'access.expired' && line.details['wasApproved'] === false)
@@ -170,6 +172,10 @@ export function describeAuditEvent(line: AuditLine): readonly [actor: string, ac
 export function describeAuditDetail({ kind, outcome, details }: AuditLine): string {
   if (kind.startsWith('access.') && outcome === 'done') return describeRequestStep(details);
   if (kind === 'labels.changed') return `from ${details['before'] || 'none'} to ${details['after'] || 'none'}`;
+  if (kind === 'user.published' && outcome === 'done')
+    return ['added', 'revoked']
+      .flatMap((verb) => (details[`${verb}Keys`] ? `${verb} key ${details[`${verb}Keys`]}` : []))
+      .join(', ');
   if (kind === 'user.delegated') return String(details['scope']);
   if (kind === 'recording.started') return `recording ${details['recording']}`;
   if (kind === 'kubernetes.request')

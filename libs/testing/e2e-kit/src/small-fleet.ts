@@ -11,7 +11,7 @@ import { JoinedDeployment } from './joined-deployment.ts';
 export const PASSWORD = 'a long password';
 const POLICY = `admins: [tester, erin@example.com]
 rules:
-  - { name: operations, allow: [tester], sites: ['*'], nodes: ['*'], publish: ['20000-20100'] }
+  - { name: operations, allow: [tester], sites: ['*'], nodes: ['*'], publish: ['20000-20100', '*.apps.example'] }
   - { name: staging, allow: ['group:developers', 'group:deploy'], sites: ['stg-*'], nodes: ['*'], logins: [deploy] }
   - name: production
     allow: ['group:developers']
@@ -71,11 +71,16 @@ export async function populateSmallFleet({ deployment, root }: SmallFleet): Prom
   await recorder.until('the claim', () => recorder.events(EVENT.claimRecorded, 'stg-db/stg-db')[0], 30_000);
 }
 
-/** Publishes the echo node of stg-db as the administrator. */
+/** Publishes the echo node of stg-db as the administrator, on a port and under a host name with keys. */
 export async function publishEcho({ deployment, root }: SmallFleet): Promise<void> {
   const flags = ['--root', root, '--identity-dir', deployment.userDir];
-  const { status, err } = await deployment.xylem(['publish', `20001:echo.stg-db:${ECHO_PORT}`, ...flags]);
-  assert.equal(status, 0, err);
+  for (const place of ['20001', '--key github ci.apps.example', '--key phone ci.apps.example']) {
+    const { status, err } = await deployment.xylem([
+      ...`publish ${place}:echo.stg-db:${ECHO_PORT}`.split(' '),
+      ...flags,
+    ]);
+    assert.equal(status, 0, err);
+  }
 }
 
 export async function signInAs(page: Page, url: string, user: string): Promise<void> {

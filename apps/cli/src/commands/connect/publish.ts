@@ -1,8 +1,8 @@
 import { isIPv6 } from 'node:net';
 import { formatTarget, foldCase, isUdp, parsePort, formatPort, escapeUnprintable } from '@xylem/base';
 import { formatColumns } from '@xylem/status';
-import { sendPublishRequest } from '@xylem/api';
-import type { PublishResponse, PublishRequest } from '@xylem/api';
+import { sendPublishRequest, SHARE_LINK_PATH } from '@xylem/api';
+import type { PublishResponse, PublishRequest, NewPublicationKey } from '@xylem/api';
 import type { Command, CommandOptions } from 'commander';
 import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
 import { loadClientConfig } from '@xylem/client/profiles/config';
@@ -14,6 +14,8 @@ import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { toRegistryRequestError } from '@xylem/client/cluster/registry-error';
+import { isKeyFieldUnknown } from '@xylem/client/compat/publish-request';
+import { readSeconds } from '../admin/workload-options.ts';
 
 /** Parses `[port|host name:]<node>.<site>:<port>`. Throws a CommandError if it is invalid. */
 function readPublication(text: string): { readonly at: string; readonly to: string } {
@@ -25,28 +27,61 @@ function readPublication(text: string): { readonly at: string; readonly to: stri
   return { at: port === undefined ? foldCase(at) : String(formatPort(port)), to: formatTarget(target) };
 }
 
-/** Publishes a node's port and returns a message with the public address. */
-async function publish(config: ClientConfig, text: string, json: boolean): Promise<string> {
-  const { at: wanted, to } = readPublication(text);
-  const { at, root } = await requestPublication(config, { at: wanted, to });
-  if (json) return formatJsonOutput({ at: addressAt(config, root, at), to });
-  return `${escapeUnprintable(to)} is published at ${addressAt(config, root, at)}\n`;
+interface PublishFlags extends JsonFlag {
+  readonly key?: string;
+  readonly for?: string;
+}
+
+/** Publishes a node's port and returns a message with the public address, and with the key if one was asked for. */
+async function publish(config: ClientConfig, text: string, flags: PublishFlags): Promise<string> {
+  const wanted = { ...readPublication(text), key: readKey(flags) };
+  const { at, root, secret, published } = await requestPublication(config, wanted);
+  const address = addressAt(config, root, at);
+  const listed = published.find((each) => each.at === at)?.keys?.find(({ name }) => name === flags.key);
+  const key = secret === undefined ? undefined : { ...listed, secret, link: `${address}${SHARE_LINK_PATH}#${secret}` };
+  if (flags.json === true) return formatJsonOutput({ at: address, to: wanted.to, key });
+  const done = `${escapeUnprintable(wanted.to)} is published at ${address}`;
+  if (key === undefined) return `${done}\n`;
+  return `${done}, for clients with a key
+
+The key ${flags.key} works until ${key.expiresAt ?? 'it expires'}, and cannot be shown again:
+  ${key.secret}
+Send it in the Xylem-Key header, as a bearer token, or as the password with any user name. For a browser:
+  ${key.link}
+`;
+}
+
+function readKey({ key: name, for: duration }: PublishFlags): NewPublicationKey | undefined {
+  if (duration === undefined) return name === undefined ? undefined : { name, ttlSeconds: 0 };
+  if (name === undefined) throw new CommandError(STATUS.usage, '--for is the lifetime of a key; add --key <name>');
+  return { name, ttlSeconds: readSeconds('--for', duration) };
 }
 
 /** Returns the output of `xylem publish ls`. */
 async function listPublished(config: ClientConfig, json: boolean): Promise<string> {
   const { published, root } = await requestPublication(config, {});
-  const rows = published.map(({ at, to, user }) => ({ at: addressAt(config, root, at), to, user }));
-  if (json) return formatJsonOutput({ published: rows });
-  if (rows.length === 0) return 'nothing is published\n';
-  return `${formatColumns([['AT', 'NODE', 'BY'], ...rows.map(({ at, to, user }) => [at, to, user].map(escapeUnprintable))]).join('\n')}\n`;
+  const all = published.map((each) => ({ ...each, at: addressAt(config, root, each.at) }));
+  if (json) return formatJsonOutput({ published: all });
+  if (all.length === 0) return 'nothing is published\n';
+  const rows = all.flatMap(({ at, to, user, keys }) =>
+    describeClients(keys).map((clients) => [at, to, user, clients].map(escapeUnprintable)),
+  );
+  return `${formatColumns([['AT', 'NODE', 'BY', 'FOR'], ...rows]).join('\n')}\n`;
 }
 
-/** Removes a publication. `at` is the address that `xylem publish ls` shows, or only the port. */
-async function unpublish(config: ClientConfig, at: string): Promise<string> {
+function describeClients(keys: PublishResponse['published'][number]['keys']): readonly string[] {
+  if (keys === undefined) return ['anyone'];
+  if (keys.length === 0) return ['nobody (no keys)'];
+  return keys.map(
+    ({ name, expiresAt }) => `key ${name}, ${Date.parse(expiresAt) > Date.now() ? 'until' : 'expired'} ${expiresAt}`,
+  );
+}
+
+/** Removes a publication or one of its keys. `at` is the address that `xylem publish ls` shows, or only the port. */
+async function unpublish(config: ClientConfig, at: string, key: string | undefined): Promise<string> {
   const place = /^https:\/\/([^:/]+)/.exec(at)?.[1] ?? /:([^:]+)$/.exec(at)?.[1] ?? at;
-  await requestPublication(config, { remove: place });
-  return `stopped publishing ${escapeUnprintable(place)}\n`;
+  await requestPublication(config, { remove: place, key });
+  return `${key === undefined ? 'stopped publishing' : `revoked the key ${key} of`} ${escapeUnprintable(place)}\n`;
 }
 
 /** Formats the public address of a publication. */
@@ -62,6 +97,8 @@ async function requestPublication(config: ClientConfig, publication: PublishRequ
   try {
     return await sendPublishRequest(config.identityDir, publication, proxyTo);
   } catch (error) {
+    if ('key' in publication && publication.key !== undefined && isKeyFieldUnknown(error))
+      throw new CommandError(STATUS.protocol, 'the registry is too old for keys; upgrade it');
     throw toRegistryRequestError(error);
   }
 }
@@ -71,6 +108,8 @@ Examples:
   xylem publish game.berlin:25565                  publish on a free port of the root cluster and print it
   xylem publish 20053:dns.berlin:53/udp            publish on UDP port 20053
   xylem publish demo.apps.example:web.berlin:80    publish a website that needs no sign-in
+  xylem publish ci.apps.example:ci.berlin:80 --key github
+                                                   publish it only for clients with this key
   xylem publish rm 20053                           stop publishing port 20053`;
 
 /** Registers `xylem publish`. */
@@ -86,18 +125,20 @@ export function addPublishCommand(program: Command, terminal: Terminal): void {
   command('add <[port|host:]node.site:port>', 'publish a port of a node until you remove it (default subcommand)', {
     isDefault: true,
   })
+    .option('--key <name>', 'require a key for the host name, and print a new one with this name')
+    .option('--for <duration>', 'lifetime of the key, at most 366d (default: 90d)')
     .option(...JSON_OPTION)
-    .action(async (what: string, { json }: JsonFlag, self: Command) => {
-      terminal.out(await publish(loadClientConfig(connectionFlags(self)), what, json === true));
+    .action(async (what: string, flags: PublishFlags, self: Command) => {
+      terminal.out(await publish(loadClientConfig(connectionFlags(self)), what, flags));
     });
   command('ls', 'list your published ports and hosts; administrators see those of all users')
     .option('--json', 'print as JSON')
     .action(async (options: { json?: boolean }, self: Command) => {
       terminal.out(await listPublished(loadClientConfig(connectionFlags(self)), options.json === true));
     });
-  command('rm <port|host>', 'stop publishing a port or host and close its connections').action(
-    async (at: string, _: unknown, self: Command) => {
-      terminal.out(await unpublish(loadClientConfig(connectionFlags(self)), at));
-    },
-  );
+  command('rm <port|host>', 'stop publishing a port or host and close its connections')
+    .option('--key <name>', 'revoke only this key')
+    .action(async (at: string, { key }: PublishFlags, self: Command) => {
+      terminal.out(await unpublish(loadClientConfig(connectionFlags(self)), at, key));
+    });
 }

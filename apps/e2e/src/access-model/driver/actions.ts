@@ -243,10 +243,14 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
   outlastRequests: () => sleep(BRIEF_APPROVAL_MS),
   decide: ({ people, requestIds }, { id, decision }) =>
     sendAccessCommand(people.session(KEEPER).directory, { action: decision, id: requestIds.get(id) ?? '' }),
-  publish: ({ people, places, nodes }, { login, place, target }) =>
-    sendPublishRequest(people.session(login).directory, { at: places[place], to: nodes.locate(target).text }),
-  unpublish: ({ people, places }, { login, place }) =>
-    sendPublishRequest(people.session(login).directory, { remove: places[place] }),
+  async publish({ people, places, nodes, publicationKeys }, { login, place, target, key: name }) {
+    const key = name === undefined ? undefined : { name, ttlSeconds: 0 };
+    const request = { at: places[place], to: nodes.locate(target).text, key };
+    const { secret = '' } = await sendPublishRequest(people.session(login).directory, request);
+    publicationKeys.set(name, secret);
+  },
+  unpublish: ({ people, places }, { login, place, key }) =>
+    sendPublishRequest(people.session(login).directory, { remove: places[place], key }),
   apply: applyChange,
   async renewTokyo(deployment) {
     await deployment.stopAgent('tokyo');

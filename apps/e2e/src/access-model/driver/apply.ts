@@ -65,6 +65,10 @@ function edit(
     case 'removeUser':
       return documents.filter((each) => !isUser(each) && each['user'] !== change.user);
     case 'unpublish':
+      if (change.key !== undefined)
+        return documents.map((each) =>
+          Array.isArray(each['keys']) ? { ...each, keys: each['keys'].filter((key) => key !== change.key) } : each,
+        );
       return documents.filter(({ kind, name }) => kind !== 'Publication' || name !== deployment.places[change.place]);
     case 'label':
       return editLabels(documents, change);

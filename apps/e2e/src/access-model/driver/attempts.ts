@@ -55,9 +55,10 @@ export const OPENERS: Readonly<Record<Path, Opener>> = {
     ),
   'published-tcp': ({ places }) => greetOn(connect(Number(places['published-tcp']), LOOPBACK)),
   'published-udp': ({ places }) => openFlow(Number.parseInt(places['published-udp'], 10)),
-  'published-host': (deployment, { keep }) =>
+  'published-host': (deployment, { as, keep }) =>
     greetOverHttp(deployment.connectToRoot(), {
       host: deployment.places['published-host'],
+      ...(as && { authorization: `Xylem-Key: ${deployment.publicationKeys.get(as) ?? 'unknown'}` }),
       isKept: keep !== undefined,
     }),
 };

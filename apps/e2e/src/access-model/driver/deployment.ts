@@ -59,6 +59,8 @@ interface Parts {
 }
 
 export class ModelDeployment {
+  /** The latest secret of each key name, whether or not it still works. */
+  readonly publicationKeys = new Map<string | undefined, string>();
   readonly directory: string;
   readonly programs: Programs;
   readonly nodes: Nodes;

@@ -310,8 +310,10 @@ const LOGIN_EFFECTS = {
     },
   }),
   publish: {
-    succeeds(state, { login, place, target }) {
-      if (state.published.has(place)) return undefined;
+    succeeds(state, { login, place, target, key }) {
+      const earlier = state.published.get(place);
+      if (earlier && (key === undefined || earlier.user !== userNameOf(login) || earlier.keys?.includes(key)))
+        return undefined;
       const user = findLoggedIn(state, login);
       // The CLI of a distrusted login may not trust the registry, and then gets no answer.
       if (['distrusted', 'retired'].includes(state.logins.get(login)?.issuedIn ?? '')) return undefined;
@@ -321,12 +323,25 @@ const LOGIN_EFFECTS = {
       // A registry knows no addresses, so it may accept a publication that the agent will refuse to serve.
       return when(mayDial(state, user, target, { isSealed: false, isRecorded: false, factor: 'none' }) === true);
     },
-    apply: (state, { login, place, target }) => void state.published.set(place, { user: userNameOf(login), target }),
+    apply(state, { login, place, target, key }) {
+      const keys = key !== undefined && { keys: [...(state.published.get(place)?.keys ?? []), key] };
+      state.published.set(place, { user: userNameOf(login), target, ...keys });
+    },
   },
   unpublish: withdrawal({
-    succeeds: (state, { login, place }) =>
-      when(isLoginValid(state, login) === true && state.published.get(place)?.user === userNameOf(login)),
-    apply: (state, { place }) => void state.published.delete(place),
+    succeeds(state, { login, place, key }) {
+      const { user, keys = [] } = state.published.get(place) ?? {};
+      return when(
+        findLoggedIn(state, login) !== undefined &&
+          user === userNameOf(login) &&
+          (key === undefined || keys.includes(key)),
+      );
+    },
+    apply({ published }, { place, key }) {
+      const earlier = published.get(place);
+      if (key === undefined || earlier?.keys === undefined) published.delete(place);
+      else published.set(place, { ...earlier, keys: earlier.keys.filter((each) => each !== key) });
+    },
   }),
 } satisfies Partial<Effects>;
 

@@ -34,9 +34,10 @@ import {
 } from './world.ts';
 import type { Path } from './world.ts';
 
-function findPublication(state: State, path: Path) {
+function findPublication(state: State, path: Path, key = '') {
   const place = PLACES.find((each) => each === path);
-  return place && state.published.get(place);
+  const publication = place && state.published.get(place);
+  return publication?.keys?.includes(key) === false ? undefined : publication;
 }
 
 function viewThrough(state: State, login: string | undefined, user: User | undefined): User | undefined {
@@ -50,15 +51,16 @@ function authenticate(state: State, { open: path, as = '', target }: Attempt): U
       if (state.logins.get(as)?.isOrphaned) return undefined;
       // A retired root vouches for no certificate. The manual says nothing about access tokens.
       if (state.logins.get(as)?.issuedIn === 'retired' && PATHS[path].isSealed) return false;
-      // A delegated login has no access token.
+      // A delegated login has no access token, and reaches an SSH server only through the agent's own.
       if (state.logins.get(as)?.scope && !PATHS[path].isSealed) return false;
+      if (state.logins.get(as)?.scope && isSsh(serviceOf(target)) && !PATHS[path].isCliSsh) return false;
       return isLoginValid(state, as) && viewThrough(state, as, state.users.get(userNameOf(as)));
     case 'ssh-key': {
       const user = state.users.get(as);
       return user?.sshKey !== undefined && !user.isDisabled && !mustPresentFactor(state, user) && user;
     }
     case 'anyone': {
-      const publication = findPublication(state, path);
+      const publication = findPublication(state, path, as);
       if (publication === undefined) return false;
       return publication.target === target ? state.users.get(publication.user) : undefined;
     }
@@ -87,6 +89,7 @@ function describe(state: State, user: User, attempt: Attempt): Connection {
     path: path === 'terminal-reattach' ? 'terminal' : path,
     target,
     holder: holderOf(user),
+    key: findPublication(state, path, as)?.keys && as,
     login: by === 'login' ? as : undefined,
     issuedIn: (by === 'login' ? state.logins.get(as ?? '')?.issuedIn : undefined) ?? state.caPhase,
     needs,
@@ -244,8 +247,8 @@ function noteTemporaryAccess(state: State, connection: Connection): void {
 }
 
 /** Returns the user for as long as the login, SSH key or publication behind a connection is valid. */
-function findOwner(state: State, { path, holder, login }: Connection): User | undefined {
-  if (PATHS[path].by === 'anyone') return findPublication(state, path) && state.users.get(holder.user);
+function findOwner(state: State, { path, holder, login, key }: Connection): User | undefined {
+  if (PATHS[path].by === 'anyone') return findPublication(state, path, key) && state.users.get(holder.user);
   return login !== undefined && isLoginValid(state, login) === false
     ? undefined
     : viewThrough(state, login, findHolder(state, holder));

@@ -142,9 +142,13 @@ export interface AccessRequest extends RequestScope {
 export interface Publication {
   readonly user: string;
   readonly target: Target;
+  /** If present, clients need one of these. */
+  readonly keys?: readonly string[];
 }
 
 export interface Connection {
+  /** The key of a published host. */
+  readonly key: string | undefined;
   readonly path: Path;
   readonly target: Target;
   readonly holder: Holder;

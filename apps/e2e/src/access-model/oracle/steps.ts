@@ -81,8 +81,9 @@ export interface Actions {
   /** Waits until the approvals of brief requests have ended. */
   outlastRequests: object;
   decide: { readonly id: string; readonly decision: 'approve' | 'deny' | 'revoke' };
-  publish: OfLogin & { readonly place: Place; readonly target: Target };
-  unpublish: OfLogin & { readonly place: Place };
+  publish: OfLogin & { readonly place: Place; readonly target: Target; readonly key?: string };
+  /** With `key`, revokes only that key. */
+  unpublish: OfLogin & { readonly place: Place; readonly key?: string };
   /** Makes a change with `xylem apply`, and `--prune` or complete files. It must have the effect of its own command. */
   apply: { readonly change: Action<(typeof FILE_ACTIONS)[number]>; readonly isComplete?: boolean };
   /** Makes tokyo's agent present a new ID token, as it does whenever a renewal is due. */
@@ -145,7 +146,7 @@ export type Check<Kind extends keyof Checks = keyof Checks> = {
 export interface Attempt {
   readonly open: Path;
   readonly target: Target;
-  /** A login. For `gateway-key` it is a user name, and anonymous clients have none. */
+  /** A login. For `gateway-key` it is a user name, and for `published-host` the name of a key, if any. */
   readonly as?: string;
   readonly account?: Account;
   readonly database?: Database;

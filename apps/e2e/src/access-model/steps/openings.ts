@@ -14,6 +14,7 @@ import { apply, echo, join, open, policy, publish, reattach, rule, shell, watch 
 import { LONG_RECORDING_OPENINGS, RECORDING_OPENINGS } from './recording-openings.ts';
 import { LONG_REQUEST_OPENINGS, REQUEST_OPENINGS } from './request-openings.ts';
 import { DELEGATION_OPENINGS, LONG_DELEGATION_OPENINGS } from './delegation-openings.ts';
+import { KEY_OPENINGS } from './key-openings.ts';
 
 /** Tries each path that needs no other connection. Standby, `ssh-local` and databases have their own openings. */
 function everyPath(isKept: boolean, login: string = ALICE, suffix = ''): readonly Attempt[] {
@@ -529,6 +530,7 @@ export const OPENINGS = {
     ...REQUEST_OPENINGS,
     ...DATABASE_OPENINGS,
     ...DELEGATION_OPENINGS,
+    ...KEY_OPENINGS,
     ...LASTING_OPENINGS,
     ...WAITING_OPENINGS,
   }),

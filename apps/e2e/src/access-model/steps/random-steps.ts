@@ -29,6 +29,9 @@ const FIRST_SLOW_STEP = 400;
 
 const none = (): object => ({});
 const ofUser = ({ random }: Source) => ({ user: random.pick(NAMES) });
+const KEYS = ['hook', 'phone'];
+const keyAt = ({ random }: Source, place: string): { key?: string } =>
+  place === 'published-host' && random.chance(0.7) ? { key: random.pick(KEYS) } : {};
 const ofLogin = ({ random }: Source) => ({ login: random.pick(LOGINS) });
 const someGroups = (random: Random) => [...(random.chance(0.4) ? OTHER_GROUPS : []), ...random.some(GROUPS)];
 const withGroups = ({ random }: Source) => ({ user: random.pick(CAST.passwords), groups: someGroups(random) });
@@ -160,10 +163,16 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
     12,
     (source) => {
       const place = source.random.pick(PLACES);
-      return { ...ofLogin(source), place, target: source.random.pick(PATHS[place].targets) };
+      return { ...ofLogin(source), place, target: source.random.pick(PATHS[place].targets), ...keyAt(source, place) };
     },
   ],
-  unpublish: [3, (source) => ({ ...ofLogin(source), place: source.random.pick(PLACES) })],
+  unpublish: [
+    3,
+    (source) => {
+      const place = source.random.pick(PLACES);
+      return { ...ofLogin(source), place, ...keyAt(source, place) };
+    },
+  ],
   apply: [
     8,
     (source) => {
@@ -255,6 +264,7 @@ function proposeTry(source: Source): Attempt | Check {
   const attempt = {
     open,
     target: random.pick(targets),
+    ...(open === 'published-host' && { as: random.pick(['', ...KEYS]) }),
     ...(by !== 'anyone' && { as: random.pick(by === 'login' ? LOGINS : NAMES) }),
     ...(needsAccount && { account: random.pick(ACCOUNTS) }),
     ...(targets.some(isDatabase) && { database: random.pick(DATABASES) }),

@@ -115,6 +115,7 @@ const TOPICS = {
   'database.account-disabled': [],
   'grant.refused': [],
   'gossip.refused': [],
+  'published.refused': [],
 } as const satisfies Record<AuditKind, readonly Topic[]>;
 
 type Topic =

@@ -1,5 +1,6 @@
 /** Replays the end of publications and access requests. */
 import { USERS_PREFIX, userKey } from '@xylem/pki';
+import { parsePort } from '@xylem/base';
 import {
   ACCESS_REQUESTS_PREFIX,
   decodeAccessRequest,
@@ -16,12 +17,14 @@ import type { RestoredStore } from './restored-store.ts';
 type GrantEvent = ReplayEvent<'grants'>;
 
 export function replayGrants(store: RestoredStore, events: readonly GrantEvent[]): void {
-  /** The last change of each public port or host name, and of all publications of a user. */
+  /** The last change of each public port or host name, of each key, and of all publications of a user. */
   const changes = new Map<string, GrantEvent>();
   for (const event of events) {
     switch (event.kind) {
       case 'user.published':
-        changes.set(event.subject, event);
+        if (event.details['keysOnly'] !== true) changes.set(event.subject, event);
+        for (const name of readText(event, 'revokedKeys')?.split(' ') ?? [])
+          changes.set(`${event.subject} ${name}`, event);
         break;
       case 'access.denied':
       case 'access.revoked':
@@ -30,13 +33,22 @@ export function replayGrants(store: RestoredStore, events: readonly GrantEvent[]
   }
   // Publishing at the same place again may have changed the target, which the event does not show.
   for (const user of store.list(USERS_PREFIX, decodeUser).values()) {
-    const ended = user.published.filter(({ at, sinceMs }) =>
-      [changes.get(at), changes.get(`user/${user.name}`)].some((event) => event && !store.includes(event, sinceMs)),
-    );
-    if (ended.length === 0) continue;
-    const published = user.published.filter((each) => !ended.includes(each));
-    store.put(userKey(user.name), encodeUser({ ...user, published }));
-    for (const { at } of ended) store.withdrawn.add(`user/${user.name}: removed the publication at ${at}`);
+    const ended: string[] = [];
+    const stays = (what: string, sinceMs: number, ...subjects: string[]): boolean => {
+      const hasEnded = subjects
+        .flatMap((each) => changes.get(each) ?? [])
+        .some((event) => !store.includes(event, sinceMs));
+      if (hasEnded) ended.push(what);
+      return !hasEnded;
+    };
+    const published = user.published
+      .filter(({ at, sinceMs }) => stays(`the publication at ${at}`, sinceMs, at, `user/${user.name}`))
+      .map(({ keys, ...one }) => ({
+        ...one,
+        keys: keys?.filter(({ name, sinceMs }) => stays(`the key ${name} of ${one.at}`, sinceMs, `${one.at} ${name}`)),
+      }));
+    if (ended.length > 0) store.put(userKey(user.name), encodeUser({ ...user, published }));
+    for (const what of ended) store.withdrawn.add(`user/${user.name}: removed ${what}`);
   }
 }
 
@@ -53,8 +65,21 @@ function closeRequest(store: RestoredStore, event: GrantEvent): void {
   store.withdrawn.add(`access request ${id} of ${request.user}: ${end.status}`);
 }
 
-/** Lists the active approvals, because an incomplete log may omit their revocation. */
-export function listUnverifiedApprovals(store: RestoredStore): void {
+/** Lists the active approvals, published hosts and their keys, because an incomplete log may omit their revocation. */
+export function listUnverifiedGrants(store: RestoredStore): void {
+  const users = [...store.list(USERS_PREFIX, decodeUser).values()];
+  for (const { at, keys } of users.flatMap(({ published }) => published)) {
+    if (keys === undefined && parsePort(at) === undefined)
+      store.undecided.push({
+        text: `${at} is public, but may have been removed or given a key`,
+        command: xylem('publish', 'rm', at),
+      });
+    for (const { name } of keys ?? [])
+      store.undecided.push({
+        text: `the key ${name} of ${at} may have been revoked`,
+        command: xylem('publish', 'rm', at, '--key', name),
+      });
+  }
   for (const request of store.list(ACCESS_REQUESTS_PREFIX, decodeAccessRequest).values()) {
     if (getRequestStatus(request, store.nowMs) !== 'approved') continue;
     const text = `the approved access of ${request.user} to ${formatRequestScope(request)} may have been revoked`;

@@ -14,7 +14,7 @@ import { replayDeployment } from './deployment.ts';
 import { readHistory, selectEvents } from './events.ts';
 import type { History } from './events.ts';
 import { invalidateUnverifiedFleetTokens, replayFleet } from './fleet.ts';
-import { listUnverifiedApprovals, replayGrants } from './grants.ts';
+import { listUnverifiedGrants, replayGrants } from './grants.ts';
 import { replayLabels } from './labels.ts';
 import { markKeysUnverified, replayMachines } from './machines.ts';
 import { nameUsers } from './policy-effect.ts';
@@ -116,5 +116,5 @@ function reportUncertainty(store: RestoredStore, { logs, ignoredLogs, gaps, fail
   markKeysUnverified(store);
   distrustRecoveryCodes(store);
   invalidateUnverifiedFleetTokens(store);
-  listUnverifiedApprovals(store);
+  listUnverifiedGrants(store);
 }

@@ -129,6 +129,8 @@ const REQUESTS: Readonly<Record<string, GrpcRequest | readonly GrpcRequest[]>> =
   DecideAccessRequest: { fields: () => ({ action: 'approve' }), allowedAs: ABSENT },
   Publish: { allowedAs: ABSENT },
   Unpublish: { fields: () => ({ at: '8080' }), allowedAs: ABSENT },
+  CreatePublicationKey: { fields: () => ({ at: '8080' }), allowedAs: ABSENT },
+  RevokePublicationKey: { fields: () => ({ at: '8080', name: 'hook' }), allowedAs: ABSENT },
   SignOrder: { fields: () => ({ ...order, sha256: '0'.repeat(64), reconnectTimeoutMs: 60_000 }) },
   ServerReflectionInfo: { fields: () => ({ messageRequest: { $case: 'listServices', value: '' } }) },
 };

@@ -11,6 +11,8 @@ import { HttpStatusError, SecondFactorRequiredError } from '@xylem/proxy/http/ht
 import { extractHost, isLoopback } from '@xylem/proxy/net/clients';
 import { findSecondFactorDenial } from '@xylem/proxy/routing/grants';
 import { dialInProcess, needsSecondFactor, toDuplexStream } from '@xylem/proxy/routing/in-process';
+import type { AuditLog } from '@xylem/audit';
+import type { RouterDialRequest } from '@xylem/proxy/routing/types';
 import type { DialRouter } from '../../routing/router.ts';
 import { closeAtLoginExpiry } from '../connect/request.ts';
 import { addCorsHeaders, preflightHeaders } from './cors.ts';
@@ -29,6 +31,7 @@ import type { AppSignInDeps } from './sign-in.ts';
 import type { AppRequest } from './types.ts';
 import { upstreamTlsFor } from './upstream-tls.ts';
 import type { UpstreamTlsDeps } from './upstream-tls.ts';
+import { KeyAuthenticator, isShareLink } from './key-authenticator.ts';
 
 export interface WebAppProxyDeps extends AppSignInDeps, UpstreamTlsDeps {
   readonly dials: Pick<DialRouter, 'dial'>;
@@ -37,6 +40,7 @@ export interface WebAppProxyDeps extends AppSignInDeps, UpstreamTlsDeps {
     DialAuthorizer,
     'apps' | 'appPins' | 'mayDial' | 'mfaRequirement' | 'hasMfaRule' | 'epoch' | 'cutsOpenConnections' | 'published'
   >;
+  readonly audit: Pick<AuditLog, 'record'>;
   /** Reports a request that failed because of the app or the route to it. */
   readonly onFailure: (fields: Readonly<Record<string, string | number>>) => void;
   /** Reports an internal error. Its details are not sent to the client. */
@@ -53,12 +57,12 @@ export interface AccessibleApp {
 
 /** The client on whose behalf a request is made. */
 interface AppClient extends ForwardedIdentity {
-  /** The login or, for a published app, the IP address. Clients with different IDs never share a connection. */
+  /** The login or, for a published app, the IP address and key. Clients with different IDs never share a connection. */
   readonly id: string;
   /** When the client's connections to the app expire. Undefined if they never expire. */
   readonly notAfterMs?: number;
   readonly grant: PoolGrant | undefined;
-  readonly authorizeDial: () => Promise<AuthorizedPublishedDial>;
+  readonly authorizeDial: () => Promise<AuthorizedPublishedDial & Pick<RouterDialRequest, 'key'>>;
 }
 
 /** How long a connection to an app may outlive its login. */
@@ -75,10 +79,12 @@ export class WebAppProxy {
   /** A digest of each app's settings, so that connections made with earlier settings are not reused. */
   readonly #digests = new WeakMap<WebApp, string>();
   readonly #grants: PoolGrants;
+  readonly #keys: KeyAuthenticator;
 
   constructor(deps: WebAppProxyDeps) {
     this.#deps = deps;
     this.#grants = new PoolGrants(deps.authorizer);
+    this.#keys = new KeyAuthenticator(deps.audit);
   }
 
   /** Reports whether a Host header or TLS server name selects an app. The web UI's own host name never does. */
@@ -105,7 +111,9 @@ export class WebAppProxy {
   /** Returns the apps that the user may open. */
   of(user: string): readonly AccessibleApp[] {
     const { authorizer } = this.#deps;
-    const published = [...authorizer.published].filter(([at]) => parsePort(at) === undefined);
+    const published = [...authorizer.published].filter(
+      ([at, { keys }]) => parsePort(at) === undefined && keys === undefined,
+    );
     return [...authorizer.apps, ...published]
       .filter(([, app]) => authorizer.mayDial({ user, ...app }))
       .map(([host, app]) => ({ host, address: formatTarget(app) }));
@@ -139,6 +147,8 @@ export class WebAppProxy {
       }
       if (request.path === APP_SIGN_IN_PATH && request.published === undefined)
         return await redeemSignInPass(request, this.#deps);
+      if (request.published?.keys !== undefined && isShareLink(request))
+        return await this.#keys.serveShareLink(request, request.published);
       client = await this.#identify(request);
       await this.#forwarder.forward(exchange, this.#route(request, client));
     } catch (error) {
@@ -173,16 +183,24 @@ export class WebAppProxy {
     return { exchange, path, app, published, host, authority, scheme, source, clientAddress };
   }
 
+  #identifyVisitor(request: AppRequest, published: PublishedDial): AppClient {
+    const { host, clientAddress } = request;
+    const key = published.keys && this.#keys.authenticate(request, published);
+    const authorizeDial: AppClient['authorizeDial'] = async () => {
+      const dial = await this.#deps.sessions.visit(published).catch(() => undefined);
+      // The host may have been removed, or its keys changed, while the registry answered.
+      const current = this.#publishedAt(host);
+      if (dial === undefined || current === undefined)
+        throw new HttpStatusError(503, 'This app is temporarily unavailable. Try again soon.');
+      return { ...dial, key: (current.keys ?? key) && this.#keys.authenticate(request, current) };
+    };
+    const grant = this.#grants.find(`${host} ${clientAddress}`, published);
+    return { user: '', assertion: '', id: `${clientAddress} ${key?.hash ?? ''}`, grant, authorizeDial };
+  }
+
   async #identify(request: AppRequest): Promise<AppClient> {
-    const { app, host, published, clientAddress } = request;
-    if (published !== undefined) {
-      const authorizeDial = (): Promise<AuthorizedPublishedDial> =>
-        this.#deps.sessions.visit(published).catch(() => {
-          throw new HttpStatusError(503, 'This app is temporarily unavailable. Try again soon.');
-        });
-      const grant = this.#grants.find(`${host} ${clientAddress}`, published);
-      return { user: '', assertion: '', id: clientAddress, grant, authorizeDial };
-    }
+    const { app, host, published } = request;
+    if (published !== undefined) return this.#identifyVisitor(request, published);
     const session = await authenticateAppRequest(request, this.#deps);
     const { user, login, tokenRoot, assertion, notAfterMs, ask, reauthorize } = session;
     const target = { leaf: app.leaf, node: app.node, port: app.port };

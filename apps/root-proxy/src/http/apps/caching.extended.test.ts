@@ -1,12 +1,7 @@
 /** Puts a real caching nginx in front of a root proxy, as a CDN would be. */
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
-import { freeAddress, guardChild, installDebianPackages, programPath } from '@xylem/testkit';
+import { startCachingNginx } from '@xylem/testkit';
 import { get, HOSTS, pathFor, startCacheableApp } from '../../testing/cacheable-app.ts';
 
 /** Each of these makes nginx store a response. Without any header, `proxy_cache_valid` does. */
@@ -20,37 +15,10 @@ const INVITATIONS: readonly Record<string, string>[] = [
   { status: '404' },
 ];
 
-function nginxConfig(home: string, listen: string, upstreamPort: number): string {
-  const temporary = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map(
-    (kind) => `${kind}_temp_path ${home}/tmp;`,
-  );
-  return `daemon off; master_process off; pid ${home}/pid; events {}
-    http { access_log off; ${temporary.join(' ')} proxy_cache_path ${home}/cache keys_zone=cdn:1m;
-      server { listen ${listen}; location / {
-        proxy_pass http://127.0.0.1:${upstreamPort}; proxy_http_version 1.1; proxy_set_header Host $host;
-        proxy_cache cdn; proxy_cache_key $host$request_uri; proxy_cache_valid any 10m;
-      } } }`;
-}
-
 test('nginx caches a published host, and nothing of a protected app', { timeout: 900_000 }, async (t) => {
-  await installDebianPackages('nginx-light');
   const app = await startCacheableApp();
-  const [home, address] = [app.world.tempDir, await freeAddress()];
-  const port = Number(address.split(':')[1]);
-  writeFileSync(join(home, 'nginx.conf'), nginxConfig(home, address, app.proxy.ports.public));
-  const args = ['-e', join(home, 'error.log'), '-c', join(home, 'nginx.conf')];
-  const nginx = spawn(programPath('nginx', 'nginx-light'), args, { stdio: 'inherit' });
-  const exited = once(nginx, 'exit');
-  guardChild(nginx, home);
-  t.after(async () => {
-    nginx.kill();
-    await exited;
-    await app.close();
-  });
-  while ((await get(port, '/', { host: HOSTS.published }).catch(() => undefined)) === undefined) {
-    assert.equal(nginx.exitCode, null, 'nginx has exited');
-    await delay(20, undefined, { signal: t.signal });
-  }
+  const { port, stop } = await startCachingNginx(app.world.tempDir, app.proxy.ports.public);
+  t.after(() => stop().then(() => app.close()));
 
   for (const headers of INVITATIONS) {
     const [path, what] = [pathFor(headers), JSON.stringify(headers)];

@@ -5,6 +5,7 @@ import { markPrivate, removeCacheFields } from './caching.ts';
 import { addCorsHeaders } from './cors.ts';
 import { rewriteRedirect, toUpstreamUrl } from './redirects.ts';
 import type { AppRequest } from './types.ts';
+import { readAuthorizationKey } from '../../published/keys.ts';
 
 /** Headers that only the root proxy may set. Some apps treat `_` as `-`. */
 const PROXY_HEADER = /^(?:xylem|x[-_]forwarded|x[-_]real|forwarded)(?:[-_]|$)/i;
@@ -19,11 +20,11 @@ export interface ForwardedIdentity {
   readonly assertion: string;
 }
 
-/** Removes the session cookie and forged proxy headers from a request's headers or trailers. */
+/** Removes the session cookie, keys and forged proxy headers from a request's headers or trailers. */
 export function removeProxyFields(fields: HeaderList): HeaderList {
   return fields.flatMap((field): HeaderField[] => {
     const [name, value] = field;
-    if (PROXY_HEADER.test(name)) return [];
+    if (PROXY_HEADER.test(name) || readAuthorizationKey(field) !== undefined) return [];
     if (name.toLowerCase() !== 'cookie') return [field];
     const cookies = value.split(';');
     const others = cookies.filter((cookie) => !isSessionCookie(cookieName(cookie)));
@@ -68,12 +69,15 @@ function confineResponseFields(fields: HeaderList, request: AppRequest): HeaderL
 /** Returns the headers of a final response to send to the client. */
 export function buildClientResponseHeaders(fields: HeaderList, status: number, request: AppRequest): HeaderList {
   const headers = applyConfigured(confineResponseFields(fields, request), request.app.options?.responseHeaders);
+  if (request.published?.keys !== undefined)
+    return [...removeCacheFields(headers), ['Cache-Control', 'private, no-store']];
   return addCorsHeaders(request.published === undefined ? markPrivate(headers, status) : headers, request);
 }
 
 /** Returns the trailers, or the headers of an interim response, to send to the client. */
 export function buildClientResponseFields(fields: HeaderList, request: AppRequest): HeaderList {
-  return confineResponseFields(request.published === undefined ? removeCacheFields(fields) : fields, request);
+  const isPublic = request.published !== undefined && request.published.keys === undefined;
+  return confineResponseFields(isPublic ? fields : removeCacheFields(fields), request);
 }
 
 function cookieName(cookie: string): string {

@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto';
 import * as z from 'zod';
 import { sendSignedRequest, tryUntilSent } from '../joining/enrolment.ts';
 import type { HttpProxyResolver } from '../joining/enrolment.ts';
@@ -11,11 +12,25 @@ export function publicationLoginId(at: string): string {
   return `published ${at}`;
 }
 
+/** Starts every key of a published host, which tells it from the app's own credentials. */
+export const PUBLICATION_KEY_PREFIX = 'xylem_pk_';
+/** The path of a share link. The key follows as the fragment, which browsers send to no server. */
+export const SHARE_LINK_PATH = '/.xylem/key';
+
+/** A key has 256 random bits, so a fast hash is enough. */
+export function hashPublicationKey(secret: string): string {
+  return hash('sha256', secret);
+}
+
+const newKey = z.strictObject({ name: z.string().max(100), ttlSeconds: z.int().min(0) });
+export type NewPublicationKey = z.output<typeof newKey>;
+
 /** A request to publish a service, unpublish one, or only list them. It is signed as JSON. */
 export const publishRequestSchema = z.union([
   /** `at` is `25565`, `5353/udp`, `demo.apps.example`, or empty for a free port. `to` is the target to publish. */
-  z.strictObject({ at: z.string().max(100), to: z.string().max(200) }),
-  z.strictObject({ remove: z.string().max(100) }),
+  z.strictObject({ at: z.string().max(100), to: z.string().max(200), key: newKey.optional() }),
+  /** With `key`, only the key of that name is revoked. */
+  z.strictObject({ remove: z.string().max(100), key: z.string().max(100).optional() }),
   z.strictObject({}),
 ]);
 export type PublishRequest = z.output<typeof publishRequestSchema>;
@@ -27,7 +42,11 @@ const responseSchema = z.object({
   /** Where the service was published. Empty for other requests. */
   at: line,
   /** The user's published services. Administrators get those of all users. */
-  published: z.array(z.object({ at: line, to: line, user: line })),
+  published: z.array(
+    z.object({ at: line, to: line, user: line, keys: z.array(z.object({ name: line, expiresAt: line })).optional() }),
+  ),
+  /** The new key, if one was requested. */
+  secret: line.optional(),
 });
 export type PublishResponse = z.output<typeof responseSchema>;
 

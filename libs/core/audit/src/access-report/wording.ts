@@ -8,7 +8,12 @@ export const REPORT_SECTIONS = [
   { kind: 'standing', title: 'Standing access', note: 'has no end', isOptional: false },
   { kind: 'temporary', title: 'Temporary access', note: 'approved requests, and rules that expire', isOptional: false },
   { kind: 'requestable', title: 'Requestable access', note: 'needs an approval first', isOptional: false },
-  { kind: 'published', title: 'Published services', note: 'open to everyone, without a login', isOptional: true },
+  {
+    kind: 'published',
+    title: 'Published services',
+    note: 'open without a login, to everyone unless a key is named',
+    isOptional: true,
+  },
 ] as const;
 
 const CONDITIONS: ReadonlyMap<string, string> = new Map([
@@ -56,12 +61,13 @@ export function describeAccounts(
 }
 
 /** Lists what limits the access of a row, apart from its ports and its time. */
-export function describeConditions({ conditions, deniedTargets }: Row): readonly string[] {
+export function describeConditions({ conditions, deniedTargets, publishedKey }: Row): readonly string[] {
   const described = conditions.map(({ kind, maxAge, ports }) =>
     [CONDITIONS.get(kind) ?? kind, maxAge && `within ${maxAge}`, ports.length > 0 ? `on port ${ports.join(',')}` : '']
       .filter((part) => part !== '')
       .join(' '),
   );
+  if (publishedKey) described.push(`key ${publishedKey}`);
   return [...described, ...deniedTargets.map((target) => `not ${target}`)];
 }
 

@@ -103,6 +103,8 @@ export interface ReportRow {
   readonly request?: ApprovedRule['request'] | undefined;
   /** For `published`, the public port or host name. The row's user is the publisher. */
   readonly publishedAt?: string;
+  /** The name of the key that clients of the published host present. */
+  readonly publishedKey?: string;
   /** SSH accounts, in which `{user}` stands for a user's `ownAccounts`. */
   readonly accounts: readonly string[];
   readonly ports: readonly PortRange[];

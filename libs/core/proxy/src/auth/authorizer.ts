@@ -71,12 +71,14 @@ export interface DialAccessRequest extends Target {
 
 type PolicyPart = PolicyTexts &
   Pick<wire.Security, 'revision' | 'policyVersion' | 'groups' | 'published' | 'userLoginsDigest'> &
-  Partial<Pick<wire.Security, 'appsWithOptions' | 'appPins' | 'approvedRequests'>>;
+  Partial<Pick<wire.Security, 'appsWithOptions' | 'appPins' | 'approvedRequests' | 'keyedHosts'>>;
 
 /** A target that a user has published for access without a Xylem client. */
 export interface PublishedDial extends DialAccessRequest {
   /** The public port or host name. */
   readonly at: string;
+  /** If present, clients need one of these. */
+  readonly keys?: readonly wire.PublicationKey[];
 }
 
 /** Time within which agents normally have a policy that this root proxy has received. */
@@ -153,7 +155,7 @@ export class DialAuthorizer {
     if (revision < this.#revision) return false;
     this.#revision = revision;
     this.#version = Number(policyVersion);
-    const groupsText = JSON.stringify([groups, published, userLoginsDigest]);
+    const groupsText = JSON.stringify([groups, published, update.keyedHosts, userLoginsDigest]);
     this.#appPins = appPins;
     this.approvedRequests = update.approvedRequests ?? [];
     const areRulesNew = this.#texts === undefined || !hasSameTexts(this.#texts, update);
@@ -165,8 +167,10 @@ export class DialAuthorizer {
     this.#changed();
     if (areRulesNew) this.#read(update);
     if (isAppsNew) this.#readApps(appsWithOptions);
-    this.#publications = published.flatMap(({ at, user, target }) =>
-      target === undefined ? [] : { ...target, at, user },
+    const keyed =
+      update.keyedHosts?.flatMap(({ published: one, keys }) => (one === undefined ? [] : { ...one, keys })) ?? [];
+    this.#publications = [...published, ...keyed].flatMap(({ target, ...rest }) =>
+      target === undefined ? [] : { ...target, ...rest },
     );
     this.#checkPublications();
     return true;
@@ -204,9 +208,11 @@ export class DialAuthorizer {
     this.#hasLabelRules = this.#policy.rules.some(({ labels }) => labels !== undefined);
   }
 
-  /** Returns the earliest time after `nowMs` at which a rule expires, or Infinity. */
+  /** Returns the earliest time after `nowMs` at which a rule or a key expires, or Infinity. */
   findNextExpiry(nowMs: number): number {
-    return findNextExpiry(this.#policy, nowMs);
+    return this.#publications
+      .flatMap(({ keys = [] }) => keys.filter(({ expiresAtMs }) => expiresAtMs > nowMs))
+      .reduce((next, { expiresAtMs }) => Math.min(next, expiresAtMs), findNextExpiry(this.#policy, nowMs));
   }
 
   /** Removes the published targets whose rule has expired. */

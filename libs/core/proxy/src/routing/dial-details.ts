@@ -12,6 +12,7 @@ import type { registry } from '@xylem/wire/registry';
 export interface DialSummary extends Target {
   readonly user: string;
   readonly delegation?: Delegation | undefined;
+  readonly key?: { readonly name: string } | undefined;
   readonly userRequest: Pick<carry.UserRequest, 'who' | 'signature' | 'sshLogin'>;
   /** Set if this root proxy signs the dial, and so resumes the connection itself. */
   readonly reauthorize?: unknown;
@@ -66,6 +67,7 @@ export function describeDial(dial: DialSummary, { labels, approvedRequests }: Di
     path,
     grantOnly,
     delegate: dial.delegation?.name,
+    publishedKey: dial.key?.name,
     ...describeGrant(grant),
     // On a sealed lane, only the agent sees the dial.
     ...(seal === undefined ? describeOpenDial(dial) : { resumed: grant?.isResumed, standby: grant?.isStandby }),

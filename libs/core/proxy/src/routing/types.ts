@@ -28,6 +28,8 @@ export interface RouterDialRequest extends Target {
   readonly isRecorded?: boolean | undefined;
   /** Login ID of the access token, if one was used. Revoking the login closes the connection. */
   readonly login?: string;
+  /** The key that the client of a published host presented. */
+  readonly key?: { readonly name: string; readonly hash: string } | undefined;
   /** The revocation name of the root that signed that token. Distrusting the root closes the connection. */
   readonly tokenRoot?: string | undefined;
   /** The user's signature over this dial, for the leaf agent. */

@@ -657,7 +657,7 @@ export interface AccessReportNotice {
  * period, that holds while the `since` and `until` of the row, the user and the target all do; an empty one sets no limit.
  */
 export interface AccessReportRow {
-  /** `standing`, `temporary`, `requestable`, or `published` for a service that its user has opened to everyone. */
+  /** `standing`, `temporary`, `requestable`, or `published` for a service that its user has published. */
   kind: string;
   /** For an approved request, the rule under which it was made. */
   rule: string;
@@ -692,6 +692,8 @@ export interface AccessReportRow {
   /** The roles on a database node, and the databases for which the rule grants them. No databases means all. */
   databaseRoles: string[];
   databases: string[];
+  /** For `published`, the name of the key that clients must present. Empty if they need none. */
+  publishedKey: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -6840,6 +6842,7 @@ function createBaseAccessReportRow(): AccessReportRow {
     publishedAt: "",
     databaseRoles: [],
     databases: [],
+    publishedKey: "",
     _unknownFields: {},
   };
 }
@@ -6917,6 +6920,9 @@ export const AccessReportRow: MessageFns<AccessReportRow> = {
     }
     for (const v of message.databases) {
       writer.uint32(194).string(v!);
+    }
+    if (message.publishedKey !== "") {
+      writer.uint32(202).string(message.publishedKey);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -7134,6 +7140,14 @@ export const AccessReportRow: MessageFns<AccessReportRow> = {
             message.databases.push(reader.string());
             continue;
           }
+          case 25: {
+            if (tag !== 202) {
+              break;
+            }
+
+            message.publishedKey = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7183,6 +7197,7 @@ export const AccessReportRow: MessageFns<AccessReportRow> = {
     message.publishedAt = object.publishedAt ?? "";
     message.databaseRoles = object.databaseRoles?.map((e) => e) || [];
     message.databases = object.databases?.map((e) => e) || [];
+    message.publishedKey = object.publishedKey ?? "";
     return message;
   },
 };

@@ -289,6 +289,16 @@ export interface Publication {
   /** The node and port, such as `web.berlin:80`. */
   to: string;
   user: string;
+  /** Whether clients need a key. It stays true when the last key is revoked. */
+  requiresKey: boolean;
+  keys: PublicationKey[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface PublicationKey {
+  name: string;
+  /** In RFC 3339 format. */
+  expiresAt: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -329,6 +339,35 @@ export interface UnpublishRequest {
 }
 
 export interface UnpublishResponse {
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface CreatePublicationKeyRequest {
+  /** As in Publication. */
+  at: string;
+  to: string;
+  name: string;
+  /** The lifetime, at most 366 days. 0 selects 90 days. */
+  ttlSeconds: number;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface CreatePublicationKeyResponse {
+  publication?:
+    | Publication
+    | undefined;
+  /** The key. It cannot be shown again. */
+  secret: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RevokePublicationKeyRequest {
+  at: string;
+  name: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RevokePublicationKeyResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3316,7 +3355,7 @@ export const ListRequestableNodesResponse: MessageFns<ListRequestableNodesRespon
 };
 
 function createBasePublication(): Publication {
-  return { at: "", to: "", user: "", _unknownFields: {} };
+  return { at: "", to: "", user: "", requiresKey: false, keys: [], _unknownFields: {} };
 }
 
 export const Publication: MessageFns<Publication> = {
@@ -3329,6 +3368,12 @@ export const Publication: MessageFns<Publication> = {
     }
     if (message.user !== "") {
       writer.uint32(26).string(message.user);
+    }
+    if (message.requiresKey !== false) {
+      writer.uint32(32).bool(message.requiresKey);
+    }
+    for (const v of message.keys) {
+      PublicationKey.encode(v!, writer.uint32(42).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3378,6 +3423,22 @@ export const Publication: MessageFns<Publication> = {
             message.user = reader.string();
             continue;
           }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.requiresKey = reader.bool();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.keys.push(PublicationKey.decode(reader, reader.uint32()));
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3406,6 +3467,91 @@ export const Publication: MessageFns<Publication> = {
     message.at = object.at ?? "";
     message.to = object.to ?? "";
     message.user = object.user ?? "";
+    message.requiresKey = object.requiresKey ?? false;
+    message.keys = object.keys?.map((e) => PublicationKey.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBasePublicationKey(): PublicationKey {
+  return { name: "", expiresAt: "", _unknownFields: {} };
+}
+
+export const PublicationKey: MessageFns<PublicationKey> = {
+  encode(message: PublicationKey, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.expiresAt !== "") {
+      writer.uint32(18).string(message.expiresAt);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PublicationKey {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePublicationKey();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.expiresAt = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<PublicationKey>, I>>(base?: I): PublicationKey {
+    return PublicationKey.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<PublicationKey>, I>>(object: I): PublicationKey {
+    const message = createBasePublicationKey();
+    message.name = object.name ?? "";
+    message.expiresAt = object.expiresAt ?? "";
     return message;
   },
 };
@@ -3874,6 +4020,340 @@ export const UnpublishResponse: MessageFns<UnpublishResponse> = {
   },
 };
 
+function createBaseCreatePublicationKeyRequest(): CreatePublicationKeyRequest {
+  return { at: "", to: "", name: "", ttlSeconds: 0, _unknownFields: {} };
+}
+
+export const CreatePublicationKeyRequest: MessageFns<CreatePublicationKeyRequest> = {
+  encode(message: CreatePublicationKeyRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.at !== "") {
+      writer.uint32(10).string(message.at);
+    }
+    if (message.to !== "") {
+      writer.uint32(18).string(message.to);
+    }
+    if (message.name !== "") {
+      writer.uint32(26).string(message.name);
+    }
+    if (message.ttlSeconds !== 0) {
+      writer.uint32(32).uint32(message.ttlSeconds);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CreatePublicationKeyRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCreatePublicationKeyRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.at = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.to = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.ttlSeconds = reader.uint32();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<CreatePublicationKeyRequest>, I>>(base?: I): CreatePublicationKeyRequest {
+    return CreatePublicationKeyRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<CreatePublicationKeyRequest>, I>>(object: I): CreatePublicationKeyRequest {
+    const message = createBaseCreatePublicationKeyRequest();
+    message.at = object.at ?? "";
+    message.to = object.to ?? "";
+    message.name = object.name ?? "";
+    message.ttlSeconds = object.ttlSeconds ?? 0;
+    return message;
+  },
+};
+
+function createBaseCreatePublicationKeyResponse(): CreatePublicationKeyResponse {
+  return { publication: undefined, secret: "", _unknownFields: {} };
+}
+
+export const CreatePublicationKeyResponse: MessageFns<CreatePublicationKeyResponse> = {
+  encode(message: CreatePublicationKeyResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.publication !== undefined) {
+      Publication.encode(message.publication, writer.uint32(10).fork()).join();
+    }
+    if (message.secret !== "") {
+      writer.uint32(18).string(message.secret);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): CreatePublicationKeyResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseCreatePublicationKeyResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.publication = Publication.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.secret = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<CreatePublicationKeyResponse>, I>>(base?: I): CreatePublicationKeyResponse {
+    return CreatePublicationKeyResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<CreatePublicationKeyResponse>, I>>(object: I): CreatePublicationKeyResponse {
+    const message = createBaseCreatePublicationKeyResponse();
+    message.publication = (object.publication !== undefined && object.publication !== null)
+      ? Publication.fromPartial(object.publication)
+      : undefined;
+    message.secret = object.secret ?? "";
+    return message;
+  },
+};
+
+function createBaseRevokePublicationKeyRequest(): RevokePublicationKeyRequest {
+  return { at: "", name: "", _unknownFields: {} };
+}
+
+export const RevokePublicationKeyRequest: MessageFns<RevokePublicationKeyRequest> = {
+  encode(message: RevokePublicationKeyRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.at !== "") {
+      writer.uint32(10).string(message.at);
+    }
+    if (message.name !== "") {
+      writer.uint32(18).string(message.name);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RevokePublicationKeyRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRevokePublicationKeyRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.at = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<RevokePublicationKeyRequest>, I>>(base?: I): RevokePublicationKeyRequest {
+    return RevokePublicationKeyRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<RevokePublicationKeyRequest>, I>>(object: I): RevokePublicationKeyRequest {
+    const message = createBaseRevokePublicationKeyRequest();
+    message.at = object.at ?? "";
+    message.name = object.name ?? "";
+    return message;
+  },
+};
+
+function createBaseRevokePublicationKeyResponse(): RevokePublicationKeyResponse {
+  return { _unknownFields: {} };
+}
+
+export const RevokePublicationKeyResponse: MessageFns<RevokePublicationKeyResponse> = {
+  encode(message: RevokePublicationKeyResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RevokePublicationKeyResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRevokePublicationKeyResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<RevokePublicationKeyResponse>, I>>(base?: I): RevokePublicationKeyResponse {
+    return RevokePublicationKeyResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<RevokePublicationKeyResponse>, I>>(_: I): RevokePublicationKeyResponse {
+    const message = createBaseRevokePublicationKeyResponse();
+    return message;
+  },
+};
+
 /** What users do for themselves. Served by registries to every user, who is identified by the certificate of a login. */
 export type UserServiceService = typeof UserServiceService;
 export const UserServiceService = {
@@ -4056,6 +4536,30 @@ export const UserServiceService = {
     responseSerialize: (value: UnpublishResponse): Buffer => Buffer.from(UnpublishResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): UnpublishResponse => UnpublishResponse.decode(value),
   },
+  /** Creates a key for a host name, which is from then on served only to clients with a key. Publishes it if necessary. */
+  createPublicationKey: {
+    path: "/xylem.admin.v1.UserService/CreatePublicationKey" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: CreatePublicationKeyRequest): Buffer =>
+      Buffer.from(CreatePublicationKeyRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): CreatePublicationKeyRequest => CreatePublicationKeyRequest.decode(value),
+    responseSerialize: (value: CreatePublicationKeyResponse): Buffer =>
+      Buffer.from(CreatePublicationKeyResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): CreatePublicationKeyResponse => CreatePublicationKeyResponse.decode(value),
+  },
+  /** Revokes a key and closes its connections. Administrators may revoke those of all users. */
+  revokePublicationKey: {
+    path: "/xylem.admin.v1.UserService/RevokePublicationKey" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: RevokePublicationKeyRequest): Buffer =>
+      Buffer.from(RevokePublicationKeyRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): RevokePublicationKeyRequest => RevokePublicationKeyRequest.decode(value),
+    responseSerialize: (value: RevokePublicationKeyResponse): Buffer =>
+      Buffer.from(RevokePublicationKeyResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): RevokePublicationKeyResponse => RevokePublicationKeyResponse.decode(value),
+  },
 } as const;
 
 export interface UserServiceServer extends UntypedServiceImplementation {
@@ -4091,6 +4595,10 @@ export interface UserServiceServer extends UntypedServiceImplementation {
   publish: handleUnaryCall<PublishRequest, PublishResponse>;
   /** Removes a publication of the caller. Administrators may remove those of all users. */
   unpublish: handleUnaryCall<UnpublishRequest, UnpublishResponse>;
+  /** Creates a key for a host name, which is from then on served only to clients with a key. Publishes it if necessary. */
+  createPublicationKey: handleUnaryCall<CreatePublicationKeyRequest, CreatePublicationKeyResponse>;
+  /** Revokes a key and closes its connections. Administrators may revoke those of all users. */
+  revokePublicationKey: handleUnaryCall<RevokePublicationKeyRequest, RevokePublicationKeyResponse>;
 }
 
 type Builtin = Date | Function | Uint8Array | string | number | boolean | bigint | undefined;

@@ -321,6 +321,8 @@ export interface Security {
     | undefined;
   /** Published ports and host names. */
   published: Published[];
+  /** The host names that need a key. `published` leaves them out, because older root proxies would serve them to anyone. */
+  keyedHosts: KeyedHost[];
   /** The apps that use HTTPS or options, as JSON. `policy` leaves them out, so that older root proxies can still read it. */
   appsWithOptions: string;
   appPins: AppPin[];
@@ -435,6 +437,21 @@ export interface Published {
   at: string;
   target?: Target | undefined;
   user: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface KeyedHost {
+  published?: Published | undefined;
+  keys: PublicationKey[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface PublicationKey {
+  name: string;
+  /** SHA-256 of the key, in lower-case hex. */
+  hash: string;
+  /** Unix time. */
+  expiresAtMs: number;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3216,6 +3233,7 @@ function createBaseSecurity(): Security {
     pageCertificate: undefined,
     browserKeys: undefined,
     published: [],
+    keyedHosts: [],
     appsWithOptions: "",
     appPins: [],
     temporaryRules: undefined,
@@ -3269,6 +3287,9 @@ export const Security: MessageFns<Security> = {
     }
     for (const v of message.published) {
       Published.encode(v!, writer.uint32(90).fork()).join();
+    }
+    for (const v of message.keyedHosts) {
+      KeyedHost.encode(v!, writer.uint32(98).fork()).join();
     }
     if (message.appsWithOptions !== "") {
       writer.uint32(162).string(message.appsWithOptions);
@@ -3401,6 +3422,14 @@ export const Security: MessageFns<Security> = {
             message.published.push(Published.decode(reader, reader.uint32()));
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.keyedHosts.push(KeyedHost.decode(reader, reader.uint32()));
+            continue;
+          }
           case 20: {
             if (tag !== 162) {
               break;
@@ -3516,6 +3545,7 @@ export const Security: MessageFns<Security> = {
       ? BrowserKeys.fromPartial(object.browserKeys)
       : undefined;
     message.published = object.published?.map((e) => Published.fromPartial(e)) || [];
+    message.keyedHosts = object.keyedHosts?.map((e) => KeyedHost.fromPartial(e)) || [];
     message.appsWithOptions = object.appsWithOptions ?? "";
     message.appPins = object.appPins?.map((e) => AppPin.fromPartial(e)) || [];
     message.temporaryRules = object.temporaryRules ?? undefined;
@@ -4283,6 +4313,186 @@ export const Published: MessageFns<Published> = {
       ? Target.fromPartial(object.target)
       : undefined;
     message.user = object.user ?? "";
+    return message;
+  },
+};
+
+function createBaseKeyedHost(): KeyedHost {
+  return { published: undefined, keys: [], _unknownFields: {} };
+}
+
+export const KeyedHost: MessageFns<KeyedHost> = {
+  encode(message: KeyedHost, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.published !== undefined) {
+      Published.encode(message.published, writer.uint32(10).fork()).join();
+    }
+    for (const v of message.keys) {
+      PublicationKey.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): KeyedHost {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseKeyedHost();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.published = Published.decode(reader, reader.uint32());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.keys.push(PublicationKey.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<KeyedHost>, I>>(base?: I): KeyedHost {
+    return KeyedHost.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<KeyedHost>, I>>(object: I): KeyedHost {
+    const message = createBaseKeyedHost();
+    message.published = (object.published !== undefined && object.published !== null)
+      ? Published.fromPartial(object.published)
+      : undefined;
+    message.keys = object.keys?.map((e) => PublicationKey.fromPartial(e)) || [];
+    return message;
+  },
+};
+
+function createBasePublicationKey(): PublicationKey {
+  return { name: "", hash: "", expiresAtMs: 0, _unknownFields: {} };
+}
+
+export const PublicationKey: MessageFns<PublicationKey> = {
+  encode(message: PublicationKey, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.name !== "") {
+      writer.uint32(10).string(message.name);
+    }
+    if (message.hash !== "") {
+      writer.uint32(18).string(message.hash);
+    }
+    if (message.expiresAtMs !== 0) {
+      writer.uint32(25).double(message.expiresAtMs);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): PublicationKey {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBasePublicationKey();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.name = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.hash = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 25) {
+              break;
+            }
+
+            message.expiresAtMs = reader.double();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<PublicationKey>, I>>(base?: I): PublicationKey {
+    return PublicationKey.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<PublicationKey>, I>>(object: I): PublicationKey {
+    const message = createBasePublicationKey();
+    message.name = object.name ?? "";
+    message.hash = object.hash ?? "";
+    message.expiresAtMs = object.expiresAtMs ?? 0;
     return message;
   },
 };

@@ -1,0 +1,39 @@
+/** The opening for published hosts with keys. */
+import type { Step } from '../oracle/steps.ts';
+import { ALICE, EVERYTHING, join, open, policy } from './phrases.ts';
+
+const HOST = { login: ALICE, place: 'published-host' } as const;
+const add = (key: string): Step => ({ do: 'publish', ...HOST, target: 'web:http', key });
+const visit = (key: string): Step => open('published-host', key, 'web:http');
+const stay = (key: string, keep = key): Step => open('published-host', key, 'web:http', { keep });
+const KEYS = ['hook', 'phone', 'link', 'spare'];
+
+export const KEY_OPENINGS = {
+  'publication-keys': [
+    policy([EVERYTHING]),
+    ...join(ALICE, 'dev'),
+    { do: 'publish', ...HOST, target: 'web:http' },
+    stay('', 'anonymous'),
+    ...KEYS.flatMap((key) => [add(key), visit(key), stay(key)]),
+    visit(''),
+    visit('wrong'),
+    { do: 'unpublish', ...HOST, key: 'hook' },
+    { do: 'backUp' },
+    { do: 'apply', change: { do: 'unpublish', ...HOST, key: 'phone' } },
+    { do: 'unpublish', ...HOST, key: 'link' },
+    ...KEYS.map(visit),
+    { do: 'restore' },
+    ...['', ...KEYS].map(visit),
+    stay('spare', 'by-rule'),
+    policy([]),
+    visit('spare'),
+    policy([EVERYTHING]),
+    { do: 'unpublish', ...HOST, key: 'spare' },
+    visit(''),
+    add('hook'),
+    stay('hook', 'of-user'),
+    { do: 'disableUser', user: 'alice' },
+    { do: 'enableUser', user: 'alice' },
+    visit('hook'),
+  ],
+} satisfies Record<string, readonly Step[]>;

@@ -1,0 +1,194 @@
+/** curl, git and Chromium use the keys of a published host, directly and behind a caching nginx. */
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { createServer, request } from 'node:http';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { after, before, test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
+import { openBrowser } from '@xylem/e2e-kit/browser';
+import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import { programOutput, runToCompletion } from '@xylem/e2e-kit/running-demo';
+import { serveSite, writeSite } from '@xylem/e2e-kit/static-site';
+import { startCachingNginx } from '@xylem/testkit';
+
+const LIMIT = { timeout: 120_000 };
+const HOST = 'ci.apps.localhost';
+const POLICY = `admins: [tester]
+rules: [{ name: all, allow: [tester], sites: ['*'], nodes: ['*'], publish: ['*.apps.localhost', 20000-20099] }]`;
+const seen = [];
+const secrets = [];
+let deployment: JoinedDeployment;
+let [root, port] = ['', 0];
+let app, nginx, hook;
+
+const xylem = (line: string, input = '') =>
+  deployment.xylem([...line.split(' '), '--root', root, '--identity-dir', deployment.userDir], input);
+const url = (at = port, host = HOST) => `http://${host}:${at}`;
+const curl = (...args: string[]) => programOutput('curl', ['-sS', '--noproxy', '*', '-w', ' %{http_code}', ...args]);
+const withKey = (secret: string, host = HOST) => curl('-H', `Xylem-Key: ${secret}`, url(port, host));
+
+async function addKey(flags: string, host = HOST) {
+  const { out, err, status } = await xylem(`publish ${host}:app.berlin:80 --json --key ${flags}`);
+  assert.equal(status, 0, err);
+  const { key } = JSON.parse(out);
+  secrets.push(key.secret);
+  for (const signal = AbortSignal.timeout(30_000); !(await withKey(key.secret, host)).startsWith('private');)
+    await delay(200, undefined, { signal });
+  return key;
+}
+
+async function openWebSocket(secret: string) {
+  const headers = { host: HOST, 'xylem-key': secret, connection: 'upgrade', upgrade: 'websocket' };
+  const [, socket] = await once(request({ host: '127.0.0.1', port, headers }).end(), 'upgrade');
+  const closed = new Promise((resolve) => socket.on('error', resolve).on('close', resolve).resume());
+  return { socket, closed };
+}
+
+before(
+  async () => {
+    deployment = await JoinedDeployment.create({ certificateTtlMs: 3_600_000, policy: POLICY, isAudited: true });
+    writeSite(join(deployment.directory, 'site'), '', '');
+    const files = serveSite(join(deployment.directory, 'site'));
+    app = createServer((incoming, response) => {
+      seen.push({ url: incoming.url, ...incoming.headers });
+      response.setHeader('cache-control', 'public, max-age=600').setHeader('x-accel-expires', '600');
+      if (incoming.url.startsWith('/repo.git')) files.emit('request', incoming, response);
+      else void text(incoming).then((body) => response.setHeader('content-type', 'text/html').end(`private${body}`));
+    }).on('upgrade', (_, socket) => {
+      socket.write('HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n');
+      socket.on('error', () => undefined).pipe(socket);
+    });
+    await once(app.listen(0, '127.0.0.1'), 'listening');
+    await deployment.startRegistry();
+    root = (await deployment.startProxy('p1')).addresses.public;
+    port = Number(root.split(':')[1]);
+    await deployment.joinAgent('berlin', 'a1', root);
+    await deployment.startAgent('berlin', 'a1', root, {
+      nodes: [{ name: 'app', port: 80, address: `127.0.0.1:${app.address().port}` }],
+    });
+    nginx = await startCachingNginx(deployment.directory, port);
+    hook = (await addKey('hook')).secret;
+  },
+  { timeout: 600_000 },
+);
+after(async () => {
+  await nginx?.stop();
+  await deployment.close();
+  app.close();
+});
+
+test('curl and git present a key in each form, and nginx serves nothing of it to others', LIMIT, async () => {
+  for (const at of [port, nginx.port]) {
+    for (const form of [`-HXylem-Key: ${hook}`, `-HAuthorization: Bearer ${hook}`, `-uany:${hook}`, `-u${hook}:`]) {
+      assert.equal(await curl(form, '-d', ' push', url(at)), 'private push 200');
+      assert.match(await curl(form, '-i', url(at)), /^Cache-Control: private, no-store\r$/m);
+      assert.equal(seen.at(-1).authorization, undefined);
+      assert.match(await curl(url(at)), /needs a key.* 401$/s);
+    }
+    await curl('-H', `Xylem-Key: ${hook}`, '-H', 'Authorization: Bearer of-the-app', url(at));
+    assert.equal(seen.at(-1).authorization, 'Bearer of-the-app');
+    const clone = (key: string) =>
+      runToCompletion('git', [
+        '-c',
+        'http.proxy=',
+        'clone',
+        `${url(at, `git:${key}@${HOST}`)}/repo.git`,
+        join(deployment.directory, `clone-${at}`),
+      ]);
+    assert.match((await clone('wrong')).stderr, /Authentication failed/);
+    assert.equal((await clone(hook)).code, 0);
+    assert.match(readFileSync(join(deployment.directory, `clone-${at}/package.json`), 'utf8'), /greeting/);
+  }
+});
+
+test('a share link survives a preview, signs Chromium in, and stops when its key is revoked', LIMIT, async (t) => {
+  const { pathname, hash } = new URL((await addKey('guest')).link);
+  const browser = await openBrowser();
+  t.after(() => browser.close());
+  let page;
+  for (const at of [port, nginx.port]) {
+    assert.doesNotMatch(await curl('-i', `${url(at)}${pathname}${hash}`), /set-cookie|private/i);
+    page = await browser.newPage();
+    await page.goto(`${url(at)}${pathname}?utm_source=chat${hash}`);
+    await page.getByText('private').waitFor();
+    assert.deepEqual([page.url(), await page.evaluate('document.cookie + document.referrer')], [`${url(at)}/`, '']);
+    assert.match(await curl(url(at)), / 401$/);
+  }
+  const { closed } = await openWebSocket(hash.slice(1));
+  assert.equal((await xylem(`publish rm ${HOST} --key guest`)).out, `revoked the key guest of ${HOST}\n`);
+  await closed;
+  assert.equal((await page.reload()).status(), 401);
+  await page.goto(`${url()}${pathname}${hash}`);
+  await page.getByText('has expired or was revoked').waitFor();
+});
+
+test("a key's WebSockets close when it expires, and those of other keys stay", LIMIT, async () => {
+  const other = await openWebSocket(hook);
+  const { secret, expiresAt } = await addKey('brief --for 5s');
+  await (
+    await openWebSocket(secret)
+  ).closed;
+  assert.ok(Date.now() >= Date.parse(expiresAt));
+  assert.match(await withKey(secret), / 401$/);
+  other.socket.end('still here');
+  assert.equal(String(await once(other.socket, 'data')), 'still here');
+});
+
+test('A246: a key opens no other host, works for no other site, and cannot be guessed at speed', LIMIT, async () => {
+  const { secret } = await addKey('hook', 'other.apps.localhost');
+  const requests = seen.length;
+  for (const ambient of [`-bxylem=${hook}`, `-ux:${hook}`])
+    assert.match(await curl(ambient, '-H', 'Origin: https://other.apps.localhost', '-d', 'x', url()), / 403$/);
+  for (const path of ['/.xylem/key/../../', '/.xylem/enter', `/?key=${hook}`])
+    assert.match(await curl('--path-as-is', `${url()}${path}`), / 401$/);
+  const guesses = await curl('-H', `Xylem-Key: ${hook}`, `${url(port, 'other.apps.localhost')}/[1-40]`);
+  assert.match(guesses, / 401.* 429/s);
+  assert.equal(seen.length, requests);
+  assert.equal(await withKey(secret, 'other.apps.localhost'), 'private 200');
+});
+
+test('no command opens a host with keys by accident', LIMIT, async () => {
+  for (const [line, problem] of [
+    [`${HOST}:app.berlin:80`, /needs a key; .*publish rm/],
+    [`${HOST}:echo.berlin:7 --key new`, /leads to app.berlin:80/],
+    [`${HOST}:app.berlin:80 --key hook`, /already has the key hook/],
+    [`${HOST}:app.berlin:80 --key new --for 400d`, /at most 366d/],
+    ['new.apps.localhost:app.berlin:80 --key=', /invalid key name/],
+    ['app.berlin:80 --key new', /a port cannot have keys/],
+    [`rm ${HOST} --key=`, /no key of that name/],
+  ] as const)
+    assert.match((await xylem(`publish ${line}`)).err, problem);
+  const apply = async (more: string) => {
+    const file = `{ kind: Publication, name: other.apps.localhost, user: tester, to: 'app.berlin:80', ${more} }`;
+    const { status, out, err } = await xylem('apply -', file);
+    assert.equal(status, 0, err);
+    return out + err;
+  };
+  assert.match(await apply(''), /add keys: \[hook\]/);
+  assert.match(await apply('keys: []'), /with the key hook/);
+  assert.match(await apply('keys: [hook]'), /has no key hook/);
+  assert.match((await xylem('export')).out, /name: other.apps.localhost\n.*\n.*\nkeys: \[\]\n/);
+  assert.match((await xylem('publish ls')).out, /other.apps.localhost.* nobody/);
+});
+
+test('A247: keys appear by name, and their secrets in no log, file or request to the app', LIMIT, async () => {
+  const { out: audit } = await xylem('audit --limit 1000');
+  assert.match(audit, /tester \(key hook\) .*app.berlin:80/);
+  assert.match(audit, /revoked key guest/);
+  assert.match(audit, /anonymous \(key brief\) .*expired key/);
+  const { out: report } = await xylem('access report');
+  assert.match(report, /key hook .* ci.apps.localhost/);
+  assert.doesNotMatch(report, /key (guest|brief)/);
+  assert.doesNotMatch(JSON.stringify([seen, deployment.recorder.lines]), /xylem_pk_/);
+  const found = await runToCompletion('grep', [
+    '-rlF',
+    '--exclude-dir=clone-*',
+    secrets.join('\n'),
+    deployment.directory,
+  ]);
+  // nginx logs the user name of Basic credentials, which is why the manual puts the key in the password.
+  assert.deepEqual(found.stdout.split('\n'), [join(deployment.directory, 'access.log'), '']);
+  assert.ok(!readFileSync(join(deployment.directory, 'access.log'), 'utf8').includes(secrets[1]), 'the share link');
+});

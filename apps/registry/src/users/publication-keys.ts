@@ -1,0 +1,93 @@
+/** The keys of a user's published hosts. */
+import { randomBytes } from 'node:crypto';
+import { PUBLICATION_KEY_PREFIX, hashPublicationKey } from '@xylem/api';
+import type { NewPublicationKey } from '@xylem/api';
+import { formatTarget, isName, parsePort } from '@xylem/base';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { MAX_PUBLISHED } from './user-record.ts';
+import type { PublicationRecord } from './user-record.ts';
+
+type PublicationKey = NonNullable<PublicationRecord['keys']>[number];
+
+const DAY_SECONDS = 86_400;
+const DEFAULT_DAYS = 90;
+const MAX_DAYS = 366;
+const MAX_KEYS_PER_USER = 100;
+
+/** Throws a RegistryRequestError if the request is invalid. */
+export function createPublicationKey(
+  at: string,
+  { name, ttlSeconds }: NewPublicationKey,
+): { readonly secret: string; readonly record: PublicationKey } {
+  assertSupportsKeys(at);
+  if (!isName(name))
+    throw new RegistryRequestError(
+      'invalid',
+      `invalid key name ${JSON.stringify(name)}; use up to 63 characters of a-z, 0-9 and -`,
+    );
+  if (ttlSeconds > MAX_DAYS * DAY_SECONDS)
+    throw new RegistryRequestError('invalid', `a key lasts at most ${MAX_DAYS}d`);
+  const secret = `${PUBLICATION_KEY_PREFIX}${randomBytes(32).toString('hex')}`;
+  const sinceMs = Date.now();
+  const expiresAtMs = (Math.ceil(sinceMs / 1_000) + (ttlSeconds || DEFAULT_DAYS * DAY_SECONDS)) * 1_000;
+  return { secret, record: { name, hash: hashPublicationKey(secret), sinceMs, expiresAtMs } };
+}
+
+export function assertSupportsKeys(at: string): void {
+  if (at === '' || parsePort(at) !== undefined)
+    throw new RegistryRequestError(
+      'invalid',
+      'a port cannot have keys; publish under a host name, such as hooks.apps.example',
+    );
+}
+
+/**
+ * Adds a publication, or its keys to the host that has keys already. Such a host is never replaced, which would open it
+ * to anyone or make its keys valid for another target. Throws a RegistryRequestError.
+ */
+export function addPublication(own: readonly PublicationRecord[], wanted: PublicationRecord): PublicationRecord[] {
+  const earlier = own.find(({ at }) => at === wanted.at);
+  const added = earlier?.keys === undefined ? wanted : addKeys(earlier, wanted);
+  const all = [...own.filter((each) => each !== earlier), added];
+  if (all.length > MAX_PUBLISHED) {
+    const problem = `you have already published ${MAX_PUBLISHED} ports and host names, which is the limit`;
+    throw new RegistryRequestError('invalid', problem, 'remove one with: xylem publish rm');
+  }
+  if (all.flatMap(({ keys = [] }) => keys).length > MAX_KEYS_PER_USER)
+    throw new RegistryRequestError(
+      'invalid',
+      `a user can have at most ${MAX_KEYS_PER_USER} keys; revoke one with: xylem publish rm <host> --key <name>`,
+    );
+  return all;
+}
+
+function addKeys(earlier: PublicationRecord, { at, keys, ...target }: PublicationRecord): PublicationRecord {
+  const to = formatTarget(earlier);
+  if (keys === undefined || formatTarget(target) !== to)
+    throw new RegistryRequestError(
+      'exists',
+      `${at} leads to ${to} and needs a key; to change either, first run: xylem publish rm ${at}`,
+    );
+  const kept = earlier.keys?.filter(({ expiresAtMs }) => expiresAtMs > Date.now()) ?? [];
+  const taken = kept.find(({ name }) => keys.some((key) => key.name === name))?.name;
+  if (taken === undefined) return { ...earlier, keys: [...kept, ...keys] };
+  throw new RegistryRequestError(
+    'exists',
+    `${at} already has the key ${taken}; choose another name, or revoke it: xylem publish rm ${at} --key ${taken}`,
+  );
+}
+
+/** Returns the details of an audit event. `keysOnly` tells a restore that the publication itself stays. */
+export function describeKeyChange(
+  before: PublicationRecord | undefined,
+  after: PublicationRecord | undefined,
+): Readonly<Record<string, string | boolean>> {
+  const subtract = (all: readonly PublicationKey[] = [], some: readonly PublicationKey[] = []): string =>
+    all.flatMap(({ name, hash }) => (some.some((key) => key.hash === hash) ? [] : name)).join(' ');
+  const details = {
+    addedKeys: subtract(after?.keys, before?.keys),
+    revokedKeys: subtract(before?.keys, after?.keys),
+    keysOnly: before?.keys !== undefined && before.sinceMs === after?.sinceMs,
+  };
+  return Object.fromEntries(Object.entries(details).filter(([, value]) => value));
+}

@@ -1,0 +1,133 @@
+/** Authenticates requests for published hosts that need a key, and turns a share link into a cookie. */
+import { hash } from 'node:crypto';
+import { Readable } from 'node:stream';
+import { SHARE_LINK_PATH } from '@xylem/api';
+import type { AuditLog } from '@xylem/audit';
+import { RateQuota } from '@xylem/base';
+import type { PublishedDial } from '@xylem/proxy/auth/authorizer';
+import { HttpStatusError } from '@xylem/proxy/http/http-error';
+import { addressLimitKey } from '@xylem/service';
+import type { registry } from '@xylem/wire/registry';
+import { formatSessionCookie, splitCookies } from '../../auth/cookies.ts';
+import { findKey, readAuthorizationKey } from '../../published/keys.ts';
+import { isForbiddenCrossOrigin } from './cors.ts';
+import type { AppRequest } from './types.ts';
+
+const WRONG_KEYS = { perSecond: 0.2, burst: 20 };
+const MAX_TRACKED = 10_000;
+const INVALID =
+  'This key or link is wrong, has expired or was revoked. Ask the person who gave it to you for a new one.';
+const MISSING =
+  'This site needs a key. Open your share link, or send the key in the Xylem-Key header or as a password.';
+
+const SCRIPT = `const key = location.hash.slice(1);
+history.replaceState(null, '', location.pathname);
+onhashchange = () => location.reload();
+const show = (text) => (document.querySelector('p').textContent = text);
+fetch(location.pathname, { method: 'POST', headers: { 'Xylem-Key': key } }).then(
+  async (response) => (response.ok ? location.replace('/') : show(await response.text())),
+  () => show('The site cannot be reached. Open the link again.'),
+);`;
+const STYLE =
+  'html { color-scheme: light dark; font: 1rem/1.5 system-ui } p { max-width: 32em; margin: 20vh auto; padding: 1em }';
+const PAGE = Buffer.from(`<!doctype html><html lang="en"><meta name="viewport" content="width=device-width">
+<title>Shared link</title><style>${STYLE}</style>
+<p role="status">Opening the link. <noscript>This needs JavaScript.</noscript></p><script>${SCRIPT}</script>`);
+const allow = (code: string): string => `'sha256-${hash('sha256', code, 'base64')}'`;
+const PAGE_HEADERS = [
+  ['Content-Type', 'text/html; charset=utf-8'],
+  [
+    'Content-Security-Policy',
+    `default-src 'none'; script-src ${allow(SCRIPT)}; style-src ${allow(STYLE)}; connect-src 'self'; frame-ancestors 'none'`,
+  ],
+  ['Referrer-Policy', 'no-referrer'],
+  ['Cache-Control', 'no-store'],
+] as const;
+
+/** Mail and chat programs add tracking parameters to links. */
+export function isShareLink({ path }: AppRequest): boolean {
+  return path.split('?', 1)[0] === SHARE_LINK_PATH;
+}
+
+export class KeyAuthenticator {
+  readonly #audit: Pick<AuditLog, 'record'>;
+  readonly #byAddress = new RateQuota(WRONG_KEYS, MAX_TRACKED);
+  /** Keeps clients with many addresses from flooding the audit log. */
+  readonly #auditedByHost = new RateQuota(WRONG_KEYS, MAX_TRACKED);
+
+  constructor(audit: Pick<AuditLog, 'record'>) {
+    this.#audit = audit;
+  }
+
+  /** Returns the request's key. Throws an HttpStatusError. */
+  authenticate(request: AppRequest, published: PublishedDial): registry.PublicationKey {
+    const { headers, fields } = request.exchange;
+    const cookie = splitCookies(headers).own;
+    const authorization = fields.map(readAuthorizationKey).find(Boolean) ?? '';
+    const bearer = /^bearer /i.test(headers.authorization ?? '') ? authorization : '';
+    const explicit = String(headers['xylem-key'] ?? '') || bearer;
+    // A browser adds its cookie and Basic credentials to the requests of other sites too.
+    if (explicit === '' && isForbiddenCrossOrigin(request))
+      throw new HttpStatusError(
+        403,
+        'Other sites cannot use this one. Programs must send the key in the Xylem-Key header.',
+      );
+    // git sends credentials only after a Basic challenge, which would hide the message behind a browser's password prompt.
+    const scheme = explicit === '' && cookie === '' ? 'Basic' : 'Bearer';
+    return this.#verify(request, published, explicit === '' ? [authorization, cookie] : [explicit], scheme);
+  }
+
+  /** The page reads the key from the fragment and posts it back, so a link preview never presents it. */
+  async serveShareLink(request: AppRequest, published: PublishedDial): Promise<void> {
+    const { exchange } = request;
+    if (exchange.method === 'POST') {
+      const secret = String(exchange.headers['xylem-key'] ?? '');
+      const { expiresAtMs } = this.#verify(request, published, [secret], 'Bearer');
+      const cookie = formatSessionCookie(secret, expiresAtMs, exchange.headers, 'Lax');
+      await exchange.respond(
+        {
+          status: 204,
+          reason: undefined,
+          headers: [
+            ['Set-Cookie', cookie],
+            ['Cache-Control', 'no-store'],
+          ],
+        },
+        undefined,
+      );
+    } else
+      await exchange.respond(
+        { status: 200, reason: undefined, headers: PAGE_HEADERS },
+        { chunks: Readable.from([PAGE]), trailers: () => [] },
+      );
+    exchange.discardBody();
+  }
+
+  /** A valid key passes whatever else its address has sent, because the clients of a reverse proxy share one address. */
+  #verify(
+    request: AppRequest,
+    published: PublishedDial,
+    secrets: readonly string[],
+    scheme: 'Basic' | 'Bearer',
+  ): registry.PublicationKey {
+    const challenge = { 'WWW-Authenticate': `${scheme} realm="${request.host}"` };
+    if (!secrets.some(Boolean)) throw new HttpStatusError(401, MISSING, challenge);
+    const keys = secrets.filter(Boolean).flatMap((secret) => findKey(published, secret) ?? []);
+    const valid = keys.find(({ expiresAtMs }) => expiresAtMs > Date.now());
+    if (valid !== undefined) return valid;
+    const { host, source, clientAddress } = request;
+    const permit = this.#byAddress.take(`${host} ${addressLimitKey(clientAddress)}`, performance.now());
+    if (permit.kind === 'refused')
+      throw new HttpStatusError(429, `Too many wrong keys. ${INVALID}`, {
+        'Retry-After': String(Math.ceil(permit.retryAfterMs / 1_000)),
+      });
+    const [expired] = keys;
+    const details =
+      expired === undefined
+        ? { source, cause: 'unknown key' }
+        : { source, cause: 'expired key', publishedKey: expired.name };
+    if (this.#auditedByHost.take(host, performance.now()).kind === 'granted')
+      this.#audit.record({ kind: 'published.refused', outcome: 'denied', actor: 'anonymous', subject: host, details });
+    throw new HttpStatusError(401, INVALID, challenge);
+  }
+}

@@ -1,0 +1,25 @@
+/** Recognizes the keys of published hosts in HTTP requests. */
+import { timingSafeEqual } from 'node:crypto';
+import { PUBLICATION_KEY_PREFIX, hashPublicationKey } from '@xylem/api';
+import type { HeaderField } from '@xylem/http-proxy';
+import type { PublishedDial } from '@xylem/proxy/auth/authorizer';
+import type { registry } from '@xylem/wire/registry';
+
+export function listValidKeys({ keys = [] }: PublishedDial): readonly registry.PublicationKey[] {
+  return keys.filter(({ expiresAtMs }) => expiresAtMs > Date.now());
+}
+
+/** Compares a secret with every key of the host, in constant time. */
+export function findKey({ keys = [] }: PublishedDial, secret: string): registry.PublicationKey | undefined {
+  const presented = Buffer.from(hashPublicationKey(secret));
+  const matches = keys.filter(({ hash }) => timingSafeEqual(Buffer.from(hash), presented));
+  return matches[0];
+}
+
+/** Returns the key in an `Authorization` header: the bearer token, or either half of Basic credentials. */
+export function readAuthorizationKey([name, value]: HeaderField): string | undefined {
+  if (name.toLowerCase() !== 'authorization') return undefined;
+  const basic = /^basic +(.*)$/i.exec(value)?.[1];
+  const words = basic === undefined ? value : Buffer.from(basic, 'base64').toString();
+  return words.split(/[\s:]/).find((word) => word.startsWith(PUBLICATION_KEY_PREFIX));
+}
