@@ -68,8 +68,10 @@ export interface TlsClientSession {
   /** The same certificate, once a resumed handshake has needed it. */
   parsed?: X509Certificate;
   readonly period: VerifiedPeriod;
-  /** When a hybrid key exchange last showed that the server can resume the session. Cleared if it declines. */
+  /** When a hybrid key exchange last showed that the server can resume the session. */
   acceptedAt?: number | undefined;
+  /** Final, because a load balancer may keep alternating between the server that accepts it and one that does not. */
+  wasDeclined?: true;
 }
 
 /**
@@ -90,7 +92,10 @@ export class SessionOffer {
     this.#name = name;
     this.#previous = this.#sessions.get(name);
     this.session = this.#previous?.period.isResumable === true ? this.#previous : undefined;
-    this.isShort = mayBeShort && Date.now() < (this.session?.acceptedAt ?? -Infinity) + SHORT_HANDSHAKES_MS;
+    this.isShort =
+      mayBeShort &&
+      !this.session?.wasDeclined &&
+      Date.now() < (this.session?.acceptedAt ?? -Infinity) + SHORT_HANDSHAKES_MS;
   }
 
   /** Records the server's answer. If it declined a short handshake, closes the socket and returns false. */
@@ -100,7 +105,7 @@ export class SessionOffer {
       if (!this.isShort) this.session.acceptedAt = Date.now();
       return true;
     }
-    this.session.acceptedAt = undefined;
+    this.session.wasDeclined = true;
     if (this.isShort) socket.destroy();
     return !this.isShort;
   }
