@@ -37,8 +37,9 @@ export class AgentShutdown {
   }
 
   stop(): Promise<void> {
+    this.#ended ??= this.#leave(() => this.#drain());
     this.#announce(this.#deps.config.drain.deadlineMs, 'is stopping');
-    return (this.#ended ??= this.#leave(() => this.#drain()));
+    return this.#ended;
   }
 
   /** @param onRetired If given, the process may keep its sessions. It then calls this once the next process can start. */
