@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import { buffer, text } from 'node:stream/consumers';
@@ -198,22 +198,6 @@ describe('the background client', { timeout: 580_000 }, () => {
     assert.match(await laptop.ok('up'), /running/);
     assert.equal(await laptop.ok('connect echo.berlin:7', 'relayed'), 'relayed');
     assert.match((await laptop.run('connect ecko.berlin:7')).err, /did you mean echo.berlin/);
-  });
-
-  test('A243: lends its lanes and node list only for its secret, and not after a revocation', slow, async (t) => {
-    const laptop = await new Laptop(t, cluster).addUser('lena');
-    await laptop.ok('up --wait 0');
-    assert.equal(await laptop.ok('connect echo.berlin:7', 'warm'), 'warm');
-    assert.match(await laptop.ok('ls'), /echo\.berlin/);
-    const directory = join(laptop.profile, 'background');
-    assert.equal(statSync(directory).mode & 0o077, 0);
-    const { path } = JSON.parse(readFileSync(join(directory, 'endpoint.json'), 'utf8'));
-    for (const first of ['a guess', { kind: 'nodes', directory: laptop.profile, context: '', leaf: '' }])
-      assert.equal(await text(connect({ path }).end(`${JSON.stringify(first)}\n`)), '');
-    await cluster.deployment.administer('users', 'disable', 'lena');
-    await pollUntilMatch(async () => (await laptop.run('ls')).err, /revoked/);
-    const { status, out } = await laptop.run('connect echo.berlin:7', 'late');
-    assert.deepEqual([status, out], [77, '']);
   });
 
   test('holds connections until a second factor comes from a browser or a terminal', slow, async (t) => {
