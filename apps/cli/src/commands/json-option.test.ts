@@ -33,6 +33,7 @@ const WITHOUT_JSON = {
     'profiles rm',
     'profiles use',
     'publish rm',
+    'delegate rm',
     'ready',
     'restore',
     'ssh-keys rm',

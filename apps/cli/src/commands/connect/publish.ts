@@ -66,7 +66,8 @@ async function listPublished(config: ClientConfig, json: boolean): Promise<strin
   const rows = all.flatMap(({ at, to, user, keys }) =>
     describeClients(keys).map((clients) => [at, to, user, clients].map(escapeUnprintable)),
   );
-  return `${formatColumns([['AT', 'NODE', 'BY', 'FOR'], ...rows]).join('\n')}\n`;
+  const width = all.some(({ keys }) => keys !== undefined) ? 4 : 3;
+  return `${formatColumns([['AT', 'NODE', 'BY', 'FOR'], ...rows].map((row) => row.slice(0, width))).join('\n')}\n`;
 }
 
 function describeClients(keys: PublishResponse['published'][number]['keys']): readonly string[] {
