@@ -32,7 +32,6 @@ for (const release of ['0.2', '0.3', '0.4'].map(findRelease)) {
       };
       const registry = await deployment.startRegistry();
       const root = (await deployment.startProxy('p1')).addresses.public;
-      const oldRoot = (await old(() => deployment.startProxy('p2'))).addresses.public;
       for (const site of ['berlin', 'tokyo']) await deployment.joinAgent(site, 'a1', root);
       const nodes = [{ name: 'app', port: 80, address: `127.0.0.1:${app.address().port}` }];
       await deployment.startAgent('berlin', 'a1', root, { nodes });
@@ -51,12 +50,12 @@ for (const release of ['0.2', '0.3', '0.4'].map(findRelease)) {
           at,
         ])) === 'the app';
 
-      await until(async () => (await reaches('tokyo')) && reaches('berlin', undefined, oldRoot));
+      await until(async () => (await reaches('tokyo')) && reaches('berlin'));
       assert.equal((await run(`delegate echo.berlin:7 echo.tokyo:7 --out ${lent}`)).status, 0);
-      assert.deepEqual(
-        [await reaches('berlin', lent), await reaches('tokyo', lent), await reaches('berlin', lent, oldRoot)],
-        [true, false, false],
-      );
+      assert.deepEqual([await reaches('berlin', lent), await reaches('tokyo', lent)], [true, false]);
+      const oldRoot = (await old(() => deployment.startProxy('p2'))).addresses.public;
+      await until(() => reaches('berlin', undefined, oldRoot));
+      assert.equal(await reaches('berlin', lent, oldRoot), false);
       const { secret } = JSON.parse((await run('publish keyed.apps.example:app.berlin:80 --key hook --json')).out).key;
       await run('publish open.apps.example:app.berlin:80');
       await until(async () => (await serves(oldRoot, 'open')) && serves(root, 'keyed', secret));

@@ -75,7 +75,10 @@ export function evaluateGrant(policy: Policy, request: GrantRequest, nowMs: numb
   const rules = narrowRules(policy, user, grant.rules, findDelegatedTarget(delegation, request));
   if (rules.length > 0)
     return { ...grant, rules, untilMs: Math.max(...rules.map(({ untilMs = Infinity }) => untilMs)) };
-  const detail = `no rule that may be delegated gives ${user} this access to ${formatTarget(request)}`;
+  const detail =
+    policy.userLogins === undefined
+      ? `site ${request.leaf} accepts no delegated login while a server runs an earlier release or its policy is at the size limit`
+      : `no rule that may be delegated gives ${user} this access to ${formatTarget(request)}`;
   return { kind: 'denied', reason: 'policy', detail, ...findScopeDenial(delegation, request), isWithdrawn: true };
 }
 
