@@ -145,6 +145,7 @@ test('A246: a key opens no other host, works for no other site, and cannot be gu
     assert.match(await curl('--path-as-is', `${url()}${path}`), / 401$/);
   const guesses = await curl('-H', `Xylem-Key: ${hook}`, `${url(port, 'other.apps.localhost')}/[1-40]`);
   assert.match(guesses, / 401.* 429/s);
+  assert.match(await withKey(hook, 'unpublished.apps.localhost'), / 421$/);
   assert.equal(seen.length, requests);
   assert.equal(await withKey(secret, 'other.apps.localhost'), 'private 200');
 });
@@ -157,6 +158,7 @@ test('no command opens a host with keys by accident', LIMIT, async () => {
     [`${HOST}:app.berlin:80 --key new --for 400d`, /at most 366d/],
     ['new.apps.localhost:app.berlin:80 --key=', /invalid key name/],
     ['app.berlin:80 --key new', /a port cannot have keys/],
+    [`rm ${HOST} --key hook --key brief`, /given twice/],
     [`rm ${HOST} --key=`, /no key of that name/],
   ] as const)
     assert.match((await xylem(`publish ${line}`)).err, problem);

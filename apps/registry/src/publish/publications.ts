@@ -185,7 +185,7 @@ export class PublicationService {
     if (!places.some((place) => matchesPublishLocation(place, parsePort(at) ?? at)))
       throw new RegistryRequestError(
         'denied',
-        `the policy does not allow publishing at ${at}; allowed: ${formatPlaces(places)}`,
+        `the policy does not allow publishing at ${at}; allowed: ${formatPlaces(places)}; an administrator can add it to "publish" in the rule that lists those`,
       );
     const holder = published.get(at)?.user ?? (policy.apps?.has(at) === true ? 'an app in the policy' : user);
     if (holder !== user)

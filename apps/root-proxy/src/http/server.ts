@@ -28,6 +28,7 @@ import { parseProxyAuthorization } from './connect/proxy-authorization.ts';
 import type { ProxyAuthorization } from './connect/proxy-authorization.ts';
 import type { WebCertificateSource } from '../auth/web-certificate.ts';
 import type { HttpRejectionCause } from '../telemetry/events.ts';
+import { hasKeyHeader } from '../published/keys.ts';
 
 /** A validated CONNECT request. No data after its headers has been consumed. */
 export interface HttpConnectRequest {
@@ -225,9 +226,10 @@ export class ProxyHttpServer {
   }
 
   /** Reports whether a request is for an app. An absolute URL must agree with the Host header (RFC 9112, 3.2). */
-  #isForApp({ url = '', headers: { host = '' } }: IncomingMessage): boolean {
+  #isForApp({ url = '', headers }: IncomingMessage): boolean {
+    const { host = '' } = headers;
     const authority = url.startsWith('/') || url === '*' ? host : /^https?:\/\/([^/?#]*)/i.exec(url)?.[1];
-    return authority?.toLowerCase() === host.toLowerCase() && this.#options.apps.isApp(host);
+    return authority?.toLowerCase() === host.toLowerCase() && (this.#options.apps.isApp(host) || hasKeyHeader(headers));
   }
 
   /** Returns the client address of a request. A load balancer sends the requests of many clients on one connection. */

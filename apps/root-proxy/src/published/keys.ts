@@ -1,5 +1,6 @@
 /** Recognizes the keys of published hosts in HTTP requests. */
 import { timingSafeEqual } from 'node:crypto';
+import type { IncomingHttpHeaders } from 'node:http';
 import { PUBLICATION_KEY_PREFIX, hashPublicationKey } from '@xylem/api';
 import type { HeaderField } from '@xylem/http-proxy';
 import type { PublishedDial } from '@xylem/proxy/auth/authorizer';
@@ -22,4 +23,9 @@ export function readAuthorizationKey([name, value]: HeaderField): string | undef
   const basic = /^basic +(.*)$/i.exec(value)?.[1];
   const words = basic === undefined ? value : Buffer.from(basic, 'base64').toString();
   return words.split(/[\s:]/).find((word) => word.startsWith(PUBLICATION_KEY_PREFIX));
+}
+
+/** Such a request is never meant for the web UI, which answers for every unknown host name. */
+export function hasKeyHeader({ authorization = '', 'xylem-key': key }: IncomingHttpHeaders): boolean {
+  return (key ?? readAuthorizationKey(['authorization', authorization])) !== undefined;
 }

@@ -104,6 +104,12 @@ async function requestPublication(config: ClientConfig, publication: PublishRequ
   }
 }
 
+/** Otherwise `rm --key a --key b` would leave the first key valid without a word. */
+function once(name: string, earlier: string | undefined): string {
+  if (earlier === undefined) return name;
+  throw new CommandError(STATUS.usage, '--key was given twice; run the command once for each key');
+}
+
 const PUBLISH_EXAMPLES = `
 Examples:
   xylem publish game.berlin:25565                  publish on a free port of the root cluster and print it
@@ -126,7 +132,7 @@ export function addPublishCommand(program: Command, terminal: Terminal): void {
   command('add <[port|host:]node.site:port>', 'publish a port of a node until you remove it (default subcommand)', {
     isDefault: true,
   })
-    .option('--key <name>', 'require a key for the host name, and print a new one with this name')
+    .option('--key <name>', 'require a key for the host name, and print a new one with this name', once)
     .option('--for <duration>', 'lifetime of the key, at most 366d (default: 90d)')
     .option(...JSON_OPTION)
     .action(async (what: string, flags: PublishFlags, self: Command) => {
@@ -138,7 +144,7 @@ export function addPublishCommand(program: Command, terminal: Terminal): void {
       terminal.out(await listPublished(loadClientConfig(connectionFlags(self)), options.json === true));
     });
   command('rm <port|host>', 'stop publishing a port or host and close its connections')
-    .option('--key <name>', 'revoke only this key')
+    .option('--key <name>', 'revoke only this key', once)
     .action(async (at: string, { key }: PublishFlags, self: Command) => {
       terminal.out(await unpublish(loadClientConfig(connectionFlags(self)), at, key));
     });

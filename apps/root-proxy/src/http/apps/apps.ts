@@ -38,7 +38,15 @@ export interface WebAppProxyDeps extends AppSignInDeps, UpstreamTlsDeps {
   readonly sessions: Pick<TokenSessions, 'enter' | 'visit'>;
   readonly authorizer: Pick<
     DialAuthorizer,
-    'apps' | 'appPins' | 'mayDial' | 'mfaRequirement' | 'hasMfaRule' | 'epoch' | 'cutsOpenConnections' | 'published'
+    | 'apps'
+    | 'appPins'
+    | 'mayDial'
+    | 'mfaRequirement'
+    | 'hasMfaRule'
+    | 'epoch'
+    | 'cutsOpenConnections'
+    | 'published'
+    | 'version'
   >;
   readonly audit: Pick<AuditLog, 'record'>;
   /** Reports a request that failed because of the app or the route to it. */
@@ -174,6 +182,8 @@ export class WebAppProxy {
     const host = normalizeHost(authority);
     const published = this.#publishedAt(host);
     const app = this.#deps.authorizer.apps.get(host) ?? published;
+    if (this.#deps.authorizer.version === undefined)
+      throw new HttpStatusError(503, 'The server is starting. Try again soon.');
     // A browser may reuse an app's HTTP/2 connection for the web UI. Status 421 makes it open another one.
     if (app === undefined || !this.isApp(host)) throw new HttpStatusError(421, 'There is no app with this host name.');
     const clientAddress = extractHost(source);
