@@ -7,6 +7,7 @@ import {
   nameProfileInRemedies,
   selectProfile,
   standardDirectory,
+  selectLogin,
 } from '@xylem/client/profiles/profiles';
 import { CommandError } from '@xylem/client/terminal/exit';
 import { warnOnce } from '@xylem/client/terminal/warn-once';
@@ -42,7 +43,9 @@ export function addLoginHooks(
   });
   return (message) => {
     const profile = unlessInvalid(() => running && selectProfile(connectionFlags(running)));
-    return profile === undefined ? message : nameProfileInRemedies(message, profile.directory);
+    const directory =
+      profile?.directory ?? unlessInvalid(() => running && selectLogin(connectionFlags(running)).identityDir);
+    return directory === undefined ? message : nameProfileInRemedies(message, directory);
   };
 }
 

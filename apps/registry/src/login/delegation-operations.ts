@@ -55,7 +55,9 @@ export const DELEGATIONS: Operation = enrolmentOperation(
       const stored = await openRecords(context).list(`${login.user}/`);
       const valid = stored.filter(
         ({ parentAtMs, delegation }) =>
-          delegation.untilMs > Date.now() && context.callers.refusal(`user/${login.user}`, parentAtMs) === undefined,
+          delegation.untilMs > Date.now() &&
+          context.callers.refusal(`user/${login.user}`, parentAtMs) === undefined &&
+          context.callers.refusal(delegationRevocationName(login.user, delegation.id), 0) === undefined,
       );
       if (create !== undefined && valid.length >= MAX_DELEGATIONS_PER_USER)
         throw new RegistryRequestError(

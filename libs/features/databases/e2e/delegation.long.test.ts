@@ -61,6 +61,7 @@ test('psql has one role in one database, and the audit log and the recording sho
   assert.match((await query('postgres', 'SELECT 1')).err, /name one of: shop/);
   assert.deepEqual((await script('ls')).out.match(/^\w+\.berlin/gm), ['orders.berlin']);
   assert.match((await script('whoami')).out, /delegated login script \(\d+\) of alice/);
+  assert.match((await script('doctor')).out, /ok +nodes.*orders\.berlin/);
   for (const kind of ['dial.allowed', 'database.login'])
     await eventually(
       () => site.deployment.readAudit(),
@@ -101,7 +102,7 @@ test('a revocation and the expiry close its sessions, and leave those of the use
     );
     await eventually(
       async () => (await site.deployment.xylem(login, 'ls')).err,
-      /delegated login.* has (ended|expired)/,
+      /delegated login.* has (ended.*xylem delegate|expired)/,
     );
   }
   assert.equal(await own.query('SELECT 1'), '1');

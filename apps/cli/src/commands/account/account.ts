@@ -168,7 +168,10 @@ async function changePassword(directory: string, flags: AccountFlags, terminal: 
 
 async function printIdentity(directory: string, json: boolean | undefined, terminal: Terminal): Promise<void> {
   const delegated = readDelegation(directory);
-  if (delegated !== undefined) return terminal.out(formatDelegation(delegated.user, delegated.delegation, json));
+  if (delegated !== undefined) {
+    terminal.note('xylem: this is what the certificate allows at most; xylem ls shows what it reaches now\n');
+    return terminal.out(formatDelegation(delegated.user, delegated.delegation, json));
+  }
   const { identity, notAfterMs, enrol } = readIdentityDirectory(directory).facts;
   const account = await requestAccount(directory, {}).catch((error: unknown) => {
     if (!(error instanceof CommandError) || error.status !== STATUS.unavailable) throw error;

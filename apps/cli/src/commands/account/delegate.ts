@@ -7,7 +7,7 @@ import type { DelegationCreation } from '@xylem/api';
 import { errorMessage, escapeUnprintable, formatTarget, isName, parseDuration } from '@xylem/base';
 import type { Delegation } from '@xylem/base';
 import { toRegistryRequestError } from '@xylem/client/cluster/registry-error';
-import { openIdentity, proxyTo } from '@xylem/client/cluster/root-proxy-client';
+import { openIdentity, proxyTo, fetchNames } from '@xylem/client/cluster/root-proxy-client';
 import { completeNodeName } from '@xylem/client/cluster/short-names';
 import { addClientCommand, append, connectionFlags } from '@xylem/client/options/common';
 import { clientFile } from '@xylem/client/profiles/client-file';
@@ -116,6 +116,7 @@ async function delegate(words: readonly string[], self: Command, terminal: Termi
   writeFileSync(clientFile(directory), stringify({ root: config.root, domain: config.domain, transport }));
   if (mfaUntilMs !== undefined)
     terminal.note(`xylem: your second factor lets it open connections only until ${formatTime(mfaUntilMs)}\n`);
+  await warnOfUnlistedTargets(config, delegation, terminal);
   if (command.length === 0) {
     terminal.out(formatDelegation(user, delegation, flags.json, { directory }));
     return terminal.note(`use it with: XYLEM_IDENTITY_DIR=${shellCommand([directory])} xylem ls\n`);
@@ -132,6 +133,16 @@ async function delegate(words: readonly string[], self: Command, terminal: Termi
     await request(config, delegation.id).catch((error: unknown) =>
       terminal.note(`xylem: the delegated login ${delegation.id} was not revoked: ${errorMessage(error)}\n`),
     );
+  }
+}
+
+/** A wildcard rule allows a mistyped name too. */
+async function warnOfUnlistedTargets(config: ClientConfig, { scope }: Delegation, terminal: Terminal): Promise<void> {
+  const names = await fetchNames(config).catch(() => undefined);
+  if (names === undefined) return;
+  for (const target of scope) {
+    if (new Map(names.ports).get(`${target.node}.${target.leaf}`)?.includes(target.port) !== true)
+      terminal.note(`xylem: xylem ls does not list ${formatTarget(target)}; check the name and port\n`);
   }
 }
 

@@ -1,6 +1,6 @@
 import { X509Certificate } from 'node:crypto';
 import { basename, dirname } from 'node:path';
-import { escapeUnprintable } from '@xylem/base';
+import { escapeUnprintable, errorMessage } from '@xylem/base';
 import { StatusError, GrpcChannel } from '@xylem/grpc';
 import { clientTransport, ConnectError, WebSocketConnectError } from '@xylem/net';
 import { formatApproximateDuration } from '@xylem/status';
@@ -12,7 +12,7 @@ import type { access } from '@xylem/wire/access';
 import { Option } from 'commander';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
-import { identityFiles, rootProxyRemedy, proxyTo } from '@xylem/client/cluster/root-proxy-client';
+import { identityFiles, rootProxyRemedy, proxyTo, fetchNames } from '@xylem/client/cluster/root-proxy-client';
 import { loadClientConfig } from '@xylem/client/profiles/config';
 import type { ClientConfig, ConnectionFlags } from '@xylem/client/profiles/config';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
@@ -26,6 +26,8 @@ import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { CliFeature } from '@xylem/client/feature';
 import { formatFinding } from '@xylem/client/terminal/finding';
 import type { Finding } from '@xylem/client/terminal/finding';
+import { readDelegation } from '@xylem/api';
+import { nameProfileInRemedies } from '@xylem/client/profiles/profiles';
 import { diagnoseMesh } from './mesh.ts';
 import { diagnoseProduction } from './production.ts';
 import { diagnoseRegistry } from './registry.ts';
@@ -56,6 +58,20 @@ interface Answer {
 async function diagnose(config: ClientConfig, now: number, found: (finding: Finding) => void): Promise<void> {
   const tls = checkIdentity(config, now, found);
   if (tls === undefined) return;
+  if (readDelegation(config.identityDir) !== undefined) {
+    tls.close();
+    // A delegated login may not read the deployment's status.
+    return fetchNames(config).then(
+      ({ nodes }) =>
+        found({
+          state: nodes.length > 0 ? 'ok' : 'warn',
+          what: 'nodes',
+          text: escapeUnprintable(nodes.join(', ')) || 'none is online',
+        }),
+      (error: unknown) =>
+        found({ state: 'fail', what: 'nodes', text: nameProfileInRemedies(errorMessage(error), config.identityDir) }),
+    );
+  }
   const answers: Answer[] = [];
   for (const address of config.root) {
     const answer = await checkRoot(config, address, tls, found);

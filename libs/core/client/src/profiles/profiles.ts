@@ -9,7 +9,7 @@
 import { existsSync, readdirSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { foldCase, isName } from '@xylem/base';
-import { expandHome, writeCertificateFile } from '@xylem/pki';
+import { expandHome, writeCertificateFile, readIdentityMetadata } from '@xylem/pki';
 import { userConfigDirectory } from '@xylem/platform';
 import { variable } from '../terminal/config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
@@ -278,6 +278,12 @@ const SUGGESTED_COMMAND =
 
 /** Names a directory's profile in the commands that a message suggests. Servers, which write many, do not know it. */
 export function nameProfileInRemedies(message: string, directory: string): string {
-  if (profileAt(directory) === undefined) return message;
+  // The holder of a delegated login must not be led to store a full one in its place.
+  if (profileAt(directory) === undefined)
+    return message.replace('log in again: xylem login', (remedy) =>
+      readIdentityMetadata(directory)?.identity.startsWith('delegate/') === true
+        ? 'its user can create another with xylem delegate'
+        : remedy,
+    );
   return message.replaceAll(SUGGESTED_COMMAND, (_, subcommand: string) => commandFor(directory, subcommand));
 }

@@ -231,7 +231,10 @@ function formatLoginRejected(target: string, as: string, login: CachedSshLogin):
   if (findPortBound(login, as) !== undefined)
     return `xylem: ${node} rejected the login as ${escapeUnprintable(as)}, which the policy allows on only this port of the node. Unless the cause is shown above, check that the account exists, and that the SSH server trusts the CA keys that xylem ssh-authority ${target} prints\n`;
   const other = login.logins.find((name) => name !== as);
-  const choice = other === undefined ? '' : `. You may also log in as ${other}: xylem ssh ${other}@${node}`;
+  const choice =
+    other === undefined
+      ? ''
+      : `. You may also log in as ${other}: xylem ssh ${`${other}@${node}`.replace(/^(.*):(\d+)$/, '-p $2 $1')}`;
   return `xylem: ${node} rejected the login as ${escapeUnprintable(as)}. Unless the cause is shown above, check that the account exists and that the SSH server was reloaded after xylem join --ssh; without --ssh, xylem ssh-authority ${node} prints the CA keys that the server must trust${choice}\n`;
 }
 

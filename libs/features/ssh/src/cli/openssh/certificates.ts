@@ -1,7 +1,7 @@
 /** Obtains SSH certificates and CA keys from a registry, and explains a refusal. */
 import { join } from 'node:path';
 import { escapeUnprintable } from '@xylem/base';
-import { requestSshCertificate } from '@xylem/api';
+import { requestSshCertificate, readDelegation } from '@xylem/api';
 import { hasIdentity, makePrivateDirectory, readIdentityMetadata } from '@xylem/pki';
 import type { SshCertificateResponse } from '@xylem/api';
 import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
@@ -82,6 +82,11 @@ export async function assertLoginAllowed(
   user: string,
 ): Promise<void> {
   if (logins.includes(user)) return;
+  if (readDelegation(config.identityDir) !== undefined)
+    throw new CommandError(
+      STATUS.denied,
+      `this delegated login may log in to ${displayName(target)} only as ${logins.join(', ')}`,
+    );
   const detail = `the policy lets you log in to ${displayName(target)} as ${logins.join(', ')}, not as ${escapeUnprintable(user)}`;
   const { requestable } = (await askForAccount(config.identityDir, target, user)) ?? {};
   if (requestable !== undefined) throw new ApprovalRequiredError(target, requestable, `${detail}, which`);
