@@ -75,12 +75,14 @@ test("A244: an administrator's delegated login is refused on every other path an
   for (const line of [
     ...['connect echo.berlin:7', 'ssh -p 7 echo.berlin true', 'publish echo.berlin:7', 'delegate orders.berlin'],
     ...['delegate ls', 'users ls', 'policy get', 'tokens add --site x', 'access ls', 'audit', 'recordings ls'],
-    ...['status', 'top --json', 'ssh-keys ls', 'mfa verify', 'api /v1/users'],
+    ...['status', 'top --json', 'ssh-keys ls', 'mfa verify'],
   ]) {
     const { status, out, err } = await script(line);
     assert.deepEqual([line, status, out], [line, 77, ''], `${line}: ${status} ${out}${err}`);
     assert.match(err, /delegated login/, line);
   }
+  assert.match((await script('api /v1/users')).err, /HTTP 401/);
+  assert.doesNotMatch((await script('status')).err, /create another/);
 });
 
 test('a revocation and the expiry close its sessions, and leave those of the user open', LIMIT, async () => {

@@ -66,7 +66,7 @@ export function authorize<Of extends Role>(
         ? `${describeIdentity(identity)} may only list and connect to its nodes`
         : `${describeIdentity(identity)} may not call ${path}: the method requires a certificate of type ${CERTIFICATE_OF_ROLE[role]}`;
   denied({ actor: formatActor(identity, domain), subject: path, source: peer.address, detail });
-  throw new StatusError(status.PERMISSION_DENIED, detail);
+  throw new StatusError(status.PERMISSION_DENIED, detail, identity.kind === 'delegate' ? { reason: 'role' } : {});
 }
 
 function hasCertificateOf<Of extends Role>(
