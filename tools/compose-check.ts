@@ -318,7 +318,7 @@ const LOAD = `
   for n in 1 2 3 4; do
     grep '^ended at' /tmp/end$n || continue
     cat /tmp/end$n
-    if grep -q 'leaf agent' /tmp/end$n; then agents=$((agents + 1)); else lost=$((lost + 1)); fi
+    if grep -q '(shutdown): the agent' /tmp/end$n; then agents=$((agents + 1)); else lost=$((lost + 1)); fi
   done
   echo "$dials new connections, $failed failed; 4 open sessions, $lost lost, $agents closed when their leaf agent stopped"`;
 

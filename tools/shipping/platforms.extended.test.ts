@@ -69,7 +69,7 @@ async function assertRunsOnSameNodeVersion(platform: ExecutablePlatform, blob: B
     const root = (await deployment.startProxy('p1')).addresses.public;
     await deployment.joinAgent('berlin', 'a1', root, await deployment.token('--site', 'berlin'));
     await deployment.startAgent('berlin', 'a1', root);
-    const isConnected = () => deployment.recorder.events(EVENT.claimRecorded, 'berlin/a1').length > 0;
+    const isConnected = () => deployment.recorder.events(EVENT.claimRecorded, 'berlin/a1')[0];
     await deployment.recorder.until('the agent has connected', isConnected, 60_000);
     const flags = ['--root', root, '--identity-dir', deployment.userDir];
     const { out, err } = await deployment.xylem(['connect', 'echo.berlin:7', ...flags], 'hello');

@@ -173,8 +173,8 @@ describe('fleet tokens', { timeout: 580_000 }, () => {
     await page.getByRole('dialog').getByRole('button', { name: 'Replace' }).click();
     assert.match(await list('devices', 'deny', idOf('stray')), /denied/);
 
-    assert.match((await door)?.err ?? '', /is waiting for approval[^]*as leaf\/shop-door\/agent\/door/);
-    assert.match((await till)?.err ?? '', /as leaf\/shop-till\/agent\/till/);
+    assert.match((await door)?.err ?? '', /is waiting for approval[^]*as machine shop-door\/door/);
+    assert.match((await till)?.err ?? '', /as machine shop-till\/till/);
     assert.equal((await stray)?.status, 77);
     assert.match((await joinWithCli(token, 'door')).err, /already joined, so it keeps its identity/);
     assert.match(await list('tokens', 'ls'), / 3\/5 \(approval\) /);
