@@ -206,7 +206,8 @@ function expectDetail(state: State, user: User, attempt: Attempt): string | unde
 export function expectAttempt(state: State, attempt: Attempt): Expectation {
   const { open: path } = attempt;
   // Without the entry in `apps`, the host name leads to the web UI.
-  if (isWebApp(path) && state.policy.apps === undefined) return { isAllowed: false };
+  if (isWebApp(path) && state.policy.apps === undefined)
+    return { isAllowed: state.logins.has(attempt.as ?? '') ? false : undefined };
   const isShared = path === 'terminal-reattach' || path === 'terminal-watch';
   if (isShared && state.connections.get(attempt.terminal ?? '')?.path !== 'terminal') return { isAllowed: undefined };
   const user = authenticate(state, attempt);
