@@ -34,6 +34,8 @@ mount -t sysfs sysfs sys
 mount -t cgroup2 none sys/fs/cgroup
 mount --rbind /dev dev
 mount -t tmpfs tmpfs run
+# Otherwise systemd would delete the overlay's view of the host's /tmp, file by file, at every boot.
+mount -t tmpfs tmpfs tmp
 mkdir -p run/systemd/system out opt/xylem var/before
 if [ "$TREE" != / ]; then
   # systemd 257 uses an ID-mapped mount for a state directory, which an overlay does not support.
