@@ -5,10 +5,11 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { xylemCommand, ECHO_PORT, USER } from '@xylem/harness';
 import type { Rig } from '@xylem/harness';
+import { EVENT } from '@xylem/service';
 import { programPath, startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
 import { medianOf } from './report.ts';
-import { freePort, retryUntilReady, runCommand, startListening, xylemVersion } from './run.ts';
+import { READY_MS, freePort, retryUntilReady, runCommand, startListening, xylemVersion } from './run.ts';
 import type { BenchCommand, BenchRun } from './run.ts';
 import { userCommand } from './sealing.ts';
 import { assertPathTaken, startTailnet } from './tailscale/tailnet.ts';
@@ -54,6 +55,8 @@ async function compareCommands(run: BenchRun, servers: SshdProcess[]): Promise<v
     await rig.startAgent('berlin', 'a1', { root }),
     await rig.startAgent('office', 'a1', { root, config: { nodes } }),
   ];
+  for (const { name } of agents)
+    await rig.recorder.until('the claim', () => rig.recorder.events(EVENT.claimRecorded, name)[0], READY_MS);
   writeFileSync(join(sshd.directory, 'authorities'), await runCommand(userCommand(rig, root, 'ssh-authority', NODE)));
   const port = await freePort(rig);
   await startListening(rig, 'forward', userCommand(rig, root, 'forward', `${port}:${NODE}:22`), port);

@@ -1,7 +1,7 @@
 import { cpSync, writeFileSync } from 'node:fs';
 import { access } from 'node:fs/promises';
 import { userInfo } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { xylemCommand } from '@xylem/harness';
 import type { Rig } from '@xylem/harness';
 import { createNamespace } from './namespace.ts';
@@ -23,7 +23,9 @@ export async function createUserHome(rig: Rig, name: string, root: string): Prom
   const { username, uid, gid } = userInfo();
   writeFileSync(passwd, `${username}:x:${uid}:${gid}::${home}:/bin/sh\n`);
   const launcher = await createNamespace(rig, name, '--mount', 'mount -n --bind "$1" /etc/passwd', passwd);
-  const env = { PATH: process.env['PATH'], HOME: home, _XYLEM_NAMES_DIR: join(home, 'names') };
+  // The SSH configuration starts the first xylem in PATH, where npm puts the sources.
+  const PATH = `${dirname(xylemCommand()[0])}:${process.env['PATH']}`;
+  const env = { PATH, HOME: home, _XYLEM_NAMES_DIR: join(home, 'names') };
   await runCommand([...launcher, ...xylemCommand(), 'ssh-config', '--install'], env);
   return { env, launcher };
 }
