@@ -2,7 +2,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { isatty } from 'node:tty';
 import type { LoginSigner } from '@xylem/api';
@@ -19,6 +18,7 @@ import type { LoginSubject } from '@xylem/pki/signers';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { Note } from '@xylem/client/terminal/terminal';
 import { readInputFile } from '@xylem/client/terminal/text-file';
+import { findTemporaryDirectory } from '@xylem/client/host/temporary-directory';
 
 /** Holds the key's path. It is not a key of client.yaml, because earlier releases would reject that file. */
 const SIGNING_KEY_FILE = 'signing-key';
@@ -65,7 +65,7 @@ export function signWithRememberedKey(directory: string, warn: (problem: string)
 
 async function sign(key: string, login: LoginSubject): Promise<string> {
   // The text goes into a file, because ssh-keygen prompts on the terminal only if that is its standard input.
-  const directory = mkdtempSync(join(tmpdir(), 'xylem-sign-'));
+  const directory = mkdtempSync(join(findTemporaryDirectory(), 'xylem-sign-'));
   const file = join(directory, 'login');
   try {
     if (login.notAfterMs > Date.now() + MAX_SIGNED_LOGIN_MS) throw new Error('the login lasts more than 31 days');

@@ -1,6 +1,5 @@
 /** `xylem delegate`: narrow, short logins for scripts and other programs. */
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { basename, join, resolve } from 'node:path';
 import { EnrolmentError, MAX_DELEGATED_TARGETS, createDelegation, requestDelegations } from '@xylem/api';
 import type { DelegationCreation } from '@xylem/api';
@@ -26,6 +25,7 @@ import { describeDelegatedTarget, formatExpiry } from '@xylem/policy';
 import { formatColumns } from '@xylem/status';
 import type { Command } from 'commander';
 import { stringify } from 'yaml';
+import { findTemporaryDirectory } from '@xylem/client/host/temporary-directory';
 
 interface DelegateFlags extends JsonFlag {
   readonly role?: readonly string[];
@@ -179,7 +179,7 @@ async function readRequest(
 
 /** Refuses a directory with files, which may be another login. */
 function prepareDirectory(out: string | undefined): string {
-  const directory = out === undefined ? mkdtempSync(join(tmpdir(), 'xylem-delegate-')) : resolve(out);
+  const directory = out === undefined ? mkdtempSync(join(findTemporaryDirectory(), 'xylem-delegate-')) : resolve(out);
   mkdirSync(directory, { recursive: true, mode: 0o700 });
   if (readdirSync(directory).length > 0)
     throw new CommandError(STATUS.usage, `${directory} is not empty; delete it, or name another with --out`);

@@ -1,7 +1,6 @@
 /** `xylem db connect`, which runs a database's own client against a private local socket. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import type { Socket } from 'node:net';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { foldCase, formatTarget, isName } from '@xylem/base';
 import type { Endpoint } from '@xylem/connection';
@@ -28,6 +27,7 @@ import { canPrompt } from '@xylem/client/terminal/prompt';
 import { runInForeground } from '@xylem/client/terminal/foreground';
 import type { Note, Terminal } from '@xylem/client/terminal/terminal';
 import { ApprovalRequiredError, chooseRule, offerRequest } from '@xylem/client/access/request-offer';
+import { findTemporaryDirectory } from '@xylem/client/host/temporary-directory';
 import { FEATURE as DIAL_HOOKS } from './dial/index.ts';
 import { findClientProgram, planClientRun } from './client-program.ts';
 
@@ -132,10 +132,10 @@ export function selectDatabase(
 async function listenPrivately(port: number, serve: (socket: Socket) => void, note: Note): Promise<LocalListener> {
   if (usesNamedPipes()) return listenOnLoopback(0, new LocalUsers('me'), serve, note);
   const name = `.s.PGSQL.${port}`;
-  const path = join(tmpdir(), 'xylem-db-XXXXXX', name);
   // libpq splits its host at commas, and takes a relative path for a host name.
-  const isUsable = Buffer.byteLength(path) <= maxSocketPathBytes() && /^\/[^,]*$/.test(path);
-  const directory = mkdtempSync(join(isUsable ? tmpdir() : '/tmp', 'xylem-db-'));
+  const isUsable = (parent: string): boolean =>
+    Buffer.byteLength(join(parent, 'xylem-db-XXXXXX', name)) <= maxSocketPathBytes() && /^\/[^,]*$/.test(parent);
+  const directory = mkdtempSync(join(findTemporaryDirectory(isUsable), 'xylem-db-'));
   process.once('exit', () => rmSync(directory, { recursive: true, force: true }));
   return listenOnUnixSocket(join(directory, name), serve);
 }

@@ -7,9 +7,9 @@ import { once } from 'node:events';
 import { mkdirSync, rmSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 import type { Socket } from 'node:net';
-import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { sshString } from '@xylem/pki';
+import { findTemporaryDirectory } from '@xylem/client/host/temporary-directory';
 
 export interface SshSignerOptions {
   /** From `createSignerPath`. */
@@ -35,7 +35,7 @@ const MAX_DIRECTORY_BYTES = 60;
 
 /** Returns an unused socket path. Its directory is created when the signer starts. */
 export function createSignerPath(): string {
-  const parent = Buffer.byteLength(tmpdir()) > MAX_DIRECTORY_BYTES ? '/tmp' : tmpdir();
+  const parent = findTemporaryDirectory((directory) => Buffer.byteLength(directory) <= MAX_DIRECTORY_BYTES);
   return join(parent, `xylem-ssh-${randomBytes(8).toString('hex')}`, 'agent');
 }
 
