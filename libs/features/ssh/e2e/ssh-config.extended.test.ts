@@ -174,6 +174,44 @@ describe('plain ssh with two deployments', { timeout: 1_200_000 }, () => {
     assert.doesNotMatch(await run('cat "my config"/xylem/ssh-client/hosts/*; xylem ssh -G web.dev'), /file .*%[hp]/i);
   });
 
+  test('ssh, git and rsync start xylem once, and leave nothing behind', LIMIT, async () => {
+    await run(`mkdir tmp; git init -q --bare repository; head -c 20000000 /dev/urandom > large`);
+    for (const command of [
+      'ssh web.dev cat < large | cmp - large',
+      'ssh root@web.berlin true',
+      'git ls-remote web.dev:repository',
+      'rsync large web.dev:synced; cmp large synced',
+      'test "$(ssh -f web.dev "sleep 1; echo late")" = late',
+      'ssh web.dev exit 7 || test $? = 7',
+      'ssh -G web.dev',
+      // ssh is killed in mid-transfer.
+      'ssh web.dev "touch began; exec yes" > /dev/null & until [ -e began ]; do sleep 0.1; done; kill -9 $!',
+    ]) {
+      // This returns once every process has closed standard error.
+      await run(`: > calls; export TMPDIR=~/tmp; ${command}`);
+      assert.match(`${command}\n${readFileSync(path('calls'), 'utf8')}`, /^.*\nssh-prepare .*\n$/);
+      assert.equal(await run('ls tmp'), '');
+    }
+  });
+
+  test('a missing or full temporary directory prevents no login', LIMIT, async () => {
+    const full = 'mount -t tmpfs -o size=4k none tmp; echo > tmp/filler; TMPDIR=~/tmp';
+    for (const prefix of ['TMPDIR=/missing', full])
+      for (const command of ['ssh', 'xylem ssh']) await reaches(`${prefix} ${command} web.dev`, 'deploy@production');
+  });
+
+  test('concurrent connections to one node each keep their own account', LIMIT, async () => {
+    const accounts = ['root', 'deploy', 'root', 'deploy', 'root', 'deploy'];
+    await Promise.all(accounts.map((account) => reaches(`ssh ${account}@web.dev`, `${account}@production`)));
+  });
+
+  test('a shared connection that is set in another file does not hold standard error', LIMIT, async () => {
+    writeFileSync(path('other'), `${include}ControlMaster auto\nControlPath ~/.ssh/other\nControlPersist 600\n`);
+    await reaches('ssh -F other web.dev', 'deploy@production');
+    await reaches('ssh -F other web.dev', 'deploy@production');
+    await run('ssh -F other -O exit web.dev');
+  });
+
   test('other hosts start no xylem, at most after one lookup, and work without it', LIMIT, async () => {
     assert.equal(await logInElsewhere('git.example.dev'), '');
     await run(`for h in github.com example.de nas 10.0.0.1; do ssh -G $h; done; test ! -s calls`);

@@ -20,6 +20,7 @@ import {
   sshInstallationPath,
   writeSshInstallation,
   withFinalDots,
+  installLauncher,
 } from '../openssh/installation.ts';
 import { refreshProfiles, releaseShortNames } from '../openssh/host-names.ts';
 import { findOpenSshProblem } from '../openssh/program.ts';
@@ -56,8 +57,8 @@ async function install(self: Command, terminal: Terminal): Promise<void> {
     throw new CommandError(STATUS.usage, `--install covers profiles, and this login is not in one; ${remedy}`);
   }
   const xylem = installedCommand();
-  const command = `${formatExistenceCheck(xylem)}${sshMatchCommand(withConfigHome(xylem))} ssh-prepare --installed`;
-  writeSshInstallation(command);
+  const command = sshMatchCommand([...installLauncher(), ...withConfigHome(xylem)]);
+  writeSshInstallation(`${formatExistenceCheck(xylem)}${command} ssh-prepare --installed`);
   for (const { directory } of listProfiles()) {
     const names = readCachedNames(directory);
     addSshPatterns(directory, listSiteNames(names), listDnsPatterns(names));

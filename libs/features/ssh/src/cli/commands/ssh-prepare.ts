@@ -17,6 +17,8 @@ import type { Terminal } from '@xylem/client/terminal/terminal';
 import { savedConnectionFlags, withConnectionOptions } from '@xylem/client/options/common';
 import { selfCommand } from '@xylem/client/host/self-command';
 import { splitFullName, useTransportOf } from '@xylem/client/profiles/full-names';
+import type { DialHooks } from '@xylem/client/dial/dial-hooks';
+import { flushClientTraces } from '@xylem/client/dial/tracing';
 import { rememberOtherHost } from '../openssh/installation.ts';
 import { saveSshLoginName } from '../openssh/login-announcement.ts';
 import {
@@ -41,6 +43,9 @@ import {
 import { certificateOptions, controlOptions, hostKeyOptions, routeOptions, userOption } from '../openssh/options.ts';
 import type { SshOption, SshSetup } from '../openssh/options.ts';
 import { withConfigHome } from '../openssh/setup.ts';
+import { awaitHandover, offerHandover } from '../openssh/handover.ts';
+import type { Handover } from '../openssh/handover.ts';
+import { connectForSsh } from './connect.ts';
 
 const SSH_PORT = '22';
 /** Overrides the defaults for all hosts with which no certificate login would succeed. */
@@ -217,20 +222,53 @@ function hasLogin({ identityDir }: ClientConfig, target: string): Promise<boolea
   );
 }
 
-/** Writes the settings for a connection, and reports whether the host is Xylem's. */
-async function prepare(request: Request, printed: SshSetup | undefined): Promise<boolean> {
+/** A connection that this process can carry itself. */
+interface Offer extends Handover {
+  readonly profile: string | undefined;
+  readonly target: string;
+  readonly login: string;
+}
+
+function createOffer(
+  { setup, name }: Route,
+  port: string,
+  request: Request,
+  options: readonly SshOption[],
+): Offer | undefined {
+  const login = request.user ?? new Map(options).get('User');
+  if (login === undefined || formatLoginFlags(options) === undefined) return undefined;
+  const handover = offerHandover(login, request.settings);
+  return (
+    handover && {
+      ...handover,
+      profile: profileAt(setup.config.identityDir)?.name,
+      target: normalizeTarget(`${name}:${port}`),
+      login,
+    }
+  );
+}
+
+/** Writes the settings for a connection. Returns undefined if the host is not Xylem's. */
+async function prepare(
+  request: Request,
+  printed: SshSetup | undefined,
+): Promise<{ readonly offer: Offer | undefined } | undefined> {
   const { host, note } = request;
   const directory = hostFilesDirectory(printed?.config);
   const defaultPort = request.specific('port') ?? SSH_PORT;
   // ssh reports port 22 both for `-p 22` and if the user's Port line is yet to come.
   const likelyPort = request.port === SSH_PORT ? defaultPort : request.port;
   const ports = new Set([likelyPort, request.port]);
+  let offer: Offer | undefined;
   try {
     const route = await findRoute(request, printed);
-    if (route === undefined) return false;
+    if (route === undefined) return undefined;
     for (const port of ports) {
       const asked = port === likelyPort ? request : { ...request, note: (): void => undefined };
-      writeHostOptions(directory, host, port, await listOptions(route, port, asked, port === likelyPort));
+      const options = await listOptions(route, port, asked, port === likelyPort);
+      const own = port === likelyPort ? createOffer(route, port, request, options) : undefined;
+      offer ??= own;
+      writeHostOptions(directory, host, port, own?.route(options) ?? options);
     }
   } catch (error) {
     note(`xylem: ${errorMessage(error)}\n`);
@@ -238,11 +276,11 @@ async function prepare(request: Request, printed: SshSetup | undefined): Promise
   }
   writeDefaultPort(directory, host, defaultPort);
   removeOldHostFiles(directory);
-  return true;
+  return { offer };
 }
 
 /** Registers `xylem ssh-prepare`. */
-export function addSshPrepareCommand(program: Command, terminal: Terminal): void {
+export function addSshPrepareCommand(program: Command, terminal: Terminal, hooks: readonly DialHooks[]): void {
   const note = (text: string): void => terminal.note(text);
   withConnectionOptions(program.command('ssh-prepare <user@host:port>', { hidden: true }))
     .option('--installed', 'choose the profile by the host name')
@@ -254,8 +292,15 @@ export function addSshPrepareCommand(program: Command, terminal: Terminal): void
         installed === true
           ? undefined
           : { config: loadClientConfig(flags), xylem: withConfigHome([...selfCommand(), ...flagArguments(flags)]) };
-      const isNode = await prepare(request, printed);
+      const prepared = await prepare(request, printed);
+      if (prepared?.offer !== undefined && (await awaitHandover(prepared.offer))) {
+        const { profile, target, login, socket } = prepared.offer;
+        // From here on, this process does what its ProxyCommand would.
+        const config = loadClientConfig(savedConnectionFlags(self.setOptionValue('profile', profile)));
+        await connectForSsh(config, target, socket.keepOpenOnError(), note, { login, checkLogin: true }, hooks);
+        await flushClientTraces();
+      }
       // ssh waits for this process, which may still be connecting to an unreachable deployment.
-      process.stderr.write('', () => process.exit(isNode ? STATUS.ok : STATUS.failed));
+      process.stderr.write('', () => process.exit(prepared === undefined ? STATUS.failed : STATUS.ok));
     });
 }

@@ -3,6 +3,7 @@
  * reaches that line, so a `Match exec` command can write the settings of the host that ssh is about to connect to.
  *
  *     config             included by ~/.ssh/config; runs `xylem ssh-prepare` for the names that may be nodes
+ *     prepare.sh         on Linux, lets that command keep running to carry the connection
  *     state.json         what `config` is generated from
  *     hosts/             the settings of recent connections
  *     short-names/NAME   the profile that a short name is bound to
@@ -15,6 +16,7 @@ import { CMD_UNSAFE_HOSTS, readForeignFile, withSlashes } from '@xylem/platform'
 import * as z from 'zod';
 import { configDirectory, profileAt } from '@xylem/client/profiles/profiles';
 import { STARTED_BY_XYLEM } from './program.ts';
+import { LAUNCHER } from './handover.ts';
 
 export const SSH_INSTALLATION = 'ssh-client';
 /** Names in these domains, and in two-letter ones, are looked up only if a site of that name is known. */
@@ -105,6 +107,14 @@ function writeState(state: State): void {
 
 function merge(newer: readonly string[], older: readonly string[]): string[] {
   return [...new Set([...newer, ...older])].slice(0, MAX_PATTERNS);
+}
+
+/** Returns the words that go before the command `xylem ssh-prepare`. */
+export function installLauncher(): readonly string[] {
+  if (process.platform !== 'linux') return [];
+  makePrivateDirectory(sshInstallationPath());
+  writeKeyFile(sshInstallationPath('prepare.sh'), HEADER + LAUNCHER);
+  return ['/bin/sh', sshInstallationPath('prepare.sh')];
 }
 
 export function writeSshInstallation(command: string): void {

@@ -5,6 +5,7 @@ import { sshFileName } from '@xylem/platform';
 import { writeKeyFile } from '@xylem/pki';
 import type { carry } from '@xylem/wire';
 import { findPortBound, readCachedSshLogin } from './certificate-file.ts';
+import { callingSshPid } from './handover.ts';
 
 /**
  * Saves the SSH login name for the ProxyCommand of the same ssh process. The `Match exec` command receives the name
@@ -21,6 +22,8 @@ export function saveSshLoginName(identityDir: string, target: string, login: str
  * with the command, but dash stays running as an intermediate parent.
  */
 function possibleSshPids(): readonly number[] {
+  const known = callingSshPid();
+  if (known !== undefined) return [known];
   try {
     const [, grandparent] = /^PPid:\s*(\d+)/m.exec(readFileSync(`/proc/${process.ppid}/status`, 'utf8')) ?? [];
     return [process.ppid, Number(grandparent)];

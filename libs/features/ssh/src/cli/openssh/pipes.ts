@@ -16,6 +16,14 @@ export interface SshPipes {
   readonly socket: StdioDuplex;
 }
 
+export interface Pipes {
+  /** Contains the pipes `up` and `down`, and is removed once they are used. */
+  readonly directory: string;
+  readonly socket: StdioDuplex;
+  /** Resolves when the first data arrives, or the other end closes. */
+  readonly used: Promise<void>;
+}
+
 /** ssh sends SIGHUP when it exits, which must not discard its last message. */
 const COPY = 'exec 2>/dev/null 3<"$0/down" 4>"$0/up"; trap "" HUP; cat <&3 4>&- & exec cat >&4 3<&-';
 /** With these, the connection may be shared, or outlive the ssh in the foreground, as after the escape `~&`. */
@@ -30,6 +38,11 @@ export function openSshPipes(args: readonly string[], settings: SshSettings): Ss
     return undefined;
   if (LASTING_SETTINGS.some((name) => settings(name) !== undefined) || args.some((arg) => QUERY_OPTION.test(arg)))
     return undefined;
+  const pipes = createPipes();
+  return pipes && { proxyCommand: sshProxyCommand(['/bin/sh', '-c', COPY, pipes.directory]), socket: pipes.socket };
+}
+
+export function createPipes(): Pipes | undefined {
   let directory: string;
   try {
     directory = mkdtempSync(join(tmpdir(), 'xylem-ssh-'));
@@ -47,6 +60,6 @@ export function openSshPipes(args: readonly string[], settings: SshSettings): Ss
   const input = new Socket({ fd: openSync(up, constants.O_RDONLY | constants.O_NONBLOCK), writable: false });
   const output = new Socket({ fd: openSync(down, constants.O_RDWR), readable: false });
   const socket = new StdioDuplex(input, output);
-  input.once('data', remove).once('close', remove);
-  return { proxyCommand: sshProxyCommand(['/bin/sh', '-c', COPY, directory]), socket };
+  const used = new Promise((resolve) => input.once('data', resolve).once('close', resolve)).then(remove);
+  return { directory, socket, used };
 }

@@ -1,13 +1,16 @@
 /** Finds and queries the system's OpenSSH client. */
 import { spawnSync } from 'node:child_process';
 import type { SpawnSyncReturns } from 'node:child_process';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { randomUUID } from 'node:crypto';
+import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { findOpenSshProgram, systemSshConfig } from '@xylem/platform';
 import { variable } from '@xylem/client/terminal/config';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { serviceEnvironment } from '@xylem/client/profiles/config';
+import { errorMessage } from '@xylem/base';
+import { configDirectory } from '@xylem/client/profiles/profiles';
 
 export const SSH_FAILED = 255;
 /** The user's own `Match exec` commands run during a query, and may prompt. */
@@ -51,14 +54,31 @@ export function findOpenSshProblem(): string | undefined {
   return isOpenSshBefore(7, 5) ? 'ssh is older than OpenSSH 7.5; upgrade the OpenSSH client' : undefined;
 }
 
+/** Returns the path of a new file. A full or missing temporary directory must not prevent a login. */
+function writeQueryConfiguration(): string {
+  let cause: unknown;
+  for (const directory of [tmpdir, configDirectory]) {
+    const file = join(directory(), `xylem-ssh-${randomUUID()}`);
+    try {
+      writeFileSync(file, USER_CONFIGURATION, { flag: 'wx', mode: 0o600 });
+      return file;
+    } catch (error) {
+      cause ??= error;
+      if (existsSync(file)) rmSync(file);
+    }
+  }
+  throw new Error(
+    `cannot write a temporary file for ssh (${errorMessage(cause)}); set TMPDIR to a directory with free space`,
+    { cause },
+  );
+}
+
 /** Returns what the arguments and the user's own configuration set, or ssh's exit status if it rejects them. */
 export function querySshSettings(args: readonly string[], stderr: 'inherit' | 'ignore'): SshSettings | number {
   const program = findSshProgram('ssh');
-  const directory = mkdtempSync(join(tmpdir(), 'xylem-ssh-'));
+  const file = writeQueryConfiguration();
   let asked: SpawnSyncReturns<string>;
   try {
-    const file = join(directory, 'config');
-    writeFileSync(file, USER_CONFIGURATION);
     asked = spawnSync(program, ['-G', '-o', 'LogLevel=ERROR', '-F', file, ...args], {
       stdio: ['ignore', 'pipe', stderr],
       encoding: 'utf8',
@@ -66,7 +86,7 @@ export function querySshSettings(args: readonly string[], stderr: 'inherit' | 'i
       timeout: QUERY_TIMEOUT_MS,
     });
   } finally {
-    rmSync(directory, { recursive: true, force: true });
+    rmSync(file, { force: true });
   }
   if (asked.error !== undefined) {
     const code = 'code' in asked.error ? asked.error.code : undefined;
