@@ -143,6 +143,7 @@ export class TunnelDialHandler {
     this.#tunnel.pings.setUsed(true);
     lane.onClosed = () => abort.abort();
     if (onSealedOutcome === undefined && isMemoryLow()) this.#sealed.evictIdle();
+    this.#sealed.evictIdleWhile(() => checkMemoryBudget() !== undefined);
     const result =
       this.#check(request) ??
       (await chargeMemoryDuring(MEMORY_COST.connection, this.#connect(request, observer, abort.signal)));

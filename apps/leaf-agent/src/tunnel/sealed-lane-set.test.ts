@@ -38,3 +38,17 @@ test('a closed sealed lane frees its place, and is not counted as idle afterward
   lanes.setIdle(first, true);
   assert.equal(lanes.hasRoom, false);
 });
+
+test('as many idle lanes are evicted as needed', () => {
+  const retired: string[] = [];
+  const lanes = new SealedLaneSet(10);
+  for (const name of ['busy', 'a', 'b', 'c']) {
+    const lane = createLane(name, retired);
+    lanes.add(lane);
+    lanes.setIdle(lane, name !== 'busy');
+  }
+  lanes.evictIdleWhile(() => retired.length < 2);
+  assert.deepEqual(retired, ['a', 'b']);
+  lanes.evictIdleWhile(() => true);
+  assert.deepEqual(retired, ['a', 'b', 'c']);
+});

@@ -44,6 +44,10 @@ export class SealedLaneSet implements Iterable<SealedLaneHandle> {
     oldest.retire();
   }
 
+  evictIdleWhile(isNeeded: () => boolean): void {
+    while (this.#idle.size > 0 && isNeeded()) this.evictIdle();
+  }
+
   setIdle(lane: SealedLaneHandle, isIdle: boolean): void {
     this.#idle.delete(lane);
     if (isIdle && this.#all.has(lane)) this.#idle.add(lane);

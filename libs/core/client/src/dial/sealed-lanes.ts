@@ -1,5 +1,12 @@
 import type { Target } from '@xylem/base';
-import { ControlLane, IdleLanePool, TICKET_TTL_MS, isTicket, openSealedLane } from '@xylem/connection';
+import {
+  ControlLane,
+  IdleLanePool,
+  TICKET_TTL_MS,
+  checkMemoryBudget,
+  isTicket,
+  openSealedLane,
+} from '@xylem/connection';
 import type { Lane, ResetReason } from '@xylem/connection';
 import type { TlsDialOptions } from '@xylem/net';
 import type { TlsMaterial, TlsSource } from '@xylem/pki';
@@ -66,7 +73,7 @@ export class ClientSealedLanes {
 
   put(lane: Lane): void {
     const key = this.#open.get(lane)?.key;
-    if (key === undefined || this.#isClosed) return lane.close();
+    if (key === undefined || this.#isClosed || checkMemoryBudget() !== undefined) return lane.close();
     const pool = this.#idle.get(key) ?? new IdleLanePool();
     this.#idle.set(key, pool);
     pool.put(lane);
