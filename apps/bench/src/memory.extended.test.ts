@@ -3,6 +3,8 @@ import assert from 'node:assert/strict';
 import { randomBytes, randomUUID } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
+import type { TestContext } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import { ECHO_PORT, Rig } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { LoadConnection, timeDial } from './load.ts';
@@ -35,8 +37,8 @@ function createMemoryGroup(bytes: number): string | undefined {
   }
 }
 
-async function assertIntact(connection: LoadConnection): Promise<void> {
-  const message = randomBytes(32_768);
+async function assertIntact(connection: LoadConnection, bytes = 32_768): Promise<void> {
+  const message = randomBytes(bytes);
   assert.ok(message.equals(await connection.exchange(message)));
 }
 
@@ -93,6 +95,29 @@ async function runBurst(
   return { open: WORKERS + workers.flatMap(({ echoing }) => echoing).length, refused };
 }
 
+async function startCapped(t: TestContext, name: string) {
+  const group = createMemoryGroup(256 * MIB);
+  assert.ok(group !== undefined);
+  const launcher = ['sh', '-c', 'echo $$ > "$0/cgroup.procs" && exec "$@"', group] as const;
+  const rig = await Rig.create({ logLevel: 'debug', launchers: { [name]: launcher } });
+  t.after(() => rig.close().then(() => rmdirSync(group)));
+  await rig.startRegistry();
+  const { service: proxy, addresses } = await rig.startProxy('p1');
+  const { root, breakLink } = await startLink(rig, addresses.public);
+  const agent = await rig.startAgent('berlin', 'a1', { root, echo: `127.0.0.1:${await startNode(rig)}` });
+  await rig.recorder.until('the claim', () => rig.recorder.events(EVENT.claimRecorded, agent.name)[0], READY_MS);
+  const port = await freePort(rig);
+  const forward = await startListening(
+    rig,
+    'forward',
+    userCommand(rig, addresses.public, 'forward', `${port}:${NODE}`),
+    port,
+  );
+  const services = [agent, proxy, forward];
+  const endpoints = [{ port }, { port: await rig.publish(NODE) }];
+  return { rig, services, endpoints, breakLink };
+}
+
 const probe = createMemoryGroup(MIB);
 if (probe !== undefined) rmdirSync(probe);
 const skip = probe === undefined && 'cannot create a cgroup with a memory limit';
@@ -106,25 +131,7 @@ for (const [name, subject] of [
     `${name} keeps its connections in 256 MiB, and names memory in each refusal`,
     { skip, timeout: 300_000 },
     async (t) => {
-      const group = createMemoryGroup(256 * MIB);
-      assert.ok(group !== undefined);
-      const launcher = ['sh', '-c', 'echo $$ > "$0/cgroup.procs" && exec "$@"', group] as const;
-      const rig = await Rig.create({ logLevel: 'debug', launchers: { [name]: launcher } });
-      t.after(() => rig.close().then(() => rmdirSync(group)));
-      await rig.startRegistry();
-      const { service: proxy, addresses } = await rig.startProxy('p1');
-      const { root, breakLink } = await startLink(rig, addresses.public);
-      const agent = await rig.startAgent('berlin', 'a1', { root, echo: `127.0.0.1:${await startNode(rig)}` });
-      await rig.recorder.until('the claim', () => rig.recorder.events(EVENT.claimRecorded, agent.name)[0], READY_MS);
-      const port = await freePort(rig);
-      const forward = await startListening(
-        rig,
-        'forward',
-        userCommand(rig, addresses.public, 'forward', `${port}:${NODE}`),
-        port,
-      );
-      const services = [agent, proxy, forward];
-      const endpoints = [{ port }, { port: await rig.publish(NODE) }];
+      const { rig, services, endpoints, breakLink } = await startCapped(t, name);
       const cause = `${subject} has no memory for more connections (limit 256 MiB)`;
       // A published port cannot tell its client the cause, so refusals are counted in the log.
       const countNamed = (): number => readFileSync(rig.logFileOf(name), 'utf8').split(cause).length - 1;
@@ -138,6 +145,31 @@ for (const [name, subject] of [
         assert.ok(open >= 300 && refused > 0);
         await retryUntilReady(services, async () => assert.equal(countNamed(), total));
         for (const endpoint of endpoints) await timeDial(endpoint);
+      }
+    },
+  );
+
+  test(
+    `${name} in 256 MiB loses nothing when all connections transfer at once`,
+    { skip, timeout: 300_000 },
+    async (t) => {
+      const { services, endpoints } = await startCapped(t, name);
+      for (const count of [400, 150]) {
+        const connections: LoadConnection[] = [];
+        t.after(() => connections.forEach((connection) => connection.close()));
+        while (connections.length < count) {
+          const connection = await LoadConnection.open(endpoints[0]);
+          connection.startEcho();
+          await assertIntact(connection, 1);
+          connections.push(connection);
+        }
+        await Promise.all(connections.map((connection) => assertIntact(connection, 600_000)));
+        t.diagnostic(
+          services.map((service) => `${service.name} ${Math.round(readUsage(service.pid).peakMib)} MiB`).join(', '),
+        );
+        for (const connection of connections) connection.close();
+        // Allows for the last acknowledgements, but not for the expiry of idle lanes.
+        await delay(3_000);
       }
     },
   );

@@ -2,7 +2,7 @@ import { TLS_RECORD_BYTES } from '@xylem/net';
 import { MAX_POOLED_BYTES, PooledBuffer } from './buffer-pool.ts';
 import type { ReadThrottle, ReadThrottleFactory } from './read-throttle.ts';
 import { tuneHeap } from './heap.ts';
-import { MEMORY_COST, chargeMemory } from './memory-budget.ts';
+import { MEMORY_COST, chargeMemory, isMemoryLow } from './memory-budget.ts';
 import { countOpen } from './reclaim.ts';
 import type { ResetReason } from './outcome.ts';
 import type { Endpoint, EndpointListener } from './endpoint.ts';
@@ -11,6 +11,8 @@ import { MAX_READ_BYTES } from './stream-reader.ts';
 
 /** Time allowed for a slow reader to consume buffered data after both directions have ended. */
 const FLUSH_TIMEOUT_MS = 300_000;
+/** TLS keeps an output buffer as large as a lane's largest write. */
+const LOW_MEMORY_BATCH_BYTES = 30_000;
 
 /** How a connection ended. */
 export interface ConnectionResult {
@@ -144,6 +146,7 @@ class Direction {
   #full = false;
   #throttled = false;
   #closed = false;
+  #grace: NodeJS.Timeout | undefined;
   /** Releases this direction's slot in `stalledConnections`. */
   #releaseStall: (() => void) | undefined;
 
@@ -178,7 +181,8 @@ class Direction {
     batch.append(piece);
     this.#batch = batch;
     if (!fits && open !== undefined) this.#write(open);
-    if (batch.length >= (this.#throttle?.batchBytes ?? MAX_POOLED_BYTES)) return this.forward();
+    const limit = isMemoryLow() ? LOW_MEMORY_BATCH_BYTES : MAX_POOLED_BYTES;
+    if (batch.length >= Math.min(limit, this.#throttle?.batchBytes ?? limit)) return this.forward();
     if (this.#scheduled) return;
     this.#scheduled = true;
     setImmediate(this.#onTickEnd);
@@ -247,15 +251,23 @@ class Direction {
 
   #stall(): void {
     this.#full = true;
+    const graceMs = this.opposite.stallGraceMs ?? 0;
+    if (graceMs === 0) this.#countAsStalled();
+    else if (graceMs < Infinity && !this.#closed) this.#grace ??= setTimeout(() => this.#countAsStalled(), graceMs);
+  }
+
+  #countAsStalled(): void {
     const connection = this.#connection;
     this.#releaseStall ??= stalledConnections.acquire(connection.owner, () =>
-      connection.abort('overloaded', 'too many connections are stalled on peers that are not reading'),
+      connection.abort('overloaded', 'too many connections are stalled on slow peers to fit in memory'),
     );
     // Acquiring the slot may have evicted this connection itself.
     if (this.#closed) this.#clearStall();
   }
 
   #clearStall(): void {
+    clearTimeout(this.#grace);
+    this.#grace = undefined;
     this.#releaseStall?.();
     this.#releaseStall = undefined;
   }

@@ -16,6 +16,8 @@ export interface Endpoint {
    *   the reference once nothing uses the bytes any more, or ignore it and keep the bytes for as long as it likes.
    */
   write(pieces: readonly Buffer[], bytes: number, pooled?: PooledBuffer): boolean;
+  /** How long the current wait for `drained` may last before the connection counts as stalled. The default is 0. */
+  readonly stallGraceMs?: number;
   /** Half-closes the endpoint after flushing all writes. Reading continues. */
   end(): void;
   /** Aborts both directions. A peer that is still reading receives the data written so far, then a reset. */

@@ -31,6 +31,20 @@ test('transfers slow down before dials are refused', () => {
   others.set(0);
 });
 
+test('once buffers use up the budget, a sender waits after one read and does not count as stalled', () => {
+  const lane = new Lane(duplexPair()[0]);
+  const [endpoint, bulk, others] = [new ResumableEndpoint(lane), new ReplayBuffer(), new MemoryCharge()];
+  const write = (bytes: number): boolean => endpoint.write([PAYLOAD.subarray(0, bytes)], bytes);
+  others.set(MEMORY_BUDGET_BYTES);
+  assert.equal(write(65_536), true);
+  for (let count = 0; count < 250; count += 1) bulk.send([PAYLOAD], PAYLOAD.length);
+  assert.deepEqual([write(1), endpoint.stallGraceMs], [false, Infinity]);
+  assert.deepEqual([write(500_000), endpoint.stallGraceMs], [false, 10_000]);
+  assert.deepEqual([write(600_000), endpoint.stallGraceMs], [false, 0]);
+  for (const each of [endpoint, lane, bulk]) each.close();
+  others.set(0);
+});
+
 test('a connection counts its queues, keeps the memory that it needs to resume, and returns all of it', async () => {
   const [[stream], [socket, peer]] = [duplexPair(), duplexPair()];
   peer.on('error', () => undefined);

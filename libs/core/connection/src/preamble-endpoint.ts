@@ -36,6 +36,10 @@ export class PreambleEndpoint implements Endpoint {
     return this.#endpoint.write(pieces, bytes, pooled);
   }
 
+  get stallGraceMs(): number {
+    return this.#endpoint.stallGraceMs ?? 0;
+  }
+
   end(): void {
     this.#endpoint.end();
   }

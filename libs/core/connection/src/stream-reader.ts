@@ -2,10 +2,10 @@ import type { Duplex } from 'node:stream';
 import { WebSocketStream } from '@xylem/net';
 import { readIntoSharedBuffer } from '@xylem/net/node-internals';
 import type { StreamReader } from '@xylem/net/node-internals';
-import { MAX_POOLED_BYTES } from './buffer-pool.ts';
+import { HEADROOM_BYTES, MAX_POOLED_BYTES } from './buffer-pool.ts';
 
-/** Size of the shared buffer. Two reads fill the largest pooled buffer. */
-export const MAX_READ_BYTES = MAX_POOLED_BYTES / 2;
+/** Size of the shared buffer. Two reads fill the largest pooled buffer, and one fits into the next smaller. */
+export const MAX_READ_BYTES = (MAX_POOLED_BYTES - HEADROOM_BYTES) / 2;
 
 /**
  * Starts reading from a stream, without allocating if it is a socket or a WebSocket.

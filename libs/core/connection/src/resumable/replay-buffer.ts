@@ -1,5 +1,5 @@
 import type { PooledBuffer } from '../buffer-pool.ts';
-import { AVAILABLE_MEMORY_BYTES, MemoryCharge, isMemoryLow } from '../memory-budget.ts';
+import { AVAILABLE_MEMORY_BYTES, MemoryCharge, isMemoryLow, memoryBudgetUsed } from '../memory-budget.ts';
 import { SendWindow } from './send-window.ts';
 
 /** Memory overhead of each buffered chunk. */
@@ -8,6 +8,8 @@ const CHUNK_OVERHEAD_BYTES = 256;
 const MAX_UNACKED_BYTES = 8 * 1_048_576;
 /** The reduced limit that applies once all connections together exceed PROCESS_BUFFER_BYTES, or memory is low. */
 const REDUCED_UNACKED_BYTES = 524_288;
+/** The limit while the memory budget is used up and all connections together exceed half of PROCESS_BUFFER_BYTES. */
+const MIN_UNACKED_BYTES = 49_152;
 const PROCESS_BUFFER_BYTES = Math.min(256 * 1_048_576, AVAILABLE_MEMORY_BYTES / 8);
 /** Once all connections together buffer more than this, each is limited to what its route needs. */
 const SHARED_BUFFER_BYTES = 8 * 1_048_576;
@@ -107,6 +109,18 @@ export class ReplayBuffer {
   get exceedsWindow(): boolean {
     if (isMemoryLow()) return this.bufferedBytes > REDUCED_UNACKED_BYTES;
     return totalBufferedBytes > SHARED_BUFFER_BYTES && this.bufferedBytes > this.#window.bytes;
+  }
+
+  /** Whether sending more could exhaust the memory of the process. */
+  get exceedsBudget(): boolean {
+    return (
+      totalBufferedBytes > PROCESS_BUFFER_BYTES / 2 && this.bufferedBytes > MIN_UNACKED_BYTES && memoryBudgetUsed() >= 1
+    );
+  }
+
+  /** Whether the buffer is below every limit but that of `exceedsBudget`. */
+  get isSmall(): boolean {
+    return this.bufferedBytes <= REDUCED_UNACKED_BYTES;
   }
 
   /** Size of the unacknowledged data, including per-chunk overhead. */

@@ -12,6 +12,8 @@ const CONFIRM_MS = 1_000;
  * costs the sender memory.
  */
 const BULK_CONFIRM_MS = 5;
+/** A sender that waits longer than this for an acknowledgement has a peer that is not reading. */
+const ACK_GRACE_MS = 10_000;
 
 /** Endpoints that have received data since their last acknowledgement. */
 const pendingAcks = new Set<ResumableEndpoint>();
@@ -149,6 +151,11 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
     // A listener that was held back may still write what it had already read. It keeps waiting for `drained`.
     if (this.#mustHoldBack()) this.#isHeldBack = true;
     return !this.#isHeldBack;
+  }
+
+  get stallGraceMs(): number {
+    if (this.#isLaneFull) return 0;
+    return this.#buffer.isSmall ? Infinity : ACK_GRACE_MS;
   }
 
   end(): void {
@@ -325,7 +332,7 @@ export class ResumableEndpoint implements Endpoint, EndpointListener {
   }
 
   #mustHoldBack(): boolean {
-    if (this.#isLaneFull) return true;
+    if (this.#isLaneFull || (this.#buffer.exceedsBudget && !this.#isPaused)) return true;
     if (!this.#buffer.isFull) return this.#buffer.exceedsWindow && !this.#isPaused && this.#lane !== undefined;
     if (!this.#isPaused || this.#lane === undefined) return true;
     // Reading is paused, so the peer's acknowledgements are stuck behind unread data. Waiting for them would deadlock a
