@@ -343,4 +343,12 @@ Host *
     await fails(`xylem forward ${full} web.berlin:22`, /one command for each profile/);
     await fails(`xylem --profile staging connect ${full}`, /belongs to profile third/);
   });
+
+  test('after a logout, ssh fails without waiting for xylem up', LIMIT, async () => {
+    const out = await run(`export _XYLEM_NAMES_DIR=~/names; xylem up --foreground > up.log 2>&1 &
+      trap "kill $!" EXIT; until [ -e "my config/xylem/background/endpoint.json" ]; do sleep 0.1; done
+      xylem logout --profile staging; ssh web.berlin.xylem-staging.internal true 2>&1 || echo status $?`);
+    assert.match(out, /not logged in.*status 255/s);
+    assert.doesNotMatch(out, /waiting/);
+  });
 });

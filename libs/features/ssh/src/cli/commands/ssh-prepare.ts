@@ -19,6 +19,7 @@ import { selfCommand } from '@xylem/client/host/self-command';
 import { splitFullName, useTransportOf } from '@xylem/client/profiles/full-names';
 import type { DialHooks } from '@xylem/client/dial/dial-hooks';
 import { flushClientTraces } from '@xylem/client/dial/tracing';
+import { readIdentityMetadata } from '@xylem/pki';
 import { rememberOtherHost } from '../openssh/installation.ts';
 import { saveSshLoginName } from '../openssh/login-announcement.ts';
 import {
@@ -147,7 +148,7 @@ async function requireLogin(config: ClientConfig, note: Request['note']): Promis
   try {
     openIdentity(config).close();
   } catch (error) {
-    if (!(error instanceof LoginRequiredError)) throw error;
+    if (!(error instanceof LoginRequiredError) || readIdentityMetadata(config.identityDir) === undefined) throw error;
     const onWaiting = (): void => note(`xylem: waiting, because ${error.message}\n`);
     if ((await promptInBackground({ kind: 'login', directory: config.identityDir }, onWaiting)) !== true) throw error;
   }
