@@ -27,6 +27,8 @@ jobs:
           fetch-depth: 0
       - uses: ./.github/actions/test-tools
       - run: npm run test:extended -- --shard ${{ matrix.shard }}
+      - if: strategy.job-index == 0
+        run: npm run sim -- --seeds 2000
 
   record:
     needs: extended

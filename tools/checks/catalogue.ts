@@ -19,8 +19,8 @@ const format: Check = {
   fix: (root) => commandOutcome(root, 'oxfmt', []),
 };
 
-/** This many seeds take about half a minute on two cores. */
-const SEEDS = 500;
+/** The nightly workflow runs ten times as many. */
+const SEEDS = 200;
 
 const simulation: Check = {
   name: 'simulation',

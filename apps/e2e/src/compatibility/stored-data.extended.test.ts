@@ -1,4 +1,4 @@
 import { readReleases } from '@xylem/testkit';
-import { isFirstOfFormat, testStoredData } from './stored-data.ts';
+import { testStoredData } from './stored-data.ts';
 
-for (const release of readReleases()) if (!isFirstOfFormat(release)) testStoredData(release, 'etcd');
+for (const release of readReleases().slice(0, -1)) testStoredData(release, 'etcd');

@@ -1,7 +1,5 @@
 import { readReleases } from '@xylem/testkit';
-import { isFirstOfFormat, testStoredData } from './stored-data.ts';
+import { testStoredData } from './stored-data.ts';
 
-for (const release of readReleases()) {
-  testStoredData(release, 'the embedded store');
-  if (isFirstOfFormat(release)) testStoredData(release, 'etcd');
-}
+for (const release of readReleases()) testStoredData(release, 'the embedded store');
+for (const release of readReleases().slice(-1)) testStoredData(release, 'etcd');

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { readReleases, shippedReleaseCommand, startEtcd } from '@xylem/testkit';
+import { shippedReleaseCommand, startEtcd } from '@xylem/testkit';
 import type { Release } from '@xylem/testkit';
 import { xylemCommand } from '@xylem/harness';
 import { jsonFields } from './json-fields.ts';
@@ -76,11 +76,6 @@ async function visibleState(site: CompatibilityDeployment): Promise<object> {
     policies: (await json('policy', 'history'))['versions'],
     roots: pick((await json('ca', 'status'))['roots'], 'fingerprint', 'state'),
   };
-}
-
-/** Whether the release introduced its format. CI opens the etcd store of only these, to save time. */
-export function isFirstOfFormat({ name, format }: Release): boolean {
-  return readReleases().find((release) => release.format === format)?.name === name;
 }
 
 /** Declares the test for one release and one kind of store. */
