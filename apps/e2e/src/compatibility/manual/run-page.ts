@@ -12,7 +12,7 @@ import type { ManualPage } from './pages.ts';
 
 const PAGE_DEADLINE_S = 240;
 
-/** Whether the page describes the daily use of the client. These pages have a test file of their own. */
+/** Whether the page describes the daily use of the client. These pages are tested in a separate file. */
 export function isAboutDailyUse({ path }: ManualPage): boolean {
   return /^docs\/use\/(?:ssh|proxy|port-forwarding)/.test(path);
 }
