@@ -82,7 +82,7 @@ export class LoadConnection {
     let reply = Buffer.alloc(0);
     const back = this.#until(
       (chunk) => (reply = Buffer.concat([reply, chunk])).length >= message.length,
-      DIAL_DEADLINE_MS,
+      TRANSFER_DEADLINE_MS,
     );
     this.#socket.write(message);
     await back;

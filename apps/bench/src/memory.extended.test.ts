@@ -1,18 +1,28 @@
-/** Runs twice the load of `bench -- memory` while the kernel limits one process to 256 MiB. */
+/** Runs twice the load of `bench -- memory` and simultaneous transfers while the kernel limits one process's memory. */
 import assert from 'node:assert/strict';
 import { randomBytes, randomUUID } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
-import { ECHO_PORT, Rig } from '@xylem/harness';
+import { ECHO_PORT, Rig, xylemCommand } from '@xylem/harness';
+import type { Service } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { LoadConnection, timeDial } from './load.ts';
 import type { ClientEndpoint } from './load.ts';
 import { startLink } from './memory.ts';
-import { READY_MS, freePort, retryUntilReady, startListening, startNode } from './run.ts';
+import {
+  READY_MS,
+  freePort,
+  retryUntilReady,
+  runCommand,
+  startListening,
+  startNode,
+  waitUntilAccepting,
+} from './run.ts';
 import { userCommand } from './sealing.ts';
 import { readUsage } from './usage.ts';
+import { createUserHome, startUp } from './user-home.ts';
 
 const NODE = `echo.berlin:${ECHO_PORT}`;
 const MIB = 1_048_576;
@@ -42,6 +52,21 @@ async function assertIntact(connection: LoadConnection, bytes = 32_768): Promise
   assert.ok(message.equals(await connection.exchange(message)));
 }
 
+async function tryDial(endpoint: ClientEndpoint): Promise<LoadConnection | undefined> {
+  try {
+    const connection = await LoadConnection.open(endpoint);
+    connection.startEcho();
+    await connection.echo(Buffer.from('x'));
+    return connection;
+  } catch {
+    return undefined;
+  }
+}
+
+function describePeaks(services: readonly Service[]): string {
+  return `peak MiB RSS: ${services.map(({ name, pid }) => `${name} ${Math.round(readUsage(pid).peakMib)}`).join(', ')}`;
+}
+
 /** Returns how many connections were open together, and how many dials failed. */
 async function runBurst(
   endpoints: readonly ClientEndpoint[],
@@ -49,15 +74,10 @@ async function runBurst(
 ): Promise<{ open: number; refused: number }> {
   let refused = 0;
   const dial = async (endpoint: ClientEndpoint): Promise<LoadConnection[]> => {
-    try {
-      const connection = await LoadConnection.open(endpoint);
-      connection.startEcho();
-      await connection.echo(Buffer.from('x'));
-      return [connection];
-    } catch {
-      refused += 1;
-      return [];
-    }
+    const connection = await tryDial(endpoint);
+    if (connection !== undefined) return [connection];
+    refused += 1;
+    return [];
   };
   const workers = await Promise.all(
     endpoints
@@ -95,8 +115,8 @@ async function runBurst(
   return { open: WORKERS + workers.flatMap(({ echoing }) => echoing).length, refused };
 }
 
-async function startCapped(t: TestContext, name: string) {
-  const group = createMemoryGroup(256 * MIB);
+async function startCapped(t: TestContext, name: string, limitMib = 256) {
+  const group = createMemoryGroup(limitMib * MIB);
   assert.ok(group !== undefined);
   const launcher = ['sh', '-c', 'echo $$ > "$0/cgroup.procs" && exec "$@"', group] as const;
   const rig = await Rig.create({ logLevel: 'debug', launchers: { [name]: launcher } });
@@ -107,13 +127,14 @@ async function startCapped(t: TestContext, name: string) {
   const agent = await rig.startAgent('berlin', 'a1', { root, echo: `127.0.0.1:${await startNode(rig)}` });
   await rig.recorder.until('the claim', () => rig.recorder.events(EVENT.claimRecorded, agent.name)[0], READY_MS);
   const port = await freePort(rig);
-  const forward = await startListening(
-    rig,
-    'forward',
-    userCommand(rig, addresses.public, 'forward', `${port}:${NODE}`),
-    port,
-  );
-  const services = [agent, proxy, forward];
+  const forward = ['forward', `${port}:${NODE}`];
+  const home = name === 'up' ? await createUserHome(rig, 'home', addresses.public) : undefined;
+  const client = await (home === undefined
+    ? startListening(rig, 'forward', userCommand(rig, addresses.public, ...forward), port)
+    : startUp(rig, home));
+  if (home !== undefined) await runCommand([...xylemCommand(), ...forward, '--save'], home.env);
+  await waitUntilAccepting({ port }, client);
+  const services = [agent, proxy, client];
   const endpoints = [{ port }, { port: await rig.publish(NODE) }];
   return { rig, services, endpoints, breakLink };
 }
@@ -140,33 +161,40 @@ for (const [name, subject] of [
       for (let round = 0; round < ROUNDS; round += 1) {
         const { open, refused } = await runBurst(endpoints, breakLink);
         total += refused;
-        const peaks = services.map((service) => `${service.name} ${Math.round(readUsage(service.pid).peakMib)}`);
-        t.diagnostic(`${open} open, ${refused} refused; peak MiB RSS: ${peaks.join(', ')}`);
+        t.diagnostic(`${open} open, ${refused} refused; ${describePeaks(services)}`);
         assert.ok(open >= 300 && refused > 0);
         await retryUntilReady(services, async () => assert.equal(countNamed(), total));
         for (const endpoint of endpoints) await timeDial(endpoint);
       }
     },
   );
+}
 
+// Above 512 MiB, a process uses larger buffers.
+for (const [name, limitMib, capacity] of [
+  ['berlin/a1', 256, 300],
+  ['p1', 256, 300],
+  ['forward', 256, 300],
+  ['up', 256, 300],
+  ['berlin/a1', 640, 1_100],
+  ['forward', 640, 1_100],
+] as const) {
   test(
-    `${name} in 256 MiB loses nothing when all connections transfer at once`,
+    `${name} in ${limitMib} MiB loses nothing when all the connections that it admits transfer at once`,
     { skip, timeout: 300_000 },
     async (t) => {
-      const { services, endpoints } = await startCapped(t, name);
-      for (const count of [400, 150]) {
+      const { services, endpoints } = await startCapped(t, name, limitMib);
+      for (const wanted of [Infinity, 150]) {
         const connections: LoadConnection[] = [];
         t.after(() => connections.forEach((connection) => connection.close()));
-        while (connections.length < count) {
-          const connection = await LoadConnection.open(endpoints[0]);
-          connection.startEcho();
-          await assertIntact(connection, 1);
+        while (connections.length < wanted) {
+          const connection = await tryDial(endpoints[0]);
+          if (connection === undefined) break;
           connections.push(connection);
         }
+        assert.ok(connections.length >= Math.min(wanted, capacity), `only ${connections.length} were admitted`);
         await Promise.all(connections.map((connection) => assertIntact(connection, 600_000)));
-        t.diagnostic(
-          services.map((service) => `${service.name} ${Math.round(readUsage(service.pid).peakMib)} MiB`).join(', '),
-        );
+        t.diagnostic(`${connections.length} open; ${describePeaks(services)}`);
         for (const connection of connections) connection.close();
         // Allows for the last acknowledgements, but not for the expiry of idle lanes.
         await delay(3_000);

@@ -3,7 +3,7 @@ import { access } from 'node:fs/promises';
 import { userInfo } from 'node:os';
 import { dirname, join } from 'node:path';
 import { xylemCommand } from '@xylem/harness';
-import type { Rig } from '@xylem/harness';
+import type { Rig, Service } from '@xylem/harness';
 import { createNamespace } from './namespace.ts';
 import { retryUntilReady, runCommand } from './run.ts';
 import type { BenchCommand } from './run.ts';
@@ -31,8 +31,9 @@ export async function createUserHome(rig: Rig, name: string, root: string): Prom
 }
 
 /** Starts `xylem up`, and waits until commands can reach it. */
-export async function startUp(rig: Rig, { env, launcher }: UserHome): Promise<void> {
+export async function startUp(rig: Rig, { env, launcher }: UserHome): Promise<Service> {
   const variables = Object.entries(env).map(([name, value]) => `${name}=${value}`);
   const up = rig.run('up', 'env', ['-i', ...variables, ...launcher, ...xylemCommand(), 'up', '--foreground']);
   await retryUntilReady([up], () => access(`${env['HOME']}/.config/xylem/background/endpoint.json`));
+  return up;
 }

@@ -51,7 +51,7 @@ storage: 100Mi
 storageClassName: ''
 resources:
   requests: { cpu: 20m, memory: 128Mi }
-  # Enough for 1,200 sealed connections; further dials are refused. See docs/operate/monitoring.md#memory.
+  # Enough for 850 sealed connections; further dials are refused. See docs/operate/monitoring.md#memory.
   limits: { memory: 512Mi }
 
 # Creates a PodMonitor for the Prometheus Operator.

@@ -60,7 +60,7 @@ rootProxy:
   storage: 2Gi
   resources:
     requests: { cpu: 100m, memory: 192Mi }
-    # Enough for 2,700 sealed connections or 4,900 agents. See docs/operate/monitoring.md#memory.
+    # Enough for 2,000 sealed connections or 4,900 agents. See docs/operate/monitoring.md#memory.
     limits: { memory: 1Gi }
   # Root proxies get an account if it has a name or annotations, or if objectStorage has a bucket and no Secret.
   serviceAccount:

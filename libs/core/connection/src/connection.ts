@@ -7,7 +7,7 @@ import { countOpen } from './reclaim.ts';
 import type { ResetReason } from './outcome.ts';
 import type { Endpoint, EndpointListener } from './endpoint.ts';
 import { stalledConnections } from './stalled.ts';
-import { MAX_READ_BYTES } from './stream-reader.ts';
+import { isFullRead } from './stream-reader.ts';
 
 /** Time allowed for a slow reader to consume buffered data after both directions have ended. */
 const FLUSH_TIMEOUT_MS = 300_000;
@@ -190,7 +190,7 @@ class Direction {
 
   /** Estimates the size of the batch that starts with `piece`. More follows a TLS record or a full read. */
   #expectedBytes(piece: Buffer): number {
-    const isWhole = piece.length > TLS_RECORD_BYTES && piece.length < MAX_READ_BYTES;
+    const isWhole = piece.length > TLS_RECORD_BYTES && !isFullRead(piece.length);
     return isWhole ? piece.length : Math.max(piece.length, this.#lastBatchBytes);
   }
 

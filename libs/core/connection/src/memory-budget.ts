@@ -12,8 +12,11 @@ const IDLE_PROCESS_BYTES = 80 * MIB;
 /** A quarter of the memory is left for garbage, the kernel's sockets and the growth of open connections. */
 export const MEMORY_BUDGET_BYTES = Math.max(16 * MIB, 0.75 * AVAILABLE_MEMORY_BYTES - IDLE_PROCESS_BYTES);
 
-/** Bytes that each object takes without buffered payload. A pending dial counts as the sealed connection it may become. */
-export const MEMORY_COST = { connection: 65_536, lane: 98_304, tunnel: 131_072, dial: 262_144 } as const;
+/**
+ * Bytes that each object takes without buffered payload. A connection includes 96 KiB by which TLS buffers grow when it
+ * transfers, as all may do at once. A pending dial counts as the sealed connection it may become.
+ */
+export const MEMORY_COST = { connection: 163_840, lane: 98_304, tunnel: 131_072, dial: 360_448 } as const;
 
 let usedBytes = 0;
 

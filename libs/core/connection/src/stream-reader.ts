@@ -3,9 +3,21 @@ import { WebSocketStream } from '@xylem/net';
 import { readIntoSharedBuffer } from '@xylem/net/node-internals';
 import type { StreamReader } from '@xylem/net/node-internals';
 import { HEADROOM_BYTES, MAX_POOLED_BYTES } from './buffer-pool.ts';
+import { memoryBudgetUsed } from './memory-budget.ts';
 
 /** Size of the shared buffer. Two reads fill the largest pooled buffer, and one fits into the next smaller. */
-export const MAX_READ_BYTES = (MAX_POOLED_BYTES - HEADROOM_BYTES) / 2;
+const MAX_READ_BYTES = (MAX_POOLED_BYTES - HEADROOM_BYTES) / 2;
+/**
+ * Backpressure acts only after a read, so one read of every socket must fit in memory. Sockets that open beyond this
+ * share of the memory budget therefore read less at a time.
+ */
+const LARGE_READS_SHARE = 0.05;
+const SMALL_READ_BYTES = 32_768 - HEADROOM_BYTES;
+
+/** Reports whether a read of this size filled its buffer, so that more data is probably waiting. */
+export function isFullRead(bytes: number): boolean {
+  return bytes >= MAX_READ_BYTES || bytes === SMALL_READ_BYTES;
+}
 
 /**
  * Starts reading from a stream, without allocating if it is a socket or a WebSocket.
@@ -19,7 +31,8 @@ export function readStream(stream: Duplex, onData: (bytes: Buffer) => void): Str
   stream.on('data', onData);
   WebSocketStream.beneath(stream)?.readWith(readStream);
   if (stream instanceof WebSocketStream) return borrowFromWebSocket(stream, onData);
-  const shared = readIntoSharedBuffer(stream, onData, MAX_READ_BYTES);
+  const size = memoryBudgetUsed() < LARGE_READS_SHARE ? MAX_READ_BYTES : SMALL_READ_BYTES;
+  const shared = readIntoSharedBuffer(stream, onData, size);
   return shared ?? { pause: () => void stream.pause(), detach: () => void stream.off('data', onData) };
 }
 

@@ -15,7 +15,7 @@ import type { OnreadFields } from './handles.ts';
 const SKEW_BYTES = 2_048;
 
 /** All sockets read into this one buffer, so an idle connection holds no read buffer. */
-let sharedBuffer: Buffer | undefined;
+let sharedBuffer = Buffer.alloc(0);
 let onreadFields: OnreadFields | undefined;
 const sharedReaders = new WeakMap<Duplex, SharedBufferReader>();
 
@@ -31,7 +31,7 @@ export interface StreamReader {
  * Passes a socket's reads to `onData`, which must also be its 'data' listener. Returns undefined, and changes nothing, if
  * the stream cannot read into the shared buffer.
  *
- * @param size The size of the shared buffer, which the first call allocates.
+ * @param size The size of the largest read. The first call for a socket fixes it.
  */
 export function readIntoSharedBuffer(
   stream: Duplex,
@@ -48,7 +48,8 @@ function createSharedReader(stream: Duplex, size: number): SharedBufferReader | 
   const handle = getStreamHandle(stream);
   const fields = (onreadFields ??= findOnreadFields(stream));
   if (fields === undefined || handle === undefined) return undefined;
-  const buffer = (sharedBuffer ??= Buffer.allocUnsafeSlow(SKEW_BYTES + size).subarray(SKEW_BYTES));
+  if (sharedBuffer.length < size) sharedBuffer = Buffer.allocUnsafeSlow(SKEW_BYTES + size).subarray(SKEW_BYTES);
+  const buffer = sharedBuffer.subarray(0, size);
   const reader = new SharedBufferReader(stream);
   sharedReaders.set(stream, reader);
   Reflect.set(stream, fields.buffer, buffer);
