@@ -287,5 +287,7 @@ describe('administration of users', () => {
     assert.equal(await check(false, ['ops']), '');
     await bench.put({ name: 'dave', groups: ['ops'], password: PASSWORD });
     assert.equal(await check(true), '');
+    await bench.channel.unary(AdminService.removeUser, { name: 'carol' }, 20_000);
+    assert.equal(await check(true), '');
   });
 });

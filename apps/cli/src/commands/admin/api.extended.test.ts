@@ -68,8 +68,9 @@ test('the routes for users match the document', { timeout: TIMEOUT_MS }, async (
 });
 
 test('the routes for administrators match the document', { timeout: TIMEOUT_MS }, async (t) => {
-  const flags = [...certificate(join(server.directory, 'server', 'admin')), '--include-tag', 'registry'];
-  t.diagnostic(
-    await check(registry(), ...flags, '--exclude-path-regex', '^/v1/(me|requests|requestable-nodes|publications)'),
-  );
+  const admin = certificate(join(server.directory, 'server', 'admin'));
+  // Checked separately, because it also answers for a removed user, which schemathesis reports as a use after deletion.
+  t.diagnostic(await check(registry(), ...admin, '--include-operation-id', 'checkUserChange'));
+  const others = ['--exclude-path-regex', '^/v1/(me|requests|requestable-nodes|publications)|/check-change$'];
+  t.diagnostic(await check(registry(), ...admin, '--include-tag', 'registry', ...others));
 });

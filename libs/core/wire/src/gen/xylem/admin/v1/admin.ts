@@ -10015,7 +10015,10 @@ export const AdminServiceService = {
       Buffer.from(ResetUserMfaResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ResetUserMfaResponse => ResetUserMfaResponse.decode(value),
   },
-  /** Returns the warnings to confirm before a user is removed, disabled or given other groups. Changes nothing. */
+  /**
+   * Returns the warnings to confirm before a user is removed, disabled or given other groups. Changes nothing.
+   * An unknown user has no warnings.
+   */
   checkUserChange: {
     path: "/xylem.admin.v1.AdminService/CheckUserChange" as const,
     requestStream: false as const,
@@ -10245,7 +10248,10 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
   resetUser: handleUnaryCall<ResetUserRequest, ResetUserResponse>;
   /** Removes a user's authenticator app, recovery codes, passkeys and publications, and ends their logins. */
   resetUserMfa: handleUnaryCall<ResetUserMfaRequest, ResetUserMfaResponse>;
-  /** Returns the warnings to confirm before a user is removed, disabled or given other groups. Changes nothing. */
+  /**
+   * Returns the warnings to confirm before a user is removed, disabled or given other groups. Changes nothing.
+   * An unknown user has no warnings.
+   */
   checkUserChange: handleUnaryCall<CheckUserChangeRequest, CheckUserChangeResponse>;
   /** Returns the text of the active policy, or of an earlier version. */
   getPolicy: handleUnaryCall<GetPolicyRequest, GetPolicyResponse>;
