@@ -278,7 +278,10 @@ test('A201: a frame that the API server could read differently closes the sessio
   }
 });
 
-test('A202: a session does not start without its recording, and pauses and closes when that stalls', async () => {
+test('A202: a session does not start without its recording, and pauses and closes when that stalls', async (t) => {
+  // The recorder buffers less if storing was slow, as it is on a busy machine.
+  const now = performance.now();
+  t.mock.method(performance, 'now', () => now);
   const { send, store } = await createAgent();
   const refusal = new StatusError(9, 'the disk is full');
   store.before = () => Promise.reject(refusal);
