@@ -42,7 +42,7 @@ test('an attack is withstood if it has tests and all of them passed', () => {
 });
 
 test('every row has a test that npm run attacks finds', () => {
-  const tested = new Set([...indexAttackTests(ROOT).values()].flat().map(({ id }) => id));
+  const tested = new Set([...indexAttackTests(ROOT).values()].flat());
   const remedy = 'add a test whose literal name starts with the ID and a colon, in a file that CI runs';
   assert.deepEqual(
     rows.map(({ id }) => id).filter((id) => !tested.has(id)),
@@ -52,7 +52,9 @@ test('every row has a test that npm run attacks finds', () => {
 });
 
 const SHAPES = `import { describe, it, test } from 'node:test';
-test('A1: at the top level', () => {});
+let isLocked = false;
+test('a first step', () => void (isLocked = true));
+test('A1: at the top level', () => { if (!isLocked) throw new Error('ran alone'); });
 describe('a suite', () => void it(\`A2: in a suite, \${'with a template'}\`, () => {}));
 test('a parent', async (t) => {
   let isPrepared = false;
@@ -64,14 +66,14 @@ test.skip('A5: skipped', () => {});
 test('only mentions an attack', () => void 'A6: not a name');
 `;
 
-test('the command runs exactly the tests that are found, including subtests', (t) => {
+test('the command runs the tests that are found, with the steps before them', (t) => {
   const root = mkdtempSync(join(tmpdir(), 'xylem-attacks-'));
   t.after(() => rmSync(root, { recursive: true }));
   mkdirSync(join(root, 'libs/core/sample/src'), { recursive: true });
   writeFileSync(join(root, 'package.json'), '{ "type": "module" }');
   writeFileSync(join(root, 'libs/core/sample/src/shapes.test.ts'), SHAPES);
   writeFileSync(join(root, 'libs/core/sample/src/slow.extended.test.ts'), SHAPES.replace('A1', 'A7'));
-  const found = [...indexAttackTests(root).values()].flat().map(({ id }) => id);
+  const found = [...indexAttackTests(root).values()].flat();
   assert.deepEqual(found, ['A1', 'A2', 'A3']);
 
   // The test runner refuses to run inside a test, so the command gets a process and an environment of its own.

@@ -7,7 +7,7 @@ import { availableParallelism } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import type { TestEvent } from 'node:test/reporters';
 
-import { findAttackTests, parseAttackId, type AttackTest } from './testing/attack-tests.ts';
+import { findAttackTests, parseAttackId } from './testing/attack-tests.ts';
 import { prepareTestEnvironment } from './testing/environment.ts';
 import { runPhases, type FileReport } from './testing/run-files.ts';
 import { planTests } from './testing/test-files.ts';
@@ -42,8 +42,8 @@ export function parseAttackTable(text: string): readonly AttackRow[] {
   return [...text.matchAll(ROW)].map(([, id = '', attack = '', expected = '']) => ({ id, attack, expected }));
 }
 
-/** Returns the attack tests of each file that CI runs. The fixtures of the tools' own tests do not count. */
-export function indexAttackTests(root: string): ReadonlyMap<string, readonly AttackTest[]> {
+/** Returns the attack IDs in each file that CI runs. The fixtures of the tools' own tests do not count. */
+export function indexAttackTests(root: string): ReadonlyMap<string, readonly string[]> {
   const files = planTests(root, [], 1, 'all').flatMap((phase) =>
     phase.files.filter((file) => !file.startsWith('tools/')),
   );
@@ -55,7 +55,7 @@ function shortName(file: string): string {
   return `${file.split('/')[file.startsWith('libs/') ? 2 : 1] ?? ''}/${basename(file).split('.')[0] ?? ''}`;
 }
 
-/** Runs the tests of these attacks, and returns the result of each. */
+/** Returns the result of each attack. Its files run whole, because a test may need the steps before it. */
 export async function runAttackTests(
   root: string,
   ids: ReadonlySet<string>,
@@ -64,22 +64,18 @@ export async function runAttackTests(
   const interrupted = new AbortController();
   process.on('SIGINT', () => interrupted.abort(new Error('Interrupted by SIGINT.')));
   const index = indexAttackTests(root);
-  const testsIn = (file: string): readonly AttackTest[] => index.get(file)?.filter(({ id }) => ids.has(id)) ?? [];
+  const idsIn = (file: string): readonly string[] => index.get(file)?.filter((id) => ids.has(id)) ?? [];
   const phases = planTests(root, [], availableParallelism(), 'all').map((phase) => ({
     ...phase,
-    files: phase.files.filter((file) => testsIn(file).length > 0),
+    files: phase.files.filter((file) => idsIn(file).length > 0),
   }));
-  const names = new RegExp(`^(${[...ids].join('|')}): `);
-  // A subtest needs its parent, and may need the subtests before it, so its whole file runs.
-  const only = (file: string): RegExp | undefined =>
-    testsIn(file).some(({ isSubtest }) => isSubtest) ? undefined : names;
   const onFile = (report: FileReport): void => {
-    recordFileFailures(results, testsIn(report.file), report);
+    recordFileFailures(results, idsIn(report.file), report);
     const { passed, failed, cancelled } = report.counts;
     const seconds = Math.round(report.durationMs / 1_000);
     process.stderr.write(`${shortName(report.file)}: ${passed} passed, ${failed + cancelled} failed, ${seconds} s\n`);
   };
-  const options = { root, testTimeoutMs: TEST_TIMEOUT_MS, signal: interrupted.signal, only, onFile };
+  const options = { root, testTimeoutMs: TEST_TIMEOUT_MS, signal: interrupted.signal, onFile };
   let last: string | undefined;
   for await (const event of runPhases(phases, options)) last = recordEvent(results, root, event, last);
   return results;
@@ -120,11 +116,11 @@ function recordEvent(
 /** Counts a failure outside any test, such as in a hook, against every row that the file covers. */
 function recordFileFailures(
   results: Map<string, AttackResult>,
-  tests: readonly AttackTest[],
+  ids: readonly string[],
   { file, failures }: FileReport,
 ): void {
   const outside = failures.filter(({ name }) => name === undefined || parseAttackId(name) === undefined);
-  for (const covered of new Set(outside.length === 0 ? [] : tests.map(({ id }) => id))) {
+  for (const covered of new Set(outside.length === 0 ? [] : ids)) {
     const result = results.get(covered);
     if (result === undefined) continue;
     const lines = outside.map(({ name, reason }) => `${shortName(file)}: ${name ?? 'the file'}: ${reason}`);

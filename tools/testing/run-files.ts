@@ -54,8 +54,6 @@ export interface TestRunOptions {
   readonly testTimeoutMs: number;
   /** Aborts all running test files. */
   readonly signal: AbortSignal;
-  /** Returns the names of the tests to run in a file. Without a pattern, all of its tests run. */
-  readonly only?: (file: string) => RegExp | undefined;
   /** Called when a file finishes. */
   readonly onFile: (report: FileReport) => void;
 }
@@ -135,10 +133,8 @@ async function collectEvents(
   onPending: (pending: number) => void,
 ): Promise<void> {
   const { root: cwd, testTimeoutMs: timeout } = options;
-  const only = options.only?.(file);
-  const names = only === undefined ? {} : { testNamePatterns: only };
   const files = [join(cwd, file)];
-  const stream = run({ files, cwd, execArgv: NODE_OPTIONS, concurrency: false, timeout, signal, ...names });
+  const stream = run({ files, cwd, execArgv: NODE_OPTIONS, concurrency: false, timeout, signal });
   let pending = 0;
   for await (const event of stream as AsyncIterable<TestEvent>) {
     // The runner also reports the file itself as a test, with its path as the name.
