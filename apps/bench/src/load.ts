@@ -90,6 +90,8 @@ export class LoadConnection {
   }
 
   close(): void {
+    // The callback holds the last message and its reply.
+    this.#onRead = () => undefined;
     this.#socket.destroy();
   }
 
