@@ -4,6 +4,7 @@ import { spec } from 'node:test/reporters';
 
 import { prepareTestEnvironment } from './environment.ts';
 import { ensureHostTools } from './host-tools.ts';
+import { precompile } from './precompile.ts';
 import { addCounts, closingEvents, NO_TESTS, runPhases, type FileReport } from './run-files.ts';
 import type { TestOutcome } from './summary.ts';
 import { planTests, type Shard, type Suite, type TestPhase } from './test-files.ts';
@@ -36,6 +37,8 @@ export async function runTests(
     if (patterns.length === 0) return { counts: NO_TESTS, files: [], problem: tools.message };
     log(tools.message);
   }
+  const files = phases.flatMap((phase) => phase.files);
+  precompile(root, files);
   return report(root, phases);
 }
 
