@@ -29,6 +29,8 @@ after(() => server.stop());
 async function check(address: string | undefined, ...flags: readonly string[]): Promise<string> {
   // A request can match its schema and still be invalid, such as a policy check for a node name with a space.
   const checks = ['--checks', 'all', '--exclude-checks', 'positive_data_acceptance'];
+  // This check concerns the generator, not the server. It fails by chance where the only input is a path parameter.
+  checks.push('--suppress-health-check', 'filter_too_much');
   const args = ['run', DOCUMENT, '--url', `https://${address}`, '--tls-verify', 'false', '--max-examples', '25'];
   const options = { cwd: server.directory, env: {}, maxBuffer: 64 * 1024 * 1024 };
   const { stdout } = await run(join(venv, 'bin/schemathesis'), [...args, ...checks, ...flags], options).catch((error) =>
