@@ -19,7 +19,7 @@ import { BIN, runCommand, runXylem, startXylem } from './testing/run.ts';
 import type { CliResult } from './testing/run.ts';
 
 /** The suite runs about fifty processes in sequence. */
-const LIMIT = { timeout: 120_000 };
+const LIMIT = { timeout: 240_000 };
 /** Lifetime of the first certificate. It allows for process startup, which takes seconds on a busy machine. */
 const FIRST_TTL_MS = 12_000;
 

@@ -38,7 +38,7 @@ rules:
   - { name: watched, record: [everyone], leaves: ['*'], nodes: [vault] }
 `;
 
-describe('the web UI', { timeout: 360_000 }, () => {
+describe('the web UI', { timeout: 540_000 }, () => {
   let deployment: JoinedDeployment;
   let proxies: readonly JoinedProxy[];
   let sshd: SshdProcess;

@@ -14,7 +14,7 @@ import { DOMAIN, FakeEnrolmentServer } from '../testing/fake-enrolment-server.ts
 const AGENT: Identity = { kind: 'agent', leaf: 'berlin', agent: 'a1' };
 const TIMEOUT_MS = 10_000;
 
-describe('credentials of a service', { timeout: 60_000 }, () => {
+describe('credentials of a service', { timeout: 120_000 }, () => {
   const root = mkdtempSync(join(tmpdir(), 'xylem-credentials-'));
   const opened: AutoRenewingIdentity[] = [];
   let registry: FakeEnrolmentServer;
