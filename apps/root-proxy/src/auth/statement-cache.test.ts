@@ -18,3 +18,26 @@ test('statements are fetched again when the wall clock jumps past their expiry',
   t.mock.method(Date, 'now', () => realNow() + 2 * VALID_MS);
   while (cache.get('berlin') !== 'statement 2') await sleep(20, undefined, { signal: t.signal });
 });
+
+test('a request that outlasts a failover and then fails is repeated at once', async (t) => {
+  t.mock.timers.enable({ apis: ['setInterval'] });
+  const requests: PromiseWithResolvers<{ statement: string; validMs: number }>[] = [];
+  const cache = new StatementCache({
+    fetchStatement: () => {
+      const request = Promise.withResolvers<{ statement: string; validMs: number }>();
+      requests.push(request);
+      return request.promise;
+    },
+    renewed: () => undefined,
+    onProblem: () => undefined,
+  });
+  t.after(() => cache.close());
+  const first = cache.obtain('berlin', VALID_MS);
+  cache.fill();
+  requests[0]?.reject(new Error('deadline exceeded'));
+  await assert.rejects(first, /deadline exceeded/);
+  assert.equal(requests.length, 2);
+  requests[1]?.resolve({ statement: 'signed', validMs: VALID_MS });
+  await sleep(0);
+  assert.equal(cache.get('berlin'), 'signed');
+});

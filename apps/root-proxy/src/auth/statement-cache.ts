@@ -88,8 +88,7 @@ export class StatementCache {
 
   /** Requests all missing statements. Call it when a registry becomes reachable. */
   fill(): void {
-    for (const held of this.#entries.values()) if (held.until <= now()) held.due = 0;
-    this.#findDue();
+    this.renewAll((key) => this.get(key) === undefined);
   }
 
   /** Renews every statement whose key passes the filter. The old ones stay in use until the new ones arrive. */
