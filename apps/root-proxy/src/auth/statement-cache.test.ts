@@ -40,4 +40,13 @@ test('a request that outlasts a failover and then fails is repeated at once', as
   requests[1]?.resolve({ statement: 'signed', validMs: VALID_MS });
   await sleep(0);
   assert.equal(cache.get('berlin'), 'signed');
+
+  cache.renewAll();
+  cache.fill();
+  requests[2]?.reject(new Error('deadline exceeded'));
+  await sleep(0);
+  assert.equal(requests.length, 4, 'a renewal is repeated too');
+  requests[3]?.resolve({ statement: 'renewed', validMs: VALID_MS });
+  await sleep(0);
+  assert.deepEqual([cache.get('berlin'), requests.length], ['renewed', 4]);
 });

@@ -86,9 +86,9 @@ export class StatementCache {
     if (this.#entries.get(key)?.statement === statement) this.#entries.delete(key);
   }
 
-  /** Requests all missing statements. Call it when a registry becomes reachable. */
+  /** Requests all missing statements, and repeats the requests in flight. Call it when a registry becomes reachable. */
   fill(): void {
-    this.renewAll((key) => this.get(key) === undefined);
+    this.renewAll((key) => this.get(key) === undefined || this.#entries.get(key)?.fetching !== undefined);
   }
 
   /** Renews every statement whose key passes the filter. The old ones stay in use until the new ones arrive. */
