@@ -10,7 +10,7 @@ import { spawn, spawnSync, type ChildProcess } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
+import { eventually } from '@xylem/testkit/eventually';
 
 const ROOT = join(import.meta.dirname, '..');
 const PROJECT = 'xylem-check';
@@ -145,26 +145,7 @@ async function startEngine(): Promise<void> {
     ],
     { stdio: 'ignore', env: engine.env },
   );
-  const deadline = performance.now() + 30_000;
-  while (run('docker', ['info']).status !== 0) {
-    if (performance.now() > deadline) throw new Error('the Docker engine did not respond within 30 s');
-    await delay(500);
-  }
-}
-
-/** Retries `check` until it succeeds. On timeout, the last error is reported. */
-async function until<T>(
-  what: string,
-  limitMs: number,
-  check: () => T | undefined | Promise<T | undefined>,
-): Promise<T> {
-  const deadline = performance.now() + limitMs;
-  for (;;) {
-    const result = await check();
-    if (result !== undefined) return result;
-    if (performance.now() > deadline) throw new Error(`${what}: timed out after ${String(limitMs / 1000)} s`);
-    await delay(1_000);
-  }
+  await eventually('the Docker engine', () => run('docker', ['info']).status === 0);
 }
 
 function expectOutput(what: string, args: readonly string[], expected: string): void {
@@ -209,7 +190,7 @@ interface Span {
 const WANTED_SPANS = ['xylem.dial', 'xylem.node.connect', 'xylem.connection'] as const;
 
 async function expectTrace(): Promise<void> {
-  const names = await until('a complete trace from root proxy to node', SPANS_LIMIT_MS, async () => {
+  const findTrace = async (): Promise<readonly string[] | undefined> => {
     const text = await fetch('http://127.0.0.1:16686/spans').then((response) => response.text());
     const spans = text
       .split('\n')
@@ -225,7 +206,8 @@ async function expectTrace(): Promise<void> {
     )
       return undefined;
     return complete.map((span) => `${span.service}/${span.name}`);
-  });
+  };
+  const names = await eventually('a complete trace from root proxy to node', findTrace, { timeoutMs: SPANS_LIMIT_MS });
   log(`complete trace: ${names.join(' > ')}`);
 }
 
@@ -252,7 +234,7 @@ async function checkDeployment(): Promise<void> {
   const [start = ''] = readDocumentedCommands('docker.md', '## Start');
   const started = performance.now();
   runDocumented(start, BUILD_LIMIT_MS);
-  await until('every root proxy claimed by both leaf clusters', READY_LIMIT_MS, allClaimed);
+  await eventually('every root proxy claimed by both leaf clusters', allClaimed, { timeoutMs: READY_LIMIT_MS });
   log(`3 root proxies claimed by 2 leaf clusters within ${seconds(started)} s`);
   expectIsolation('p1', 'berlin-web');
   expectOutput(
@@ -291,9 +273,9 @@ async function expectPausedAvoided(): Promise<void> {
   runOrThrow('docker', ['pause', p2]);
   const paused = performance.now();
   // With round robin, one of any three consecutive connections would reach the paused proxy.
-  await until('the load balancer avoids a paused root proxy', PAUSED_LIMIT_MS, () =>
-    [1, 2, 3].every(responds) ? true : undefined,
-  );
+  await eventually('the load balancer avoids a paused root proxy', () => [1, 2, 3].every(responds), {
+    timeoutMs: PAUSED_LIMIT_MS,
+  });
   log(`the load balancer avoids a paused root proxy after ${seconds(paused)} s`);
   runOrThrow('docker', ['unpause', p2]);
 }
@@ -325,8 +307,10 @@ const LOAD = `
 async function expectUpgradeWithoutGap(): Promise<void> {
   const [upgrade = ''] = readDocumentedCommands('upgrade.md', '## Docker and Kubernetes');
   const load = compose(['run', '-d', '-T', 'user', 'bash', '-c', LOAD]).trim();
-  await until('the load generator is running', READY_LIMIT_MS, () =>
-    run('docker', ['exec', load, 'test', '-e', '/tmp/warm']).status === 0 ? true : undefined,
+  await eventually(
+    'the load generator is running',
+    () => run('docker', ['exec', load, 'test', '-e', '/tmp/warm']).status === 0,
+    { timeoutMs: READY_LIMIT_MS },
   );
   const next = join(engine.home, 'next');
   mkdirSync(next, { recursive: true });
@@ -353,7 +337,7 @@ async function expectRestartsWork(): Promise<void> {
   ];
   for (const [what, start] of starts) {
     start();
-    await until(what, READY_LIMIT_MS, allClaimed);
+    await eventually(what, allClaimed, { timeoutMs: READY_LIMIT_MS });
     expectOutput(what, ['ssh', 'web.berlin', 'hostname'], 'berlin-web');
   }
 }

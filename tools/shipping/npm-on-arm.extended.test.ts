@@ -3,12 +3,12 @@ import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { EVENT } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import { installArmNode } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 
 import { REPOSITORY } from '../testing/fixture.ts';
 import { bundleProgram } from './bundle.ts';
@@ -30,8 +30,9 @@ test('the npm package joins and forwards on 32-bit ARM, under qemu-user', { time
   await deployment.joinAgent('berlin', 'a1', root, token);
   await deployment.startAgent('berlin', 'a1', root);
   deployment.program = native;
-  while (deployment.recorder.events(EVENT.claimRecorded, 'berlin/a1').length === 0)
-    await sleep(500, undefined, { signal: t.signal });
+  await eventually(() => deployment.recorder.events(EVENT.claimRecorded, 'berlin/a1').length > 0, {
+    timeoutMs: 300_000,
+  });
 
   const sent = randomBytes(1_000_000).toString('hex');
   const flags = ['--root', root, '--identity-dir', deployment.userDir, '--timeout-ms', '60000'];

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import { Rig, USER } from '@xylem/harness';
 import { startSeaweedFs } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import type { Report } from './report.ts';
 import { xylemVersion } from './run.ts';
 import type { BenchRun } from './run.ts';
@@ -12,6 +12,7 @@ import type { BenchRun } from './run.ts';
 const TABLE = 'Searching session recordings';
 const MIB = 1_048_576;
 const PREPARE_TIMEOUT_MS = 20 * 60_000;
+const POLLING = { timeoutMs: PREPARE_TIMEOUT_MS, intervalMs: 1_000 };
 const POLICY = `admins: [${USER}]\nrules: []\n`;
 /** Recordings cycle through these sizes in MiB. */
 const SIZES = [0.125, 0.125, 0.25, 0.5, 1, 2, 4, 8];
@@ -38,7 +39,7 @@ export async function benchRecordings({ rig, options, report }: BenchRun): Promi
       measureSearches(api, { path, column, total, rounds: options.rounds }, report);
     const startedAt = performance.now();
     await withRootProxy({ recordings: { dir: directory, maxBytes: 2 * options.mib * MIB } }, async (api) => {
-      await until(async () => (await api<Found>('/search?text=absent')).isComplete);
+      await eventually(async () => (await api<Found>('/search?text=absent')).isComplete, POLLING);
       report.record(
         TABLE,
         's, first start: indexing existing recordings',
@@ -49,10 +50,10 @@ export async function benchRecordings({ rig, options, report }: BenchRun): Promi
     });
     const audit = { file: join(rig.directory, 'audit') };
     await withRootProxy({ storage, audit, recordings: { dir: directory, maxBytes: 2 * options.mib * MIB } }, (api) =>
-      until(async () => {
+      eventually(async () => {
         const { recordings } = await api<{ recordings: readonly { indexBlocks?: number }[] }>('/archive');
         return recordings.filter(({ indexBlocks }) => indexBlocks !== undefined).length === total;
-      }),
+      }, POLLING),
     );
     await withRootProxy({ storage, audit }, async (api) => {
       const coldAt = performance.now();
@@ -105,14 +106,6 @@ async function withRootProxy(proxy: object, run: (api: Api) => Promise<void>): P
     });
   } finally {
     await rig.close();
-  }
-}
-
-async function until(condition: () => Promise<boolean>): Promise<void> {
-  const deadline = performance.now() + PREPARE_TIMEOUT_MS;
-  while (!(await condition())) {
-    assert.ok(performance.now() < deadline, 'the recordings were not indexed and uploaded in time');
-    await delay(1_000);
   }
 }
 

@@ -6,6 +6,7 @@ import { ConnectionCrowd, ECHO_PORT } from '@xylem/harness';
 import type { CrowdMember, Rig, Service } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { startHaproxy } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { READY_MS, freePort, xylemVersion } from './run.ts';
 import type { BenchRun } from './run.ts';
 import { userCommand } from './sealing.ts';
@@ -128,12 +129,11 @@ export async function startForward(rig: Rig, root: string): Promise<{ port: numb
   const port = await freePort(rig);
   const [program, ...args] = userCommand(rig, root, 'forward', `${port}:echo.berlin:${ECHO_PORT}`);
   const forward = rig.run('forward', program, args);
-  const deadline = performance.now() + READY_MS;
   // A probe would count against the user's connection limit.
-  while (!forward.tail().includes(`127.0.0.1:${port}`)) {
-    if (performance.now() > deadline) throw forward.failure('did not listen in time:');
-    await delay(50);
-  }
+  await eventually('the forward to listen', () => forward.tail().includes(`127.0.0.1:${port}`), {
+    timeoutMs: READY_MS,
+    describe: () => forward.tail(),
+  });
   return { port, forward };
 }
 

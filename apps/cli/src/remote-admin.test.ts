@@ -8,11 +8,11 @@ import { after, before, describe, it } from 'node:test';
 import { GrpcChannel } from '@xylem/grpc';
 import { freeAddress } from '@xylem/testkit';
 import { fileTlsSource } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService } from '@xylem/wire/admin';
 import { identityFiles } from '@xylem/client/cluster/root-proxy-client';
 import { runCommand, runXylem, startXylem } from './testing/run.ts';
 import type { CliResult } from './testing/run.ts';
-import { pollUntilTrue } from './testing/services.ts';
 
 const PASSWORD = 'a long enough password';
 const POLICY = `admins: [alice, bob]
@@ -49,10 +49,7 @@ async function start(
   stops.push(() => (child.kill('SIGKILL'), closed));
   let output = '';
   for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk: Buffer) => (output += String(chunk)));
-  await pollUntilTrue(
-    () => ready.test(output) || child.exitCode !== null,
-    () => output,
-  );
+  await eventually(() => ready.test(output) || child.exitCode !== null, { describe: () => output });
   assert.match(output, ready);
   return output;
 }
@@ -145,23 +142,16 @@ describe('administration with a login', { timeout: 170_000 }, () => {
     await succeed(runAs('alice', 'policy', 'set', writeFile('policy.yaml', POLICY)));
     cpSync(join(tempDir, 'bob'), join(tempDir, 'copy'), { recursive: true, verbatimSymlinks: true });
     await succeed(runXylem(['logout'], { HOME: join(tempDir, 'bob') }));
-    let revoked: CliResult | undefined;
-    await pollUntilTrue(
-      async () => (revoked = await runAs('copy', 'users', 'ls')).status === 77,
-      () => JSON.stringify(revoked),
-    );
-    assert.match(revoked?.err ?? '', /its certificate was revoked; log in again: xylem login/);
+    const listUsers = () => runAs('copy', 'users', 'ls');
+    const revoked = await eventually(listUsers, ({ status }) => status === 77);
+    assert.match(revoked.err, /its certificate was revoked; log in again: xylem login/);
   });
 
   it('tells only a user who can log in again to do so', async () => {
     const expectRemedy = async (remedy: RegExp): Promise<void> => {
       // The first command uses gRPC, and the second a lane.
       for (const command of [['ls'], ['connect', 'web.first:80']]) {
-        let err = '';
-        await pollUntilTrue(
-          async () => remedy.test((err = (await runAs('erin', ...command)).err)),
-          () => err,
-        );
+        await eventually(async () => (await runAs('erin', ...command)).err, remedy);
       }
     };
     const askAdministrator = /was revoked: [\w ]+; your account is disabled or was removed, so ask an administrator\n$/;
@@ -186,14 +176,7 @@ describe('xylem sites', { timeout: 170_000 }, () => {
   before(() => Promise.all([joinAgent('a1', 'web:80=127.0.0.1:1'), joinAgent('a2', 'db=127.0.0.1:2')]));
 
   it('lists agents with their nodes', async () => {
-    let listing = '';
-    await pollUntilTrue(
-      async () =>
-        /berlin +a1 +online +web\nberlin +a2 +online +db\n/.test(
-          (listing = await succeed(runAs('alice', 'sites', 'ls'))),
-        ),
-      () => listing,
-    );
+    await eventually(() => succeed(runAs('alice', 'sites', 'ls')), /berlin +a1 +online +web\nberlin +a2 +online +db\n/);
   });
 
   it("uses the protocol's terms only in JSON", async () => {
@@ -233,11 +216,7 @@ describe('xylem sites', { timeout: 170_000 }, () => {
     );
     assert.deepEqual(JSON.parse(await succeed(runAs('alice', 'sites', 'ls', '--json'))), { sites: [] });
     assert.doesNotMatch(await succeed(runAs('alice', 'tokens', 'ls')), /berlin/);
-    let status = '';
-    await pollUntilTrue(
-      async () => !(status = await succeed(runAs('alice', 'status'))).includes('berlin'),
-      () => status,
-    );
+    await eventually(() => succeed(runAs('alice', 'status')), /^(?![^]*berlin)/);
   });
 });
 

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { after, afterEach, before, beforeEach, describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inspect } from 'node:util';
+import { eventually } from '@xylem/testkit/eventually';
 import { carry } from '@xylem/wire';
 import { startTestAgent, startTestNode } from './testing/agent.ts';
 import type { TestAgent, TestAgentOptions } from './testing/agent.ts';
@@ -251,10 +252,7 @@ describe('attaching to a root proxy', { timeout: 30_000 }, () => {
     await withinTestTimeout(stopped, 'the end of the agent');
     await node.close();
     const timers = (): number => process.getActiveResourcesInfo().filter((name) => name === 'Timeout').length;
-    const deadline = performance.now() + 5_000;
-    while (timers() > OWN_TIMERS) {
-      assert.ok(performance.now() < deadline, `${timers()} timers keep the process`);
-      await sleep(20);
-    }
+    // A leaked timer could expire during a longer wait.
+    await eventually(timers, (count) => count <= OWN_TIMERS, { timeoutMs: 5_000 });
   });
 });

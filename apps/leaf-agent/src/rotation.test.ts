@@ -1,9 +1,9 @@
 /** Tests an agent that learns of a new root CA only after that root has started to sign. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { setTimeout as pause } from 'node:timers/promises';
 import { SigningRegistry } from '@xylem/agent/testing/registry';
 import { CertificateIssuer, createRootCa, installIdentity, readIdentityDirectory } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
 import { carry } from '@xylem/wire';
 import { startTestAgent, startTestNode } from './testing/agent.ts';
 import { DOMAIN, makeIdentity, startScriptedRoot } from './testing/root.ts';
@@ -30,7 +30,7 @@ test('a policy from a new root is accepted once the agent trusts that root', { t
     facts: { ...facts, generation: 1, trustGeneration: 2 },
     material: { ca: `${material.ca}${next.ca}`, cert, key: key.reveal() },
   });
-  while (!log.lines.some(({ event }) => String(event).startsWith('identity.'))) await pause(20);
+  await eventually(() => log.lines.some(({ event }) => String(event).startsWith('identity.')));
   const { code } = await tunnel.dial({ target: { leaf: 'berlin', node: 'web', port: 80 } });
   assert.equal(code, carry.OutcomeCode.OUTCOME_CODE_CONNECTED);
 });

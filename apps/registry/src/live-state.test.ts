@@ -6,12 +6,12 @@ import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { status as Status } from '@grpc/grpc-js';
 import { memoryTlsSource } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
 import { RegistryService } from '@xylem/wire/registry';
 import { DOMAIN } from './testing/enrolment.ts';
 import { createJoinSecret, enrol, openPermissionBench } from './testing/permissions/callers.ts';
 import { callOnce } from './testing/permissions/wire.ts';
 import { ProxyClient } from './testing/proxy-client.ts';
-import { eventually } from './testing/user-bench.ts';
 
 test('a registry passes requests for live state on to a root proxy', { timeout: 120_000 }, async (t) => {
   const { wire, ports, callers, local, proxy: channel } = await openPermissionBench(t);

@@ -10,6 +10,7 @@ import { encodedMethod, GrpcChannel, StatusError } from '@xylem/grpc';
 import { parseRoute } from '@xylem/grpc/json';
 import { memoryTlsSource, readIdentityDirectory } from '@xylem/pki';
 import { POLICY_LIMITS } from '@xylem/policy';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, ResourceService, ScimService, resources } from '@xylem/wire/admin';
 import { RegistryService, registry as wire } from '@xylem/wire/registry';
 import { MAX_MESSAGE_BYTES, MAX_STREAM_MESSAGE_BYTES, MIB } from './api/request-limits.ts';
@@ -235,5 +236,5 @@ test('A231: large bodies are read only for authorized callers, and only a few at
   );
 
   for (const sending of stalled) sending.destroy();
-  while ((await grpc(admin, apply, large))?.reason === 'too-many') await delay(50);
+  await eventually(async () => (await grpc(admin, apply, large))?.reason !== 'too-many');
 });

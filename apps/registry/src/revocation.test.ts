@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import { describe, it, test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { readSnapshot } from '@xylem/store';
 import type { RecordStore } from '@xylem/store';
 import {
@@ -17,6 +16,7 @@ import {
 import { renewIdentity, LOGIN_PATH, LOGOUT_PATH } from '@xylem/api';
 import type { IdentityRecord } from '@xylem/pki';
 import { CLOCK_TOLERANCE_MS } from '@xylem/pki/statements';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, WorkloadService } from '@xylem/wire/admin';
 import { MAX_AGENT_REVOCATIONS, selectAgentRevocations } from './ca/agent-revocations.ts';
 import { pruneExpiredIdentities } from './ca/prune-identities.ts';
@@ -53,12 +53,11 @@ async function startRegistry(t: TestContext, id: string, store: RecordStore, aut
 
 /** Returns how long the store keeps a revocation, once it has the form that this release writes. */
 async function readRetentionMs(store: RecordStore, identity: string): Promise<number> {
-  for (;;) {
+  return eventually(`the revocation of ${identity} to be rewritten`, async () => {
     const found = (await readSnapshot(store)).records.find(({ key }) => key.startsWith(revocationKey(identity)));
     assert.ok(found !== undefined, `${identity} is not revoked`);
-    if (decodeRevocation(found.value)?.untilMs !== undefined) return found.ttlMs ?? Infinity;
-    await sleep(20);
-  }
+    return decodeRevocation(found.value)?.untilMs !== undefined && (found.ttlMs ?? Infinity);
+  });
 }
 
 function legacyIdentity(identity: string, issuedAtMs: number, change: Partial<IdentityRecord> = {}): [string, string] {
@@ -195,5 +194,5 @@ test("A115: one user's logouts displace no other revocation from the agents' lis
   const store = await embedded(t);
   const { registry } = await startRegistry(t, 'r1', store, SHORT);
   await writeRawRecords(store, records);
-  while (!registry.lines.some((line) => line.includes('revocations.omitted'))) await sleep(20);
+  await eventually(() => registry.lines.some((line) => line.includes('revocations.omitted')));
 });

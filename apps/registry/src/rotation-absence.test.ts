@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { setTimeout as pause } from 'node:timers/promises';
 import {
   CA_HANDOVERS_PATH,
   LOGOUT_PATH,
@@ -26,6 +25,7 @@ import {
   signRequest,
 } from '@xylem/pki';
 import type { CaHandoverChain, StoredIdentity, TlsMaterial, TrustRoot } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { openRetiredRoots } from './ca/retired-roots.ts';
 import { planWrite } from './store/transaction.ts';
@@ -57,7 +57,7 @@ async function startWorld(t: TestContext) {
     const isReissued = (): boolean =>
       readIdentityDirectory(join(dataDir, 'admin')).material.ca === keyring.issuer.ca &&
       registry.authority.tls.current().ca === keyring.issuer.ca;
-    while (keyring.trust.phase !== phase || !isReissued()) await pause(10);
+    await eventually(() => keyring.trust.phase === phase && isReissued());
   };
   const step = async (direction: admin.RotationStep, force = true): Promise<admin.RotateAuthorityResponse> => {
     const answer = await channel().unary(AdminService.rotateAuthority, { step: direction, force }, DEADLINE_MS);
@@ -86,7 +86,7 @@ async function startWorld(t: TestContext) {
       const answer = await channel().unary(AdminService.distrustAuthority, { fingerprint, force }, DEADLINE_MS);
       await settle(answer.phase);
       const isMarked = () => openRetiredRoots(store).mirrored.some(({ signature }) => signature === undefined);
-      while (!isMarked()) await pause(10);
+      await eventually(isMarked);
       return answer;
     },
     chain: async (): Promise<CaHandoverChain> =>

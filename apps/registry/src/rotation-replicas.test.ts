@@ -2,19 +2,18 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { setTimeout as pause } from 'node:timers/promises';
 import { GrpcChannel } from '@xylem/grpc';
 import { pemToDer, fileTlsSource } from '@xylem/pki';
 import { renewIdentity } from '@xylem/api';
 import type { RecordStore } from '@xylem/store';
 import { freeAddress } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { DOMAIN, getEnrolmentAddresses, enrol, makeToken } from './testing/enrolment.ts';
 import { startRegistryWithCa, embedded, createTempDir } from './testing/world.ts';
 import type { TestRegistry } from './testing/world.ts';
 
 const DEADLINE_MS = 5_000;
-const TIMEOUT_MS = 40_000;
 const FORWARD = admin.RotationStep.ROTATION_STEP_FORWARD;
 const BACK = admin.RotationStep.ROTATION_STEP_BACK;
 
@@ -81,19 +80,6 @@ class Member {
   }
 }
 
-/** Polls until the condition holds, retrying after errors. */
-async function eventually(what: string, holds: () => Promise<boolean>): Promise<void> {
-  const deadline = performance.now() + TIMEOUT_MS;
-  for (let last: unknown; ; await pause(100)) {
-    try {
-      if (await holds()) return;
-    } catch (error) {
-      last = error;
-    }
-    if (performance.now() > deadline) throw new Error(`not in time: ${what}`, { cause: last });
-  }
-}
-
 test(
   'no identity loses access when each of three replicas is down for part of a rotation',
   { timeout: 150_000 },
@@ -107,11 +93,15 @@ test(
     const renewAt = (member: Member): Promise<string> =>
       renewIdentity(agent.directory, getEnrolmentAddresses(member.running)).then(({ material }) => material.ca);
     /** Renews the agent's certificate at the replica until no identity is waiting for renewal. */
-    const settled = (at: Member): Promise<void> =>
-      eventually('no identity is behind', async () => {
-        await renewAt(at);
-        return (await at.state()).behind.length === 0;
-      });
+    const settled = (at: Member): Promise<true> =>
+      eventually(
+        'no identity is behind',
+        async () => {
+          await renewAt(at);
+          return (await at.state()).behind.length === 0;
+        },
+        { retryErrors: true },
+      );
 
     await r3.running.kill();
     assert.equal(await r1.step(FORWARD), 'trusted');
@@ -128,7 +118,9 @@ test(
     await r1.restart();
     await r3.restart();
     for (const member of [r1, r2, r3]) {
-      await eventually('the old root is gone everywhere', async () => pemToDer(await renewAt(member)).length === 1);
+      await eventually('the old root is gone everywhere', async () => pemToDer(await renewAt(member)).length === 1, {
+        retryErrors: true,
+      });
       assert.notEqual(await renewAt(member), first);
       assert.equal((await member.state()).phase, 'steady');
     }

@@ -6,6 +6,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { GrpcChannel } from '@xylem/grpc';
 import { LOGIN_PATH, renewIdentity } from '@xylem/api';
 import { pemToDer, fileTlsSource, generatePrivateKey, createCsr, memoryTlsSource } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { DOMAIN, getEnrolmentAddresses, enrol, makeToken } from './testing/enrolment.ts';
 import { ProxyClient } from './testing/proxy-client.ts';
@@ -33,7 +34,7 @@ function following(t: TestContext, registry: TestRegistry, dataDir: string): () 
 
 /** Waits until these registries have loaded the phase from the store. */
 async function followed(phase: string, ...registries: readonly TestRegistry[]): Promise<void> {
-  while (registries.some(({ authority }) => authority.keyring.trust.phase !== phase)) await pause(10);
+  await eventually(phase, () => registries.every(({ authority }) => authority.keyring.trust.phase === phase));
 }
 
 for (const kind of STORES) {

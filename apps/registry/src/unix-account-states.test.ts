@@ -4,12 +4,13 @@ import type { TestContext } from 'node:test';
 import { SSH_ACCOUNTS_PATH, SSH_PATH } from '@xylem/api';
 import { POLICY_KEY, revocationKey, signRequest, TRUST_KEY, userKey } from '@xylem/pki';
 import { createCsr, generatePrivateKey, verifyAccountStates, verifySshCertificate } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, WorkloadService } from '@xylem/wire/admin';
 import { makeToken } from './testing/enrolment.ts';
 import { openResourceBench } from './testing/resource-bench.ts';
 import { openRestoreBench } from './testing/restore-bench.ts';
 import { connectScim } from './testing/scim-bench.ts';
-import { changeRecords, eventually } from './testing/user-bench.ts';
+import { changeRecords } from './testing/user-bench.ts';
 import { embedded, STORES } from './testing/world.ts';
 
 const RULE = '{ name: all, allow: [everyone], sites: [berlin], nodes: [web] }';

@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { afterEach, beforeEach, test } from 'node:test';
+import { eventually, PROMPTLY } from '@xylem/testkit/eventually';
 import { alwaysFirstBackend, roundRobin } from './testing/balancer.ts';
 import { RawClient } from './testing/raw-client.ts';
-import { claimedBy, connectThrough, eventually, World } from './testing/world.ts';
+import { claimedBy, connectThrough, World } from './testing/world.ts';
 
 let world: World;
 
@@ -19,8 +20,10 @@ test('a drain is announced before anything closes, and an open connection finish
   await eventually('both are claimed', () => claimedBy(p1, 'a1') && claimedBy(p2, 'a1'));
   const { client } = await connectThrough(p1, 'web.berlin:80');
   const stopped = p1.stop();
-  await eventually('the agent knows', () =>
-    agent.status().entries.some(({ proxy, state }) => proxy === 'p1' && state === 'draining'),
+  await eventually(
+    'the agent knows',
+    () => agent.status().entries.some(({ proxy, state }) => proxy === 'p1' && state === 'draining'),
+    { intervalMs: 10 },
   );
   await assert.rejects(RawClient.connect(p1.ports.public), /ECONNREFUSED/);
   client.say('still served');
@@ -28,7 +31,7 @@ test('a drain is announced before anything closes, and an open connection finish
   client.socket.end();
   assert.ok((await client.closes()).endsWith('still served'));
   await stopped;
-  await eventually('p2 saw it leave', () => !p2.status().peers.includes('p1'));
+  await eventually('p2 saw it leave', () => !p2.status().peers.includes('p1'), PROMPTLY);
   assert.equal(p1.log.find(({ event }) => event === 'drain.finished')?.['cutConnections'], 0);
 });
 
@@ -71,8 +74,13 @@ test('tunnels relayed by a draining root proxy are rerouted, and their connectio
   world.balancer.policy = roundRobin;
   world.balancer.backends = [p2.ports.public];
   const stopped = p1.stop();
-  await eventually('p2 is held directly while the relayed tunnel still carries', () =>
-    agent.status().entries.some(({ proxy, state, via }) => proxy === 'p2' && state === 'claimed' && via === undefined),
+  await eventually(
+    'p2 is held directly while the relayed tunnel still carries',
+    () =>
+      agent
+        .status()
+        .entries.some(({ proxy, state, via }) => proxy === 'p2' && state === 'claimed' && via === undefined),
+    { intervalMs: 10 },
   );
   client.say('still served');
   await client.waitToReceive('still served');

@@ -1,20 +1,8 @@
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { eventually } from '@xylem/testkit/eventually';
 import { startXylem } from './run.ts';
-
-const POLL_MS = 50;
-const DEADLINE_MS = 60_000;
-
-/** Polls until `isDone` returns true. After a minute, rejects with the message from `describe`. */
-export async function pollUntilTrue(isDone: () => boolean | Promise<boolean>, describe: () => string): Promise<void> {
-  const deadline = performance.now() + DEADLINE_MS;
-  while (!(await isDone())) {
-    if (performance.now() > deadline) throw new Error(`timed out: ${describe()}`);
-    await sleep(POLL_MS);
-  }
-}
 
 export interface ServiceProcess {
   /** Standard output and standard error so far. */
@@ -44,14 +32,10 @@ export class ServiceProcesses {
     });
     let output = '';
     for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk: Buffer) => (output += String(chunk)));
-    const logged = (text: string): Promise<void> =>
-      pollUntilTrue(
-        () => {
-          if (child.exitCode !== null) throw new Error(`${service} exited with status ${child.exitCode}: ${output}`);
-          return output.includes(text);
-        },
-        () => `${text} in ${output}`,
-      );
+    const logged = async (text: string): Promise<void> => {
+      await eventually(text, () => child.exitCode !== null || output.includes(text), { describe: () => output });
+      if (child.exitCode !== null) throw new Error(`${service} exited with status ${child.exitCode}: ${output}`);
+    };
     await logged(service === 'leaf-agent' ? 'service.ready' : 'service.started');
     return { output: () => output, logged };
   }

@@ -4,9 +4,9 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { freeAddress } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { runCommand, runXylem, startXylem } from './run.ts';
 import type { CliResult } from './run.ts';
-import { pollUntilTrue } from './services.ts';
 
 export const PASSWORD = 'a long enough password';
 
@@ -49,10 +49,7 @@ export class SingleServer {
     this.#stops.push(() => (child.kill('SIGKILL'), closed));
     let output = '';
     for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk: Buffer) => (output += String(chunk)));
-    await pollUntilTrue(
-      () => output.includes(ready) || child.exitCode !== null,
-      () => output,
-    );
+    await eventually(() => output.includes(ready) || child.exitCode !== null, { describe: () => output });
     assert.ok(output.includes(ready), output);
     return output;
   }

@@ -5,18 +5,16 @@ import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } fro
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { setTimeout as pause } from 'node:timers/promises';
 import { freeAddress, guardChild, startEtcd } from '@xylem/testkit';
 import type { EtcdProcess } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { stringify } from 'yaml';
 import { childEnvironment, xylemCommand, REPOSITORY } from '@xylem/harness';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 
 const PROGRAMS = ['kubernetes-server=1.34.3', 'kubernetes-client=1.34.3', 'kubernetes-helm=4.2.0'];
 const CHARTS = join(REPOSITORY, 'deploy', 'charts');
-const DEADLINE_MS = 30_000;
 const LIMIT_MS = 120_000;
-const POLL_MS = 100;
 const NAMESPACE_FLAG = '--namespace=edge';
 
 const COMMON_VALUES = {
@@ -150,19 +148,6 @@ function serve(program: string, flags: Readonly<Record<string, string>>): void {
   guardChild(spawn(path('programs', 'bin', program), args, { stdio: 'ignore' }), directory);
 }
 
-/** Polls until `condition` returns true. Rejects after the deadline, with the last error as the cause. */
-async function until(what: string, condition: () => boolean): Promise<void> {
-  let cause: unknown;
-  for (const end = performance.now() + DEADLINE_MS; performance.now() < end; await pause(POLL_MS)) {
-    try {
-      if (condition()) return;
-    } catch (error) {
-      cause = error;
-    }
-  }
-  throw new Error(`timed out after ${DEADLINE_MS} ms waiting for: ${what}`, { cause });
-}
-
 /** Returns the keys at all levels of a YAML file. */
 function readKeys(file: string): readonly string[] {
   return [...readFileSync(file, 'utf8').matchAll(/^ *(\w+):/gm)].map(([, name = '']) => name);
@@ -215,7 +200,9 @@ before(async () => {
     'current-context': 'test',
   };
   writeFileSync(path('config'), stringify(config));
-  await until('the API server is ready', () => run(KUBECTL, 'get', '--raw=/readyz') === 'ok');
+  await eventually('the API server is ready', () => run(KUBECTL, 'get', '--raw=/readyz') === 'ok', {
+    retryErrors: true,
+  });
   serve('kube-controller-manager', { kubeconfig: path('config'), controllers: 'statefulset', 'leader-elect': 'false' });
   const kinds = ['PodMonitor', 'PrometheusRule'].map(monitoringCrd);
   writeFileSync(path('kinds'), stringify({ apiVersion: 'v1', kind: 'List', items: kinds }));
@@ -307,7 +294,7 @@ test(
     };
     const tokenIssuer = spawn(program, [...first, ...args], { env, stdio: ['ignore', 'inherit', 'inherit'] });
     try {
-      await until('each root proxy has a token', () => Object.keys(tokens()).length === 3);
+      await eventually('each root proxy has a token', () => Object.keys(tokens()).length === 3, { retryErrors: true });
       const { 'xylem-root-1': token = '', ...others } = tokens();
       assert.deepEqual(Object.keys(others), ['xylem-root-0', 'xylem-root-2']);
       const joins = ['join', '--name', 'xylem-root-1', '--dir', path('root-1'), '--no-start'];
@@ -324,7 +311,9 @@ test(
         '--type=merge',
         `--patch=${status}`,
       );
-      await until('the token of a ready pod is removed', () => !('xylem-root-1' in tokens()));
+      await eventually('the token of a ready pod is removed', () => !('xylem-root-1' in tokens()), {
+        retryErrors: true,
+      });
     } finally {
       tokenIssuer.kill();
       await deployment.close();

@@ -12,10 +12,10 @@ import { join, relative } from 'node:path';
 import { pipeline } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { connect as connectTls, createServer as createTlsServer } from 'node:tls';
 import { KubernetesServer, REPOSITORY, childEnvironment, xylemCommand } from '@xylem/harness';
 import { S3Mock } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { API_PORT, NODE_ADDRESS, PodRunner } from './pod-runner.ts';
 import type { Pod } from './pod-runner.ts';
 
@@ -33,13 +33,8 @@ let runner: PodRunner;
 const path = (name: string): string => join(kubernetes.directory, name);
 const kubectl = (command: string): Promise<string> => kubernetes.kubectl(...command.split(' '));
 
-async function until(what: string, condition: () => Promise<boolean>): Promise<void> {
-  for (const end = performance.now() + 60_000; !(await condition().catch(() => false)); await delay(500))
-    assert.ok(performance.now() < end, `timed out waiting for: ${what}`);
-}
-
 const untilReady = (host: string) =>
-  until(`${host} is ready`, async () => (await fetch(`http://${host}:9100/readyz`)).ok);
+  eventually(`${host} is ready`, async () => (await fetch(`http://${host}:9100/readyz`)).ok, { retryErrors: true });
 
 const relayTo = (url: string) => (socket: Socket) =>
   pipeline(socket, connect(Number(new URL(url).port), new URL(url).hostname), socket, () => {});
@@ -94,8 +89,10 @@ async function createPod(statefulSet: string, address: string): Promise<Pod> {
   const pod = { apiVersion: 'v1', kind: 'Pod', metadata: { ...metadata, name, namespace: 'default' }, spec };
   await kubernetes.apply(pod);
   if (address === ROOT)
-    await until('a join token', async () =>
-      (await kubectl('get secret xylem-join -o=jsonpath={.data}')).includes(name),
+    await eventually(
+      'a join token',
+      async () => (await kubectl('get secret xylem-join -o=jsonpath={.data}')).includes(name),
+      { retryErrors: true },
     );
   await runner.prepare(pod, address);
   return pod;

@@ -23,8 +23,8 @@ import {
 } from '@xylem/testkit';
 import { Psql } from '@xylem/databases/e2e/access-site';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
-import { pollUntilMatch } from '@xylem/e2e-kit/machine';
 import { computeTotp } from '@xylem/e2e-kit/totp';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 
 const LIMIT = { timeout: 120_000 };
 const ME = userInfo().username;
@@ -69,7 +69,7 @@ for (const release of [undefined, findRelease('0.3')]) {
 
     async function openSessions() {
       const sessions = startSsh(host, 'echo ready; read line');
-      for (const session of sessions) await pollUntilMatch(() => session.all, /^ready/m);
+      for (const session of sessions) await eventually(() => session.all, /^ready/m);
       return sessions;
     }
 
@@ -92,7 +92,7 @@ for (const release of [undefined, findRelease('0.3')]) {
       const [pin] = /sha256:\w+/.exec(readFileSync(join(deployment.userDir, 'client.yaml'), 'utf8'));
       const login = startXylem(`login --oidc --no-browser --root ${root} --pin ${pin}`, user);
       const link = /^ +(http\S+)\n/m;
-      await simulateBrowserLogin(link.exec(await pollUntilMatch(() => login.all, link))[1], user);
+      await simulateBrowserLogin((await eventually(() => login.all, link))[1], user);
       await succeeds(login);
     }
 
@@ -108,12 +108,12 @@ for (const release of [undefined, findRelease('0.3')]) {
           ask().catch((error: Error) =>
             /has just joined/.test(error.message) ? error.message : Promise.reject(error),
           );
-        const { request } = JSON.parse(await pollUntilMatch(askNewMachine, /^\{/));
+        const { request } = JSON.parse((await eventually(askNewMachine, /^\{/, LONG_WAIT)).input);
         await xylem(`access approve ${request.id}`, 'lena');
         requests.push(request.id);
       }
-      if (port === undefined) await pollUntilMatch(() => xylem('ls'), /echo/).then(saveForward);
-      await pollUntilMatch(echo, /ping/);
+      if (port === undefined) await eventually(() => xylem('ls'), /echo/).then(saveForward);
+      await eventually(echo, /ping/);
     }
 
     async function setPolicy(policy: string): Promise<void> {
@@ -206,7 +206,7 @@ for (const release of [undefined, findRelease('0.3')]) {
       await grant();
       await Promise.all(startSsh(host, 'true').map(succeeds));
       if (release !== undefined) await assertFail(startSsh('web.prod', 'true'), /recorded/);
-      else await pollUntilMatch(() => xylem('recordings ls'), /web\.prod[^]*web\.prod/);
+      else await eventually(() => xylem('recordings ls'), /web\.prod[^]*web\.prod/);
       assert.ok(host in JSON.parse(await xylem('ls --ansible')).all.hosts);
     });
 
@@ -233,9 +233,8 @@ for (const release of [undefined, findRelease('0.3')]) {
       await setPolicy(POLICY.replace(/mfa: 1h.*/, 'mfa: 6s }'));
       await sleep(7_000);
       const [reply, sessions] = [echo(), startSsh(host, 'true')];
-      await pollUntilMatch(() => xylem('status'), /xylem mfa verify/);
-      if (release === undefined)
-        for (const session of sessions) await pollUntilMatch(() => session.all, /second factor/);
+      await eventually(() => xylem('status'), /xylem mfa verify/);
+      if (release === undefined) for (const session of sessions) await eventually(() => session.all, /second factor/);
       const verify = startXylem('mfa verify --code-file -');
       verify.child.stdin.end(enrolled.recoveryCodes[0]);
       await Promise.all([verify, ...sessions].map(succeeds));
@@ -247,7 +246,8 @@ for (const release of [undefined, findRelease('0.3')]) {
       test('a database needs a request, is recorded, and stays revoked after a restore', LIMIT, async (t) => {
         await setPolicy(POLICY + DATABASE_RULE);
         const forward = JSON.parse(
-          await pollUntilMatch(() => xylem('forward --save --json orders.prod:5432').catch(String), /^\{/),
+          (await eventually(() => xylem('forward --save --json orders.prod:5432').catch(String), /^\{/, LONG_WAIT))
+            .input,
         );
         const open = (): Psql =>
           new Psql(
@@ -261,31 +261,29 @@ for (const release of [undefined, findRelease('0.3')]) {
           await xylem('access request --rule repairs --for 1h --reason repair --no-wait --json'),
         );
         await xylem(`access approve ${request.id}`, 'lena');
-        const account = await pollUntilMatch(logInOnce, /^dana_example_com_\w{12}$/);
-        await pollUntilMatch(() => xylem('recordings search current_user'), /orders\.prod/);
+        const [account] = await eventually(logInOnce, /^dana_example_com_\w{12}$/);
+        await eventually(() => xylem('recordings search current_user'), /orders\.prod/);
         const useMariadb = (): Promise<string> =>
           xylem('db connect stock shop -- --no-defaults -BNe select(current_user)').catch(String);
         assert.match(await useMariadb(), /^dana_example_com_\w{12}@%/);
-        await pollUntilMatch(() => xylem('recordings search current_user'), /stock\.prod/);
+        await eventually(() => xylem('recordings search current_user'), /stock\.prod/);
         const session = open();
         t.after(() => session.close());
         assert.equal(await session.query('SELECT 1'), '1');
         await deployment.administer('backup', path('database-backup'));
         await xylem(`access revoke ${request.id}`, 'lena');
-        await pollUntilMatch(
-          () => postgres.sql(`SELECT rolcanlogin FROM pg_roles WHERE rolname = '${account}'`),
-          /^f$/,
-        );
+        await eventually(() => postgres.sql(`SELECT rolcanlogin FROM pg_roles WHERE rolname = '${account}'`), /^f$/);
         assert.match(await session.query('SELECT 1'), /connection to server was lost/);
         await registry.stop(10_000);
         await xylem(`restore --config ${path('r1.yaml')} --force ${path('database-backup')}`);
         registry = await deployment.startRegistry();
-        await pollUntilMatch(() => xylem('access ls').then(() => 'reconnected', String), /^reconnected/);
+        await eventually(() => xylem('access ls').then(() => 'reconnected', String), /^reconnected/, LONG_WAIT);
         assert.match(await logInOnce(), /xylem access request/);
         assert.match(await useMariadb(), /xylem access request/);
-        await pollUntilMatch(
+        await eventually(
           () => mariadb.sql("SELECT priv FROM mysql.global_priv WHERE user LIKE 'dana%'"),
           /"account_locked":true/,
+          LONG_WAIT,
         );
         await setPolicy(POLICY);
       });
@@ -294,7 +292,7 @@ for (const release of [undefined, findRelease('0.3')]) {
         await registry.stop(10_000);
         await xylem(`restore --config ${path('r1.yaml')} --force ${path('backup')}`);
         await deployment.startRegistry();
-        await pollUntilMatch(() => xylem('access ls').then(() => 'reconnected', String), /^reconnected/);
+        await eventually(() => xylem('access ls').then(() => 'reconnected', String), /^reconnected/, LONG_WAIT);
         assert.equal(await echo(), 'ECONNRESET');
         await assertFail(startSsh(host, 'true'), /xylem access request/);
         await grant();

@@ -16,8 +16,8 @@ import { fakeClockEnvironment, installDebianPackages } from '@xylem/testkit';
 import { openBrowser } from '@xylem/e2e-kit/browser';
 import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
-import { pollUntilMatch } from '@xylem/e2e-kit/machine';
 import { computeTotp } from '@xylem/e2e-kit/totp';
+import { eventually } from '@xylem/testkit/eventually';
 
 const PASSWORD = 'a long enough password';
 const POLICY = `rules:
@@ -109,7 +109,7 @@ class Laptop {
 
   async notified(pattern) {
     const file = join(this.home, 'notifications');
-    const match = pattern.exec(await pollUntilMatch(() => readFileSync(file, 'utf8'), pattern));
+    const match = await eventually(() => readFileSync(file, 'utf8'), pattern);
     writeFileSync(file, '');
     return match;
   }
@@ -157,7 +157,7 @@ describe('the background client', { timeout: 580_000 }, () => {
     const squatter = createServer().listen(port, '127.0.0.1').unref();
     assert.match(await laptop.ok('up'), /echo.berlin:7 is not forwarded: port \d+ of 127.0.0.1 is already in use/);
     squatter.close();
-    await pollUntilMatch(() => echo(port).catch(String), /ping/);
+    await eventually(() => echo(port).catch(String), /ping/);
 
     const open = laptop.open(port);
     await open('before');
@@ -185,7 +185,7 @@ describe('the background client', { timeout: 580_000 }, () => {
       const { pid } = JSON.parse(await laptop.ok('up --json'));
       const [child, data] = [laptop.start('connect echo.berlin:7'), randomBytes(8_000_000)];
       const received = Promise.all([buffer(child.stdout), text(child.stderr), once(child, 'close')]);
-      await pollUntilMatch(() => laptop.ok('status'), /1 open connection\n/);
+      await eventually(() => laptop.ok('status'), /1 open connection\n/);
       await new Promise((resolve) => child.stdin.write(data, resolve));
       process.kill(pid, signal);
       child.stdin.end(data);
@@ -216,7 +216,7 @@ describe('the background client', { timeout: 580_000 }, () => {
     await laptop.ok('up');
     const waiting = Promise.all([echo(port), echo(port), laptop.ok('connect vault.berlin:7', 'ping')]);
     const [, url] = await laptop.notified(/vault.berlin:7 needs a second factor; open (\S+), or run: xylem mfa verify/);
-    await pollUntilMatch(() => laptop.ok('status'), /needs a second factor \(3 waiting\)/);
+    await eventually(() => laptop.ok('status'), /needs a second factor \(3 waiting\)/);
     const page = await openPage(browser, []);
     await page.goto(url);
     const enter = async (code) => {
@@ -288,7 +288,7 @@ describe('the background client', { timeout: 580_000 }, () => {
     await laptop.ok('up');
     assert.equal(await echo(port), 'ping');
     await cluster.deployment.administer('identities', 'revoke', 'user/fay');
-    await pollUntilMatch(async () => (await laptop.run('ls')).err, /xylem login/);
+    await eventually(async () => (await laptop.run('ls')).err, /xylem login/);
     const waiting = echo(port);
     const [, url, code] = await laptop.notified(/needs a new login; open (\S+) and enter (\S+),/);
     const page = await openPage(browser, []);
@@ -311,7 +311,7 @@ describe('the background client', { timeout: 580_000 }, () => {
     const open = laptop.open(port);
     await open('before');
     writeFileSync(clock, '+10');
-    await pollUntilMatch(laptop.log, /reconnecting because the machine was asleep/);
+    await eventually(laptop.log, /reconnecting because the machine was asleep/);
     await open('after');
     assert.equal(await echo(port), 'ping');
   });
@@ -323,7 +323,7 @@ describe('the background client', { timeout: 580_000 }, () => {
     assert.match(await laptop.ok('down'), /starts with the next desktop session/);
     await installDebianPackages('libglib2.0-bin');
     spawn('gio', ['launch', entry], { env: laptop.env, stdio: 'ignore' });
-    await pollUntilMatch(async () => String((await laptop.status())?.options), /--wait=30s/);
+    await eventually(async () => String((await laptop.status())?.options), /--wait=30s/);
     await laptop.ok('down --no-autostart');
     assert.equal(existsSync(entry), false);
   });
@@ -353,7 +353,7 @@ describe('the background client with logins of one minute', { timeout: 400_000, 
     const port = await laptop.save('echo.berlin:7');
     await outlive(JSON.parse(await laptop.ok('up --json')));
     const waiting = Promise.all([echo(port), laptop.ok('connect echo.berlin:7', 'ping')]);
-    await pollUntilMatch(async () => (await laptop.run('status')).out, /needs a new login \(2 waiting\)/);
+    await eventually(async () => (await laptop.run('status')).out, /needs a new login \(2 waiting\)/);
     await laptop.ok('login --password-file -', PASSWORD);
     assert.deepEqual(await waiting, ['ping', 'ping']);
   });

@@ -8,7 +8,8 @@ import { connect, createServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { Machine, pollUntilMatch } from '@xylem/e2e-kit/machine';
+import { Machine } from '@xylem/e2e-kit/machine';
+import { eventually } from '@xylem/testkit/eventually';
 
 test('a server and an agent are inspected and changed from their own machine', { timeout: 300_000 }, async (t) => {
   const machine = new Machine(t);
@@ -64,7 +65,7 @@ test('a server and an agent are inspected and changed from their own machine', {
     assert.match(await onAgent('nodes', 'add', 'a:1=127.0.0.1:1', 'a:1=127.0.0.1:2'), /^2 .*listed twice/);
     assert.equal(readFileSync(file, 'utf8'), original);
     assert.match(await onAgent('nodes', 'add', `echo:7=${echoAddress}`), /^0 .*echo\.berlin +7 /s);
-    await pollUntilMatch(() => machine.run(['ls']), /echo\.berlin/);
+    await eventually(() => machine.run(['ls']), /echo\.berlin/);
   });
 
   await t.test('forward lets connections finish after SIGTERM, and reports those that it resets', async () => {
@@ -88,13 +89,13 @@ test('a server and an agent are inspected and changed from their own machine', {
   const audit = (): Promise<string> =>
     machine.run(['audit', '--sessions', '--search', 'echo', '--admin-dir', join(serverDir, 'admin')]);
   await t.test("audit lists sessions with the server's own credentials", async () => {
-    await pollUntilMatch(audit, /^0 .* alice +echo\.berlin:7 /s);
+    await eventually(audit, /^0 .* alice +echo\.berlin:7 /s);
   });
 
   await t.test('nodes rm withdraws the node and restores the file', async () => {
     assert.match(await onAgent('nodes', 'rm', 'echo'), /^0 /);
     assert.equal(readFileSync(file, 'utf8'), original);
-    await pollUntilMatch(() => machine.run(['ls']), /^0 (?!.*echo)/s);
+    await eventually(() => machine.run(['ls']), /^0 (?!.*echo)/s);
   });
 
   await t.test('doctor names a stopped server, a closed port and a stopped agent', async () => {
@@ -103,7 +104,7 @@ test('a server and an agent are inspected and changed from their own machine', {
     assert.match(await onServer('doctor'), /^1 fail +registry: .*is running on this machine/);
     assert.match(await machine.run(['doctor', '--dir', proxyDir]), /^1 fail +root proxy: p1 does not respond/);
     assert.match(await audit(), /^0 .*searching only this machine's files.* alice +echo\.berlin:7 /s);
-    await pollUntilMatch(() => onAgent('doctor'), /^1 .*fail +tunnels: .*fail +node gone\.berlin: .*ENOENT/s);
+    await eventually(() => onAgent('doctor'), /^1 .*fail +tunnels: .*fail +node gone\.berlin: .*ENOENT/s);
     await agent.stop('SIGKILL');
     assert.match(await onAgent('doctor'), /^1 fail +agent: .*start it: xylem leaf-agent --config/);
   });

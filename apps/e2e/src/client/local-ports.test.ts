@@ -8,6 +8,7 @@ import type { Server } from 'node:http';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
+import { eventually } from '@xylem/testkit/eventually';
 import { z } from 'zod';
 import { CLOSED_PORT, startPostgres } from '@xylem/harness';
 import { RunningDemo, programOutput, runToCompletion } from '@xylem/e2e-kit/running-demo';
@@ -209,10 +210,7 @@ describe('through xylem forward', { timeout: 180_000 }, () => {
       return connections.find(({ node }) => node === 'echo');
     };
     // The agent reports the byte counts of a sealed connection once a second.
-    const deadline = performance.now() + 30_000;
-    let ours = await findOurs();
-    while (ours?.upBytes !== 5 && performance.now() < deadline) ours = await findOurs();
-    assert.equal(ours?.upBytes, 5);
+    const ours = await eventually(findOurs, (found) => found?.upBytes === 5, { timeoutMs: 30_000 });
     await programOutput(demo.deployment.xylem, ['kill', ours.id.slice(0, 8)]);
     await closed;
   });

@@ -18,6 +18,7 @@ import { DEADLINE_MS } from '@xylem/e2e-kit/berlin-cluster';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import type { JoinedProxy } from '@xylem/e2e-kit/joined-deployment';
 import { programOutput, runToCompletion } from '@xylem/e2e-kit/running-demo';
+import { eventually } from '@xylem/testkit/eventually';
 
 const HOUR_MS = 3_600_000;
 const LIMIT = { timeout: 170_000 };
@@ -260,10 +261,7 @@ describe('xylem publish', LIMIT, () => {
   test('a browser opens a published host name without signing in', async () => {
     assert.match(await publish('demo.apps.example:docker.berlin:80'), /published at https:\/\/demo\.apps\.example/);
     const page = ['-sS', '-H', 'Host: demo.apps.example', `http://${proxies[0]?.addresses.public}/`];
-    const deadline = performance.now() + DEADLINE_MS;
-    let seen = '';
-    while (seen !== 'engine ' && performance.now() < deadline) seen = await programOutput('curl', page);
-    assert.equal(seen, 'engine ');
+    await eventually(() => programOutput('curl', page), /^engine $/);
   });
 
   test('a published port survives a power outage and closes, with its connections, when its user loses access', async () => {

@@ -19,7 +19,8 @@ import { REPOSITORY } from '@xylem/harness';
 import { WinePrefix, startSshd } from '@xylem/testkit';
 import type { SshdProcess, WineProcess } from '@xylem/testkit';
 import { readIdentityMetadata } from '@xylem/pki';
-import { Machine, pollUntilMatch } from '@xylem/e2e-kit/machine';
+import { Machine } from '@xylem/e2e-kit/machine';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 
 const XYLEM = 'C:\\Program Files\\Xylem\\xylem.exe';
 const STAND_INS = 'C:\\stand-ins';
@@ -102,8 +103,8 @@ async function xylem(wine: WinePrefix, args: readonly string[], input?: string):
   return child.stdout();
 }
 
-function output(child: WineProcess, pattern: RegExp): Promise<string> {
-  return pollUntilMatch(() => child.stdout() + child.stderr(), pattern);
+function output(child: WineProcess, pattern: RegExp): Promise<RegExpExecArray> {
+  return eventually(() => child.stdout() + child.stderr(), pattern, LONG_WAIT);
 }
 
 /** Starts `xylem forward` or `xylem proxy` for the rest of a test, and returns its local port. */
@@ -111,15 +112,15 @@ async function listen(t: TestContext, wine: WinePrefix, args: readonly string[])
   const child = wine.start([XYLEM, ...args]);
   t.after(() => child.kill('SIGKILL'));
   const pattern = /127\.0\.0\.1:(\d+)/;
-  return [Number(pattern.exec(await pollUntilMatch(() => child.stdout(), pattern))?.[1]), child];
+  return [Number((await eventually(() => child.stdout(), pattern, LONG_WAIT))[1]), child];
 }
 
 function exchange(port: number, data: string | Buffer): Promise<Buffer> {
   return buffer(connect({ port, host: '127.0.0.1', allowHalfOpen: true }).end(data));
 }
 
-function echoFromLinux({ linux }: Scene): Promise<string> {
-  return pollUntilMatch(() => linux.run(['connect', 'echo.berlin:7'], { input: 'ping' }), /^0 ping$/);
+function echoFromLinux({ linux }: Scene): Promise<unknown> {
+  return eventually(() => linux.run(['connect', 'echo.berlin:7'], { input: 'ping' }), /^0 ping$/, LONG_WAIT);
 }
 
 async function testAgent(t: TestContext, scene: Scene): Promise<void> {
@@ -127,7 +128,7 @@ async function testAgent(t: TestContext, scene: Scene): Promise<void> {
   const agent = wine.start([XYLEM, 'join', '--name', 'win', ...nodes], await scene.newJoinToken());
 
   await t.test('an agent joins without symbolic links and forwards a connection from Linux', async () => {
-    assert.match(await output(agent, /the agent is ready/), /installing a boot task requires an administrator/);
+    assert.match((await output(agent, /the agent is ready/)).input, /installing a boot task requires an administrator/);
     assert.match(readFileSync(wine.hostPath(`${AGENT}\\current`), 'utf8'), /^v\d+-/);
     await echoFromLinux(scene);
   });
@@ -139,7 +140,7 @@ async function testAgent(t: TestContext, scene: Scene): Promise<void> {
   await t.test('the agent renews its certificate, and stops on Ctrl-C', async () => {
     const generation = (): number => readIdentityMetadata(wine.hostPath(AGENT))?.generation ?? 0;
     const first = generation();
-    await pollUntilMatch(() => String(generation() > first), /true/);
+    await eventually(() => generation() > first, LONG_WAIT);
     await echoFromLinux(scene);
     agent.kill('SIGINT');
     assert.equal(await agent.exited, 0, agent.stderr());
@@ -160,7 +161,11 @@ async function testAgent(t: TestContext, scene: Scene): Promise<void> {
     const [, , pid = ''] = rows.find(([, parent]) => rows.some(([, , id]) => id === parent)) ?? [];
     assert.equal(await wine.start(['taskkill', '/f', '/pid', pid]).exited, 0, rows.join('\n'));
     const path = wine.hostPath(log);
-    await pollUntilMatch(() => (existsSync(path) ? readFileSync(path, 'utf8') : ''), /exited \(1\); restarting it/);
+    await eventually(
+      () => (existsSync(path) ? readFileSync(path, 'utf8') : ''),
+      /exited \(1\); restarting it/,
+      LONG_WAIT,
+    );
     await echoFromLinux(scene);
   });
 }
@@ -328,7 +333,7 @@ async function testAdministration(t: TestContext, scene: Scene): Promise<void> {
 
   await t.test('nodes add changes the configuration of the running agent', async () => {
     await xylem(wine, ['nodes', 'add', 'db=127.0.0.1:5432']);
-    await pollUntilMatch(() => scene.linux.run(['ls']), /db\.berlin/);
+    await eventually(() => scene.linux.run(['ls']), /db\.berlin/, LONG_WAIT);
   });
 
   await t.test('an administrator registers a boot task with join, and removes it with uninstall', async (inner) => {

@@ -5,12 +5,12 @@ import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { findRelease, releaseCommand } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { parse } from 'yaml';
-import { eventually, ORDERS, PostgresSite } from '@xylem/databases/e2e/access-site';
+import { ORDERS, PostgresSite } from '@xylem/databases/e2e/access-site';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import type { XylemResult } from '@xylem/e2e-kit/joined-deployment';
 
@@ -93,7 +93,7 @@ test('the current release lists, checks, reports and exports the same rules', OP
   await waitForClaim(deployment);
   const administer = async (...args: readonly string[]): Promise<string> => (await deployment.administer(...args)).out;
   const check = async () => JSON.parse(await administer('policy', 'check', 'tester', 'orders.berlin', '--json'));
-  while ((await check()).port !== 5_432) await sleep(1_000, undefined, { signal: t.signal });
+  await eventually(async () => (await check()).port === 5_432, { timeoutMs: 120_000 });
 
   assert.deepEqual((await check()).databaseRoles, [{ role: 'reader', database: '*' }]);
   assert.match((await runAsUser(deployment, root, 'ls', '--json')).out, /postgres/);

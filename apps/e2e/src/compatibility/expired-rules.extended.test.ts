@@ -9,7 +9,7 @@ import { openConnect, xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { findRelease, releaseCommand } from '@xylem/testkit';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
-import { pollUntilMatch } from '@xylem/e2e-kit/machine';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 
 const MFA = 'allow: [everyone], mfa: 10m';
 /** The keys of a rule, by the node that it restricts. Each node has a port of its own, which is passed in. */
@@ -91,13 +91,13 @@ for (const release of ['0.2', '0.3'].map(findRelease)) {
     const { recorder } = deployment;
     for (const agent of ['new/a1', 'old/a1'])
       await recorder.until('both claims', () => recorder.events(EVENT.claimRecorded, agent)[1], 60_000);
-    await pollUntilMatch(() => listReachable(roots), onEveryRoute(GRANTED));
+    await eventually(() => listReachable(roots), onEveryRoute(GRANTED), LONG_WAIT);
 
     const [file, untilMs] = [join(deployment.directory, 'expiring.yaml'), Date.now() + LIFETIME_MS];
     writeFileSync(file, buildPolicy(`until: '${new Date(untilMs).toISOString()}'`));
     await deployment.administer('policy', 'set', file);
-    await pollUntilMatch(() => listReachable(roots), onEveryRoute(['database']));
+    await eventually(() => listReachable(roots), onEveryRoute(['database']), LONG_WAIT);
     await sleep(untilMs - Date.now());
-    await pollUntilMatch(() => listReachable(roots), onEveryRoute(GRANTED));
+    await eventually(() => listReachable(roots), onEveryRoute(GRANTED), LONG_WAIT);
   });
 }

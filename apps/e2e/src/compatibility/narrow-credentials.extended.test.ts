@@ -4,12 +4,13 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { programOutput } from '@xylem/e2e-kit/running-demo';
 import { xylemCommand } from '@xylem/harness';
 import { findRelease, releaseCommand } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 
+const POLLING = { timeoutMs: 120_000, intervalMs: 200 };
 const POLICY = `admins: [tester]
 rules: [{ name: all, allow: [tester], leaves: ['*'], nodes: ['*'], publish: ['*.apps.example'] }]`;
 
@@ -26,9 +27,6 @@ for (const release of ['0.2', '0.3', '0.4'].map(findRelease)) {
       const old = (start) => {
         deployment.program = released;
         return start().finally(() => (deployment.program = xylemCommand()));
-      };
-      const until = async (check) => {
-        while (!(await check())) await delay(200, undefined, { signal: t.signal });
       };
       const registry = await deployment.startRegistry();
       const root = (await deployment.startProxy('p1')).addresses.public;
@@ -50,20 +48,20 @@ for (const release of ['0.2', '0.3', '0.4'].map(findRelease)) {
           at,
         ])) === 'the app';
 
-      await until(async () => (await reaches('tokyo')) && reaches('berlin'));
+      await eventually(async () => (await reaches('tokyo')) && reaches('berlin'), POLLING);
       assert.equal((await run(`delegate echo.berlin:7 echo.tokyo:7 --out ${lent}`)).status, 0);
       assert.deepEqual([await reaches('berlin', lent), await reaches('tokyo', lent)], [true, false]);
       const oldRoot = (await old(() => deployment.startProxy('p2'))).addresses.public;
-      await until(() => reaches('berlin', undefined, oldRoot));
+      await eventually(() => reaches('berlin', undefined, oldRoot), POLLING);
       assert.equal(await reaches('berlin', lent, oldRoot), false);
       const { secret } = JSON.parse((await run('publish keyed.apps.example:app.berlin:80 --key hook --json')).out).key;
       await run('publish open.apps.example:app.berlin:80');
-      await until(async () => (await serves(oldRoot, 'open')) && serves(root, 'keyed', secret));
+      await eventually(async () => (await serves(oldRoot, 'open')) && serves(root, 'keyed', secret), POLLING);
       assert.equal(await serves(oldRoot, 'keyed'), false);
 
       await registry.stop(60_000);
       const oldRegistry = await old(() => deployment.startRegistry());
-      await until(async () => !(await serves(root, 'keyed', secret)) && serves(root, 'open'));
+      await eventually(async () => !(await serves(root, 'keyed', secret)) && serves(root, 'open'), POLLING);
       assert.deepEqual([await serves(root, 'keyed'), await serves(oldRoot, 'keyed')], [false, false]);
       assert.match((await run('publish new.apps.example:app.berlin:80 --key hook')).err, /too old for keys/);
       assert.match((await run('delegate echo.berlin:7')).err, /too old for delegated logins/);
@@ -71,7 +69,7 @@ for (const release of ['0.2', '0.3', '0.4'].map(findRelease)) {
 
       await oldRegistry.stop(60_000);
       await deployment.startRegistry();
-      await until(() => serves(root, 'keyed', secret));
+      await eventually(() => serves(root, 'keyed', secret), POLLING);
     },
   );
 }

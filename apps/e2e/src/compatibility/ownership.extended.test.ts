@@ -12,8 +12,8 @@ import { promisify } from 'node:util';
 import { xylemCommand } from '@xylem/harness';
 import { findRelease, freeAddress, releaseCommand, startEtcd, startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { parseDocument } from 'yaml';
-import { pollUntilMatch } from '@xylem/e2e-kit/machine';
 import { computeTotp } from '@xylem/e2e-kit/totp';
 import { CompatibilityDeployment } from './site.ts';
 
@@ -184,7 +184,7 @@ for (const store of ['the embedded store', 'etcd']) {
     site.program = xylemCommand();
     for (const service of ['registry', 'root-proxy', 'leaf-agent'] as const) await site.start(service);
     assert.deepEqual(await Promise.all([alice.belongings(), bob.belongings()]), before);
-    for (const port of [alicePort, bobPort]) await pollUntilMatch(() => echoAt(port), /^echoed$/);
+    for (const port of [alicePort, bobPort]) await eventually(() => echoAt(port), /^echoed$/);
     assert.match(await (await alice.fetchRecordings(recording)).text(), /by alice/);
     assert.equal((await bob.fetchRecordings(recording)).status, 404);
     assert.equal(await alice.run(['connect', 'vault.berlin:80'], 'approved'), 'approved');
@@ -208,7 +208,7 @@ for (const store of ['the embedded store', 'etcd']) {
     await assert.rejects(successor.shell('true'), /Permission denied/);
     assert.equal(await alice.status(['connect', 'web.berlin:80']), DENIED);
     assert.equal((await alice.fetchRecordings()).status, 401);
-    await pollUntilMatch(() => echoAt(alicePort), /ECONNREFUSED/);
+    await eventually(() => echoAt(alicePort), /ECONNREFUSED/);
     assert.deepEqual([await bob.belongings(), await echoAt(bobPort)], [bobs, 'echoed']);
   });
 }

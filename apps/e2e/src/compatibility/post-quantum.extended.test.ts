@@ -7,9 +7,9 @@ import { test } from 'node:test';
 import { xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { findRelease, releaseCommand, startSshd } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { generateHybridIdentity, identityToRecipient } from 'age-encryption';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
-import { pollUntilMatch } from '@xylem/e2e-kit/machine';
 
 const identity = await generateHybridIdentity();
 const POLICY = `admins: [bob]
@@ -59,10 +59,10 @@ test('release 0.4 denies the recorded nodes, and serves the others', { timeout: 
   const session = await xylem(upgraded, 'ssh', 'web.new', 'echo secret-session');
   assert.equal(session.out, 'secret-session\n', session.err);
   const list = async () => (await xylem(upgraded, 'recordings', 'ls')).out;
-  await pollUntilMatch(list, /web\.new/);
+  await eventually(list, /web\.new/);
   const [id] = /\d{8}T\d{6}-\w+/.exec(await list());
   const show = async (...args: string[]) => (await xylem(upgraded, 'recordings', 'show', id, ...args)).out;
-  await pollUntilMatch(() => show('--identity', key), /secret-session/);
+  await eventually(() => show('--identity', key), /secret-session/);
   assert.doesNotMatch(await show(), /secret-session/);
 
   for (const [root, site] of [

@@ -4,13 +4,12 @@ import { cpSync, existsSync, writeFileSync } from 'node:fs';
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { findRelease, releaseCommand, startSshd } from '@xylem/testkit';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
-import { pollUntilMatch } from '@xylem/e2e-kit/machine';
 import { runToCompletion } from '@xylem/e2e-kit/running-demo';
+import { eventually } from '@xylem/testkit/eventually';
 
 const ME = userInfo().username;
 const ALLOWED = `rules:
@@ -69,7 +68,7 @@ test(`A177: an agent of ${release.name} opens no unrecorded session`, { timeout:
   assert.equal(set.status, 0, set.err);
   // Only the agent knows that this address is the node, so its refusal shows that the agent has the rule.
   const byAddress = (command: string) => xylem('ssh', '-p', realPort, '127-0-0-1.old', command);
-  while (!/are recorded/.test((await byAddress('true')).err)) await sleep(100, undefined, { signal: t.signal });
+  await eventually(async () => /are recorded/.test((await byAddress('true')).err));
 
   const touch = `touch ${marker}`;
   assert.match((await byAddress(touch)).err, /are recorded/);
@@ -117,7 +116,7 @@ test(
     );
 
     const findRecorded = (text: string) =>
-      pollUntilMatch(async () => {
+      eventually(async () => {
         const { out: found, err } = await xylem(current, upgraded, 'recordings', 'search', text);
         return found + err.replaceAll(text, '');
       }, new RegExp(text));

@@ -5,7 +5,7 @@ import { xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { findRelease, releaseCommand } from '@xylem/testkit';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
-import { pollUntilMatch } from '@xylem/e2e-kit/machine';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 
 const DEADLINE_MS = 90_000;
 const AGENTS = { a2: '0.2', a3: '0.3' } as const;
@@ -41,9 +41,9 @@ test(
     await deployment.powerOn('+32d');
     const list = async (): Promise<string> =>
       (await deployment.xylem(['devices', 'ls', '--pending', ...deployment.adminFlags])).out;
-    await pollUntilMatch(list, /^proxy-\w{12} +pending +- +p1 .*root proxy, returning after 32 d$/m);
+    await eventually(list, /^proxy-\w{12} +pending +- +p1 .*root proxy, returning after 32 d$/m, LONG_WAIT);
     await deployment.administer('machines', 'approve', '--all', '--returning', '--yes');
-    await pollUntilMatch(list, /^(?=[^]*pending +a2 )(?=[^]*pending +a3 )/);
+    await eventually(list, /^(?=[^]*pending +a2 )(?=[^]*pending +a3 )/, LONG_WAIT);
     await deployment.administer('machines', 'approve', '--all', '--returning', '--yes');
     await claimed(since);
     const logged = recorder.events(EVENT.identityRenewalFailed, 'a2/a2', since).map(({ fields }) => fields['detail']);

@@ -6,7 +6,8 @@ import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { xylemCommand } from '@xylem/harness';
 import { findRelease, freeAddress, shippedReleaseCommand, startEtcd } from '@xylem/testkit';
-import { Machine, pollUntilMatch } from '@xylem/e2e-kit/machine';
+import { Machine } from '@xylem/e2e-kit/machine';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 import { CompatibilityDeployment } from './site.ts';
 
 const LIMIT = { timeout: 600_000 };
@@ -54,7 +55,7 @@ test('xylem server, its agent and a client go back to 0.3 and forward again', LI
     server = startServer();
     await machine.waitUntilReachable('web');
     assert.match(await machine.logIn(), /^0 /);
-    await pollUntilMatch(() => machine.run(['doctor']), /^0 /);
+    await eventually(() => machine.run(['doctor']), /^0 /, LONG_WAIT);
     assert.match(await administer('policy', 'set', join(machine.home, 'old.yaml')), /^0 /);
     assert.match(await machine.run(['audit', 'verify', join(dir, 'registry.audit')]), /^0 /);
   }
@@ -95,7 +96,7 @@ test('separate services go back to 0.3 one kind at a time, and withdrawn access 
     assert.equal((await site.tryXylem(['connect', 'vault.berlin:80'])).status, DENIED);
     assert.equal((await site.tryXylem([...asBob, 'connect', 'web.berlin:80'])).status, DENIED);
   }
-  await pollUntilMatch(() => text(connect(Number(port), '127.0.0.1').end('echoed')).catch(String), /^echoed$/);
+  await eventually(() => text(connect(Number(port), '127.0.0.1').end('echoed')).catch(String), /^echoed$/, LONG_WAIT);
   await site.xylem(site.login('alice', pin));
   await site.xylem(site.joinAgent('t1'), token);
   assert.match(await site.administer('users', 'ls'), /^carol +active +ops/m);

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { xylemCommand } from '@xylem/harness';
 import { findRelease, releaseCommand, startEtcd } from '@xylem/testkit';
-import { pollUntilMatch } from '@xylem/e2e-kit/machine';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 import { CompatibilityDeployment } from './site.ts';
 
 test('a 0.3 registry keeps a SCIM block, and makes the provider retry', { timeout: 900_000 }, async (t) => {
@@ -43,10 +43,10 @@ test('a 0.3 registry keeps a SCIM block, and makes the provider retry', { timeou
 
   await restartWith(old);
   assert.match((await site.tryXylem(login)).err, /disabled/);
-  await pollUntilMatch(() => activate('bob'), /"503".*Upgrade all registries/);
+  await eventually(() => activate('bob'), /"503".*Upgrade all registries/, LONG_WAIT);
   await site.administer('users', 'disable', 'carol');
 
   await restartWith(current);
-  for (const name of ['bob', 'carol']) await pollUntilMatch(() => activate(name), /"active":true/);
+  for (const name of ['bob', 'carol']) await eventually(() => activate(name), /"active":true/, LONG_WAIT);
   assert.deepEqual(await listDisabled(), ['alice', 'carol']);
 });

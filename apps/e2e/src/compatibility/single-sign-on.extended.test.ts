@@ -2,13 +2,11 @@
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { LocalOidcProvider, findRelease, shippedReleaseCommand, simulateBrowserLogin } from '@xylem/testkit';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { startCliLogin, startWebLogin } from '@xylem/e2e-kit/single-sign-on';
 import type { PendingCliLogin } from '@xylem/e2e-kit/single-sign-on';
-
-const POLL_MS = 200;
+import { eventually } from '@xylem/testkit/eventually';
 
 async function assertCliLogin(login: PendingCliLogin): Promise<void> {
   await simulateBrowserLogin(login.url, 'dora');
@@ -20,7 +18,7 @@ async function assertCliLogin(login: PendingCliLogin): Promise<void> {
 async function assertWebLogin(proxy: string): Promise<void> {
   const origin = `http://${proxy}`;
   // The root proxy may still be connecting to the registry.
-  while (!(await (await fetch(`${origin}/api/ways`)).text()).includes('issuer')) await sleep(POLL_MS);
+  await eventually(async () => (await (await fetch(`${origin}/api/ways`)).text()).includes('issuer'));
   const login = await startWebLogin(origin);
   const { status, text } = await login.finish(await simulateBrowserLogin(login.url, 'dora', origin));
   assert.equal(status, 200, text);

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { xylemCommand } from '@xylem/harness';
 import type { Command } from '@xylem/harness';
 import { findRelease, releaseCommand, startEtcd } from '@xylem/testkit';
-import { pollUntilMatch } from '@xylem/e2e-kit/machine';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 import { CompatibilityDeployment } from './site.ts';
 
 const POLICY = `admins: [bob]
@@ -40,9 +40,10 @@ test(`${release.name} neither widens nor loses a request for labels`, { timeout:
     return site.xylem([...loginOf(user), ...args]).finally(() => (site.program = current));
   };
   const expectStatus = (node: string, status: number) =>
-    pollUntilMatch(
+    eventually(
       async () => String((await site.tryXylem([...loginOf('alice'), 'connect', `${node}.berlin:80`])).status),
       new RegExp(`^${status}$`),
+      LONG_WAIT,
     );
 
   await site.start('registry');
@@ -59,7 +60,7 @@ test(`${release.name} neither widens nor loses a request for labels`, { timeout:
 
   // The older root proxy, agent and CLI enforce and decide what the upgraded registry stores.
   await restart(current, old, old);
-  await pollUntilMatch(() => run(current, 'bob', 'access', 'report', '--json'), /"vault"/);
+  await eventually(() => run(current, 'bob', 'access', 'report', '--json'), /"vault"/, LONG_WAIT);
   const { id } = JSON.parse(await run(current, 'alice', 'access', 'request', '--label', 'zone=a', ...TERMS)).request;
   assert.match(await run(old, 'bob', 'access', 'ls'), /all nodes with zone=a/);
   await run(old, 'bob', 'access', 'approve', id);
@@ -81,7 +82,7 @@ test(`${release.name} neither widens nor loses a request for labels`, { timeout:
 
   await restart(current, current, current);
   await expectStatus('vault', 0);
-  await pollUntilMatch(() => run(current, 'bob', 'access', 'show', extension, '--json'), /"status": ?"revoked"/);
+  await eventually(() => run(current, 'bob', 'access', 'show', extension, '--json'), /"status": ?"revoked"/, LONG_WAIT);
   assert.match(await run(current, 'bob', 'access', 'report', '--since', '1h', '--json'), new RegExp(id));
   await run(old, 'bob', 'access', 'revoke', id);
   await expectStatus('vault', 77);

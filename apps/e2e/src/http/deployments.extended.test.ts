@@ -16,9 +16,10 @@ import { promisify } from 'node:util';
 import { xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { installCondaPackage, findRelease, releaseCommand } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { parseDocument } from 'yaml';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
-import { pollUntilMatch, Machine } from '@xylem/e2e-kit/machine';
+import { Machine } from '@xylem/e2e-kit/machine';
 
 const LIMIT = { timeout: 900_000 };
 const RULES = "rules:\n  - { name: all, allow: [everyone], leaves: ['*'], nodes: ['*'] }\n";
@@ -70,7 +71,7 @@ ${RULES}`;
   await deployment.joinAgent('berlin', 'a1', released);
   await deployment.startAgent('berlin', 'a1', released, { nodes });
   deployment.program = xylemCommand();
-  await pollUntilMatch(() => String(deployment.recorder.events(EVENT.claimRecorded, 'berlin/a1').length), /^2$/);
+  await eventually(() => String(deployment.recorder.events(EVENT.claimRecorded, 'berlin/a1').length), /^2$/);
   const token = readFileSync(join(deployment.userDir, 'access-token'), 'utf8');
   const open = (proxy: string, ...apps: string[]) => Promise.all(apps.map((app) => openApp(proxy, app, token)));
 
@@ -98,7 +99,7 @@ test('a certificate that was trusted on first use is still required after a rest
   const policy = machine.secret('policy.yaml', `apps:\n  pve.apps.example: https://pve.berlin:8006\n${RULES}`);
   assert.match(await machine.run(['policy', 'set', policy, ...admin]), /^0 /);
   const token = (await machine.run(['login', '--print-token'])).slice(2);
-  await pollUntilMatch(() => openApp(root, 'pve', token), /^200 device$/);
+  await eventually(() => openApp(root, 'pve', token), /^200 device$/);
   assert.match(await machine.run(['backup', file, ...admin]), /^0 /);
   await server.stop('SIGKILL');
   rmSync(lost, { recursive: true });

@@ -8,6 +8,7 @@ import type { AddressInfo, Socket } from 'node:net';
 import { after, before, describe, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { childEnvironment, ECHO_PORT, Rig, xylemCommand } from '@xylem/harness';
+import { eventually } from '@xylem/testkit/eventually';
 import { EXCHANGES, okResponse } from './exchanges.ts';
 import type { ScriptedExchange } from './exchanges.ts';
 import { parseMessage } from './messages.ts';
@@ -43,14 +44,6 @@ const ports: Record<Path, number> = { direct: 0, 'an app': 0, 'xylem proxy': 0 }
 /** The server's end of every connection. */
 const accepted: Peer[] = [];
 const server = createServer({ allowHalfOpen: true }, (socket) => accepted.push(new Peer(socket)));
-
-async function until<Value>(what: string, check: () => Value | undefined | false): Promise<Value> {
-  for (const deadline = Date.now() + DEADLINE_MS; Date.now() < deadline; await delay(2)) {
-    const value = check();
-    if (value !== undefined && value !== false) return value;
-  }
-  throw new Error(`timed out waiting for ${what}`);
-}
 
 function sendRequest(
   path: Path,
@@ -88,20 +81,24 @@ function withoutPrivateMark(responses: readonly ParsedMessage[]): ParsedMessage[
 async function run(path: Path, exchange: ScriptedExchange) {
   const { response = okResponse(), isEarly = false, next, line = '' } = exchange;
   const client = sendRequest(path, exchange);
-  const upstream = await until('the request', () => accepted.find(({ received }) => received.includes('\r\n\r\n')));
+  const upstream = await eventually('the request', () =>
+    accepted.find(({ received }) => received.includes('\r\n\r\n')),
+  );
   const request = (): ParsedMessage | undefined => parseMessage(upstream.received, 'request', false);
-  if (!isEarly) await until('the request body', () => request()?.isComplete);
+  if (!isEarly) await eventually('the request body', () => request()?.isComplete);
   upstream.send(response);
   const isTunnel = response.startsWith('HTTP/1.1 101');
   if (next !== undefined) {
-    await until('the first part of the response', () => client.received.includes(next.cue));
+    await eventually('the first part of the response', () => client.received.includes(next.cue));
     client.send(next.client);
-    await until('the second part', () => (isTunnel ? upstream.received.endsWith(next.client) : request()?.isComplete));
+    await eventually('the second part', () =>
+      isTunnel ? upstream.received.endsWith(next.client) : request()?.isComplete,
+    );
     upstream.send(next.server);
-    if (isTunnel) await until('the tunnelled data', () => client.received.endsWith(next.server));
+    if (isTunnel) await eventually('the tunnelled data', () => client.received.endsWith(next.server));
   }
   if (exchange.closes === true) upstream.socket.end();
-  const received = await until('the response', () => readResponses(client, line.startsWith('HEAD')));
+  const received = await eventually('the response', () => readResponses(client, line.startsWith('HEAD')));
   const responses = path === 'an app' ? withoutPrivateMark(received) : received;
   // How much of an abandoned upload arrives depends on timing.
   const seen = { request: isEarly && next === undefined ? request()?.headers : request(), responses };
@@ -124,7 +121,7 @@ before(
     const isServed = (): boolean => accepted.length > 0;
     while (!isServed()) {
       const client = sendRequest('an app', {});
-      await until('the agent', () => isServed() || client.received !== '');
+      await eventually('the agent', () => isServed() || client.received !== '');
       client.socket.destroy();
       await delay(100);
     }
@@ -177,7 +174,7 @@ for (const path of PATHS) {
     test('A45: data behind an upgrade that the server declines is not forwarded', async () => {
       const headers = 'Connection: Upgrade\r\nUpgrade: websocket\r\n';
       const { upstream } = await run(path, { name: 'declined', headers, body: 'GET /hidden HTTP/1.1\r\n\r\n' });
-      await until('the connection to close', () => upstream.isClosed);
+      await eventually('the connection to close', () => upstream.isClosed, { timeoutMs: DEADLINE_MS });
       assert.doesNotMatch(upstream.received, /hidden/);
     });
 
@@ -194,7 +191,7 @@ for (const path of PATHS) {
       ];
       for (const headers of ambiguous) {
         const client = sendRequest(path, { line: 'POST /', headers, body: '0\r\n\r\n' });
-        await until(`the rejection of ${headers}`, () => client.received !== '');
+        await eventually(`the rejection of ${headers}`, () => client.received !== '');
         client.socket.destroy();
         assert.match(client.received, /^HTTP\/1\.1 (?:400|501) /, headers);
         assert.equal(accepted.map(({ received }) => received).join(''), '', headers);
@@ -203,7 +200,7 @@ for (const path of PATHS) {
 
     test('a request with an invalid chunk gets a 400', async () => {
       const client = sendRequest(path, { line: 'PUT /', headers: 'Transfer-Encoding: chunked\r\n', body: 'zz\r\n' });
-      await until('the connection to close', () => client.isClosed);
+      await eventually('the connection to close', () => client.isClosed, { timeoutMs: DEADLINE_MS });
       assert.match(client.received, /^HTTP\/1\.1 400 /);
     });
 
@@ -213,9 +210,11 @@ for (const path of PATHS) {
         headers: 'Transfer-Encoding: chunked\r\n',
         body: '2\r\nhi\r\n',
       });
-      const upstream = await until('the request', () => accepted.find(({ received }) => received.endsWith('hi\r\n')));
+      const upstream = await eventually('the request', () =>
+        accepted.find(({ received }) => received.endsWith('hi\r\n')),
+      );
       client.socket.destroy();
-      await until('the connection to close', () => upstream.isClosed);
+      await eventually('the connection to close', () => upstream.isClosed, { timeoutMs: DEADLINE_MS });
       assert.equal(parseMessage(upstream.received, 'request', true)?.isComplete, false);
     });
 

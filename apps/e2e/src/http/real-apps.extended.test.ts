@@ -8,7 +8,7 @@ import { connect } from 'node:net';
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 import type { Browser, Page } from 'playwright-core';
 import { CLOSED_PORT, POLICY } from '@xylem/harness';
 import { guardChild, installCondaPackage, installDebianPackages, programPath } from '@xylem/testkit';
@@ -49,16 +49,15 @@ async function startServer(
     env: { PATH: process.env['PATH'], HOME: home, USER: userInfo().username },
   });
   guardChild(child);
-  for (const deadline = Date.now() + DEADLINE_MS; Date.now() < deadline && child.exitCode === null; await delay(200)) {
+  const isListening = async (): Promise<boolean> => {
+    assert.equal(child.exitCode, null, `${command} exited`);
     const socket = connect(port, '127.0.0.1');
-    const isListening = await once(socket, 'connect').then(
-      () => true,
-      () => false,
-    );
-    socket.destroy();
-    if (isListening) return child;
-  }
-  throw new Error(`${command} did not start listening on port ${port}`);
+    return once(socket, 'connect')
+      .then(Boolean, () => false)
+      .finally(() => socket.destroy());
+  };
+  await eventually(`${command} to listen on port ${port}`, isListening, LONG_WAIT);
+  return child;
 }
 
 async function stopServer(child: ChildProcess): Promise<void> {

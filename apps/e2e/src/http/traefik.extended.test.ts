@@ -12,9 +12,10 @@ import type { TestContext } from 'node:test';
 import { promisify } from 'node:util';
 import { readHostPort } from '@xylem/net';
 import { freeAddress, guardChild, installCondaPackage, startSshd } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { parseDocument } from 'yaml';
 import { writeLoopbackCertificate } from '@xylem/e2e-kit/https-balancer';
-import { Machine, pollUntilMatch } from '@xylem/e2e-kit/machine';
+import { Machine } from '@xylem/e2e-kit/machine';
 
 const MANUAL = join(import.meta.dirname, '../../../../docs/operate/connectivity.md');
 const APP = 'wiki.apps.example';
@@ -110,7 +111,7 @@ test('xylem server behind Traefik', { timeout: 900_000 }, async (t) => {
   const server = machine.start([...serving, '--address', root]);
   const printed = await server.until(/more machines/);
   await t.test('both traffic ports answer health checks', async () => {
-    await pollUntilMatch(() => get('/readyz'), /^ok\n 200$/);
+    await eventually(() => get('/readyz'), /^ok\n 200$/);
     assert.equal(await curl(['--insecure', '--no-alpn', `https://${direct}/readyz`]), 'ok\n 200');
     assert.match(await get('/'), /<html.* 200$/s);
   });
@@ -149,8 +150,8 @@ test('xylem server behind Traefik', { timeout: 900_000 }, async (t) => {
     const wrapper = [...trusting.wrapper, `XYLEM_ROOT=${withPath}`];
     assert.match(await machine.run(['ls'], { wrapper }), /^0 .*warning: root \(XYLEM_ROOT\) has the path/s);
     await server.stop('SIGTERM');
-    await pollUntilMatch(() => get('/readyz'), /no available server.* 503$/s);
+    await eventually(() => get('/readyz'), /no available server.* 503$/s);
     await machine.start([...serving, '--address', withPath]).until(/warning: --address has the path/);
-    await pollUntilMatch(() => get('/readyz'), /^ok\n 200$/);
+    await eventually(() => get('/readyz'), /^ok\n 200$/);
   });
 });

@@ -12,6 +12,7 @@ import type { HaproxyProcess, Pebble } from '@xylem/testkit';
 import { DOMAIN } from '@xylem/harness';
 import { CertificateForger } from '@xylem/e2e-kit/certificate-forger';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import { eventually } from '@xylem/testkit/eventually';
 
 const HOUR_MS = 3_600_000;
 const DEADLINE_MS = 30_000;
@@ -64,14 +65,8 @@ describe('the web UI under a public host name', { timeout: 240_000 }, () => {
         return issuer.CN;
       };
       // The root proxies receive the certificate shortly after the registry does.
-      const deadline = performance.now() + DEADLINE_MS;
-      for (const name of [NAME, 'wiki.test']) {
-        let issuer = await fetchIssuer(name, pebble.root).catch(String);
-        while (!String(issuer).startsWith('Pebble') && performance.now() < deadline) {
-          issuer = await fetchIssuer(name, pebble.root).catch(String);
-        }
-        assert.match(String(issuer), /^Pebble/, name);
-      }
+      for (const name of [NAME, 'wiki.test'])
+        await eventually(() => fetchIssuer(name, pebble.root).then(String, String), /^Pebble/);
       assert.doesNotMatch(String(await fetchIssuer(DOMAIN)), /Pebble/);
     }
   });

@@ -6,7 +6,6 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { EVENT } from '@xylem/service';
 import type { RecordedLine } from '@xylem/harness';
 import {
@@ -19,6 +18,7 @@ import {
 } from '@xylem/e2e-kit/berlin-cluster';
 import { EchoLoad } from '@xylem/e2e-kit/load';
 import type { JoinedDeployment, JoinedProxy } from '@xylem/e2e-kit/joined-deployment';
+import { eventually } from '@xylem/testkit/eventually';
 
 const STOP_DEADLINE_MS = 4_000;
 /** Pause between two runs of a command, so that polling does not occupy a core. */
@@ -113,11 +113,10 @@ describe('CA rotation', { timeout: 240_000 }, () => {
     const since = performance.now();
     const { out, err } = await deployment.administer('ca', command, ...(command === 'rotate' ? ['--force'] : []));
     assert.match(out, new RegExp(`^now ${phase} `), err);
-    for (const deadline = since + DEADLINE_MS; ; await delay(POLL_MS)) {
-      const behind = (await readCaStatus(deployment)).behind.filter((identity) => !identity.startsWith('user/'));
-      if (behind.length === 0) return performance.now() - since;
-      assert.ok(performance.now() < deadline, `${phase}: still waiting for ${behind.join(', ')}`);
-    }
+    const listBehind = async () =>
+      (await readCaStatus(deployment)).behind.filter((identity) => !identity.startsWith('user/'));
+    await eventually(listBehind, (behind) => behind.length === 0, { timeoutMs: DEADLINE_MS, intervalMs: POLL_MS });
+    return performance.now() - since;
   }
 
   test(

@@ -3,12 +3,12 @@ import assert from 'node:assert/strict';
 import { cpSync, readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { ECHO_PORT, openConnect } from '@xylem/harness';
 import { start } from '@xylem/leaf-agent';
 import type { RunningAgent } from '@xylem/leaf-agent';
 import { loadAgentConfig } from '@xylem/agent/config';
 import { readIdentityMetadata } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
 import { stringify } from 'yaml';
 import { openBrowser } from '@xylem/e2e-kit/browser';
 import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
@@ -18,15 +18,7 @@ const POLICY = `admins: [tester]
 rules:
   - { name: prod, allow: [tester], labels: { env: prod } }
 `;
-const WAIT_MS = 180_000;
-
-async function waitFor(what: string, isDone: () => boolean | Promise<boolean>): Promise<void> {
-  const deadline = performance.now() + WAIT_MS;
-  while (!(await isDone())) {
-    assert.ok(performance.now() < deadline, `timed out waiting for ${what}`);
-    await sleep(500);
-  }
-}
+const POLLING = { timeoutMs: 180_000 };
 
 describe('fleet tokens', { timeout: 580_000 }, () => {
   const agents: RunningAgent[] = [];
@@ -92,11 +84,13 @@ describe('fleet tokens', { timeout: 580_000 }, () => {
       const lab = await deployment.token('--uses', '10', '--label', 'env=lab', '--site', 'kiosk-{hostname}');
       const names = Array.from({ length: 210 }, (_, index) => `n${index}`);
       const booted = await Promise.all(names.map((name, index) => boot(name, index < 200 ? prod : lab)));
-      await waitFor('all tunnels', () =>
-        booted.every((agent) => agent.status().entries.some(({ state }) => state === 'claimed')),
+      await eventually(
+        'all tunnels',
+        () => booted.every((agent) => agent.status().entries.some(({ state }) => state === 'claimed')),
+        POLLING,
       );
       await deployment.administer('labels', 'set', 'kiosk-n7', 'env=lab');
-      await waitFor('the label change', async () => (await dial('kiosk-n7')) === '403');
+      await eventually('the label change', async () => (await dial('kiosk-n7')) === '403', POLLING);
       for (const [index, name] of names.entries())
         assert.equal(await dial(`kiosk-${name}`), index < 200 && index !== 7 ? 'connected' : '403', name);
       assert.deepEqual(
@@ -107,7 +101,7 @@ describe('fleet tokens', { timeout: 580_000 }, () => {
       await assert.rejects(boot('late', prod), /unknown, expired or has no uses left/);
       await Promise.all(booted.map((agent) => agent.stop()));
       await boot('n0');
-      await waitFor('the restarted agent', async () => (await dial('kiosk-n0')) === 'connected');
+      await eventually('the restarted agent', async () => (await dial('kiosk-n0')) === 'connected', POLLING);
     },
   );
 
@@ -119,7 +113,8 @@ describe('fleet tokens', { timeout: 580_000 }, () => {
     await boot('clone', token, 'golden');
     assert.equal(siteOn('golden'), 'device-golden');
     assert.match(siteOn('clone'), /^device-golden-[0-9a-f]{6}$/);
-    for (const name of ['golden', 'clone']) await waitFor(name, async () => (await dial(siteOn(name))) === 'connected');
+    for (const name of ['golden', 'clone'])
+      await eventually(name, async () => (await dial(siteOn(name))) === 'connected', POLLING);
   });
 
   test('an ephemeral device disappears once it is offline, while one that is online stays', async () => {
@@ -135,9 +130,9 @@ describe('fleet tokens', { timeout: 580_000 }, () => {
     );
     await boot('stays', token);
     const leaving = await boot('leaves', token);
-    await waitFor('the tunnel', async () => (await dial('ci-leaves')) === 'connected');
+    await eventually('the tunnel', async () => (await dial('ci-leaves')) === 'connected', POLLING);
     await leaving.stop();
-    await waitFor('the removal', async () => !(await list('sites', 'ls')).includes('ci-leaves'));
+    await eventually('the removal', async () => !(await list('sites', 'ls')).includes('ci-leaves'), POLLING);
     for (const group of ['devices', 'labels', 'identities']) assert.doesNotMatch(await list(group, 'ls'), /ci-leaves/);
     assert.equal(await dial('ci-stays'), 'connected');
     await boot('leaves', token);
@@ -149,9 +144,10 @@ describe('fleet tokens', { timeout: 580_000 }, () => {
     await deployment.administer('labels', 'set', 'shop-till', 'floor=1');
     const [door, till, stray] = ['door', 'till', 'stray'].map((name) => joinWithCli(token, name));
     let table = '';
-    await waitFor(
+    await eventually(
       'three requests',
       async () => (table = await list('devices', 'ls', '--pending')).split('\n').length === 5,
+      POLLING,
     );
     const idOf = (name: string): string => new RegExp(`^(\\w{12}) +pending +shop-${name} `, 'm').exec(table)?.[1] ?? '';
 

@@ -1,25 +1,20 @@
 /** Tests machines that are away during a CA rotation. apps/registry/src/rotation-absence.test.ts is the quick version. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { EchoConnection, xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { findRelease, releaseCommand } from '@xylem/testkit';
 import { startBerlinCluster } from '@xylem/e2e-kit/berlin-cluster';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 
 const HOUR_MS = 3_600_000;
 const DEADLINE_MS = 90_000;
-/** Pause between two runs of a command, so that polling does not occupy a core. */
-const POLL_MS = 1_000;
 
 /** Repeats an administrative command until it succeeds with matching output, and returns that. */
 async function waitForOutput(deployment: JoinedDeployment, args: readonly string[], expected: RegExp): Promise<string> {
-  for (const deadline = performance.now() + DEADLINE_MS; ; await delay(POLL_MS)) {
-    const { status, out, err } = await deployment.xylem([...args, ...deployment.adminFlags]);
-    if (status === 0 && expected.test(out)) return out;
-    assert.ok(performance.now() < deadline, `${args.join(' ')} printed:\n${out}${err}`);
-  }
+  const run = () => deployment.xylem([...args, ...deployment.adminFlags]);
+  return (await eventually(run, ({ status, out }) => status === 0 && expected.test(out), LONG_WAIT)).out;
 }
 
 function waitForEvent({ recorder }: JoinedDeployment, event: string, service: string, since: number): Promise<unknown> {

@@ -13,7 +13,8 @@ import { test } from 'node:test';
 import { readHostPort, WEBSOCKET_TRANSPORT_PATH } from '@xylem/net';
 import { freeAddress } from '@xylem/testkit';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
-import { Machine, pollUntilMatch } from '@xylem/e2e-kit/machine';
+import { Machine } from '@xylem/e2e-kit/machine';
+import { eventually } from '@xylem/testkit/eventually';
 
 const RULES = [
   { name: 'nodes', allow: ['everyone'], leaves: ['berlin'], nodes: ['*'] },
@@ -70,7 +71,7 @@ test('guards of networks, discovery, downloads and the WebSocket transport', { t
     await agent.until(/xylem-kubernetes is reserved/);
     await agent.until(/lists more than \d+ ports/);
     assert.match(await machine.run(['nodes', 'rm', 'first', '--dir', directory]), /^0 saved/);
-    await pollUntilMatch(() => dial('first'), /^[1-9]/);
+    await eventually(() => dial('first'), /^[1-9]/);
     assert.equal(await dial('wiki'), '0 hello');
   });
 
@@ -104,7 +105,7 @@ test('guards of networks, discovery, downloads and the WebSocket transport', { t
     await deployment.xylem(['login', '--user', 'bob', '--pin', pin, '--identity-dir', bob, ...password, ...via]);
     assert.match(await dial('127-0-0-1', bob), /^77 .*bob/);
     await deployment.administer('users', 'disable', 'tester');
-    await pollUntilMatch(() => dial('127-0-0-1'), /^77 .*the user was disabled/);
+    await eventually(() => dial('127-0-0-1'), /^77 .*the user was disabled/);
     assert.equal(await dial('wiki', bob), '0 hello');
   });
 });

@@ -14,11 +14,11 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { childEnvironment, openConnect } from '@xylem/harness';
 import { findRelease, releaseCommand, startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
+import { eventually } from '@xylem/testkit/eventually';
 import { NamespaceSite } from './namespace-site.ts';
 
 const LONG = { timeout: 240_000 };
@@ -256,7 +256,7 @@ test('A76: a 0.2 agent refuses the dials that a subnet rule could deny', LONG, a
 
 test('a reloaded configuration changes the offered networks', async (t) => {
   berlin.configure({ networks: [...BERLIN.networks, { subnets: ['10.0.1.0/24'] }] });
-  while ((await dial('10-0-1-5.berlin:7')) !== 'berlin 10.0.1.5 7') await delay(200, undefined, { signal: t.signal });
+  await eventually(async () => (await dial('10-0-1-5.berlin:7')) === 'berlin 10.0.1.5 7');
   assert.equal(berlin.read('connections').at(-1), '10.0.1.5 7');
 });
 

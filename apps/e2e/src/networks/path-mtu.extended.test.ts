@@ -6,7 +6,8 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { installDebianPackages } from '@xylem/testkit';
-import { Machine, pollUntilMatch } from '@xylem/e2e-kit/machine';
+import { Machine } from '@xylem/e2e-kit/machine';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 
 const SETTINGS = { timeout: 280_000 };
 
@@ -61,7 +62,7 @@ async function createPath(t: TestContext) {
       'nft flush ruleset',
       `nft 'table ip path { chain forward { type filter hook forward priority 0; ${match} drop; }; }'`,
     );
-  await pollUntilMatch(logIn, /^0 .*logged in as alice/s);
+  await eventually(logIn, /^0 .*logged in as alice/s, LONG_WAIT);
   return { machine, client, server: running, logIn, joinAs, drop };
 }
 
@@ -83,7 +84,7 @@ async function assertReportedAndRepaired(t: TestContext, path: Path, name: strin
 
   client.sh('ip link set dev eth0 mtu 1280');
   await agent.until(/root\.reached/);
-  await pollUntilMatch(logIn, /^0 /);
+  await eventually(logIn, /^0 /, LONG_WAIT);
   assert.match(await machine.run(['ls']), /^0 .*berlin/s);
   const again = await joinAs(`${name}-2`);
   assert.equal(await again.exited, 0, again.text());

@@ -8,11 +8,11 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { KubernetesServer, REPOSITORY, Service, childEnvironment, openConnect, serviceCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { freeAddress, guardChild, installDebianPackages } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { parse, stringify } from 'yaml';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { NamespaceSite } from './namespace-site.ts';
@@ -48,13 +48,8 @@ async function expectLog(site: string, event: string, pattern: RegExp): Promise<
 
 /** Returns what the target sends, once it accepts a connection. */
 async function dialWhenOffered(target: string): Promise<string> {
-  for (const end = performance.now() + DEADLINE_MS; ; await delay(200)) {
-    try {
-      return await text((await openConnect(root, target)).end());
-    } catch (error) {
-      if (performance.now() > end) throw error;
-    }
-  }
+  const dial = async () => text((await openConnect(root, target)).end());
+  return eventually(target, dial, { timeoutMs: DEADLINE_MS, retryErrors: true });
 }
 
 function service(namespace: string, name: string, metadata: object, spec: object = {}): object {
@@ -153,10 +148,8 @@ async function startEngine(t: TestContext, home: string, site: NamespaceSite): P
   const exited = once(engine, 'exit');
   const stop = async (): Promise<void> => void (await (engine.kill('SIGTERM'), exited));
   t.after(stop);
-  while (!existsSync(join(home, 'docker.sock'))) {
-    assert.equal(engine.exitCode, null, 'the Docker engine exited');
-    await delay(200);
-  }
+  await eventually(() => existsSync(join(home, 'docker.sock')) || engine.exitCode !== null, { timeoutMs: DEADLINE_MS });
+  assert.equal(engine.exitCode, null, 'the Docker engine exited');
   return stop;
 }
 

@@ -5,11 +5,11 @@ import { once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { ConnectionCrowd, ECHO_PORT, Rig, USER, childEnvironment, xylemCommand } from '@xylem/harness';
 import type { Service } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
+import { eventually } from '@xylem/testkit/eventually';
 
 const LIMIT = { timeout: 170_000 };
 const [XYLEM, ...XYLEM_ARGS] = xylemCommand();
@@ -37,7 +37,7 @@ before(async () => {
   await startAgent();
   const user = ['--root', root, '--identity-dir', rig.user.path];
   const forward = rig.run('forward', XYLEM, [...XYLEM_ARGS, 'forward', ...user, `${port}:echo.berlin:${ECHO_PORT}`]);
-  while (forward.exit === undefined && !forward.tail().includes(`:${port}`)) await delay(20);
+  await eventually(() => forward.exit !== undefined || forward.tail().includes(`:${port}`));
 }, LIMIT);
 after(async () => {
   crowd.close();

@@ -18,7 +18,8 @@ import { freeAddress, guardChild, installDebianPackages, programPath, startSshd 
 import { openBrowser } from '@xylem/e2e-kit/browser';
 import { writeLoopbackCertificate } from '@xylem/e2e-kit/https-balancer';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
-import { Machine, pollUntilMatch } from '@xylem/e2e-kit/machine';
+import { Machine } from '@xylem/e2e-kit/machine';
+import { eventually } from '@xylem/testkit/eventually';
 
 const GIB = 2 ** 30;
 const LIMIT = { timeout: 1_200_000 };
@@ -47,7 +48,7 @@ async function serve(t: TestContext, [program = '', ...args]: readonly string[],
     socket.destroy();
     return outcome;
   };
-  await pollUntilMatch(probe, /^listening$/);
+  await eventually(probe, /^listening$/);
 }
 
 interface QuickStart {

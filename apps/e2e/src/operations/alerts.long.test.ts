@@ -9,12 +9,13 @@ import { readHostPort } from '@xylem/net';
 import { EVENT } from '@xylem/service';
 import { etcdctl, programPath, raiseNoSpaceAlarm, startEtcd } from '@xylem/testkit';
 import type { EtcdProcess } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { z } from 'zod';
 import { EchoConnection, openConnect, ECHO_PORT, REPOSITORY, Rig } from '@xylem/harness';
 import type { ProxyInstance, Service } from '@xylem/harness';
 import { Prometheus } from '@xylem/e2e-kit/prometheus';
 
-const DEADLINE_MS = 20_000;
+const POLLING = { retryErrors: true };
 const OBSERVABILITY = join(REPOSITORY, 'deploy', 'observability');
 const RULES = join(OBSERVABILITY, 'alerts', 'xylem.yml');
 /** An address that has no route, so every dial to it fails. */
@@ -74,11 +75,11 @@ after(async () => {
 });
 
 test('every dashboard panel has data, and no alert fires in a healthy deployment', async () => {
-  const served = async () => ((await prometheus.query('xylem_claims == 2')).length === 2 ? true : undefined);
-  await prometheus.until('both sites have two root proxies', served, DEADLINE_MS);
+  const served = async () => (await prometheus.query('xylem_claims == 2')).length === 2;
+  await eventually('both sites have two root proxies', served, POLLING);
   // rate() needs a sample from before the first dial.
-  const scraped = async () => ((await prometheus.query('xylem_dial_seconds_count')).length === 2 ? true : undefined);
-  await prometheus.until('both root proxies are scraped', scraped, DEADLINE_MS);
+  const scraped = async () => (await prometheus.query('xylem_dial_seconds_count')).length === 2;
+  await eventually('both root proxies are scraped', scraped, POLLING);
   const echo = await EchoConnection.open(p1.addresses.public, `echo.berlin:${ECHO_PORT}`);
   await echo.exchange();
   await echo.end();
@@ -87,11 +88,11 @@ test('every dashboard panel has data, and no alert fires in a healthy deployment
   for (const { title, targets: queries } of panels) {
     for (const { expr } of queries) {
       const query = expr.replaceAll('$__rate_interval', '1m');
-      const hasData = async (): Promise<true | undefined> => {
+      const hasData = async (): Promise<boolean> => {
         const values = await prometheus.query(query);
-        return values.length > 0 && !values.some(Number.isNaN) ? true : undefined;
+        return values.length > 0 && !values.some(Number.isNaN);
       };
-      await prometheus.until(`${title}: ${query}`, hasData, DEADLINE_MS);
+      await eventually(`${title}: ${query}`, hasData, POLLING);
     }
   }
   assert.deepEqual(await prometheus.alerts(), []);
@@ -109,11 +110,11 @@ test('promtool accepts the rules and the metrics', async () => {
 
 test('each alert fires when its condition occurs', async () => {
   const waitForAlert = (name: string, label: string, value: string | undefined): Promise<true> => {
-    const poll = async (): Promise<true | undefined> => {
+    const poll = async (): Promise<boolean> => {
       const alerts = await prometheus.alerts();
-      return alerts.some((alert) => alert['alertname'] === name && alert[label] === value) ? true : undefined;
+      return alerts.some((alert) => alert['alertname'] === name && alert[label] === value);
     };
-    return prometheus.until(`${name} fires`, poll, DEADLINE_MS);
+    return eventually(`${name} fires`, poll, POLLING);
   };
   await rig.credentials('p1', { kind: 'proxy', proxy: 'p1' }, 600_000);
   const dials = Array.from({ length: 8 }, () => openConnect(p1.addresses.public, `echo.tokyo:${ECHO_PORT}`));

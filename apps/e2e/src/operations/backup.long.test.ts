@@ -15,9 +15,10 @@ import { test } from 'node:test';
 import { GrpcChannel } from '@xylem/grpc';
 import { startEtcd } from '@xylem/testkit';
 import { memoryTlsSource, readIdentityMetadata, readIdentityDirectory } from '@xylem/pki';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 import { admin, AdminService } from '@xylem/wire/admin';
 import { parseDocument } from 'yaml';
-import { etcdStoreConfig, pollUntilMatch, Machine, setConfigKeys } from '@xylem/e2e-kit/machine';
+import { etcdStoreConfig, Machine, setConfigKeys } from '@xylem/e2e-kit/machine';
 
 const LIMIT = { timeout: 280_000 };
 const SHORT_CERTIFICATES = { authority: { certificateTtlMs: 30_000 } };
@@ -62,7 +63,7 @@ async function waitForRenewal(machine: Machine, name: string): Promise<void> {
   const file = join(machine.home, name, 'leaf-agent.yaml');
   const directory = String(parseDocument(readFileSync(file, 'utf8')).getIn(['identity', 'dir']));
   const before = readIdentityMetadata(directory)?.generation ?? assert.fail(directory);
-  await pollUntilMatch(() => String((readIdentityMetadata(directory)?.generation ?? 0) > before), /true/);
+  await eventually(() => (readIdentityMetadata(directory)?.generation ?? 0) > before, LONG_WAIT);
 }
 
 test('xylem server is restored on an empty machine, and no agent has to enrol again', LIMIT, async (t) => {
@@ -99,7 +100,7 @@ test('xylem server is restored on an empty machine, and no agent has to enrol ag
   assert.match(await machine.run(restore), /^2 .*is encrypted; provide its passphrase/);
   assert.match(await machine.run([...restore, ...passphrase]), /^0 restored the backup.*everyone must log in again/s);
   await machine.start(['server', '--dir', fresh]).until(/more machines/);
-  await pollUntilMatch(() => machine.run(['ls']), /^77 .*a backup was restored; log in again: xylem login/);
+  await eventually(() => machine.run(['ls']), /^77 .*a backup was restored; log in again: xylem login/, LONG_WAIT);
   assert.match(await machine.logIn(), /^0 /);
   await Promise.all([
     machine.waitUntilReachable('early'),
@@ -157,7 +158,7 @@ test('a registry is restored into an empty etcd while its root proxy and agent k
   assert.match(await machine.run(['restore', `${file}.cut`, '--config', config]), /^2 .*is truncated or corrupt/);
   assert.match(await machine.run(['restore', file, '--config', config]), /^0 restored the backup/);
   await machine.start(['registry', '--config', config, '--log-level', 'info']).until(/member\.registered/);
-  await pollUntilMatch(() => machine.logIn(), /^0 /);
+  await eventually(() => machine.logIn(), /^0 /, LONG_WAIT);
   await Promise.all([machine.waitUntilReachable('early'), waitForRenewal(machine, 'early')]);
   assert.ok((await readRevision(machine)) > revision);
   await assertConsistent(machine, fresh, added);

@@ -8,13 +8,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { after, test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { programOutput } from '@xylem/e2e-kit/running-demo';
+import { eventually } from '@xylem/testkit/eventually';
 
 const MAIN = fileURLToPath(new URL('../../../demo/src/main.ts', import.meta.url));
 const LIMIT = { timeout: 120_000 };
-const DEADLINE_MS = 40_000;
 const directory = mkdtempSync(join(tmpdir(), 'xylem-demo-e2e-'));
 after(() => rmSync(directory, { recursive: true, force: true }));
 
@@ -33,15 +32,14 @@ class Demo {
   }
 
   async waitForOutput(pattern: RegExp): Promise<string> {
-    const deadline = performance.now() + DEADLINE_MS;
-    for (;;) {
-      const [found] = pattern.exec(this.text) ?? [];
-      if (found !== undefined) return found;
-      if (performance.now() >= deadline || this.process.exitCode !== null) {
-        this.process.kill();
-        assert.fail(`${String(pattern)} was not printed:\n${this.text}`);
-      }
-      await delay(50);
+    try {
+      await eventually(String(pattern), () => pattern.test(this.text) || this.process.exitCode !== null, {
+        describe: () => this.text,
+      });
+      return pattern.exec(this.text)?.[0] ?? assert.fail(`${String(pattern)} was not printed:\n${this.text}`);
+    } catch (error) {
+      this.process.kill();
+      throw error;
     }
   }
 }
@@ -62,11 +60,10 @@ function commandLine(pid: string): string {
 }
 
 async function waitForAllToExit(stateDir: string): Promise<void> {
-  const deadline = performance.now() + DEADLINE_MS;
-  while (findProcesses(stateDir).length > 0) {
-    assert.ok(performance.now() < deadline, `still running: ${findProcesses(stateDir).join(' ')}`);
-    await delay(50);
-  }
+  await eventually(
+    () => findProcesses(stateDir),
+    (running) => running.length === 0,
+  );
 }
 
 /**

@@ -9,8 +9,9 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { promisify } from 'node:util';
 import { etcdctl, raiseNoSpaceAlarm, startEtcd, startSshd } from '@xylem/testkit';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 import { parse } from 'yaml';
-import { etcdStoreConfig, pollUntilMatch, Machine, fetchOpsEndpoint } from '@xylem/e2e-kit/machine';
+import { etcdStoreConfig, Machine, fetchOpsEndpoint } from '@xylem/e2e-kit/machine';
 import type { XylemProcess } from '@xylem/e2e-kit/machine';
 
 const LIMIT = { timeout: 180_000 };
@@ -40,7 +41,7 @@ test(
     await machine.agent(dir, 'web');
     await machine.waitUntilReachable('web');
     await raiseNoSpaceAlarm(etcd);
-    const doctor = await pollUntilMatch(() => machine.run(['doctor']), /^1 /);
+    const { input: doctor } = await eventually(() => machine.run(['doctor']), /^1 /, LONG_WAIT);
     assert.match(doctor, /^fail {2}store: .*NOSPACE.*etcdctl defrag --cluster.*etcdctl alarm disarm/m);
     assert.doesNotMatch(doctor, /^ok +store/m);
     assert.equal(await fetchOpsEndpoint(join(dir, 'root-proxy.yaml'), '/readyz'), '200 ok\n');
@@ -48,7 +49,7 @@ test(
     assert.match(await machine.run(['backup', '--admin-dir', join(dir, 'admin')]), /^0 xylem-r1-\w+\.backup: /);
     await etcdctl(etcd.endpoint, ['defrag', '--cluster']);
     await etcdctl(etcd.endpoint, ['alarm', 'disarm']);
-    await pollUntilMatch(() => machine.run(['doctor']), /^0 /);
+    await eventually(() => machine.run(['doctor']), /^0 /, LONG_WAIT);
   },
 );
 
@@ -65,7 +66,7 @@ test('a full disk under the embedded store and the audit file is reported until 
   await machine.waitUntilReachable('web');
   const free = fill(server, disk);
   const both = /^fail {2}store: .*store\.db is full; free space.*\nfail {2}audit: .*audit is full; free space/m;
-  assert.match(await pollUntilMatch(() => machine.run(['doctor']), both), /^1 /);
+  assert.match((await eventually(() => machine.run(['doctor']), both, LONG_WAIT)).input, /^1 /);
   assert.match(await fetchOpsEndpoint(join(dir, 'registry.yaml'), '/readyz'), /^503 .*store\.db is full/);
   assert.match(
     await fetchOpsEndpoint(join(dir, 'registry.yaml'), '/metrics'),
@@ -82,7 +83,7 @@ test('a full disk under the embedded store and the audit file is reported until 
   assert.match(doctor, /^fail {2}store: .*full/m);
   assert.doesNotMatch(doctor, /start etcd/);
   free();
-  await pollUntilMatch(() => machine.run(['doctor']), /^0 /);
+  await eventually(() => machine.run(['doctor']), /^0 /, LONG_WAIT);
   assert.match(await machine.run(invite), /^0 /);
 });
 
@@ -145,7 +146,7 @@ test('a full disk deletes no recording, and refuses recorded sessions until ther
   let [printed, complaint] = ['', ''];
   shell.stdout.on('data', (chunk: Buffer) => (printed += String(chunk)));
   shell.stderr.on('data', (chunk: Buffer) => (complaint += String(chunk)));
-  await pollUntilMatch(() => printed, /ready/);
+  await eventually(() => printed, /ready/, LONG_WAIT);
   const before = listRecordings();
 
   const free = fill(server, disk);
@@ -163,7 +164,7 @@ test('a full disk deletes no recording, and refuses recorded sessions until ther
   await machine.waitUntilReachable('web');
 
   free();
-  await pollUntilMatch(() => fetchOpsEndpoint(config, '/metrics'), /^xylem_recordings_writable 1$/m);
+  await eventually(() => fetchOpsEndpoint(config, '/metrics'), /^xylem_recordings_writable 1$/m, LONG_WAIT);
   assert.match((await run('echo again')).stdout, /again/);
   // The rest of the closed session may follow in a file of its own.
   assert.ok(listRecordings().length >= 5);

@@ -11,8 +11,8 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir, userInfo } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { fakeClockEnvironment, fakeClockWrapper, freeAddress, startEtcd, startSshd } from '@xylem/testkit';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 import { parseDocument } from 'yaml';
 import { childEnvironment, xylemCommand } from '@xylem/harness';
 
@@ -84,15 +84,6 @@ const joinArgs = (name: string): readonly string[] => {
 const dial = (name: string, options?: CommandOptions): Promise<string> =>
   xylem(['connect', `${name}.berlin:${(echo.address() as AddressInfo).port}`], options);
 const assertReachable = async (name: string): Promise<void> => assert.equal(await dial(name), 'hello');
-
-/** Repeats a command until it prints the expected text. */
-async function waitForOutput(command: () => Promise<string>, expected: RegExp): Promise<void> {
-  const deadline = performance.now() + 90_000;
-  for (let text = await command(); !expected.test(text); text = await command()) {
-    if (performance.now() > deadline) assert.match(text, expected);
-    await sleep(1_000);
-  }
-}
 
 let server: Command;
 let port = '';
@@ -210,7 +201,7 @@ test('a server enrols its own root proxy again when that is revoked, and dials r
   await xylem(['identities', 'revoke', 'proxy/p1', '--admin-dir', join(state, 'admin')]);
   await server.until(/root proxy p1 was revoked and has joined again/);
   assert.notEqual(key(), revokedKey);
-  await waitForOutput(() => dial('survivor'), /^hello$/);
+  await eventually(() => dial('survivor'), /^hello$/, LONG_WAIT);
   await agent.stop();
 });
 
@@ -227,7 +218,7 @@ test('doctor fails when clock skew on the client or an agent makes dials fail', 
 
   writeFileSync(offset, '-40\n');
   const failure = /^fail +clock: this machine is .* ahead of agent berlin\/drifts/m;
-  await waitForOutput(() => xylem(['doctor'], client('+40')), failure);
+  await eventually(() => xylem(['doctor'], client('+40')), failure, LONG_WAIT);
   assert.match(await dial('drifts', client('+40')), /too old or too new for the agent's clock/);
   await agent.until(/stale/);
   assert.doesNotMatch(agent.text, /dial\.unproven/);

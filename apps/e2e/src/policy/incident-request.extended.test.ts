@@ -8,7 +8,6 @@ import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { childEnvironment, xylemCommand } from '@xylem/harness';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
@@ -16,6 +15,7 @@ import { openBrowser } from '@xylem/e2e-kit/browser';
 import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
 import { startLabelledSites } from '@xylem/e2e-kit/labelled-sites';
 import type { LabelledSites } from '@xylem/e2e-kit/labelled-sites';
+import { eventually } from '@xylem/testkit/eventually';
 
 const DEADLINE_MS = 120_000;
 const ME = userInfo().username;
@@ -34,14 +34,6 @@ const WARNING = /your access to \S+ ends in [^\n]*xylem access extend \w{10}/;
 const CAUSE = /temporary access to \S+ ended at \S+, when it was revoked or the policy changed/;
 const REVOKER = /; bob revoked request \w{10} \(all clear\)/;
 
-async function eventually<Value>(find: () => Value | Promise<Value>, describeState = () => String(find)) {
-  for (const deadline = Date.now() + DEADLINE_MS; Date.now() < deadline; await sleep(250)) {
-    const found = await find();
-    if (found) return found;
-  }
-  return assert.fail(`timed out: ${describeState()}`);
-}
-
 describe('one request for an incident', { timeout: 590_000 }, () => {
   let sites: LabelledSites;
   let sshd: SshdProcess;
@@ -57,7 +49,9 @@ describe('one request for an incident', { timeout: 590_000 }, () => {
     return out;
   };
   const waitForSites = (count: number) =>
-    eventually(async () => JSON.parse((await sites.run('ls', '--json')).out).leaves.length === count);
+    eventually(async () => JSON.parse((await sites.run('ls', '--json')).out).leaves.length === count, {
+      timeoutMs: DEADLINE_MS,
+    });
 
   /** Starts a program, on a pseudo-terminal or with pipes. */
   function start(t: TestContext, words: readonly string[], hasTerminal: boolean) {
@@ -68,11 +62,7 @@ describe('one request for an incident', { timeout: 590_000 }, () => {
     t.after(() => (child.kill(), closed));
     let output = '';
     for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk) => (output += String(chunk)));
-    const expect = (pattern: RegExp) =>
-      eventually(
-        () => pattern.exec(output),
-        () => `${pattern} in: ${output}`,
-      );
+    const expect = (pattern: RegExp) => eventually(() => output, pattern, { timeoutMs: DEADLINE_MS });
     const answer = async (prompt: RegExp, text: string) => (await expect(prompt), child.stdin.write(`${text}\n`));
     return { expect, answer, closed, output: () => output };
   }

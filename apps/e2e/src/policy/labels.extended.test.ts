@@ -7,7 +7,6 @@ import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { text as readText } from 'node:stream/consumers';
 import { after, before, describe, test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { gunzipSync } from 'node:zlib';
 import { childEnvironment } from '@xylem/harness';
 import { installCondaPackage, startSshd } from '@xylem/testkit';
@@ -16,6 +15,7 @@ import { openBrowser } from '@xylem/e2e-kit/browser';
 import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
 import { startLabelledSites } from '@xylem/e2e-kit/labelled-sites';
 import type { LabelledSites } from '@xylem/e2e-kit/labelled-sites';
+import { eventually } from '@xylem/testkit/eventually';
 
 const POLICY = `admins: [tester]
 rules:
@@ -90,7 +90,7 @@ describe('labelled sites', { timeout: 600_000 }, () => {
     const env = { ...childEnvironment(), HOME: directory };
     const child = spawn(xylem, [...prefix, 'exec', ...flags, '--', command], { env });
     const finished = Promise.all([readText(child.stdout), readText(child.stderr), once(child, 'close')]);
-    while (!existsSync(started) && child.exitCode === null) await sleep(50);
+    await eventually(() => existsSync(started) || child.exitCode !== null);
     child.kill('SIGINT');
     const [out, err] = await finished;
     assert.equal(child.exitCode, 130, err);
@@ -205,7 +205,9 @@ describe('labelled sites', { timeout: 600_000 }, () => {
   // This test stops an agent, so it must be the last.
   test('exec reports an offline node as a failure, and runs on the others', async () => {
     for (const service of sites.deployment.services) if (service.name === 'tokyo/a1') service.kill('SIGTERM');
-    while (!(await sites.run('ls', '--ansible')).out.includes('"offline"')) await sleep(200);
+    await eventually(async () => (await sites.run('ls', '--ansible')).out.includes('"offline"'), {
+      timeoutMs: 120_000,
+    });
     const { status, out } = await exec('--json', '--', 'true');
     assert.deepEqual(summarizeResults(out), [
       'shell.berlin ok: ',

@@ -8,10 +8,10 @@ import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { text as readText } from 'node:stream/consumers';
 import { after, before, describe, test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { Balancer, childEnvironment } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { installCondaPackage, startSshd } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { generateIdentity, identityToRecipient } from 'age-encryption';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import type { JoinedProxy } from '@xylem/e2e-kit/joined-deployment';
@@ -19,6 +19,7 @@ import { childMemoryContains } from '@xylem/e2e-kit/process-memory';
 import { onTerminal } from '@xylem/e2e-kit/pseudo-terminal';
 import { computeTotp } from '@xylem/e2e-kit/totp';
 
+const POLLING = { timeoutMs: 300_000 };
 const LIMIT = { timeout: 600_000 };
 const ME = userInfo().username;
 const SITES = Array.from({ length: 20 }, (_, index) => `prod-${String(index + 1).padStart(2, '0')}`);
@@ -36,14 +37,6 @@ rules:
   - { name: deployments, allow: [ci], labels: { env: prod }, logins: [${ME}] }
   - { name: recorded, record: [everyone], labels: { env: prod }, channels: [terminal, command, files] }
 `;
-
-async function eventually<T>(find: () => T | Promise<T>): Promise<T> {
-  for (const deadline = Date.now() + 300_000; ; await sleep(200)) {
-    assert.ok(Date.now() < deadline, `timed out waiting for ${String(find)}`);
-    const found = await find();
-    if (found) return found;
-  }
-}
 
 describe('an incident on 20 production machines', { timeout: 1_200_000 }, () => {
   const balancer = new Balancer();
@@ -73,8 +66,9 @@ describe('an incident on 20 production machines', { timeout: 1_200_000 }, () => 
   }
 
   const waitForClaims = (site: string, proxy: string) =>
-    eventually(() =>
-      deployment.recorder.events(EVENT.claimRecorded, `${site}/a1`).some(({ fields }) => fields.proxy === proxy),
+    eventually(
+      () => deployment.recorder.events(EVENT.claimRecorded, `${site}/a1`).some(({ fields }) => fields.proxy === proxy),
+      POLLING,
     );
 
   before(async () => {
@@ -138,7 +132,7 @@ describe('an incident on 20 production machines', { timeout: 1_200_000 }, () => 
       ANSIBLE_REMOTE_TMP: path('remote-tmp'),
       ANSIBLE_PYTHON_INTERPRETER: join(programs, 'python'),
     });
-    const waitFor = (count: number) => eventually(() => readdirSync(path('waiting')).length === count);
+    const waitFor = (count: number) => eventually(() => readdirSync(path('waiting')).length === count, POLLING);
     await Promise.race([waitFor(HOSTS.length), ansible]);
     const everywhere = ['--label', 'env=prod', '--parallel', '20', '--timeout', '10m', '--json'];
     const exec = xylem('dana', 'exec', ...everywhere, '--', pause('exec-$$'));
@@ -150,7 +144,7 @@ describe('an incident on 20 production machines', { timeout: 1_200_000 }, () => 
       xylem('dana', 'scp', '-l', '16000', path('source'), `${HOSTS[2]}:${path('by-scp')}`),
       run(['rsync', ...remoteShell, path('source'), `${HOSTS[3]}:${path('by-rsync')}`]),
     ]);
-    await Promise.race([eventually(() => existsSync(path('by-scp')) && existsSync(path('by-rsync'))), copies]);
+    await Promise.race([eventually(() => existsSync(path('by-scp')) && existsSync(path('by-rsync')), POLLING), copies]);
     const countOn = async ({ id }: JoinedProxy) =>
       JSON.parse(await xylem('alice', 'top', '--json')).connections.filter(({ proxy }) => proxy === id).length;
     assert.ok((await countOn(proxies[0])) > 0, 'the root proxy carries some of the sessions');
@@ -175,7 +169,7 @@ describe('an incident on 20 production machines', { timeout: 1_200_000 }, () => 
     const listed = await eventually(async () => {
       const { status, out } = await deployment.xylem(as('alice', 'recordings', 'ls', '--limit', '0', '--json'));
       return status === 0 && JSON.parse(out).every(({ state }) => state === 'ended') && JSON.parse(out);
-    });
+    }, POLLING);
     const sessions = JSON.parse(await xylem('alice', 'audit', '--request', request, '--json'));
     assert.deepEqual(
       sessions.flatMap(({ recordings }) => recordings).toSorted(),
@@ -215,7 +209,7 @@ describe('an incident on 20 production machines', { timeout: 1_200_000 }, () => 
       }
       // Without recipients, both searches find a marker.
       const readable = await printMarker();
-      await eventually(() => readDisk().includes(readable));
+      await eventually(() => readDisk().includes(readable), POLLING);
       assert.ok(isInMemory(readable));
 
       const identity = await generateIdentity();
@@ -227,12 +221,13 @@ describe('an incident on 20 production machines', { timeout: 1_200_000 }, () => 
       await deployment.administer('policy', 'set', path('next.yaml'));
       await eventually(
         async () => (await xylem('dana', 'ssh', HOSTS[4], 'true')) === '' && readDisk().includes('x-age'),
+        POLLING,
       );
       const hidden = await printMarker();
       // A search would send the marker to the root proxies.
       const [{ id }] = JSON.parse(await xylem('alice', 'recordings', 'ls', '--limit', '1', '--json'));
       const decrypt = as('alice', 'recordings', 'play', id, '--identity', path('key.txt'));
-      await eventually(async () => (await deployment.xylem(decrypt)).out.includes(String(hidden)));
+      await eventually(async () => (await deployment.xylem(decrypt)).out.includes(String(hidden)), POLLING);
       assert.ok(!isInMemory(hidden));
       assert.ok(!readDisk().includes(hidden));
     },

@@ -4,10 +4,10 @@ import { execFile } from 'node:child_process';
 import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { childEnvironment, REPOSITORY } from '@xylem/harness';
 import { freeAddress, LocalWorkloadIssuer, S3Mock } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { parse } from 'yaml';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { onTerminal } from '@xylem/e2e-kit/pseudo-terminal';
@@ -25,13 +25,7 @@ describe('from trial to production', { timeout: 400_000 }, () => {
   const admin = (...args) => deployment.xylem([...args, ...deployment.adminFlags]);
   const as = (user, ...args) => deployment.xylem([...args, '--root', root, '--identity-dir', path(user)]);
 
-  async function eventually(run, pattern) {
-    for (const deadline = Date.now() + 60_000; ; await sleep(1_000)) {
-      const result = await run();
-      if (pattern.test(result.out + result.err)) return result;
-      assert.ok(Date.now() < deadline, `${result.out}${result.err}`);
-    }
-  }
+  const prints = (pattern) => (result) => pattern.test(result.out + result.err);
 
   async function logIn(user) {
     const secret = ['--password-file', path('tester.password')];
@@ -93,9 +87,15 @@ describe('from trial to production', { timeout: 400_000 }, () => {
   });
 
   test('root is visible from the list to the approval', async () => {
-    await eventually(() => as('bob', 'ls', '--requestable'), /^web\.berlin +22 +root +env=prod +production-root +4h$/m);
+    await eventually(
+      () => as('bob', 'ls', '--requestable'),
+      prints(/^web\.berlin +22 +root +env=prod +production-root +4h$/m),
+    );
     const check = () => admin('policy', 'check', 'bob', 'root@web');
-    assert.equal((await eventually(check, /root requires an approved request under rule production-root/)).status, 77);
+    assert.equal(
+      (await eventually(check, prints(/root requires an approved request under rule production-root/))).status,
+      77,
+    );
     const { out } = await as('bob', 'access', 'request', 'web', '--for', '1h', '--reason', 'disk full', '--no-wait');
     assert.match((await as('tester', 'access', 'ls')).out, /pending +bob +web\.berlin as root /);
     const approved = await as('tester', 'access', 'approve', /^request (\w{4})/.exec(out)[1]);
@@ -120,21 +120,21 @@ describe('from trial to production', { timeout: 400_000 }, () => {
 
   test('a dead machine in a site with another is offline, not unknown', async () => {
     web.kill('SIGKILL');
-    await eventually(() => as('carol', 'machines', 'ls'), /^berlin\/a1 +online[^]*^berlin\/a2 +offline/m);
+    await eventually(() => as('carol', 'machines', 'ls'), prints(/^berlin\/a1 +online[^]*^berlin\/a2 +offline/m));
     const dial = () => as('bob', 'connect', 'web.berlin:22');
-    assert.equal((await eventually(dial, /its machine berlin\/a2 is offline/)).status, 69);
+    assert.equal((await eventually(dial, prints(/its machine berlin\/a2 is offline/))).status, 69);
     assert.equal((await as('bob', 'connect', 'other.berlin:22')).status, 68);
   });
 
   test('a machine that died with its root proxy is offline too', async () => {
     const nodes = [{ name: 'mail', port: 22, address: deployment.echoAddress }];
     const mail = await deployment.startAgent('berlin', 'a2', root, { nodes });
-    await eventually(() => as('carol', 'sites', 'ls'), /a2 +online .*mail/);
+    await eventually(() => as('carol', 'sites', 'ls'), prints(/a2 +online .*mail/));
     for (const each of [firstProxy.service, mail]) each.kill('SIGKILL');
     firstProxy = await deployment.startProxy('p1', root);
-    await eventually(() => as('carol', 'sites', 'ls'), /a1 +online.*\nberlin +a2 +offline/);
+    await eventually(() => as('carol', 'sites', 'ls'), prints(/a1 +online.*\nberlin +a2 +offline/));
     const dial = () => as('bob', 'connect', 'mail.berlin:22');
-    assert.equal((await eventually(dial, /its machine berlin\/a2 is offline/)).status, 69);
+    assert.equal((await eventually(dial, prints(/its machine berlin\/a2 is offline/))).status, 69);
   });
 
   test('the CI job removes a user who was deleted from git', async () => {
@@ -149,7 +149,7 @@ describe('from trial to production', { timeout: 400_000 }, () => {
       env,
     });
     assert.match(stdout, /^- User bob$[^]*^1 removed$/m);
-    await eventually(() => as('bob', 'ls'), /revoked|removed/);
+    await eventually(() => as('bob', 'ls'), prints(/revoked|removed/));
   });
 
   test('doctor is clean with a bucket, a backup and a second root proxy', async () => {
@@ -162,6 +162,6 @@ describe('from trial to production', { timeout: 400_000 }, () => {
     await deployment.startProxy('p1', root);
     await deployment.startProxy('p2');
     await deployment.administer('backup', path('backup'));
-    assert.equal((await eventually(() => as('carol', 'doctor', '--production'), /^(?:ok .*\n){7}$/)).status, 0);
+    assert.equal((await eventually(() => as('carol', 'doctor', '--production'), prints(/^(?:ok .*\n){7}$/))).status, 0);
   });
 });

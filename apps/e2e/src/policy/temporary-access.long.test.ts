@@ -13,6 +13,7 @@ import { EchoConnection, openConnect } from '@xylem/harness';
 import type { Service } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { freeAddress } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import type { Browser, Page } from 'playwright-core';
 import { openBrowser } from '@xylem/e2e-kit/browser';
 import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
@@ -47,7 +48,7 @@ describe('temporary access', { timeout: 300_000 }, () => {
     writeFileSync(join(directory, name), value, { mode: 0o600 });
     return join(directory, name);
   };
-  const dial = (): Promise<Socket> => retry(() => openConnect(root, 'echo.berlin:7'));
+  const dial = (): Promise<Socket> => eventually(() => openConnect(root, 'echo.berlin:7'), { retryErrors: true });
 
   before(async () => {
     await once(webhook.listen(0, '127.0.0.1'), 'listening');
@@ -119,7 +120,10 @@ describe('temporary access', { timeout: 300_000 }, () => {
     const denied = await run('tester', 'connect', 'echo.berlin:7');
     assert.match(denied.err, /run: xylem access request echo\.berlin:7 --for 1h --reason/);
     const waiting = run('tester', 'access', 'request', 'echo.berlin:7', '--for', '1h', '--reason', 'look');
-    const id = await retry(async () => JSON.parse((await run('bob', 'access', 'ls', '--json')).out).requests[0].id);
+    const id = await eventually(
+      async () => JSON.parse((await run('bob', 'access', 'ls', '--json')).out).requests[0].id,
+      { retryErrors: true },
+    );
     assert.equal((await run('bob', 'access', 'deny', id, '--comment', 'use the replica')).status, 0);
     const { status, out } = await waiting;
     assert.equal(out, `request ${id} by tester for echo.berlin:7 was denied by bob (use the replica)\n`);
@@ -157,7 +161,7 @@ describe('temporary access', { timeout: 300_000 }, () => {
       await once(socket, 'connect');
       return socket;
     };
-    const publishedClosed = waitForClose(await retry(openPublished));
+    const publishedClosed = waitForClose(await eventually(openPublished, { retryErrors: true }));
 
     // The margin grows with the machine's load.
     const untilMs = Date.now() + 3_000 + Math.ceil(3 * commandMs);
@@ -169,7 +173,10 @@ describe('temporary access', { timeout: 300_000 }, () => {
     assert.ok((await closed) >= untilMs);
     assert.ok((await publishedClosed) >= untilMs);
     await assert.rejects(connection.exchange());
-    await retry(() => assert.rejects(async () => (await openPublished()).destroy(), /ECONNREFUSED/));
+    await eventually(
+      () => assert.rejects(async () => (await openPublished()).destroy(), /ECONNREFUSED/).then(() => true),
+      { retryErrors: true },
+    );
     await assert.rejects(openConnect(root, 'echo.berlin:7'));
   });
 });
@@ -178,16 +185,4 @@ describe('temporary access', { timeout: 300_000 }, () => {
 function waitForClose(socket: Socket): Promise<number> {
   socket.on('error', () => undefined).resume();
   return new Promise((resolve) => socket.once('close', () => resolve(Date.now())));
-}
-
-async function retry<Result>(attempt: () => Promise<Result>): Promise<Result> {
-  const deadline = performance.now() + DEADLINE_MS;
-  for (;;) {
-    try {
-      return await attempt();
-    } catch (error) {
-      if (performance.now() > deadline) throw error;
-      await new Promise((resolve) => setTimeout(resolve, 100));
-    }
-  }
 }

@@ -26,6 +26,7 @@ import { assembleRecording, createRecordingId, Journal } from '@xylem/recordings
 import { EVENT } from '@xylem/service';
 import { ownExecutablePlatform } from '@xylem/service/executables';
 import { startSshd } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { generateIdentity, identityToRecipient } from 'age-encryption';
 
 const LINK = { kilobitsPerSecond: 64, roundTripMs: 300, queueMs: 1_000 };
@@ -33,6 +34,7 @@ const DEADLINE_MS = 900_000;
 const KEYSTROKE_MS = 700;
 /** A tunnel is lost within this time of falling silent. */
 const SETTLE_MS = 35_000;
+const POLLING = { timeoutMs: DEADLINE_MS, intervalMs: 2_000 };
 const SEQ = 'seq 140000';
 const RANDOM = 'head -c 740000 /dev/urandom | base64';
 const ME = userInfo().username;
@@ -60,14 +62,6 @@ async function run([program = '', ...args]: readonly string[], input?: string): 
   const child = spawn(program, args, { stdio: ['pipe', 'pipe', 'inherit'] });
   if (input !== undefined) child.stdin.end(input);
   return text(child.stdout);
-}
-
-async function eventually<T>(what: string, find: () => Promise<T | undefined | false> | T | false): Promise<T> {
-  for (const deadline = performance.now() + DEADLINE_MS; performance.now() < deadline; await delay(2_000)) {
-    const found = await find();
-    if (found !== undefined && found !== false) return found;
-  }
-  throw new Error(`timed out waiting for ${what}`);
 }
 
 async function createSite(name: string, kilobitsPerSecond = LINK.kilobitsPerSecond): Promise<NatSite> {
@@ -131,7 +125,7 @@ async function typeWhilePrinting(ssh: readonly string[], command: string) {
 function verifyRecording(site: string, isExpected: (output: string) => boolean): Promise<readonly object[]> {
   const directory = join(rig.directory, 'p1', 'recordings');
   const trust = readFileSync(join(rig.user.path, 'ca.pem'), 'utf8');
-  return eventually(`the recording of ${site}`, async () => {
+  const findProblems = async (): Promise<readonly string[] | undefined> => {
     const parts = (existsSync(directory) ? readdirSync(directory) : [])
       .filter((file) => file.endsWith('.cast'))
       .map((file) => readFileSync(join(directory, file), 'utf8'))
@@ -142,13 +136,14 @@ function verifyRecording(site: string, isExpected: (output: string) => boolean):
       if (whole.isFinished && isExpected(output)) return whole.problems;
     }
     return undefined;
-  });
+  };
+  return eventually(`the recording of ${site}`, findProblems, POLLING);
 }
 
 /** A connection keeps the tunnel in use, which shortens its timeout. */
 async function connect(address: string): Promise<EchoConnection> {
   const open = (): Promise<EchoConnection | undefined> => EchoConnection.open(root, address).catch(() => undefined);
-  return eventually(`a connection to ${address}`, open);
+  return eventually(`a connection to ${address}`, open, POLLING);
 }
 
 async function connectWithLargePolicy(name: string): Promise<object> {
@@ -182,7 +177,7 @@ async function deliverAuditEvents(name: string): Promise<object> {
   writeFileSync(file, JSON.stringify({ isFinal: true, events }));
   await site.startAgent({ root });
   const connection = await connect(`echo.${name}:${ECHO_PORT}`);
-  await eventually('an empty audit queue', () => !existsSync(file));
+  await eventually('an empty audit queue', () => !existsSync(file), POLLING);
   await connection.end();
   return {};
 }

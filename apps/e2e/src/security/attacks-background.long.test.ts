@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
-import { pollUntilMatch } from '@xylem/e2e-kit/machine';
+import { eventually } from '@xylem/testkit/eventually';
 
 test(
   'A243: xylem up lends its lanes and node list only for its secret, and not after a revocation',
@@ -21,7 +21,7 @@ test(
     const [pin] = /sha256:\w+/.exec(readFileSync(join(deployment.userDir, 'client.yaml'), 'utf8'));
     await run(`login --root ${root} --pin ${pin} --user tester --password-file -`, 'a long password');
     assert.equal((await run('up --wait 0')).status, 0);
-    await pollUntilMatch(async () => (await run('connect echo.berlin:7', 'warm')).out, /^warm$/);
+    await eventually(async () => (await run('connect echo.berlin:7', 'warm')).out, /^warm$/);
     assert.match((await run('ls')).out, /echo\.berlin/);
 
     const profile = join(deployment.directory, '.config/xylem');
@@ -30,7 +30,7 @@ test(
     for (const first of ['a guess', { kind: 'nodes', directory: profile, context: '', leaf: '' }])
       assert.equal(await text(connect({ path }).end(`${JSON.stringify(first)}\n`)), '');
     await deployment.administer('users', 'disable', 'tester');
-    await pollUntilMatch(async () => (await run('ls')).err, /revoked/);
+    await eventually(async () => (await run('ls')).err, /revoked/);
     const { status, out } = await run('connect echo.berlin:7', 'late');
     assert.deepEqual([status, out], [77, '']);
   },

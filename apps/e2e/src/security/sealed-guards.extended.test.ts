@@ -18,6 +18,7 @@ import type { SshdProcess } from '@xylem/testkit';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import type { XylemResult } from '@xylem/e2e-kit/joined-deployment';
 import { computeTotp } from '@xylem/e2e-kit/totp';
+import { eventually } from '@xylem/testkit/eventually';
 
 const DEADLINE_MS = 30_000;
 const RATE = { dialsPerSecond: 4, dialBurst: 8 };
@@ -46,7 +47,7 @@ async function startSite(site: string): Promise<void> {
   ];
   await deployment.joinAgent(site, 'a1', root);
   await deployment.startAgent(site, 'a1', root, { nodes });
-  await waitFor('the claim', () => deployment.recorder.events(EVENT.claimRecorded, `${site}/a1`).length > 0);
+  await eventually('the claim', () => deployment.recorder.events(EVENT.claimRecorded, `${site}/a1`).length > 0);
 }
 
 before(async () => {
@@ -63,16 +64,11 @@ before(async () => {
 });
 after(() => Promise.all([deployment.close(), sshd.dispose()]));
 
-async function waitFor(what: string, isDone: () => boolean, deadlineMs = DEADLINE_MS): Promise<void> {
-  for (const until = performance.now() + deadlineMs; !isDone(); await delay(50))
-    assert.ok(performance.now() < until, `timed out waiting for ${what}`);
-}
-
 async function setPolicy(rules: readonly string[], settings = ''): Promise<void> {
   const [file, since] = [join(deployment.directory, 'next-policy.yaml'), performance.now()];
   writeFileSync(file, formatPolicy(rules, settings));
   await deployment.administer('policy', 'set', file);
-  await waitFor('the new policy', () => deployment.recorder.events(EVENT.policyChanged, 'p1', since).length > 0);
+  await eventually('the new policy', () => deployment.recorder.events(EVENT.policyChanged, 'p1', since).length > 0);
 }
 
 function xylem(args: readonly string[], input = ''): Promise<XylemResult> {
@@ -127,7 +123,7 @@ class Forward {
     const socket = await this.open();
     const closed = countClosed();
     await once(socket.end().resume(), 'close');
-    await waitFor('the close', () => countClosed() > closed);
+    await eventually('the close', () => countClosed() > closed);
   }
 
   /** Leaves one reused sealed lane idle, and returns an open connection on another. */
@@ -144,7 +140,7 @@ class Forward {
   async assertRefused(message: RegExp): Promise<void> {
     const { length } = this.stderr;
     await assert.rejects(this.open(), /ECONNRESET/);
-    await waitFor('a message', () => /^xylem: (?!a connection to)/m.test(this.stderr.slice(length)));
+    await eventually('a message', () => /^xylem: (?!a connection to)/m.test(this.stderr.slice(length)));
     assert.match(this.stderr.slice(length), message);
   }
 }
@@ -156,7 +152,7 @@ async function echo(socket: Socket): Promise<Socket> {
 }
 
 async function assertReset(socket: Socket): Promise<void> {
-  await waitFor('the reset', () => socket.destroyed);
+  await eventually('the reset', () => socket.destroyed, { timeoutMs: DEADLINE_MS });
   assert.match(String(socket.errored), /ECONNRESET/);
 }
 
@@ -177,7 +173,9 @@ test('without cutOpenConnections, a new deny rule refuses only the next connecti
   const socket = await forward.warmUp();
   await setPolicy([ALLOW_ECHO, `{ name: added, deny: [tester], ${ECHO_SCOPE} }`], 'cutOpenConnections: false');
   // Its permit would let early data reach the node until the agent has the new policy.
-  await waitFor('the close of the idle sealed lane', () => forward.sockets.some(({ destroyed }) => destroyed));
+  await eventually('the close of the idle sealed lane', () => forward.sockets.some(({ destroyed }) => destroyed), {
+    timeoutMs: DEADLINE_MS,
+  });
   await forward.assertRefused(/is not accessible to you.*added/);
   await echo(socket);
 });
@@ -203,7 +201,7 @@ test('the dial rate delays connections on a reused lane, and refuses a flood', a
   assert.ok(performance.now() - startedAt >= minimumMs);
   const results = await Promise.allSettled(Array.from({ length: 60 }, () => forward.open()));
   assert.ok(results.some(({ status }) => status === 'rejected'));
-  await waitFor('the message', () => forward.stderr.includes('exceeded the rate limit of 4 dials per second'));
+  await eventually('the message', () => forward.stderr.includes('exceeded the rate limit of 4 dials per second'));
   await echo(socket);
   // Let the limiter recover for the next test.
   await delay(3_000);
@@ -218,7 +216,7 @@ test('xylem ssh is sealed only under a seal rule', async () => {
     const { status, out, err } = await xylem(['ssh', `${ME}@${node}.berlin`, 'echo hello']);
     assert.deepEqual([status, out, err], [0, 'hello\n', '']);
   }
-  await waitFor('the audit event', () => /"shell[".].*"sealed":true/.test(audit()));
+  await eventually('the audit event', () => /"shell[".].*"sealed":true/.test(audit()));
   assert.doesNotMatch(audit(), /"open-shell[".].*"sealed":true/);
 });
 
@@ -283,6 +281,6 @@ test(
     assert.equal(forward.sockets.length, length, 'the dial did not use the idle lane');
     await echo(socket);
 
-    await waitFor('the unused lane to close', () => sealedSocket.destroyed);
+    await eventually('the unused lane to close', () => sealedSocket.destroyed, { timeoutMs: DEADLINE_MS });
   },
 );

@@ -9,7 +9,7 @@ import { text as readAll } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
 import { readLoginSignature } from '@xylem/api';
 import { ControlLane, STANDBY_CONNECTION, openLane, openSealedLane } from '@xylem/connection';
-import { Machine, fetchOpsEndpoint, pollUntilMatch } from '@xylem/e2e-kit/machine';
+import { Machine, fetchOpsEndpoint } from '@xylem/e2e-kit/machine';
 import { DOMAIN, openConnect, setProxyAccessToken, xylemCommand } from '@xylem/harness';
 import { memoryTlsSource, readIdentityDirectory } from '@xylem/pki';
 import { VerifiedCertificateCache, createSignedDialRequest, unsignedDial } from '@xylem/pki/statements';
@@ -21,6 +21,7 @@ import {
   installDebianPackages,
   releaseCommand,
 } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { carry } from '@xylem/wire';
 import { parse } from 'yaml';
 
@@ -125,14 +126,14 @@ before(async () => {
     `web:7=127.0.0.1:${node.address().port}`,
   ]);
   await agent.until(/root\.reached/);
-  await pollUntilMatch(() => machine.run(['ls']), /web\.berlin/);
+  await eventually(() => machine.run(['ls']), /web\.berlin/);
 }, LONG);
 
 test('a site that joins closed is shown so, and admits nobody', LONG, async () => {
   assert.match(await dial(), /^77 xylem: web\.berlin:7 .*closed by its owner/);
   assert.match(await machine.run(['ls']), /^web\.berlin +7 +closed by its owner$/m);
   assert.match(await machine.run(['doctor']), /^ok +nodes: closed by their owners: a1\.berlin, web\.berlin$/m);
-  await pollUntilMatch(() => administer(['access', 'report']), /closed by their owners.*: a1\.berlin, web\.berlin/);
+  await eventually(() => administer(['access', 'report']), /closed by their owners.*: a1\.berlin, web\.berlin/);
   assert.equal(await fetchOpsEndpoint(config, '/site'), '403 forbidden\n');
   await assertRefusedByOldAgents('switchDir');
   assert.equal(arrivals, 0);
@@ -220,7 +221,7 @@ test(
     await assert.rejects(openConnect(root, 'web.berlin:7'), /403/);
     assert.match(await machine.run(['publish', 'web.berlin:7']), /^0 /);
     const visit = () => readAll(connect(Number(publishedPort), '127.0.0.1')).catch(({ code }) => code);
-    await pollUntilMatch(visit, /^(?:ECONNRESET)?$/);
+    await eventually(visit, /^(?:ECONNRESET)?$/);
     assert.equal(arrivals, earlier);
   },
 );
@@ -270,7 +271,7 @@ test('doctor names a missing list of keys, unlocking restores access, and closin
   const valid = readFileSync(config, 'utf8');
   writeFileSync(config, `${valid}typo: [\n`);
   assert.match(await site('close'), /^2 .*closes the whole site, but cannot confirm/);
-  await pollUntilMatch(dial, /closed by its owner/);
+  await eventually(dial, /closed by its owner/);
   writeFileSync(config, valid);
   await agent.stop();
   assert.match(await site('close'), /^0 .*this applies when it starts/s);

@@ -11,6 +11,7 @@ import { startHaproxy } from '@xylem/testkit';
 import type { HaproxyProcess } from '@xylem/testkit';
 import { EchoConnection, setProxyAccessToken, DOMAIN, ECHO_PORT, BALANCER_SOURCE_IP, Rig } from '@xylem/harness';
 import type { ProxyInstance } from '@xylem/harness';
+import { eventually } from '@xylem/testkit/eventually';
 
 const DEADLINE_MS = 20_000;
 const ECHO = `echo.berlin:${ECHO_PORT}`;
@@ -126,7 +127,7 @@ test('the load balancer stops sending new connections to a frozen root proxy wit
   frozen.service.kill('SIGSTOP');
   t.after(() => frozen.service.kill('SIGCONT'));
   const startedAt = performance.now();
-  while ((await balancer.healthy()).has(frozen.id)) await pause(50);
+  await eventually(async () => !(await balancer.healthy()).has(frozen.id), { intervalMs: 50 });
   t.diagnostic(`noticed after ${(performance.now() - startedAt).toFixed(0)} ms`);
   const served = (await balancer.sessions()).get(frozen.id);
   for (let count = 0; count < 10; count += 1) await timeNewConnection();

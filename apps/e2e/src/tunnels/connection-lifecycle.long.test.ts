@@ -9,12 +9,12 @@ import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
-import { setTimeout as pause } from 'node:timers/promises';
 import { ACCESS_TOKEN_FILE } from '@xylem/api';
 import { EVENT } from '@xylem/service';
 import { openConnect, childEnvironment, CLOSED_PORT, ECHO_PORT, INITIAL_PROXIES, HTTP_PORT } from '@xylem/harness';
 import type { Service } from '@xylem/harness';
 import { RunningDemo, programOutput, runToCompletion } from '@xylem/e2e-kit/running-demo';
+import { eventually } from '@xylem/testkit/eventually';
 
 const DEADLINE_MS = 20_000;
 /** A root proxy drops an unresponsive agent after 10 s, or later if the root proxy itself was stalled. */
@@ -119,13 +119,11 @@ test('no kind of connection close, and no SSH session, leaks file descriptors or
   const earlier = readResourceUsage();
   await runCloseScenarios(ROUNDS);
   for (let count = 0; count < 3; count += 1) await programOutput('ssh', ['-F', sshConfig, 'web.berlin', 'true']);
-  const deadline = performance.now() + DEADLINE_MS;
   const grown = () =>
     [...readResourceUsage()].filter(
       ([name, now]) => now.descriptors > (earlier.get(name)?.descriptors ?? 0) + SPARE_DESCRIPTORS,
     );
-  while (grown().length > 0 && performance.now() < deadline) await pause(100);
-  assert.deepEqual(grown(), []);
+  await eventually(grown, ({ length }) => length === 0, { timeoutMs: DEADLINE_MS });
   for (const [name, now] of readResourceUsage()) {
     const first = earlier.get(name) ?? now;
     t.diagnostic(

@@ -12,6 +12,7 @@ import type { Service } from '@xylem/harness';
 import { bindWithoutAccepting } from '@xylem/net/node-internals';
 import { EVENT } from '@xylem/service';
 import { LossyRelay } from '@xylem/e2e-kit/lossy-relay';
+import { eventually } from '@xylem/testkit/eventually';
 
 const LIMIT = { timeout: 60_000 };
 const TARGET = `echo.berlin:${ECHO_PORT}`;
@@ -45,7 +46,7 @@ before(async () => {
   const [program, ...args] = xylemCommand();
   const user = ['--root', addresses.public, '--identity-dir', rig.user.path];
   const child = rig.run('forward', program, [...args, 'forward', ...user, `${port}:${TARGET}`]);
-  while (child.exit === undefined && !child.tail().includes(`:${port}`)) await delay(20);
+  await eventually(() => child.exit !== undefined || child.tail().includes(`:${port}`));
 }, LIMIT);
 after(async () => {
   await rig.close();

@@ -12,6 +12,7 @@ import { childEnvironment, ECHO_PORT, EchoConnection, Rig, xylemCommand } from '
 import type { ProxyInstance, RecordedLine } from '@xylem/harness';
 import { readHostPort } from '@xylem/net';
 import { EVENT } from '@xylem/service';
+import { eventually } from '@xylem/testkit/eventually';
 
 const DEADLINE_MS = 30_000;
 const ECHO = `echo.berlin:${ECHO_PORT}`;
@@ -122,7 +123,7 @@ test('xylem forward names the cause when it is out of descriptors, and recovers'
   t.after(() => forward.kill('SIGKILL'));
   let output = '';
   for (const stream of [forward.stdout, forward.stderr]) stream.on('data', (data: Buffer) => (output += String(data)));
-  while (!output.includes(`:${port}`)) await pause(50);
+  await eventually(() => output.includes(`:${port}`));
   const echoes = (socket: Socket): Promise<boolean> =>
     new Promise((resolve) => {
       socket.on('error', () => undefined).write('x');
@@ -132,7 +133,7 @@ test('xylem forward names the cause when it is out of descriptors, and recovers'
   t.after(() => open.forEach((socket) => socket.destroy()));
   for (let socket = connect(port, '127.0.0.1'); await echoes(socket); socket = connect(port, '127.0.0.1'))
     open.push(socket);
-  while (!output.includes('\nxylem')) await pause(50);
+  await eventually(() => output.includes('\nxylem'));
   assert.match(output, new RegExp(`this command ${CAUSE}`));
   for (const socket of open) assert.ok(await echoes(socket));
   await Promise.all(open.map((socket) => once(socket.end(), 'close')));

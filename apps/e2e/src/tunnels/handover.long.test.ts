@@ -14,6 +14,7 @@ import type { CrowdMember, ProxyInstance, RecordedLine, Service } from '@xylem/h
 import { bindWithoutAccepting } from '@xylem/net/node-internals';
 import { EVENT } from '@xylem/service';
 import { readReleases, shippedReleaseCommand } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 
 const LIMIT = { timeout: 170_000 };
 const DEADLINE_MS = 60_000;
@@ -77,7 +78,7 @@ async function forward([program, ...args] = xylemCommand(), target = TARGET): Pr
   const port = Number((await rig.freeAddress()).split(':')[1]);
   const user = ['--root', proxy.addresses.public, '--identity-dir', rig.user.path];
   const child = rig.run(`forward-${port}`, program, [...args, 'forward', ...user, `${port}:${target}`]);
-  while (child.exit === undefined && !child.tail().includes(`:${port}`)) await delay(20);
+  await eventually(() => child.exit !== undefined || child.tail().includes(`:${port}`));
   return port;
 }
 
@@ -276,7 +277,7 @@ test('connections to a node that the next process does not offer are reset with 
   assert.deepEqual(await collect({ nodes }), { connections: 0, reset: 4 });
   await reset;
   const log = (): string => readFileSync(join(rig.directory, `forward-${port}.log`), 'utf8');
-  while (!log().includes('resum')) await delay(20);
+  await eventually(() => log().includes('resum'));
   assert.match(log(), /was reset: cannot resume: this agent does not offer that node/);
 });
 

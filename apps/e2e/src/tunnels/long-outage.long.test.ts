@@ -1,15 +1,13 @@
 /** Tests recovery from a long power outage, and how `xylem status` and `xylem doctor` report offline components. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { EVENT } from '@xylem/service';
 import { EchoConnection } from '@xylem/harness';
 import { DEADLINE_MS, ECHO, startBerlinCluster } from '@xylem/e2e-kit/berlin-cluster';
+import { eventually } from '@xylem/testkit/eventually';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
-/** Pause between two runs of a command, so that polling does not occupy a core. */
-const POLL_MS = 1_000;
 
 test(
   'a deployment that was off until every certificate expired recovers without operator action',
@@ -48,14 +46,12 @@ test(
       const { out, err } = await deployment.xylem([command, '--root', root, '--identity-dir', adminDir]);
       return `${out}${err}`;
     };
-    const waitForOutput = async (command: string, expected: readonly RegExp[]): Promise<string> => {
-      const deadline = performance.now() + 2 * DEADLINE_MS;
-      for (; ; await delay(POLL_MS)) {
-        const text = await runCommand(command);
-        if (expected.every((each) => each.test(text))) return text;
-        assert.ok(performance.now() < deadline, `${command} printed:\n${text}`);
-      }
-    };
+    const waitForOutput = (command: string, expected: readonly RegExp[]): Promise<string> =>
+      eventually(
+        () => runCommand(command),
+        (text) => expected.every((each) => each.test(text)),
+        { timeoutMs: 2 * DEADLINE_MS },
+      );
     try {
       for (const [leaf, agent] of [
         ['berlin', 'a2'],

@@ -17,6 +17,7 @@ import { openConnect, childEnvironment, xylemCommand, DOMAIN } from '@xylem/harn
 import type { Service } from '@xylem/harness';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import type { JoinedAgentOptions, JoinedProxy } from '@xylem/e2e-kit/joined-deployment';
+import { eventually } from '@xylem/testkit/eventually';
 
 const DEADLINE_MS = 60_000;
 const LIMIT = { timeout: 170_000 };
@@ -86,8 +87,7 @@ for (const [client, target, script] of [
     // The default depends on who else uses this machine; local-port.test.ts covers it.
     const child = xylem('forward', '--local-users', 'any', target, '--', 'bash', '-c', script);
     assert.deepEqual(await once(child, 'exit'), [0, null]);
-    const deadline = performance.now() + 10_000;
-    while (received.length < LINES.length && performance.now() < deadline) await delay(20);
+    await eventually(() => received.length >= LINES.length, { timeoutMs: 10_000, describe: () => received.join() });
     assert.deepEqual(received.toSorted(), LINES);
   });
 }

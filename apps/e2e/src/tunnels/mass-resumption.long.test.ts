@@ -10,6 +10,7 @@ import type { CrowdMember, ProxyInstance } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { startHaproxy } from '@xylem/testkit';
 import type { HaproxyProcess } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 
 const LIMIT = { timeout: 170_000 };
 const DEADLINE_MS = 60_000;
@@ -46,7 +47,7 @@ async function forward(): Promise<number> {
   const port = Number((await rig.freeAddress()).split(':')[1]);
   const user = ['--root', balancer.address, '--identity-dir', rig.user.path];
   const child = rig.run('forward', XYLEM, [...XYLEM_ARGS, 'forward', ...user, `${port}:${TARGET}`]);
-  while (child.exit === undefined && !child.tail().includes(`:${port}`)) await delay(20);
+  await eventually(() => child.exit !== undefined || child.tail().includes(`:${port}`));
   return port;
 }
 

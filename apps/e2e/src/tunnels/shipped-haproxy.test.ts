@@ -11,8 +11,8 @@ import { BALANCER_SOURCE_IP, ECHO_PORT, REPOSITORY, Rig } from '@xylem/harness';
 import type { ProxyInstance } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { programPath } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { parse } from 'yaml';
-import { pollUntilMatch } from '@xylem/e2e-kit/machine';
 
 const read = (path: string): string => readFileSync(join(REPOSITORY, path), 'utf8');
 const SHIPPED = {
@@ -70,7 +70,7 @@ async function startShipped(config: string): Promise<number> {
         .toArray()
         .catch(() => [])
     ).join('');
-  await pollUntilMatch(greet, /^hello$/);
+  await eventually(greet, /^hello$/);
   return port;
 }
 

@@ -6,10 +6,10 @@ import { connect } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { ECHO_PORT, Rig, childEnvironment, xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
+import { eventually } from '@xylem/testkit/eventually';
 
 test(
   'commands bypass a forwarding root proxy, and fall back when the other is gone',
@@ -30,7 +30,7 @@ test(
     const [program, ...args] = [...xylemCommand(), '--config', rig.clientConfig([entry.addresses.public])];
     const port = Number((await rig.freeAddress()).split(':')[1]);
     const child = rig.run('forward', program, [...args, 'forward', `${port}:echo.berlin:${ECHO_PORT}`]);
-    while (child.exit === undefined && !child.tail().includes(`:${port}`)) await delay(20, undefined, t);
+    await eventually(() => child.exit !== undefined || child.tail().includes(`:${port}`));
     const forward = async () =>
       assert.equal(await text(connect({ host: '127.0.0.1', port, allowHalfOpen: true }).end('hi')), 'hi');
     const runConnect = async (): Promise<void> => {
@@ -39,8 +39,10 @@ test(
       assert.equal((await running).stdout, 'hi');
     };
     await forward();
-    for (const until = performance.now() + 20_000; !isPreferred(); await delay(50))
-      assert.ok(performance.now() < until, `${readFileSync(file, 'utf8')}\n${agent.tail()}`);
+    await eventually(isPreferred, {
+      timeoutMs: 20_000,
+      describe: () => `${readFileSync(file, 'utf8')}\n${agent.tail()}`,
+    });
 
     const since = performance.now();
     await forward();

@@ -5,7 +5,8 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { fakeClockWrapper } from '@xylem/testkit';
-import { Machine, fetchOpsEndpoint, pollUntilMatch } from '@xylem/e2e-kit/machine';
+import { Machine, fetchOpsEndpoint } from '@xylem/e2e-kit/machine';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 
 const LIMIT = { timeout: 280_000 };
 
@@ -24,7 +25,7 @@ async function startSite(t: TestContext) {
     machine.run([...args, '--admin-dir', join(directory, 'admin')]);
   await administer('machines', 'label', 'berlin', 'env=prod');
   const reach = async (): Promise<void> => {
-    await pollUntilMatch(() => machine.logIn(), /^0 /);
+    await eventually(() => machine.logIn(), /^0 /, LONG_WAIT);
     await machine.waitUntilReachable('a1');
   };
   return { machine, directory, server, agent, setClock, administer, reach };
@@ -32,7 +33,7 @@ async function startSite(t: TestContext) {
 
 async function assertForgotten(machine: Machine): Promise<void> {
   for (const list of ['status', 'ls', 'machines ls', 'sites ls', 'identities ls', 'devices ls', 'agents ls'])
-    await pollUntilMatch(() => machine.run(list.split(' ')), /^0 (?![^]*berlin)/);
+    await eventually(() => machine.run(list.split(' ')), /^0 (?![^]*berlin)/, LONG_WAIT);
 }
 
 test(
@@ -65,9 +66,10 @@ test(
     assert.match(await administer('identities', 'rm', 'leaf/berlin/agent/a1'), /^0 .* no longer listed/);
     await assertForgotten(machine);
     for (const service of ['registry', 'root-proxy'])
-      await pollUntilMatch(
+      await eventually(
         () => fetchOpsEndpoint(join(directory, `${service}.yaml`), '/metrics'),
         /^200(?![^]*berlin)/,
+        LONG_WAIT,
       );
   },
 );
@@ -94,9 +96,9 @@ test('a server that was off for a year starts by itself, and forgets a machine t
 
   assert.doesNotMatch(await administer('doctor'), /approval/);
   await returning.stop();
-  await pollUntilMatch(() => machine.run(['status']), /berlin: OFFLINE/);
+  await eventually(() => machine.run(['status']), /berlin: OFFLINE/, LONG_WAIT);
   setClock('+1130d');
-  await pollUntilMatch(() => machine.logIn(), /^0 /);
+  await eventually(() => machine.logIn(), /^0 /, LONG_WAIT);
   await assertForgotten(machine);
   assert.match(await administer('machines', 'rm', 'berlin', '--yes'), /^0 site berlin removed/);
   assert.match(await administer('labels', 'ls'), /no labels found/);

@@ -6,12 +6,12 @@ import { createServer, request } from 'node:http';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { openBrowser } from '@xylem/e2e-kit/browser';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { programOutput, runToCompletion } from '@xylem/e2e-kit/running-demo';
 import { serveSite, writeSite } from '@xylem/e2e-kit/static-site';
 import { startCachingNginx } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 
 const LIMIT = { timeout: 120_000 };
 const HOST = 'ci.apps.localhost';
@@ -34,8 +34,7 @@ async function addKey(flags: string, host = HOST) {
   assert.equal(status, 0, err);
   const { key } = JSON.parse(out);
   secrets.push(key.secret);
-  for (const signal = AbortSignal.timeout(30_000); !(await withKey(key.secret, host)).startsWith('private');)
-    await delay(200, undefined, { signal });
+  await eventually(() => withKey(key.secret, host), /^private/, { intervalMs: 200 });
   return key;
 }
 

@@ -15,6 +15,7 @@ import { promisify } from 'node:util';
 import { EVENT } from '@xylem/service';
 import { LocalOidcProvider, startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { UserService, WorkloadService } from '@xylem/wire/admin';
 import { UpgradeService } from '@xylem/wire/upgrade';
 import type { Browser, Page } from 'playwright-core';
@@ -517,13 +518,13 @@ describe('the web UI', { timeout: 540_000 }, () => {
     ];
     // Audit events reach the file with a short delay, and the view searches only when it is opened.
     for (const text of expected) {
-      const deadline = performance.now() + DEADLINE_MS;
-      while ((await line(text).count()) === 0) {
-        assert.ok(performance.now() < deadline, `no audit event matches: ${text}`);
+      await eventually(`an audit event that matches ${text}`, async () => {
+        if ((await line(text).count()) > 0) return true;
         await page.getByRole('link', { name: 'Sites' }).click();
         await page.getByRole('link', { name: 'Audit' }).click();
         await line('').first().waitFor();
-      }
+        return false;
+      });
     }
     assert.equal(await line('lost the connection to wiki.berlin:80').count(), 0);
   });
@@ -646,8 +647,7 @@ describe('the web UI', { timeout: 540_000 }, () => {
     await page.getByRole('heading', { name: 'Sign in to Xylem' }).waitFor();
     const counts = async (): Promise<boolean> =>
       (await fetch(`${address}/at/${home}/api/session`, { headers: { cookie: cookies } })).status === 200;
-    const deadline = performance.now() + DEADLINE_MS;
-    while (await counts()) assert.ok(performance.now() < deadline, 'the cookie is still valid');
+    await eventually('the cookie to become invalid', async () => !(await counts()), { timeoutMs: DEADLINE_MS });
     assert.deepEqual(problems, []);
   });
 

@@ -5,9 +5,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import type { AuditEntry } from '@xylem/audit';
 import { StatusError } from '@xylem/grpc';
+import { eventually } from '@xylem/testkit/eventually';
 import type { tunnel } from '@xylem/wire';
 import { AuditEventQueue } from './queue.ts';
 import { AuditReporter } from './reporter.ts';
@@ -104,7 +104,7 @@ test('events wait for a root proxy that accepts them, also across a restart', as
 
   const received: string[] = [];
   startReporter(t, file, [older, fakeTunnel('p2', (events) => received.push(...events.map(({ kind }) => kind)))]);
-  while (existsSync(file)) await delay(10);
+  await eventually(() => !existsSync(file));
   assert.deepEqual(received, ['account.created']);
 });
 
@@ -117,7 +117,7 @@ test('events that were not acknowledged are sent again with the same IDs', async
   const { reporter } = startReporter(t, queueFile(t), [fakeTunnel('p1', respond)]);
   reporter.record(CREATED);
   reporter.record(REQUEST);
-  while (calls.length < 3) await delay(10);
+  await eventually(() => calls.length >= 3);
   assert.equal(calls[0]?.length, 2);
   assert.deepEqual(calls.slice(1), [calls[0], calls[0]?.slice(1)]);
 });

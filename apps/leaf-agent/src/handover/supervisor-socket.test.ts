@@ -6,8 +6,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { SocketParker } from '@xylem/net/node-internals';
+import { eventually } from '@xylem/testkit/eventually';
 import { startTestNode } from '../testing/agent.ts';
 import { ParkedMarker } from './parked-marker.ts';
 import { SupervisorSocket } from './supervisor-socket.ts';
@@ -57,5 +57,5 @@ test('A154: the supervisor resets the connections that an older build does not c
   t.mock.timers.tick(10_000);
   t.mock.timers.reset();
   assert.equal((await once(atNode.resume(), 'error'))[0].code, 'ECONNRESET');
-  while (existsSync(join(directory, 'parked'))) await delay(10);
+  await eventually(() => !existsSync(join(directory, 'parked')));
 });

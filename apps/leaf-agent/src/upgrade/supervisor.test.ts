@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { VERSION } from '@xylem/service/version';
+import { eventually } from '@xylem/testkit/eventually';
 import { markRunning } from './probation.ts';
 import { UpgradeDirectory } from './state.ts';
 import type { StoredBuild, UpgradeState } from './state.ts';
@@ -141,7 +141,7 @@ test('does not count a requested stop as a crash', async (t) => {
   directory.write({ installedVersion: VERSION, trial });
   for (let run = 0; run < 4; run += 1) {
     const supervisor = new AgentSupervisor({ ...options, onExit: () => assert.fail('the agent exited') });
-    while (!existsSync(started)) await delay(10);
+    await eventually(() => existsSync(started));
     rmSync(started);
     await supervisor.stop();
   }

@@ -8,8 +8,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { VERSION } from '@xylem/service/version';
+import { eventually } from '@xylem/testkit/eventually';
 import { startProbation } from './probation.ts';
 import { UpgradeDirectory } from './state.ts';
 import type { StoredBuild, UpgradeState } from './state.ts';
@@ -38,7 +38,7 @@ function setUp(t: TestContext) {
     let output = '';
     for (const stream of [child.stdout, child.stderr]) stream.on('data', (data) => (output += data));
     const printed = async (text: string): Promise<void> => {
-      while (!output.includes(text)) await delay(20, undefined, { signal: t.signal });
+      await eventually(() => output.includes(text));
     };
     const isShell = (): boolean => realpathSync(`/proc/${child.pid}/exe`) === realpathSync('/bin/sh');
     return { child, printed, isShell, closed: once(child, 'close').then(([status]) => ({ status, output })) };
@@ -115,7 +115,7 @@ test('discards what is parked if the build cannot collect it', LIMIT, async (t) 
   writeFileSync(marker, '');
   utimesSync(marker, 1, 1);
   const { isShell } = start({ current: store('0.3.0', DRAINING) });
-  while (existsSync(marker)) await delay(100, undefined, { signal: t.signal });
+  await eventually(() => !existsSync(marker), { timeoutMs: 120_000 });
   assert.ok(isShell());
 });
 

@@ -4,9 +4,10 @@ import type { TestContext } from 'node:test';
 import { ACCESS_REQUESTS_PATH } from '@xylem/api';
 import { identityKey, inventoryKey, userKey } from '@xylem/pki';
 import { readSnapshot } from '@xylem/store';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, WorkloadService, admin, fetchAllPages, workload } from '@xylem/wire/admin';
 import { openRestoreBench } from '../testing/restore-bench.ts';
-import { PASSWORD, changeRecords, eventually, openUserBench, readAsOldRegistry } from '../testing/user-bench.ts';
+import { PASSWORD, changeRecords, openUserBench, readAsOldRegistry } from '../testing/user-bench.ts';
 import { STORES, embedded } from '../testing/world.ts';
 import { HISTORY_LOG_PREFIX, decodeHistoryEntry } from './history-records.ts';
 

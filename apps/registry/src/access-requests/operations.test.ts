@@ -2,11 +2,11 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { GrpcChannel } from '@xylem/grpc';
 import { readSnapshot } from '@xylem/store';
 import { createCsr, fileTlsSource, generatePrivateKey } from '@xylem/pki';
 import { ACCESS_REQUESTS_PATH, LOGIN_PATH } from '@xylem/api';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { post, sendRaw } from '../testing/raw-enrolment.ts';
 import { createTempDir, embedded, startRegistryWithCa } from '../testing/world.ts';
@@ -131,7 +131,7 @@ test('access requests', async (t) => {
     await as('bob', { action: 'approve', id: short });
     const isStored = async (): Promise<boolean> =>
       (await readSnapshot(store)).records.some(({ key, value }) => key.endsWith(short) && value.includes('"expired"'));
-    while (!(await isStored())) await sleep(100);
+    await eventually(isStored);
     assert.equal((await check()).allowed, false);
   });
 });

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { joinFleet, renewIdentity } from '@xylem/api';
 import { AUTHORITY_PREFIX, identityKey, inventoryKey, parseJoinToken } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { RegistryInventory } from '../membership/inventory.ts';
 import { DOMAIN, adminChannel, enrol, getEnrolmentAddresses, makeToken } from '../testing/enrolment.ts';
@@ -28,7 +28,7 @@ async function startRegistry(t: TestContext) {
     store,
     async connectAgent(): Promise<void> {
       await enrol(t, registry, await makeToken(registry));
-      while (store.mirror.get(identityKey(AGENT)) === undefined) await sleep(5);
+      await eventually(() => store.mirror.get(identityKey(AGENT)) !== undefined);
       await new RegistryInventory(store).report('p1', [REPORT]);
     },
     keysOf: async (name: string) =>
@@ -55,7 +55,7 @@ for (const absenceDays of [0, 30, 365]) {
 test('an agent whose certificate has expired is listed with a cause, even if no disconnect was reported', async (t) => {
   const { store, connectAgent } = await startRegistry(t);
   await connectAgent();
-  while (store.mirror.get(inventoryKey(AGENT)) === undefined) await sleep(5);
+  await eventually(() => store.mirror.get(inventoryKey(AGENT)) !== undefined);
   assert.equal(new RegistryInventory(store).list()[0]?.detail, '');
   const laterMs = Date.now() + 31 * DAY_MS;
   const clock = t.mock.method(Date, 'now', () => laterMs);
@@ -69,7 +69,7 @@ test('an inventory entry that an earlier release left behind is not listed, and 
   const { store, connectAgent, keysOf } = await startRegistry(t);
   await connectAgent();
   await store.commit({ compares: [], steps: [{ type: 'delete', key: identityKey(AGENT) }] });
-  while (store.mirror.get(identityKey(AGENT)) !== undefined) await sleep(5);
+  await eventually(() => store.mirror.get(identityKey(AGENT)) === undefined);
   assert.deepEqual(new RegistryInventory(store).list(), []);
   await pruneExpiredIdentities(store, Date.now(), 30 * DAY_MS);
   assert.deepEqual(await keysOf('berlin'), []);
@@ -111,6 +111,6 @@ test('a waiting or revoked device can be removed from the list, but not one that
   await assert.rejects(decide(DEVICE_DECISION_REMOVE), /has already joined.*machines rm/);
   await channel.unary(AdminService.removeSite, { leaf: 'kiosk-a', agent: '', checkOnly: false }, DEADLINE_MS);
   await decide(DEVICE_DECISION_REMOVE);
-  while ((await devices()).length > 0) await sleep(5);
+  await eventually(async () => (await devices()).length === 0);
   assert.deepEqual(await identities(), []);
 });

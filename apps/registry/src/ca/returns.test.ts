@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { createCsr, csrKeyFingerprint, encodeRecord, generatePrivateKey, identityKey } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, admin, fetchAllPages } from '@xylem/wire/admin';
 import { planWrite } from '../store/transaction.ts';
 import { adminChannel, enrol, makeToken } from '../testing/enrolment.ts';
@@ -26,7 +26,7 @@ async function startRegistry(t: TestContext) {
   const { store, enrolments } = registry.authority;
   const put = async (key: string, value: string): Promise<void> => {
     await store.commit({ compares: [], steps: [{ type: 'put', key, value, lease: 0n }] });
-    while (store.mirror.get(key) !== value) await sleep(1);
+    await eventually(() => store.mirror.get(key) === value);
   };
   return {
     registry,

@@ -3,7 +3,6 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import type { TestContext } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { readSnapshot } from '@xylem/store';
 import { createCsr, generatePrivateKey } from '@xylem/pki';
 import {
@@ -16,6 +15,7 @@ import {
   deviceLoginProof,
   logIn,
 } from '@xylem/api';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService } from '@xylem/wire/admin';
 import type { RegistrySettings } from '../config.ts';
 import { DOMAIN, adminChannel, getEnrolmentAddresses } from '../testing/enrolment.ts';
@@ -128,7 +128,7 @@ it('refuses malformed and oversized requests, and an approval with a revoked sig
   assert.equal((await review(started.userCode, { approve: { ...login, certificate } })).status, 403);
   assert.equal((await review(started.userCode, { approve: { ...login, accessToken: 'a.b.c' } })).status, 401);
   await send(LOGOUT_PATH, { accessToken: login.accessToken });
-  while ((await send(LOGINS_PATH, { accessToken: login.accessToken })).code !== 'revoked') await sleep(20);
+  await eventually(async () => (await send(LOGINS_PATH, { accessToken: login.accessToken })).code === 'revoked');
   assert.equal((await review(started.userCode, { approve: login })).code, 'revoked');
   assert.deepEqual(await poll(started), { status: 200, isPending: true });
 });

@@ -7,6 +7,7 @@ import { GrpcChannel } from '@xylem/grpc';
 import { readSnapshot } from '@xylem/store';
 import { createCsr, fileTlsSource, generatePrivateKey } from '@xylem/pki';
 import { ACCOUNT_PATH, LOGIN_PATH, MFA_PATH } from '@xylem/api';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService } from '@xylem/wire/admin';
 import { TOTP } from 'otpauth';
 import { post, sendRaw } from '../testing/raw-enrolment.ts';
@@ -111,8 +112,7 @@ describe('a second factor', () => {
     await sleep(5);
     await putUser();
     assert.equal((await send(MFA_PATH, { ticket, code: recoveryCodes[0] })).code, 'mfa-expired');
-    for (const deadline = performance.now() + 20_000; !(await stored()).includes('"hash":"mfa:'); await sleep(50))
-      assert.ok(performance.now() < deadline, 'the new hash was not marked for older registries');
+    await eventually(stored, /"hash":"mfa:/, { timeoutMs: 20_000 });
     assert.equal((await start()).code, 'mfa-required');
   });
 

@@ -9,8 +9,9 @@ import {
   readCanonicalPolicy,
   readPolicy,
 } from '@xylem/policy';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, admin, fetchAllPages } from '@xylem/wire/admin';
-import { PASSWORD, changeRecords, eventually, openUserBench } from '../testing/user-bench.ts';
+import { PASSWORD, changeRecords, openUserBench } from '../testing/user-bench.ts';
 import { embedded } from '../testing/world.ts';
 import { decodePolicyRecord, encodePolicyRecord } from './policy-record.ts';
 import { encodePolicyParts } from './temporary-rules.ts';

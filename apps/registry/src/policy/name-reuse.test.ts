@@ -3,12 +3,13 @@ import { test } from 'node:test';
 import type { RecordStore } from '@xylem/store';
 import { revocationKey, userKey } from '@xylem/pki';
 import { ACCESS_REQUESTS_PATH, ACCOUNT_PATH, LOGINS_PATH, MFA_PATH } from '@xylem/api';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService } from '@xylem/wire/admin';
 import { TOTP } from 'otpauth';
 import { factorKey, pendingPasskeyKey } from '../mfa/factor-record.ts';
 import { userStateKey } from '../users/user-state-record.ts';
 import { readAllRecords } from '../testing/records.ts';
-import { changeRecords, eventually, openUserBench, readAsOldRegistry } from '../testing/user-bench.ts';
+import { changeRecords, openUserBench, readAsOldRegistry } from '../testing/user-bench.ts';
 import { embedded } from '../testing/world.ts';
 
 const POLICY = `rules:

@@ -3,10 +3,10 @@ import { test } from 'node:test';
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { GrpcChannel } from '@xylem/grpc';
 import { memoryTlsSource } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, ResourceService, resources } from '@xylem/wire/admin';
 import { DOMAIN } from '../testing/enrolment.ts';
 import { openResourceBench } from '../testing/resource-bench.ts';
-import { eventually } from '../testing/user-bench.ts';
 import { embedded } from '../testing/world.ts';
 
 const policyWith = (value: string, port = 80): string => `admins: [ada]

@@ -4,9 +4,10 @@ import type { TestContext } from 'node:test';
 import { revocationKey, signRequest, userKey } from '@xylem/pki';
 import { ACCOUNT_PATH, LOGOUT_PATH, PUBLISH_PATH } from '@xylem/api';
 import { API_KEY_LOGIN_PATH } from '@xylem/api/workloads';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, WorkloadService, admin } from '@xylem/wire/admin';
 import { readAllRecords } from '../testing/records.ts';
-import { PASSWORD, changeRecords, eventually, openUserBench } from '../testing/user-bench.ts';
+import { PASSWORD, changeRecords, openUserBench } from '../testing/user-bench.ts';
 import { embedded } from '../testing/world.ts';
 
 const POLICY = `rules: [{ name: all, allow: [everyone], leaves: ['*'], nodes: ['*'], publish: [20000-20099] }]`;

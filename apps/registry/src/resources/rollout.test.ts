@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { GrpcChannel } from '@xylem/grpc';
 import { USERS_PREFIX, memoryTlsSource } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, ResourceService, admin, resources } from '@xylem/wire/admin';
 import {
   declareUsers,
@@ -12,7 +13,7 @@ import {
 } from '../testing/resource-bench.ts';
 import { prepareBackup } from '../backup/replay/replay.ts';
 import { openRestoreBench } from '../testing/restore-bench.ts';
-import { PASSWORD, changeRecords, eventually } from '../testing/user-bench.ts';
+import { PASSWORD, changeRecords } from '../testing/user-bench.ts';
 import { STORES, embedded } from '../testing/world.ts';
 import { StoreDownError } from '../store/registry-store.ts';
 import { APPLY_PROGRESS_KEY, JOURNALS_PREFIX } from './resource-records.ts';
@@ -95,11 +96,14 @@ test('decisions change all at once, and another registry takes over a stalled ru
   await stalled.registry.kill();
   await applying;
   let checks = 0;
-  await eventually(async () => {
-    assert.equal(await mayReach(other, last, 'production'), false);
-    checks += 1;
-    return !(await mayReach(other, 'user0', 'staging'));
-  });
+  await eventually(
+    async () => {
+      assert.equal(await mayReach(other, last, 'production'), false);
+      checks += 1;
+      return !(await mayReach(other, 'user0', 'staging'));
+    },
+    { intervalMs: 25 },
+  );
   assert.ok(checks > 1);
   assert.deepEqual((await other.findUser(last))?.groups, ['new']);
 });

@@ -4,12 +4,13 @@ import { join } from 'node:path';
 import { describe, it, test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { LOGINS_PATH } from '@xylem/api';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, ScimService, WorkloadService } from '@xylem/wire/admin';
 import { readAllRecords } from '../testing/records.ts';
 import { PASSWORD, openRestoreBench } from '../testing/restore-bench.ts';
 import type { BenchRegistry } from '../testing/restore-bench.ts';
 import { connectScim } from '../testing/scim-bench.ts';
-import { eventually, openUserBench } from '../testing/user-bench.ts';
+import { openUserBench } from '../testing/user-bench.ts';
 import { STORES, embedded } from '../testing/world.ts';
 import { getUserGroups } from '../users/user-record.ts';
 

@@ -1,6 +1,4 @@
-import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { MethodDefinition } from '@grpc/grpc-js';
 import type { RecordStore } from '@xylem/store';
 import { createCsr, generatePrivateKey, userKey } from '@xylem/pki';
@@ -14,11 +12,6 @@ import { createTempDir, startRegistryWithCa } from './world.ts';
 
 export const PASSWORD = 'correct horse';
 const DEADLINE_MS = 20_000;
-
-export async function eventually(holds: () => Promise<boolean> | boolean): Promise<void> {
-  for (const deadline = performance.now() + DEADLINE_MS; !(await holds()); await sleep(25))
-    assert.ok(performance.now() < deadline, `timed out waiting for ${String(holds)}`);
-}
 
 /** Starts a registry and returns the calls of its administrator and of its users. */
 export async function openUserBench(t: TestContext, store: RecordStore, settings: Partial<RegistrySettings> = {}) {

@@ -3,12 +3,12 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { GrpcChannel } from '@xylem/grpc';
 import { openEmbeddedStore, readSnapshot, restoreEmbeddedStore } from '@xylem/store';
 import type { RecordStore } from '@xylem/store';
 import { createCsr, fileTlsSource, generatePrivateKey } from '@xylem/pki';
 import { ACCESS_REQUESTS_PATH, INVITATION_PATH, LOGIN_PATH, MFA_PATH } from '@xylem/api';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { TOTP } from 'otpauth';
 import { post, sendRaw } from '../testing/raw-enrolment.ts';
@@ -58,11 +58,8 @@ async function openRegistry(t: TestContext, store: RecordStore) {
   };
   const waitUntilAllowed = async (expected: boolean): Promise<string> => {
     const query = { user: 'alice', leaf: 'berlin', node: 'db', port: 22, groups: [] };
-    for (const deadline = performance.now() + DEADLINE_MS; ; await sleep(25)) {
-      const { allowed, reason } = await channel.unary(AdminService.checkPolicy, query, DEADLINE_MS);
-      if (allowed === expected) return reason;
-      assert.ok(performance.now() < deadline, reason);
-    }
+    const check = () => channel.unary(AdminService.checkPolicy, query, DEADLINE_MS);
+    return (await eventually(check, ({ allowed }) => allowed === expected)).reason;
   };
   const run = ({ accessToken }: { accessToken: string }, command: object) =>
     send(ACCESS_REQUESTS_PATH, { accessToken, command });
@@ -97,7 +94,7 @@ test("a new user with a removed user's name inherits neither factors nor request
   await putUser('alice');
   const successor = await enrol('alice');
   // The registry rejects a new user's commands until its store mirror includes that user.
-  while ((await run(successor, { action: 'list' })).code === 'denied') await sleep(25);
+  await eventually(async () => (await run(successor, { action: 'list' })).code !== 'denied');
   assert.deepEqual((await run(successor, { action: 'list' })).requests, []);
   assert.equal((await run(bob, { action: 'list' })).requests[0].status, 'suspended');
 });

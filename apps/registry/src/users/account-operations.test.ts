@@ -9,6 +9,7 @@ import { GrpcChannel } from '@xylem/grpc';
 import { readSnapshot } from '@xylem/store';
 import { createCsr, fileTlsSource, generatePrivateKey } from '@xylem/pki';
 import { ACCOUNT_PATH, INVITATION_PATH, LOGIN_PATH } from '@xylem/api';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { post, sendRaw } from '../testing/raw-enrolment.ts';
 import { createTempDir, embedded, startRegistryWithCa } from '../testing/world.ts';
@@ -82,11 +83,6 @@ async function openBench(t: TestContext) {
       return (body: object = {}) => send(ACCOUNT_PATH, { accessToken, ...body });
     },
   };
-}
-
-async function eventually(holds: () => Promise<boolean>): Promise<void> {
-  for (const deadline = performance.now() + 20_000; !(await holds()); await sleep(50))
-    assert.ok(performance.now() < deadline, `timed out waiting for ${String(holds)}`);
 }
 
 async function newSshKey(t: TestContext): Promise<{ key: string; fingerprint: string }> {

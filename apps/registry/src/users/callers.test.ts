@@ -14,11 +14,12 @@ import {
   SEALING_PATH,
 } from '@xylem/api';
 import { memoryTlsSource, revocationKey, signRequest, userKey } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import { userStateKey } from './user-state-record.ts';
 import { DOMAIN } from '../testing/enrolment.ts';
-import { changeRecords, eventually, openUserBench, readAsOldRegistry } from '../testing/user-bench.ts';
+import { changeRecords, openUserBench, readAsOldRegistry } from '../testing/user-bench.ts';
 import { embedded } from '../testing/world.ts';
 
 const POLICY = `admins: [alice]

@@ -3,10 +3,11 @@ import { test } from 'node:test';
 import type { RecordStore } from '@xylem/store';
 import { revocationKey, userKey } from '@xylem/pki';
 import { LOGINS_PATH } from '@xylem/api';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService } from '@xylem/wire/admin';
 import { USER_STATES_PREFIX, userStateKey } from './user-state-record.ts';
 import { readAllRecords, writeRawRecords } from '../testing/records.ts';
-import { changeRecords, eventually, openUserBench, readAsOldRegistry } from '../testing/user-bench.ts';
+import { changeRecords, openUserBench, readAsOldRegistry } from '../testing/user-bench.ts';
 import { STORES, embedded } from '../testing/world.ts';
 
 async function readState(store: RecordStore, name: string) {

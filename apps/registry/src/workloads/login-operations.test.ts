@@ -4,7 +4,6 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it } from 'node:test';
 import type { TestContext } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { MethodDefinition } from '@grpc/grpc-js';
 import { GrpcChannel } from '@xylem/grpc';
 import { STORE_FORMAT, readSnapshot } from '@xylem/store';
@@ -18,6 +17,7 @@ import {
   joinByIdToken,
   openWorkloadCredentials,
 } from '@xylem/api/workloads';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, WorkloadService, workload } from '@xylem/wire/admin';
 import { decodeBackup, encodeBackup } from '../backup/archive.ts';
 import { restoreBackup } from '../backup/restore.ts';
@@ -131,13 +131,13 @@ it("ends only one job's login at logout, and all of them at a revocation", async
   const [newest, ...others] = jobs.toSorted((a, b) => b.issuedAtMs - a.issuedAtMs);
   await send(LOGOUT_PATH, { accessToken: newest.accessToken });
   others.push(await logIn(issuer.sign(JOB)));
-  while ((await check(newest)).code !== 'revoked') await sleep(20);
+  await eventually(async () => (await check(newest)).code === 'revoked');
   for (const job of others) assert.equal((await check(job)).status, 200);
 
   await call(AdminService.revoke, { identity: 'user/ci', reason: '' });
   // These logins must not be backdated to before the revocation.
   const later = await Promise.all([1, 2, 3].map(() => logIn(issuer.sign(JOB))));
-  for (const job of others) while ((await check(job)).code !== 'revoked') await sleep(20);
+  for (const job of others) await eventually(async () => (await check(job)).code === 'revoked');
   for (const job of later) assert.equal((await check(job)).status, 200);
 });
 
@@ -297,7 +297,7 @@ it('an agent waits for a fresh token, and presents a token again instead of rene
     },
   });
   t.after(() => identity.close());
-  while (!events.includes('renewed')) await sleep(50);
+  await eventually(() => events.includes('renewed'));
   assert.deepEqual(events.slice(0, 2), ['join-failed', 'joined']);
   assert.equal(identity.facts().generation, 3);
 });
@@ -330,7 +330,7 @@ it('API keys are hashed, audited, rotated with a grace period, and stop working 
   const { accessToken } = await useKey(added?.secret ?? '');
   await call(WorkloadService.revokeApiKey, { id: added?.key?.id ?? '' });
   assert.equal((await useKey(added?.secret ?? '')).status, 401);
-  while ((await send(LOGINS_PATH, { accessToken })).code !== 'revoked') await sleep(20);
+  await eventually(async () => (await send(LOGINS_PATH, { accessToken })).code === 'revoked');
   assert.match(readAudit(), /"api-key\.added"[^]*"replaces"[^]*"api-key\.revoked"/);
 
   const last = await add();

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { canonicalPolicy, readPolicy } from '@xylem/policy';
+import { eventually, PROMPTLY } from '@xylem/testkit/eventually';
 import type { registry as wire } from '@xylem/wire/registry';
 import { OPEN_POLICY } from '../testing/policies.ts';
-import { eventually } from '../testing/world.ts';
 import { DialAuthorizer } from '@xylem/proxy/auth/authorizer';
 import { StatementCache } from './statement-cache.ts';
 
@@ -76,7 +76,7 @@ describe('StatementCache', () => {
     standing.keep('berlin', true);
     await eventually('the first', () => standing.get('berlin') === 'berlin 1');
     standing.renewAll();
-    await eventually('another', () => standing.get('berlin') === 'berlin 2');
+    await eventually('another', () => standing.get('berlin') === 'berlin 2', PROMPTLY);
     standing.keep('berlin', false);
     assert.equal(standing.get('berlin'), 'berlin 2');
     standing.renewAll();
@@ -105,7 +105,7 @@ describe('StatementCache', () => {
     await eventually('all have failed', () => problems.length === 100);
     failing = false;
     standing.fill();
-    await eventually('all are there', () => leaves.every((leaf) => standing.get(leaf) === leaf));
+    await eventually('all are there', () => leaves.every((leaf) => standing.get(leaf) === leaf), PROMPTLY);
     assert.equal(most, 8);
     standing.close();
   });

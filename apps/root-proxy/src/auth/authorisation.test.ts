@@ -2,12 +2,13 @@ import assert from 'node:assert/strict';
 import { after, afterEach, before, describe, test } from 'node:test';
 import { GrpcChannel } from '@xylem/grpc';
 import type { Identity } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
 import { AccessService } from '@xylem/wire/access';
 import { AdminService } from '@xylem/wire/admin';
 import { alwaysFirstBackend } from '../testing/balancer.ts';
 import { DOMAIN } from '../testing/credentials.ts';
 import { ScriptedAgent } from '../testing/scripted-agent.ts';
-import { claimedBy, connectThrough, eventually, WITHOUT_TUNNELS, World } from '../testing/world.ts';
+import { claimedBy, connectThrough, WITHOUT_TUNNELS, World } from '../testing/world.ts';
 import type { WorldProxy } from '../testing/world.ts';
 
 /** Tests dial authorization with real root proxies, a real registry and a real agent (S8, S9, A21). */

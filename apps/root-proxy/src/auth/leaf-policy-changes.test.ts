@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
+import { eventually } from '@xylem/testkit/eventually';
 import fc from 'fast-check';
 import { canonicalPolicy, encodeMfaRules, mergeGroupMembers, slicePolicyForLeaf } from '@xylem/policy';
 import type { Policy, Rule } from '@xylem/policy';
 import { findAffectedLeaves, LeafPolicyTracker } from './leaf-policy-changes.ts';
 import type { LeafPolicyInputs } from './leaf-policy-changes.ts';
 import { StatementCache } from './statement-cache.ts';
-import { eventually } from '../testing/world.ts';
 
 const LEAVES = ['berlin', 'bern', 'tokyo'];
 

@@ -10,10 +10,11 @@ import { after, before, describe, it } from 'node:test';
 import { GrpcChannel } from '@xylem/grpc';
 import { canonicalPolicy } from '@xylem/policy';
 import type { Policy, Rule, Subject, TargetPattern } from '@xylem/policy';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService } from '@xylem/wire/admin';
 import fc from 'fast-check';
 import { DOMAIN } from '../testing/credentials.ts';
-import { World, eventually } from '../testing/world.ts';
+import { World } from '../testing/world.ts';
 import type { WorldProxy } from '../testing/world.ts';
 
 const POLICIES = 1_000;

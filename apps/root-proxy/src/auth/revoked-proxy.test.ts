@@ -5,8 +5,9 @@ import type { Socket } from 'node:net';
 import { afterEach, beforeEach, test } from 'node:test';
 import type { TestContext } from 'node:test';
 import type { RunningAgent } from '@xylem/leaf-agent';
+import { eventually, PROMPTLY } from '@xylem/testkit/eventually';
 import { Administrator } from '../testing/administrator.ts';
-import { claimedBy, connectThrough, eventually, World } from '../testing/world.ts';
+import { claimedBy, connectThrough, World } from '../testing/world.ts';
 
 /** Tests that agents learn from other root proxies about a revoked root proxy that keeps running. */
 
@@ -69,9 +70,11 @@ test('an agent disconnects from a revoked root proxy when other root proxies rep
   way.separate();
   const revokedAt = performance.now();
   await admin.revoke('proxy/p1');
-  await eventually('the tunnel is gone', () => !holds(agent, 'p1'), DROPPED_WITHIN_MS);
+  await eventually('the tunnel is gone', () => !holds(agent, 'p1'), { timeoutMs: DROPPED_WITHIN_MS });
   t.diagnostic(`dropped ${Math.round(performance.now() - revokedAt)} ms after it was revoked`);
-  await eventually('for p1 as well, which never heard why', () => !claimedBy(p1, 'a1'), DROPPED_WITHIN_MS);
+  await eventually('for p1 as well, which never heard why', () => !claimedBy(p1, 'a1'), {
+    timeoutMs: DROPPED_WITHIN_MS,
+  });
   const { head } = await connectThrough(p2, 'web.berlin:80');
   assert.match(head, /^HTTP\/1.1 200/, 'the other goes on');
 
@@ -88,7 +91,7 @@ test('a root proxy that joined again after it was revoked is claimed again', asy
   const agent = await world.agent('berlin', 'a1');
   await eventually('both have a claim', () => claimedBy(p1, 'a1') && claimedBy(p2, 'a1'));
   await admin.revoke('proxy/p1');
-  await eventually('the agent has dropped it', () => !holds(agent, 'p1'));
+  await eventually('the agent has dropped it', () => !holds(agent, 'p1'), PROMPTLY);
   await p1.kill();
   // Certificate times have one-second precision, so wait for the next second to get one that is newer than the
   // revocation.
@@ -96,5 +99,5 @@ test('a root proxy that joined again after it was revoked is claimed again', asy
   const revokedIn = second();
   await eventually('the next second', () => second() > revokedIn);
   const anew = await world.proxy('p1');
-  await eventually('it is claimed again', () => claimedBy(anew, 'a1') && holds(agent, 'p1'), 20_000);
+  await eventually('it is claimed again', () => claimedBy(anew, 'a1') && holds(agent, 'p1'), { timeoutMs: 20_000 });
 });

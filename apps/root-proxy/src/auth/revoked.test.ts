@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { afterEach, beforeEach, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { TlsMaterial } from '@xylem/pki';
+import { eventually, PROMPTLY } from '@xylem/testkit/eventually';
 import { carry } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
 import { Administrator } from '../testing/administrator.ts';
@@ -15,7 +16,7 @@ import {
   dialForOutcome,
   signed,
 } from '../testing/user-channel.ts';
-import { claimedBy, connectThrough, eventually, World } from '../testing/world.ts';
+import { claimedBy, connectThrough, World } from '../testing/world.ts';
 import type { WorldProxy } from '../testing/world.ts';
 
 /** Tests how root proxies enforce revocations that an administrator makes at the registry. */
@@ -61,7 +62,7 @@ test("A21: a revoked agent's tunnel is closed immediately and cannot be reopened
   const kept = await connectThrough(p1, 'web.paris:80');
   const reset = once(lost.client.socket, 'error', { signal: AbortSignal.timeout(5_000) });
   await admin.revoke('leaf/berlin/agent/a1');
-  await eventually('the tunnel is gone', () => !claimedBy(p1, 'a1'));
+  await eventually('the tunnel is gone', () => !claimedBy(p1, 'a1'), PROMPTLY);
   assert.equal((await reset)[0].code, 'ECONNRESET');
   const cut = await audited(p1, 'identity.cut');
   assert.equal(cut['subject'], 'leaf/berlin/agent/a1');
@@ -91,7 +92,7 @@ test("A21: a revoked user's connections are reset on every protocol, and new one
   await channel.lost;
   await gone;
   assert.equal(await reset, 'denied');
-  await eventually('nothing is open', () => p1.status().dials.openConnections === 0);
+  await eventually('nothing is open', () => p1.status().dials.openConnections === 0, PROMPTLY);
   assert.match((await connectThrough(p1, 'web.berlin:80', token)).head, /^HTTP\/1\.1 407 /);
   const again = await openUserChannel(t, p1, ada);
   await assert.rejects(again.unary(AccessService.getStatus, {}, 2_000), {
@@ -129,9 +130,15 @@ test('peers disconnect from a revoked root proxy in both directions', async () =
   await eventually('peers are connected', () => connected(p1, 'p2') && connected(p2, 'p1'));
   const before = p1.log.length;
   await admin.revoke('proxy/p2');
-  await eventually('p2 has lost p1', () => p2.log.some(({ event, proxy }) => event === 'peer.lost' && proxy === 'p1'));
-  await eventually('p1 uses p2 no more', () =>
-    p1.log.some(({ event, proxy }) => event === 'peer.lost' && proxy === 'p2'),
+  await eventually(
+    'p2 has lost p1',
+    () => p2.log.some(({ event, proxy }) => event === 'peer.lost' && proxy === 'p1'),
+    PROMPTLY,
+  );
+  await eventually(
+    'p1 uses p2 no more',
+    () => p1.log.some(({ event, proxy }) => event === 'peer.lost' && proxy === 'p2'),
+    PROMPTLY,
   );
   await audited(p1, 'request.denied');
   assert.equal(

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import type { GrpcChannel } from '@xylem/grpc';
 import type { TlsMaterial } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
 import { carry } from '@xylem/wire';
 import { ScriptedAgent } from '../testing/scripted-agent.ts';
 import { alwaysFirstBackend } from '../testing/balancer.ts';
@@ -15,7 +16,7 @@ import {
   signed,
   WEB,
 } from '../testing/user-channel.ts';
-import { claimedBy, eventually, WITHOUT_TUNNELS, World } from '../testing/world.ts';
+import { claimedBy, WITHOUT_TUNNELS, World } from '../testing/world.ts';
 import type { WorldProxy } from '../testing/world.ts';
 
 /** Tests the credentials that users and peers must present for a dial, on a lane or over gRPC. */

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { eventually } from '@xylem/testkit/eventually';
 import { StatementCache } from './statement-cache.ts';
 
 const VALID_MS = 15 * 60_000;
@@ -16,7 +17,7 @@ test('statements are fetched again when the wall clock jumps past their expiry',
   assert.equal(await cache.obtain('berlin', VALID_MS), 'statement 1');
   const realNow = Date.now;
   t.mock.method(Date, 'now', () => realNow() + 2 * VALID_MS);
-  while (cache.get('berlin') !== 'statement 2') await sleep(20, undefined, { signal: t.signal });
+  await eventually(() => cache.get('berlin') === 'statement 2');
 });
 
 test('a request that outlasts a failover and then fails is repeated at once', async (t) => {

@@ -4,10 +4,11 @@ import { after, before, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect as tlsConnect } from 'node:tls';
 import { GrpcChannel } from '@xylem/grpc';
+import { eventually } from '@xylem/testkit/eventually';
 import { TunnelService } from '@xylem/wire';
 import { Credentials, DOMAIN } from '../testing/credentials.ts';
 import { RawClient } from '../testing/raw-client.ts';
-import { claimedBy, eventually, World } from '../testing/world.ts';
+import { claimedBy, World } from '../testing/world.ts';
 import type { WorldProxy } from '../testing/world.ts';
 
 let world: World;

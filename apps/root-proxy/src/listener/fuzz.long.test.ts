@@ -6,6 +6,7 @@ import { GrpcChannel } from '@xylem/grpc';
 import type { Identity } from '@xylem/pki';
 import { hostileMessages, mutateMessage, retainedHeapBytes } from '@xylem/testkit';
 import type { HostileMessage } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { TunnelService, tunnel } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
 import { AdminService } from '@xylem/wire/admin';
@@ -13,7 +14,7 @@ import { PeerService } from '@xylem/wire/peer';
 import { RegistryService } from '@xylem/wire/registry';
 import { DOMAIN } from '../testing/credentials.ts';
 import { RawClient } from '../testing/raw-client.ts';
-import { claimedBy, connectThrough, eventually, World } from '../testing/world.ts';
+import { claimedBy, connectThrough, World } from '../testing/world.ts';
 import type { WorldProxy } from '../testing/world.ts';
 
 /**

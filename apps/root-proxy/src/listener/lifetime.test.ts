@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { eventually } from '@xylem/testkit/eventually';
 import { alwaysFirstBackend } from '../testing/balancer.ts';
-import { claimedBy, connectThrough, eventually, World } from '../testing/world.ts';
+import { claimedBy, connectThrough, World } from '../testing/world.ts';
 
 /** Tests connection lifetimes, using certificates that are valid for only a few seconds. */
 

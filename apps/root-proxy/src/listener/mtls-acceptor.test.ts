@@ -5,11 +5,12 @@ import type { TestContext } from 'node:test';
 import { connect } from 'node:tls';
 import { Lane, LANE_PROTOCOL } from '@xylem/connection';
 import type { Identity } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
 import { carry } from '@xylem/wire';
 import { alwaysFirstBackend } from '../testing/balancer.ts';
 import { DOMAIN } from '../testing/credentials.ts';
 import { laneTo, dialForOutcome } from '../testing/user-channel.ts';
-import { eventually, World } from '../testing/world.ts';
+import { World } from '../testing/world.ts';
 import type { WorldProxy } from '../testing/world.ts';
 
 const RELAY = { $case: 'relay', value: { source: '192.0.2.7:4711', lane: true, page: false } } as const;

@@ -4,11 +4,12 @@ import type { TestContext } from 'node:test';
 import { Lane, LANE_PROTOCOL, openMutualTls } from '@xylem/connection';
 import { GrpcChannel } from '@xylem/grpc';
 import { memoryTlsSource } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
 import { AccessService } from '@xylem/wire/access';
 import { RevocationChecker } from '../auth/revocation-checker.ts';
 import { Administrator } from '../testing/administrator.ts';
 import { DOMAIN } from '../testing/credentials.ts';
-import { eventually, World } from '../testing/world.ts';
+import { World } from '../testing/world.ts';
 
 const AGENT = 'leaf/berlin/agent/a1';
 

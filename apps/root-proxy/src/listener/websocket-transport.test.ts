@@ -9,11 +9,12 @@ import { after, before, test } from 'node:test';
 import { connect as connectTls } from 'node:tls';
 import { GrpcChannel } from '@xylem/grpc';
 import { TransportSelector, WEBSOCKET_TRANSPORT_PATH } from '@xylem/net';
+import { eventually } from '@xylem/testkit/eventually';
 import { AccessService } from '@xylem/wire/access';
 import { createWebSocketStream, WebSocket } from 'ws';
 import { DOMAIN } from '../testing/credentials.ts';
 import { RawClient } from '../testing/raw-client.ts';
-import { eventually, World } from '../testing/world.ts';
+import { World } from '../testing/world.ts';
 import type { WorldProxy } from '../testing/world.ts';
 
 const BALANCER = '127.0.0.2';

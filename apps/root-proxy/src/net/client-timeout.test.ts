@@ -7,10 +7,11 @@ import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { eventually, PROMPTLY } from '@xylem/testkit/eventually';
 import ssh2 from 'ssh2';
 import { LaneEnd } from '../testing/lane-end.ts';
 import { laneTo, buildOpenMessage, dialForOutcome, signed } from '../testing/user-channel.ts';
-import { claimedBy, eventually, World } from '../testing/world.ts';
+import { claimedBy, World } from '../testing/world.ts';
 
 const PLENTY = { dialsPerSecond: 100, dialBurst: 100, connections: 100 };
 
@@ -50,7 +51,7 @@ test('a client whose heartbeats stop is reset at the node, but one that never se
   const beats = setInterval(() => alive.lane.beat(), 100);
   t.after(() => clearInterval(beats));
   assert.equal(await (await open(true)).over, 'timeout');
-  await eventually('the node sees the reset', () => atNode[2]?.errored ?? undefined);
+  await eventually('the node sees the reset', () => atNode[2]?.errored ?? undefined, PROMPTLY);
   assert.deepEqual(
     atNode.map(({ destroyed }) => destroyed),
     [false, false, true],
@@ -71,5 +72,5 @@ test('an SSH client that stops answering keepalives is reset at the node', async
   await promisify(client.forwardOut.bind(client))('', 0, 'web.berlin', 80);
   // Simulate a load balancer, which keeps acknowledging TCP data although the client is unresponsive.
   sock.removeAllListeners('data');
-  await eventually('the node sees the reset', () => atNode[0]?.errored ?? undefined, 20_000);
+  await eventually('the node sees the reset', () => atNode[0]?.errored ?? undefined, { timeoutMs: 20_000 });
 });

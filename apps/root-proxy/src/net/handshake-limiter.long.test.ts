@@ -6,8 +6,9 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { connect as tlsConnect } from 'node:tls';
 import type { TLSSocket } from 'node:tls';
 import { LANE_PROTOCOL } from '@xylem/connection';
+import { eventually } from '@xylem/testkit/eventually';
 import { DOMAIN } from '../testing/credentials.ts';
-import { claimedBy, eventually, World } from '../testing/world.ts';
+import { claimedBy, World } from '../testing/world.ts';
 import type { WorldProxy } from '../testing/world.ts';
 import { HandshakeLimiter } from './handshake-limiter.ts';
 
@@ -163,13 +164,16 @@ test('agents that disconnect together all reconnect at the allowed rate and do n
   const names = Array.from({ length: count }, (_, index) => `agent-${index}`);
   const agents = await Promise.all(names.map((name) => world.agent(`leaf-${name}`, name)));
   const all = (): boolean => names.every((name) => claimedBy(proxy, name));
-  await eventually('every agent has its claim', all, 60_000);
+  await eventually('every agent has its claim', all, { timeoutMs: 60_000 });
   const opened = (): number => proxy.log.filter((line) => line.event === 'tunnel.attached').length;
   const already = opened();
   const disconnectedAt = performance.now();
   world.balancer.closeAllFor();
-  await eventually('the disconnect is detected', () => !all());
-  await eventually('every agent has reconnected', () => opened() >= already + count && all(), 60_000);
+  await eventually('the disconnect is detected', () => !all(), { intervalMs: 10 });
+  await eventually('every agent has reconnected', () => opened() >= already + count && all(), {
+    timeoutMs: 60_000,
+    intervalMs: 10,
+  });
   const tookMs = performance.now() - disconnectedAt;
   // The limiter allows one handshake at once, then four per second.
   assert.ok(tookMs >= 9_000, `${count} handshakes took ${tookMs.toFixed(0)} ms: more than 5 a second`);

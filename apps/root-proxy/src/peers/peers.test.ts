@@ -7,11 +7,11 @@ import { bindServer } from '@xylem/net';
 import type { Lane } from '@xylem/connection';
 import { GrpcChannel, handleUnary } from '@xylem/grpc';
 import { LaneServer } from '@xylem/testkit';
+import { eventually, PROMPTLY } from '@xylem/testkit/eventually';
 import { carry, MAX_ANSWER_BYTES } from '@xylem/wire';
 import { access } from '@xylem/wire/access';
 import { PeerService } from '@xylem/wire/peer';
 import { Credentials, DOMAIN } from '../testing/credentials.ts';
-import { eventually } from '../testing/world.ts';
 import { PeerPool } from './peers.ts';
 
 const WAIT_MS = 2_000;
@@ -169,7 +169,7 @@ test('fails fast while a peer is unreachable, and reconnects when it returns', a
   peers.replace([{ proxy: 'p2', address: `127.0.0.1:${port}` }]);
   await eventually('connected', () => told.includes('connected p2'));
   await server.close();
-  await eventually('lost', () => told.includes('lost p2'));
+  await eventually('lost', () => told.includes('lost p2'), PROMPTLY);
   // Waiting for this timeout would outlast the test.
   assert.equal(await peers.get('p2')?.takeLane(3_600_000), undefined);
   await startServer(port);

@@ -10,9 +10,10 @@ import { readHostPort } from '@xylem/net';
 import { freeAddress } from '@xylem/testkit';
 import { Secret } from '@xylem/pki';
 import { logIn, sendPublishRequest } from '@xylem/api';
+import { eventually } from '@xylem/testkit/eventually';
 import { admin, AdminService } from '@xylem/wire/admin';
 import { DOMAIN } from '../testing/credentials.ts';
-import { claimedBy, eventually, WITHOUT_TUNNELS, World } from '../testing/world.ts';
+import { claimedBy, WITHOUT_TUNNELS, World } from '../testing/world.ts';
 
 const DEADLINE_MS = 30_000;
 
@@ -43,11 +44,11 @@ test("a node's PROXY header names the client when the connection passes through 
   // Both root proxies share a host, so the one that starts first gets the published port. It has no tunnels.
   const edge = await world.proxy('edge', WITHOUT_TUNNELS);
   await sendPublishRequest(await logInAlice(world), { at: String(port), to: 'web.berlin:80' });
-  await eventually('the port is open', () => edge.log.some(({ event }) => event === 'publish.opened'), DEADLINE_MS);
+  await eventually('the port is open', () => edge.log.some(({ event }) => event === 'publish.opened'));
   const inner = await world.proxy('inner');
   world.portOptions = { proxyProtocol: 'v1' };
   await world.agent('berlin', 'a1');
-  await eventually('the inner root proxy is claimed', () => claimedBy(inner, 'a1'), DEADLINE_MS);
+  await eventually('the inner root proxy is claimed', () => claimedBy(inner, 'a1'));
 
   // The root proxy "edge" closes connections until it has a route to the agent, so retry.
   for (let received = ''; received === ''; await sleep(100, undefined, { signal: t.signal })) {

@@ -9,10 +9,11 @@ import { readHostPort } from '@xylem/net';
 import { freeAddress } from '@xylem/testkit';
 import { Secret } from '@xylem/pki';
 import { ACCOUNT_PATH, LOGOUT_PATH, logIn, sendPublishRequest } from '@xylem/api';
+import { eventually } from '@xylem/testkit/eventually';
 import { admin, AdminService } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import { DOMAIN } from '../testing/credentials.ts';
-import { claimedBy, connectThrough, eventually, World } from '../testing/world.ts';
+import { claimedBy, connectThrough, World } from '../testing/world.ts';
 
 const DEADLINE_MS = 30_000;
 
@@ -49,7 +50,7 @@ test('A104: a published port and its connections outlast a password change and a
   await world.node('web', (socket) => socket.pipe(socket));
   const proxy = await world.proxy('p1');
   await world.agent('berlin', 'a1');
-  await eventually('the root proxy is claimed', () => claimedBy(proxy, 'a1'), DEADLINE_MS);
+  await eventually('the root proxy is claimed', () => claimedBy(proxy, 'a1'));
 
   const directory = join(world.tempDir, 'alice');
   const addresses = [{ host: '127.0.0.1', port: world.registry?.enrolPort ?? 0 }];
@@ -76,7 +77,7 @@ test('A104: a published port and its connections outlast a password change and a
   await administrator.unary(AdminService.putUser, user, DEADLINE_MS);
   const first = await logInWith('the old password');
   await sendPublishRequest(directory, { at: String(port), to: 'web.berlin:80' });
-  await eventually('the port is open', () => proxy.log.some(({ event }) => event === 'publish.opened'), DEADLINE_MS);
+  await eventually('the port is open', () => proxy.log.some(({ event }) => event === 'publish.opened'));
   const visitor = visit();
   assert.ok(await echoes(visitor));
 

@@ -5,8 +5,9 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { afterEach, beforeEach, test } from 'node:test';
+import { eventually } from '@xylem/testkit/eventually';
 import { expectMetrics, scrape } from '../testing/scrape.ts';
-import { claimedBy, connectThrough, eventually, World } from '../testing/world.ts';
+import { claimedBy, connectThrough, World } from '../testing/world.ts';
 import type { WorldProxy } from '../testing/world.ts';
 
 const MIB = 1_048_576;
@@ -62,7 +63,7 @@ test('a rate-limited download applies backpressure to the node instead of buffer
   const proxy = await proxyWith('perUser', MIB / 4);
   const startedAt = performance.now();
   const { client } = await connectThrough(proxy, 'web.berlin:80');
-  await eventually('1 MiB has arrived', () => client.socket.bytesRead > MIB, 30_000);
+  await eventually('1 MiB has arrived', () => client.socket.bytesRead > MIB, { intervalMs: 10 });
   const forwarded = (await scrape(proxy.ports.ops)).get('xylem_carried_bytes_total{direction="down"}') ?? Infinity;
   const allowed = ((performance.now() - startedAt) / 1_000 + 1) * (MIB / 4) + MIB / 2;
   assert.ok(forwarded <= allowed, `${forwarded} bytes were forwarded, ${allowed} allowed`);

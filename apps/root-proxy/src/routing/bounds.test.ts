@@ -2,7 +2,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MEMORY_BUDGET_BYTES, chargeMemory } from '@xylem/connection';
 import type { TestContext } from 'node:test';
-import { claimedBy, connectThrough, eventually, World } from '../testing/world.ts';
+import { eventually } from '@xylem/testkit/eventually';
+import { claimedBy, connectThrough, World } from '../testing/world.ts';
 import type { ProxyChanges, WorldProxy } from '../testing/world.ts';
 
 /** Tests the limits in docs/reference/limits.md that need a complete root proxy, using small values. */

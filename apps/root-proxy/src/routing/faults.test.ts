@@ -2,8 +2,9 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { afterEach, beforeEach, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
+import { eventually } from '@xylem/testkit/eventually';
 import { alwaysFirstBackend } from '../testing/balancer.ts';
-import { claimedBy, connectThrough, eventually, WITHOUT_TUNNELS, World } from '../testing/world.ts';
+import { claimedBy, connectThrough, WITHOUT_TUNNELS, World } from '../testing/world.ts';
 import type { WorldProxy } from '../testing/world.ts';
 
 /** Matches the configuration of the test deployment's registry. */

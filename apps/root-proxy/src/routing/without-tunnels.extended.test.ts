@@ -2,9 +2,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { startSshd } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { get, HOSTS, startCacheableApp } from '../testing/cacheable-app.ts';
 import { runScript, SSH_POLICY, SshDeployment } from '@xylem/ssh/proxy/testing/ssh-deployment';
-import { claimedBy, connectThrough, eventually, WITHOUT_TUNNELS, World } from '../testing/world.ts';
+import { claimedBy, connectThrough, WITHOUT_TUNNELS, World } from '../testing/world.ts';
 
 test('OpenSSH runs a recorded command through the gateway', async (t) => {
   const sshd = await startSshd();
@@ -30,7 +31,7 @@ test('a peer at its connection limit is passed over', async (t) => {
   await world.echoNode('web');
   const holders = [await world.proxy('full', { overrides: { maxOpen: 0 } }), await world.proxy('free')];
   await world.agent('berlin', 'a1');
-  await eventually('both are claimed', () => holders.every((holder) => claimedBy(holder, 'a1')), 30_000);
+  await eventually('both are claimed', () => holders.every((holder) => claimedBy(holder, 'a1')));
   const entry = await world.proxy('entry', WITHOUT_TUNNELS);
   await eventually(
     'it knows its peers',

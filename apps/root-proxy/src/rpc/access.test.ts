@@ -4,6 +4,7 @@ import { status as Status } from '@grpc/grpc-js';
 import type { Lane } from '@xylem/connection';
 import { GrpcChannel } from '@xylem/grpc';
 import type { Identity, TlsMaterial } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
 import { carry, tunnel, TunnelService } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
 import { PeerService } from '@xylem/wire/peer';
@@ -11,7 +12,7 @@ import { DOMAIN } from '../testing/credentials.ts';
 import { LaneEnd } from '../testing/lane-end.ts';
 import { DialCall, laneTo, buildOpenMessage, dialForOutcome, signed, WEB } from '../testing/user-channel.ts';
 import type { Message } from '../testing/user-channel.ts';
-import { claimedBy, eventually, World } from '../testing/world.ts';
+import { claimedBy, World } from '../testing/world.ts';
 import type { WorldProxy } from '../testing/world.ts';
 
 let world: World;

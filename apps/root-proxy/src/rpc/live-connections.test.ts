@@ -2,13 +2,14 @@ import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import type { TestContext } from 'node:test';
 import type { TlsMaterial } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
 import { alwaysFirstBackend } from '../testing/balancer.ts';
 import { LaneEnd } from '../testing/lane-end.ts';
 import { OPEN_POLICY } from '../testing/policies.ts';
 import { openUserChannel, laneTo, buildOpenMessage, dialForOutcome, signed } from '../testing/user-channel.ts';
-import { claimedBy, eventually, WITHOUT_TUNNELS, World } from '../testing/world.ts';
+import { claimedBy, WITHOUT_TUNNELS, World } from '../testing/world.ts';
 import type { WorldProxy } from '../testing/world.ts';
 
 describe('open connections', { timeout: 60_000 }, () => {

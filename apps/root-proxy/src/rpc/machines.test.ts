@@ -3,6 +3,7 @@ import { hostname } from 'node:os';
 import { after, before, test } from 'node:test';
 import { status as Status } from '@grpc/grpc-js';
 import { GrpcChannel } from '@xylem/grpc';
+import { eventually } from '@xylem/testkit/eventually';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { access, AccessService } from '@xylem/wire/access';
 import { MachineDirectory } from './machines.ts';
@@ -10,7 +11,7 @@ import { DOMAIN } from '../testing/credentials.ts';
 import { LaneEnd } from '../testing/lane-end.ts';
 import { ScriptedAgent } from '../testing/scripted-agent.ts';
 import { laneTo, buildOpenMessage, dialForOutcome, signed } from '../testing/user-channel.ts';
-import { claimedBy, eventually, World } from '../testing/world.ts';
+import { claimedBy, World } from '../testing/world.ts';
 import type { WorldProxy } from '../testing/world.ts';
 import { MachineHistory } from '../tunnels/machine-history.ts';
 

@@ -5,11 +5,12 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { afterEach, beforeEach, test } from 'node:test';
+import { eventually } from '@xylem/testkit/eventually';
 import { alwaysFirstBackend } from '../testing/balancer.ts';
 import { RawClient } from '../testing/raw-client.ts';
 import { expectMetrics, scrape } from '../testing/scrape.ts';
 import { ScriptedAgent } from '../testing/scripted-agent.ts';
-import { claimedBy, connectThrough, eventually, WITHOUT_TUNNELS, World } from '../testing/world.ts';
+import { claimedBy, connectThrough, WITHOUT_TUNNELS, World } from '../testing/world.ts';
 
 let world: World;
 

@@ -6,11 +6,11 @@ import { createServer as createHttp2Server } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { setTimeout as delay } from 'node:timers/promises';
 import { installIssuedCertificate } from '@xylem/pki';
 import { sendPublishRequest } from '@xylem/api';
+import { eventually } from '@xylem/testkit/eventually';
 import { DOMAIN } from './credentials.ts';
-import { claimedBy, eventually, WITHOUT_TUNNELS, World } from './world.ts';
+import { claimedBy, WITHOUT_TUNNELS, World } from './world.ts';
 import type { WorldProxy } from './world.ts';
 
 export const HOSTS = {
@@ -22,8 +22,6 @@ export const HOSTS = {
   published: 'demo.public.example',
 } as const;
 
-const DEADLINE_MS = 20_000;
-const POLL_MS = 20;
 const POLICY = `apps:
   ${HOSTS.protected}: wiki.berlin:80
   ${HOSTS.http2}: { upstream: 'h2.berlin:80', protocol: http2 }
@@ -87,8 +85,7 @@ export async function startCacheableApp({ isForwarded = false } = {}): Promise<C
   await publish(world);
   const isPublished = async (): Promise<boolean> =>
     (await get(proxy.ports.public, '/', { host: HOSTS.published })).body.startsWith('secret');
-  for (const signal = AbortSignal.timeout(DEADLINE_MS); !(await isPublished());)
-    await delay(POLL_MS, undefined, { signal });
+  await eventually(isPublished);
   const close = async (): Promise<void> => {
     await world.close();
     wiki.close();

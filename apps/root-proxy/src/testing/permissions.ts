@@ -6,6 +6,7 @@ import type { MethodDefinition } from '@grpc/grpc-js';
 import { SIGN_ON_CALLBACK_PATH } from '@xylem/api';
 import { encodedMethod, GrpcChannel, StatusError } from '@xylem/grpc';
 import type { Identity } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
 import { RenewalService, TunnelService } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
 import { PeerService } from '@xylem/wire/peer';
@@ -14,7 +15,7 @@ import { ReleaseFileService, UpgradePeerService, UpgradeService } from '@xylem/w
 import { WebSocket } from 'ws';
 import { DOMAIN } from './credentials.ts';
 import { OPEN_POLICY } from './policies.ts';
-import { eventually, World } from './world.ts';
+import { World } from './world.ts';
 import type { WorldProxy } from './world.ts';
 
 type Method = Pick<MethodDefinition<never, never>, 'path' | 'requestStream'>;
@@ -118,7 +119,7 @@ export class PermissionBench {
     const world = await World.create(undefined, POLICY);
     t.after(() => world.close());
     const proxy = await world.proxy('p1', { overrides: { attachTimeoutMs: 600_000 } });
-    await eventually('the policy has arrived', () => (proxy.status().policyVersion ?? 0) > 0, DEADLINE_MS);
+    await eventually('the policy has arrived', () => (proxy.status().policyVersion ?? 0) > 0);
     return new PermissionBench(t, world, proxy);
   }
 

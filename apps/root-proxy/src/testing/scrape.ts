@@ -1,7 +1,4 @@
-import assert from 'node:assert/strict';
-import { setTimeout as sleep } from 'node:timers/promises';
-
-const DEADLINE_MS = 20_000;
+import { eventually } from '@xylem/testkit/eventually';
 
 /** The samples of a service by series, such as `xylem_dials_total{outcome="connected"}`. */
 export async function scrape(opsPort: number): Promise<ReadonlyMap<string, number>> {
@@ -15,15 +12,13 @@ export async function expectMetrics(
   opsPort: number,
   expected: Readonly<Record<string, number | 'positive'>>,
 ): Promise<void> {
-  const deadline = performance.now() + DEADLINE_MS;
-  for (;;) {
+  const listMismatches = async (): Promise<readonly unknown[]> => {
     const samples = await scrape(opsPort);
     const actual = Object.entries(expected).map(([series, wanted]) => {
       const value = samples.get(series);
       return [series, wanted === 'positive' && value !== undefined && value > 0 ? wanted : value] as const;
     });
-    if (actual.every(([series, value]) => value === expected[series])) return;
-    if (performance.now() > deadline) assert.deepEqual(Object.fromEntries(actual), expected);
-    await sleep(50);
-  }
+    return actual.filter(([series, value]) => value !== expected[series]);
+  };
+  await eventually(listMismatches, (mismatches) => mismatches.length === 0);
 }

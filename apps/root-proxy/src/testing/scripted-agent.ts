@@ -3,10 +3,10 @@ import { outcomeToWire, openLane } from '@xylem/connection';
 import type { DialOutcome, Lane, MutualTlsOptions } from '@xylem/connection';
 import { GrpcChannel } from '@xylem/grpc';
 import type { MessageStream } from '@xylem/grpc';
+import { eventually } from '@xylem/testkit/eventually';
 import { TunnelService } from '@xylem/wire';
 import type { carry, tunnel } from '@xylem/wire';
 import { DOMAIN } from './credentials.ts';
-import { eventually } from './world.ts';
 import type { World, WorldProxy } from './world.ts';
 
 type Answer = NonNullable<tunnel.AttachResponse['kind']>;

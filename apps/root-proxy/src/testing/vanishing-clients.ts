@@ -9,10 +9,11 @@ import type { Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import { openLane } from '@xylem/connection';
 import { memoryTlsSource } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
 import { DOMAIN } from './credentials.ts';
 import { LaneEnd } from './lane-end.ts';
 import { buildOpenMessage, dialForOutcome, signed } from './user-channel.ts';
-import { claimedBy, eventually, World } from './world.ts';
+import { claimedBy, World } from './world.ts';
 
 const TIMEOUT_MS = 4_000;
 const LAPTOP = '127.0.0.2';
@@ -36,7 +37,7 @@ await world.node('web', (socket: Socket) => {
 });
 const p1 = await world.proxy('p1', { limits: { perUser: PLENTY, perLeaf: PLENTY, clientTimeoutMs: TIMEOUT_MS } });
 await world.agent('berlin', 'a1');
-await eventually('p1 is claimed', () => claimedBy(p1, 'a1'), 30_000);
+await eventually('p1 is claimed', () => claimedBy(p1, 'a1'));
 
 async function httpConnect(as: string, localAddress: string): Promise<void> {
   name = as;
@@ -45,7 +46,7 @@ async function httpConnect(as: string, localAddress: string): Promise<void> {
     `CONNECT web.berlin:80 HTTP/1.1\r\nHost: web.berlin:80\r\nProxy-Authorization: Bearer ${world.token('alice')}\r\n\r\n`,
   );
   await once(socket, 'readable');
-  await eventually('the node has accepted', () => as in endings, 30_000);
+  await eventually('the node has accepted', () => as in endings);
 }
 await httpConnect('slow reader', '127.0.0.1');
 await httpConnect('HTTP CONNECT', LAPTOP);
@@ -66,7 +67,7 @@ ip('rule add pref 2 table local');
 ip(`rule add pref 1 from ${LAPTOP} blackhole`);
 ip('rule del pref 0');
 const gone = (): boolean => endings['HTTP CONNECT'] !== 'open' && endings['0.2 client'] !== 'open';
-await eventually('the vanished clients are cut off', gone, 30_000).catch(() => undefined);
+await eventually('the vanished clients are cut off', gone, { timeoutMs: 30_000 }).catch(() => undefined);
 await delay(TIMEOUT_MS / 2);
 console.log(JSON.stringify(endings));
 await world.close();

@@ -5,7 +5,6 @@ import type { Server, Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Writable } from 'node:stream';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { start as startAgent } from '@xylem/leaf-agent';
 import type { AgentOverrides, RunningAgent } from '@xylem/leaf-agent';
 import { start as startRegistry } from '@xylem/registry';
@@ -16,6 +15,7 @@ import type { Identity } from '@xylem/pki';
 import { StatementSigner } from '@xylem/pki/statements';
 import { startTelemetry } from '@xylem/service';
 import { freeAddress, seedRootCa } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { start as startProxy } from '../app.ts';
 import type { ProxyOverrides, RunningProxy } from '../app.ts';
 import type { ProxyConfig } from '../config.ts';
@@ -306,17 +306,6 @@ export async function connectThrough(
   client.say(`CONNECT ${authority} HTTP/1.1\r\nHost: ${authority}\r\n${login}\r\n\r\n`);
   const head = await client.waitToReceive('\r\n\r\n', 15_000);
   return { client, head };
-}
-
-/** Polls `look` until it returns a value or the deadline passes. Use it for state that changes asynchronously. */
-export async function eventually<T>(what: string, look: () => T | undefined | false, withinMs = 10_000): Promise<T> {
-  const deadline = performance.now() + withinMs;
-  for (;;) {
-    const found = look();
-    if (found !== undefined && found !== false) return found;
-    if (performance.now() > deadline) throw new Error(`not within ${withinMs} ms: ${what}`);
-    await sleep(10);
-  }
 }
 
 /** Whether this root proxy has recorded the agent's claim and has received the policy. */

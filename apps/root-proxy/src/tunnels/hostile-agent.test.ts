@@ -1,12 +1,13 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, test } from 'node:test';
 import { GrpcChannel, StatusError } from '@xylem/grpc';
+import { eventually } from '@xylem/testkit/eventually';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
 import { DOMAIN } from '../testing/credentials.ts';
 import { ScriptedAgent } from '../testing/scripted-agent.ts';
 import type { ScriptedDial } from '../testing/scripted-agent.ts';
-import { claimedBy, connectThrough, eventually, World } from '../testing/world.ts';
+import { claimedBy, connectThrough, World } from '../testing/world.ts';
 import type { WorldProxy } from '../testing/world.ts';
 
 /** Tests that a malicious agent's messages cannot harm users, operators or other agents. */
@@ -94,22 +95,20 @@ test('A23: an oversized pool report does not break the status matrix', async () 
     serverName: DOMAIN,
     maxMessageBytes: MAX_ANSWER_BYTES,
   });
-  const pool = await eventuallyPool(channel);
+  const pool = await waitForPool(channel);
   assert.equal(pool.length, 900);
   assert.ok(pool.every(({ via, why }) => via === '' && why.length <= 128));
   channel.close();
   await eventually('the agent has its claim', () => claimedBy(p1, 'a1'));
 });
 
-async function eventuallyPool(channel: GrpcChannel) {
-  const deadline = performance.now() + 5_000;
-  for (;;) {
+async function waitForPool(channel: GrpcChannel) {
+  return eventually('the report of the pool', async () => {
     const { proxies } = await channel.unary(AccessService.getStatus, {}, 2_000).catch((error: unknown) => {
       assert.ok(error instanceof StatusError);
       throw error;
     });
     const entries = proxies[0]?.tunnels[0]?.pool?.entries ?? [];
-    if (entries.length > 0) return entries;
-    assert.ok(performance.now() < deadline, 'the report did not come');
-  }
+    return entries.length > 0 && entries;
+  });
 }

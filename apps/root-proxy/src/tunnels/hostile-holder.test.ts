@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
+import { eventually } from '@xylem/testkit/eventually';
 import { carry } from '@xylem/wire';
 import { ScriptedAgent } from '../testing/scripted-agent.ts';
 import type { ScriptedDial } from '../testing/scripted-agent.ts';
 import { laneTo, buildOpenMessage, dialForOutcome, signed } from '../testing/user-channel.ts';
-import { connectThrough, eventually, World } from '../testing/world.ts';
+import { connectThrough, World } from '../testing/world.ts';
 import type { WorldProxy } from '../testing/world.ts';
 
 /**

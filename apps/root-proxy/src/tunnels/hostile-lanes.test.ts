@@ -4,12 +4,13 @@ import { afterEach, beforeEach, test } from 'node:test';
 import type { TestContext } from 'node:test';
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
+import { eventually, PROMPTLY } from '@xylem/testkit/eventually';
 import { LaneEnd } from '../testing/lane-end.ts';
 import type { RawClient } from '../testing/raw-client.ts';
 import { ScriptedAgent } from '../testing/scripted-agent.ts';
 import type { ScriptedDial } from '../testing/scripted-agent.ts';
 import { laneTo, buildOpenMessage, dialForOutcome, signed } from '../testing/user-channel.ts';
-import { connectThrough, eventually, World } from '../testing/world.ts';
+import { connectThrough, World } from '../testing/world.ts';
 import type { WorldProxy } from '../testing/world.ts';
 
 /** Tests that an agent cannot harm a root proxy or its users by sending invalid data on lanes or by staying silent. */
@@ -90,7 +91,7 @@ for (const [what, attack] of BROKEN) {
     assert.equal(await seen, 'ECONNRESET');
     await closed;
     await worksBothWays(kept);
-    await eventually('one connection is left', () => p1.status().dials.openConnections === 1);
+    await eventually('one connection is left', () => p1.status().dials.openConnections === 1, PROMPTLY);
   });
 }
 
@@ -110,7 +111,7 @@ for (const [what, lose] of LOST) {
     agent.refuses(again, 'refused', 'never heard of it');
     assert.equal(await seen, 'ECONNRESET');
     await worksBothWays(kept);
-    await eventually('one connection is left', () => p1.status().dials.openConnections === 1);
+    await eventually('one connection is left', () => p1.status().dials.openConnections === 1, PROMPTLY);
   });
 }
 
@@ -142,14 +143,14 @@ test('a lane that is never read uses bounded memory and does not block other use
   socket.resetAndDestroy();
   stuck.node.lane.resume();
   assert.equal(await stuck.node.over, 'peer-reset');
-  await eventually('one connection is left', () => p1.status().dials.openConnections === 1);
+  await eventually('one connection is left', () => p1.status().dials.openConnections === 1, PROMPTLY);
 });
 
 test('an idle lane is notified and closed when its user disconnects', async (t) => {
   const { user, node } = await carried(t);
   user.socket.resetAndDestroy();
   assert.equal(await node.over, 'peer-reset');
-  await eventually('nothing is open', () => p1.status().dials.openConnections === 0);
+  await eventually('nothing is open', () => p1.status().dials.openConnections === 0, PROMPTLY);
 });
 
 test('all lanes of an unresponsive agent, including idle ones, are closed', async (t) => {
@@ -162,7 +163,7 @@ test('all lanes of an unresponsive agent, including idle ones, are closed', asyn
   // The agent's lanes stay open, but it stops answering PINGs.
   assert.deepEqual(await Promise.all([idle.node.over, busy.node.over]), ['tunnel-lost', 'tunnel-lost']);
   for (const { user } of [idle, busy]) user.socket.resetAndDestroy();
-  await eventually('nothing is open', () => strict.status().dials.openConnections === 0);
+  await eventually('nothing is open', () => strict.status().dials.openConnections === 0, PROMPTLY);
 });
 
 for (const liar of ['user', 'agent'] as const) {

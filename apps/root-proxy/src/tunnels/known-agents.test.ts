@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, test } from 'node:test';
 import type { TestContext } from 'node:test';
+import { eventually } from '@xylem/testkit/eventually';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
 import { openUserChannel } from '../testing/user-channel.ts';
-import { claimedBy, connectThrough, eventually, World } from '../testing/world.ts';
+import { claimedBy, connectThrough, World } from '../testing/world.ts';
 import type { WorldProxy } from '../testing/world.ts';
 
 let world: World;
@@ -23,16 +24,7 @@ async function statusWhen(
 ): Promise<access.GetStatusResponse> {
   const user = await world.credentials.material({ kind: 'user', user: 'alice' });
   const channel = await openUserChannel(t, proxy, user);
-  const deadline = performance.now() + 30_000;
-  for (;;) {
-    const status = await channel.unary(AccessService.getStatus, {}, 10_000);
-    if (look(status)) return status;
-    assert.ok(performance.now() < deadline, JSON.stringify([status.absent, status.control], textOf));
-  }
-}
-
-function textOf(_: string, value: unknown): unknown {
-  return typeof value === 'bigint' ? String(value) : value;
+  return eventually(() => channel.unary(AccessService.getStatus, {}, 10_000), look, { timeoutMs: 30_000 });
 }
 
 const isAway = ({ absent }: access.GetStatusResponse): boolean => absent.some(({ detail }) => detail !== '');

@@ -3,10 +3,11 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { GrpcChannel } from '@xylem/grpc';
 import { StatementSigner, StatementVerifier } from '@xylem/pki/statements';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, admin as wire } from '@xylem/wire/admin';
 import { DOMAIN } from '../testing/credentials.ts';
 import { ScriptedAgent } from '../testing/scripted-agent.ts';
-import { eventually, World } from '../testing/world.ts';
+import { World } from '../testing/world.ts';
 
 const SITES = ['berlin', 'lima', 'tokyo'];
 const TIMEOUT_MS = 20_000;
@@ -121,10 +122,10 @@ test('real agents, metered or not, accept one signed list per revocation', { tim
   await world.agent('berlin', 'a1');
   world.agentKeys = { metered: true };
   await world.agent('lima', 'a1');
-  await eventually('both agents have a policy', () => policies.callCount() === 2, TIMEOUT_MS);
+  await eventually('both agents have a policy', () => policies.callCount() === 2);
   for (const identity of ['user/alice', 'user/bob']) {
     await admin.unary(AdminService.revoke, { identity, reason: 'key lost' }, TIMEOUT_MS);
-    await eventually('both agents have the list', () => lists.callCount() === 2, TIMEOUT_MS);
+    await eventually('both agents have the list', () => lists.callCount() === 2, { timeoutMs: TIMEOUT_MS });
     for (const { result } of lists.calls) assert.ok((await result).content.revoked.has(identity));
     lists.resetCalls();
   }

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { gzipSync } from 'node:zlib';
+import { eventually } from '@xylem/testkit/eventually';
 import { handleDuplex, handleUnary } from './handlers.ts';
 import { within } from './testing/deadline.ts';
 import { Echo } from './testing/echo.ts';
@@ -163,9 +163,8 @@ function held({ server }: ServerUnderTest): { readonly sessions: number; readonl
 }
 
 async function comesToHold(target: ServerUnderTest, expected: ReturnType<typeof held>): Promise<void> {
-  const deadline = performance.now() + 5_000;
-  while (!isDeepStrictEqual(held(target), expected) && performance.now() < deadline) await sleep(10);
-  assert.deepEqual(held(target), expected);
+  const read = () => held(target);
+  await eventually(read, (actual) => isDeepStrictEqual(actual, expected), { timeoutMs: 5_000 });
 }
 
 test('A9: a connection closed inside a header block leaves no session, socket or call behind', async (t) => {

@@ -6,6 +6,7 @@ import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
+import { eventually } from '@xylem/testkit/eventually';
 import { StatusError } from './errors.ts';
 import { handleStream, handleUnary } from './handlers.ts';
 import { Echo } from './testing/echo.ts';
@@ -45,7 +46,7 @@ test('a keepalive waits behind one window, however many uploads there are', asyn
   // They exceed the server's limit of concurrent streams.
   const requests = Array.from({ length: 120 }, () => randomBytes(20_000));
   const uploads = Promise.all(requests.map((request) => channel.upload(Echo.unary, request, 600_000)));
-  while (link.bytes < 4_096) await delay(5);
+  await eventually(() => link.bytes >= 4_096, { intervalMs: 5 });
   const answered = roundTrip();
   await delay(100);
   assert.ok(link.bytes < 5_000, `${link.bytes} bytes were sent without an acknowledgement`);
@@ -58,7 +59,7 @@ test('a small upload overtakes a large one', async (t) => {
   const { channel, link } = await start(t);
   link.hold();
   const large = channel.upload(Echo.unary, randomBytes(100_000), 600_000);
-  while (link.bytes < 4_096) await delay(5);
+  await eventually(() => link.bytes >= 4_096, { intervalMs: 5 });
   const small = channel.upload(Echo.unary, Buffer.from('x'), 600_000);
   link.release();
   assert.equal((await Promise.race([large, small])).length, 1);

@@ -7,10 +7,11 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import ssh2 from 'ssh2';
 import { parse, stringify } from 'yaml';
 import { computeTotp } from '@xylem/e2e-kit/totp';
-import { eventually, ORDERS, PostgresSite } from './access-site.ts';
+import { ORDERS, PostgresSite } from './access-site.ts';
 
 const LONG = { timeout: 240_000 };
 const SLEEP = 'SELECT pg_sleep(60)';

@@ -3,7 +3,8 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { after, before, test } from 'node:test';
 import { EVENT } from '@xylem/service';
-import { eventually, ORDERS, PostgresSite } from './access-site.ts';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
+import { ORDERS, PostgresSite } from './access-site.ts';
 
 const LONG = { timeout: 300_000 };
 const RULES = [
@@ -119,11 +120,11 @@ test('a second agent disables unused accounts, keeps sessions of the first, and 
   };
   await server.sql(`COMMENT ON ROLE ${account} IS '${JSON.stringify(mark)}'`);
   await deployment.setRules(RULES);
-  await eventually(() => read('rolcanlogin'), /^f$/);
+  await eventually(() => read('rolcanlogin'), /^f$/, LONG_WAIT);
   assert.equal(await session.query('SELECT 1'), '1');
   assert.equal(await site.run('alice', 'SELECT current_user'), account);
   await expectEvents(EVENT.claimRecorded, 'berlin/a2', 2, () => site.kill('berlin/a1'));
-  await eventually(() => site.run('alice', 'SELECT current_user'), new RegExp(`^${account}$`));
+  await eventually(() => site.run('alice', 'SELECT current_user'), new RegExp(`^${account}$`), LONG_WAIT);
   await deployment.setRules(RULES.slice(1));
   await site.expectDisabled(account);
 });

@@ -3,28 +3,17 @@ import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import type { ChildProcessWithoutNullStreams } from 'node:child_process';
 import { once } from 'node:events';
-import { setTimeout as delay } from 'node:timers/promises';
 import { childEnvironment } from '@xylem/harness';
 import type { Service } from '@xylem/harness';
 import { startPostgresServer } from '@xylem/testkit';
 import type { PostgresServer } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { DatabaseDeployment } from './deployment.ts';
 import type { DatabaseDeploymentOptions } from './deployment.ts';
 
 export const ORDERS = { leaves: ['berlin'], nodes: ['orders'] };
-const DEADLINE_MS = 60_000;
 const END = '-- end of output --';
 const OWN_PASSWORD = 'chosen by the user';
-
-/** Waits until a text matches, and returns the match. */
-export async function eventually(read: () => Promise<string> | string, expected: RegExp): Promise<RegExpExecArray> {
-  for (const end = performance.now() + DEADLINE_MS; ; await delay(300)) {
-    const text = await read();
-    const match = expected.exec(text);
-    if (match !== null) return match;
-    assert.ok(performance.now() < end, `${expected.source} does not match: ${text.slice(-2_000)}`);
-  }
-}
 
 export class Psql {
   readonly #child: ChildProcessWithoutNullStreams;

@@ -8,11 +8,11 @@ import type { AddressInfo, Socket } from 'node:net';
 import { join } from 'node:path';
 import { pipeline } from 'node:stream';
 import { after, before, describe, test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { childEnvironment } from '@xylem/harness';
 import { freeAddress, startMysql, startPostgresServer } from '@xylem/testkit';
 import type { PostgresServer } from '@xylem/testkit';
 import { startStandInNameHelper } from '@xylem/e2e-kit/stand-in-names';
+import { eventually } from '@xylem/testkit/eventually';
 import { DatabaseDeployment } from './deployment.ts';
 
 const READER = { name: 'reader', allow: ['alice'], sites: ['berlin'], nodes: ['*'], databaseRoles: ['reader'] };
@@ -41,10 +41,9 @@ describe('databases from the command line', { timeout: 580_000 }, () => {
     const done = once(child, 'close').then(() => ({ status: child.exitCode, output }));
     cleanups.push(() => (child.kill(), done));
     const expect = async (pattern: RegExp, typed = ''): Promise<string> => {
-      for (let tries = 0; !pattern.test(output); tries += 1, await sleep(100))
-        assert.ok(tries < 600, `${pattern}: ${output}`);
+      const [, captured = ''] = await eventually(() => output, pattern);
       if (typed !== '') child.stdin.write(typed);
-      return pattern.exec(output)?.[1] ?? '';
+      return captured;
     };
     return { done, expect };
   }
@@ -68,7 +67,7 @@ describe('databases from the command line', { timeout: 580_000 }, () => {
   async function tunnel(port: number, request: Buffer | string, replyBytes: number): Promise<Socket> {
     const socket = connect(port, '127.0.0.1');
     socket.write(request);
-    while (socket.read(replyBytes) === null && !socket.destroyed) await sleep(10);
+    await eventually(() => socket.read(replyBytes) !== null || socket.destroyed);
     return socket;
   }
 
@@ -194,7 +193,9 @@ describe('databases from the command line', { timeout: 580_000 }, () => {
     await psql.expect(/Duration .*: /, '\n');
     await deployment.xylem('alice', 'access', 'approve', await psql.expect(/xylem access approve (\w+)/));
     await psql.expect(/shop=> /, 'select pg_sleep(600);\n');
-    while ((await postgres.sql("select 1 from pg_stat_activity where wait_event = 'PgSleep'")) === '') await sleep(200);
+    await eventually(
+      async () => (await postgres.sql("select 1 from pg_stat_activity where wait_event = 'PgSleep'")) !== '',
+    );
     await psql.expect(/pg_sleep/, '\x03');
     await psql.expect(/canceling statement due to user request.*shop=> /s, '\\q\n');
     assert.equal((await psql.done).status, 0);

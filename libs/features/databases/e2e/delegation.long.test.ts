@@ -5,7 +5,8 @@ import { copyFileSync, existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { eventually, ORDERS, PostgresSite } from './access-site.ts';
+import { eventually } from '@xylem/testkit/eventually';
+import { ORDERS, PostgresSite } from './access-site.ts';
 
 const LIMIT = { timeout: 120_000 };
 const home = mkdtempSync(join(tmpdir(), 'xylem-delegate-'));

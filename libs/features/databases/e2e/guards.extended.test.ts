@@ -10,7 +10,7 @@ import { after, before, test } from 'node:test';
 import { promisify } from 'node:util';
 import { startMysql, startPostgresServer } from '@xylem/testkit';
 import type { MysqlServer, PostgresServer } from '@xylem/testkit';
-import { eventually } from './access-site.ts';
+import { eventually } from '@xylem/testkit/eventually';
 import { DatabaseDeployment } from './deployment.ts';
 
 const LONG = { timeout: 240_000 };

@@ -2,7 +2,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { RESUME_TIMEOUT_MS } from '@xylem/connection';
-import { ORDERS, PostgresSite, eventually } from './access-site.ts';
+import { eventually } from '@xylem/testkit/eventually';
+import { ORDERS, PostgresSite } from './access-site.ts';
 
 test('an expired login loses its database session and cannot open another', { timeout: 300_000 }, async (t) => {
   const rules = [{ ...ORDERS, name: 'read', allow: ['alice'], databaseRoles: ['reader'] }];

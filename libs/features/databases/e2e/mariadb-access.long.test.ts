@@ -8,7 +8,8 @@ import { promisify } from 'node:util';
 import { startMysql } from '@xylem/testkit';
 import type { MysqlServer } from '@xylem/testkit';
 import { computeTotp } from '@xylem/e2e-kit/totp';
-import { eventually, ORDERS } from './access-site.ts';
+import { eventually } from '@xylem/testkit/eventually';
+import { ORDERS } from './access-site.ts';
 import { DatabaseDeployment } from './deployment.ts';
 
 const LONG = { timeout: 240_000 };

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { eventually, ORDERS, PostgresSite } from './access-site.ts';
+import { eventually } from '@xylem/testkit/eventually';
+import { ORDERS, PostgresSite } from './access-site.ts';
 import { createMigrations } from './migration-tools.ts';
 
 const RULES = [

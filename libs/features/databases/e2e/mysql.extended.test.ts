@@ -10,7 +10,7 @@ import { promisify } from 'node:util';
 import { EVENT } from '@xylem/service';
 import { startMysql } from '@xylem/testkit';
 import type { MysqlServer } from '@xylem/testkit';
-import { eventually } from './access-site.ts';
+import { eventually } from '@xylem/testkit/eventually';
 import { DatabaseDeployment } from './deployment.ts';
 import { runJdbc } from './mysql-jdbc.ts';
 

@@ -5,10 +5,10 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { installDebianPackages, startPostgresServer } from '@xylem/testkit';
 import type { PostgresServer } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { DatabaseDeployment } from './deployment.ts';
 import { JDBC, PGX, PSYCOPG } from './postgres-drivers.ts';
 
@@ -95,7 +95,7 @@ compare('Ctrl-C in psql', /canceling statement due to user request/, async (star
   const psql = start(server.program('psql'), '-Xc', 'SELECT pg_sleep(600)');
   const result = psql.catch((error: { stderr: string }) => ({ stdout: error.stderr }));
   const sleeping = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
-  while (psql.child.exitCode === null && (await server.sql(sleeping)) === '') await sleep(100);
+  await eventually(async () => psql.child.exitCode !== null || (await server.sql(sleeping)) !== '');
   psql.child.kill('SIGINT');
   return result;
 });

@@ -3,7 +3,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Balancer } from '@xylem/harness';
 import { startMysql, startPgBouncer } from '@xylem/testkit';
-import { eventually, ORDERS, PostgresSite } from './access-site.ts';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
+import { ORDERS, PostgresSite } from './access-site.ts';
 import { DatabaseDeployment } from './deployment.ts';
 
 const LONG = { timeout: 400_000 };
@@ -21,7 +22,11 @@ async function createAddress(t) {
 
 async function expectUnconfirmed(deployment, cause) {
   const metrics = async () => (await fetch(`http://${deployment.proxies[0].addresses.ops}/metrics`)).text();
-  await eventually(metrics, new RegExp(`^xylem_databases_unconfirmed_revocations\\S* ${cause ? 1 : 0}$`, 'm'));
+  await eventually(
+    metrics,
+    new RegExp(`^xylem_databases_unconfirmed_revocations\\S* ${cause ? 1 : 0}$`, 'm'),
+    LONG_WAIT,
+  );
   if (cause === undefined) return;
   assert.match(
     (await deployment.xylem('tester', 'doctor')).out,
@@ -87,7 +92,7 @@ test('after a MySQL switchover, only the new primary gets the revocation', LONG,
     if (isAddressLate) await expectUnconfirmed(deployment, 'read-only');
     moveTo(to);
     const state = `SELECT account_locked, (SELECT COUNT(*) FROM mysql.role_edges WHERE TO_USER = User) FROM mysql.user WHERE User = '${account}'`;
-    await eventually(() => to.sql(state), /^Y\t0$/);
+    await eventually(() => to.sql(state), /^Y\t0$/, LONG_WAIT);
     await expectUnconfirmed(deployment, undefined);
     assert.equal(
       await to.sql(`SELECT GTID_SUBSET('${await from.sql('SELECT @@gtid_executed')}', @@gtid_executed)`),

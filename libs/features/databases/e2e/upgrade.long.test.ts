@@ -10,7 +10,8 @@ import { STAND_IN_VERSIONS, writeStandInReleases } from '@xylem/e2e-kit/stand-in
 import { REPOSITORY, xylemCommand } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { startSshd } from '@xylem/testkit';
-import { eventually, ORDERS, PostgresSite } from './access-site.ts';
+import { eventually } from '@xylem/testkit/eventually';
+import { ORDERS, PostgresSite } from './access-site.ts';
 
 const LIMIT = { timeout: 170_000 };
 const USERS = ['alice', 'bob', 'carol'];

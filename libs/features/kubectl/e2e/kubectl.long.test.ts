@@ -8,12 +8,12 @@ import { connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
 import { KubernetesServer, REPOSITORY, childEnvironment, openConnect, xylemCommand } from '@xylem/harness';
 import { assembleRecording } from '@xylem/recordings';
 import { EVENT } from '@xylem/service';
 import { findRelease, releaseCommand } from '@xylem/testkit';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 import { parse, stringify } from 'yaml';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import type { JoinedProxy, XylemResult } from '@xylem/e2e-kit/joined-deployment';
@@ -79,20 +79,13 @@ async function kubectl(...args: readonly string[]): Promise<string> {
 async function changeGroups(groups: readonly string[], expected: RegExp): Promise<void> {
   const set = await deployment.xylem(['policy', 'set', '-', ...deployment.adminFlags], policy(...groups));
   assert.equal(set.status, 0, set.err);
-  for (const end = performance.now() + DEADLINE_MS; ; await delay(200)) {
-    const output = await kubectl('auth', 'whoami');
-    if (expected.test(output) || performance.now() > end) return assert.match(output, expected);
-  }
+  await eventually(() => kubectl('auth', 'whoami'), expected, LONG_WAIT);
 }
 
 /** Waits for a line in the audit files of the given services. */
 async function findAuditLine(pattern: RegExp, services: readonly string[] = ['berlin-a1']): Promise<RegExpExecArray> {
   const read = (service: string): string => readFileSync(join(deployment.directory, `${service}.audit`), 'utf8');
-  for (const end = performance.now() + DEADLINE_MS; ; await delay(200)) {
-    const match = pattern.exec(services.map(read).join(''));
-    if (match !== null) return match;
-    assert.ok(performance.now() < end, `no audit line matches ${pattern.source}`);
-  }
+  return eventually(() => services.map(read).join(''), pattern, LONG_WAIT);
 }
 
 async function startCluster(): Promise<object> {
@@ -239,12 +232,13 @@ async function setRecordRule(channels: readonly string[], expected: RegExp): Pro
   const rules = [...parse(policy('developers')).rules, { ...record, channels }];
   const set = await deployment.xylem(['policy', 'set', '-', ...deployment.adminFlags], stringify({ rules }));
   assert.equal(set.status, 0, set.err);
-  for (const end = performance.now() + DEADLINE_MS; ; await delay(200)) {
+  const exec = async (): Promise<string> => {
     const { child, closed, output } = startKubectl('exec', '-i', 'web', '--', 'cat');
     child.stdin.on('error', () => undefined).end();
     await closed;
-    if (expected.test(output.err) || performance.now() > end) return assert.match(output.err, expected);
-  }
+    return output.err;
+  };
+  await eventually(exec, expected, LONG_WAIT);
 }
 
 /** Waits for the finished recording that the audit event of a command names, and returns its events as text. */
@@ -253,16 +247,16 @@ async function playRecording(query: string): Promise<string> {
   const id: string = JSON.parse(line).details.recording;
   await findAuditLine(new RegExp(`recording\\.started.*"recording":"${id}"`), ['p1', 'p2']);
   const options = { id, domain: 'xylem.internal', trust: readFileSync(join(deployment.userDir, 'ca.pem'), 'utf8') };
-  for (; ; await delay(200)) {
+  return eventually(`recording ${id} to finish`, async () => {
     const parts = readdirSync(deployment.directory, { recursive: true, encoding: 'utf8' })
       .filter((name) => name.endsWith('.cast'))
       .map((name) => readFileSync(join(deployment.directory, name), 'utf8'))
       .filter((part) => part.includes(`"partOf":"${id}"`));
     const { events, problems, isFinished } = await assembleRecording(parts, { ...options, identities: [] });
-    if (!isFinished) continue;
+    if (!isFinished) return undefined;
     assert.deepEqual(problems, []);
     return events.map(([, code, data]) => `${code} ${data}`).join('\n');
-  }
+  });
 }
 
 test('a record rule records exec and attach, over WebSocket and SPDY', LONG, async (t) => {
@@ -320,11 +314,11 @@ test('an agent of 0.3 serves kubectl until a record rule covers it', LONG, async
   const expectLogs = async (rules: readonly object[], expected: RegExp): Promise<void> => {
     const set = await deployment.xylem(['policy', 'set', '-', ...deployment.adminFlags], stringify({ rules }));
     assert.equal(set.status, 0, set.err);
-    for (const end = performance.now() + DEADLINE_MS; ; await delay(200)) {
+    const readLogs = async (): Promise<string> => {
       if (!existsSync(file)) await xylem('kubeconfig', 'old', '--namespace', 'shop', '--kubeconfig', file);
-      const output = await kubectl('--kubeconfig', file, '--context=xylem-old', 'logs', 'web');
-      if (expected.test(output) || performance.now() > end) return assert.match(output, expected);
-    }
+      return kubectl('--kubeconfig', file, '--context=xylem-old', 'logs', 'web');
+    };
+    await eventually(readLogs, expected, LONG_WAIT);
   };
   await expectLogs([allow], /^0 first line/);
   await expectLogs([allow, { ...record, channels: ['terminal', 'command'] }], /^1 .*too old to record; upgrade/);
@@ -337,12 +331,6 @@ test('discovery, kubectl and exec work with a path in kubernetes.server', LONG, 
   const addService = (name: string): Promise<void> => {
     const metadata = { namespace: 'edge', name, annotations: { 'xylem/expose': 'true' } };
     return cluster.apply({ apiVersion: 'v1', kind: 'Service', metadata, spec: { ports: [{ port: 80 }] } });
-  };
-  const expectOutput = async (run: () => Promise<string>, expected: RegExp): Promise<void> => {
-    for (const end = performance.now() + DEADLINE_MS; ; await delay(200)) {
-      const output = await run();
-      if (expected.test(output) || performance.now() > end) return assert.match(output, expected);
-    }
   };
   const setRules = async (...rules: readonly object[]): Promise<void> => {
     const set = await deployment.xylem(['policy', 'set', '-', ...deployment.adminFlags], stringify({ rules }));
@@ -363,9 +351,9 @@ test('discovery, kubectl and exec work with a path in kubernetes.server', LONG, 
   await deployment.joinAgent('ranch', 'a1', other.addresses.public);
   const keys = { kubernetes: { ...kubernetes, server: gateway.url }, discover: { kubernetes: { enabled: true } } };
   await deployment.startAgent('ranch', 'a1', other.addresses.public, { keys });
-  await expectOutput(async () => (await xylem('ls')).out, /listed-edge/);
+  await eventually(async () => (await xylem('ls')).out, /listed-edge/, LONG_WAIT);
   await addService('watched');
-  await expectOutput(async () => (await xylem('ls')).out, /watched-edge/);
+  await eventually(async () => (await xylem('ls')).out, /watched-edge/, LONG_WAIT);
 
   const file = join(deployment.directory, '.kube', 'ranch');
   assert.equal((await xylem('kubeconfig', 'ranch', '--namespace', 'shop', '--kubeconfig', file)).status, 0);
@@ -386,7 +374,7 @@ test('discovery, kubectl and exec work with a path in kubernetes.server', LONG, 
   const record = { name: 'recorded', record: ['everyone'], leaves: ['ranch'], nodes: ['xylem-kubernetes:443'] };
   await setRules(allow, { ...record, channels: ['terminal', 'command'] });
   for (const usesWebSocket of [true, false])
-    await expectOutput(() => exec(usesWebSocket), /^0 xylem: this session is recorded\nhello$/);
+    await eventually(() => exec(usesWebSocket), /^0 xylem: this session is recorded\nhello$/, LONG_WAIT);
 });
 
 test('a watch outlives a killed root proxy', LONG, async (t) => {
@@ -430,7 +418,7 @@ test('a taken port and a missing login are reported with a remedy', LONG, async 
   t.after(() => squatter.close());
   const listen = (): Promise<boolean> =>
     once(squatter.listen(port, '127.0.0.1'), 'listening').then(Boolean, () => false);
-  while (!(await listen())) await delay(200);
+  await eventually(listen, { timeoutMs: 120_000 });
   writeFileSync(certificate, saved, { mode: 0o600 });
   assert.match(await kubectl('get', '--raw=/api'), /^1 .*cannot listen on port.*xylem kubeconfig berlin/);
   assert.equal((await xylem('kubeconfig', 'berlin', '--kubeconfig', kubeconfig)).status, 0);

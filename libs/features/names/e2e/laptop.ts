@@ -4,9 +4,9 @@ import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { setTimeout as delay } from 'node:timers/promises';
 import { installDebian13Tree } from '@xylem/testkit';
 import { runUnderSystemd } from '@xylem/e2e-kit/systemd';
+import { eventually } from '@xylem/testkit/eventually';
 import { FILES, FUNCTIONS, SET_UP } from './scripts.ts';
 
 const PACKAGES = `systemd systemd-resolved dbus curl procps iproute2 nftables dnsmasq-base sudo openssh-server
@@ -40,8 +40,7 @@ export async function startLaptop(): Promise<Laptop> {
     runUnderSystemd(directory, 'test-node /out/shell.cjs', tree),
     join(directory, 'shell.sock'),
   ];
-  const signal = AbortSignal.timeout(60_000);
-  while (!existsSync(path)) await delay(100, undefined, { signal });
+  await eventually(path, () => existsSync(path), { timeoutMs: 60_000 });
   const run = async (script: string): Promise<string> => {
     const output = await text(connect(path).end(`${FUNCTIONS}\n${script}`));
     if (!output.startsWith('S')) throw new Error(`a script failed:\n${output.slice(1)}`);

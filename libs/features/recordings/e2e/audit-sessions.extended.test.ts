@@ -6,7 +6,6 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import type { AuditSession } from '@xylem/audit/view';
 import { childEnvironment, openConnect } from '@xylem/harness';
@@ -17,6 +16,7 @@ import { openBrowser } from '@xylem/e2e-kit/browser';
 import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import type { JoinedProxy } from '@xylem/e2e-kit/joined-deployment';
+import { eventually } from '@xylem/testkit/eventually';
 
 const ME = userInfo().username;
 const PASSWORD = 'a long password';
@@ -48,15 +48,6 @@ describe('sessions in the audit log', { timeout: 400_000 }, () => {
     assert.equal(status, 0, err);
     return out;
   };
-
-  async function eventually<T>(find: () => Promise<T | undefined | false>): Promise<T> {
-    for (const deadline = performance.now() + 60_000; ;) {
-      const found = await find();
-      if (found !== undefined && found !== false) return found;
-      assert.ok(performance.now() < deadline, `timed out: ${String(find)}`);
-      await sleep(200);
-    }
-  }
 
   const findSessions = (isReady: (sessions: AuditSession[]) => boolean, ...filters: string[]) =>
     eventually(async () => {

@@ -4,12 +4,12 @@ import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { userInfo } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { gunzipSync } from 'node:zlib';
 import { SSH_PORT } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { startSeaweedFs, startSshd } from '@xylem/testkit';
 import type { SeaweedFs, SshdProcess } from '@xylem/testkit';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 import type { Browser, Page } from 'playwright-core';
 import { openBrowser } from '@xylem/e2e-kit/browser';
 import { assertAccessible, openPage } from '@xylem/e2e-kit/pages';
@@ -24,11 +24,6 @@ rules:
   - { name: all, allow: [everyone], leaves: ['*'], nodes: ['*'], logins: [${ME}] }
   - { name: watched, record: [everyone], leaves: ['*'], nodes: [vault] }
 `;
-
-async function until(what: string, condition: () => Promise<boolean>): Promise<void> {
-  for (const deadline = performance.now() + DEADLINE_MS; !(await condition()); await delay(200))
-    assert.ok(performance.now() < deadline, `timed out waiting until ${what}`);
-}
 
 /** A hook does not inherit the timeout of its suite, and the first run downloads SeaweedFS. */
 const LONG = { timeout: 540_000 };
@@ -91,8 +86,10 @@ describe('a bucket in SeaweedFS', LONG, () => {
     try {
       await openShell('echo opened the vault $((6*7)); exit');
       await page.getByText('The shell has ended.').waitFor();
-      await until('doctor reports the bucket', async () =>
-        /storage: root proxy p1: .*timed out/.test((await xylem('doctor')).out),
+      await eventually(
+        'doctor reports the bucket',
+        async () => /storage: root proxy p1: .*timed out/.test((await xylem('doctor')).out),
+        LONG_WAIT,
       );
       assert.match(await (await fetch(`http://${proxy.addresses.ops}/metrics`)).text(), /^xylem_storage_healthy 0$/m);
       const { out, err } = await xylem('audit', '--search', 'connected to vault');
@@ -101,14 +98,14 @@ describe('a bucket in SeaweedFS', LONG, () => {
     } finally {
       seaweed.resume();
     }
-    await until('doctor is content', async () => !(await xylem('doctor')).out.includes('storage:'));
+    await eventually('doctor is content', async () => !(await xylem('doctor')).out.includes('storage:'), LONG_WAIT);
   });
 
   test('a root proxy is deleted with its disk in the middle of a session', async () => {
     await openShell('echo never finished $((7*8))');
-    await until('the open shell is uploaded', () => archiveContains('never finished 56'));
+    await eventually('the open shell is uploaded', () => archiveContains('never finished 56'), LONG_WAIT);
     const lines = readFileSync(join(deployment.directory, 'p1.audit'), 'utf8').trimEnd().split('\n');
-    await until('the audit log is uploaded', () => archiveContains(lines.at(-1) ?? ''));
+    await eventually('the audit log is uploaded', () => archiveContains(lines.at(-1) ?? ''), LONG_WAIT);
     const dials = async () => {
       const { out } = await xylem('audit', '--since', '1h', '--user', 'tester', '--search', 'dial.allowed', '--json');
       return (JSON.parse(out) as readonly { instance: string; subject: string }[]).map(
@@ -125,7 +122,11 @@ describe('a bucket in SeaweedFS', LONG, () => {
     assert.match((await xylem('audit', '--csv')).out, /^time,.*"p1","dial\.allowed","user\/tester"/s);
     // Until the lease of p1 ends, searches warn that it does not respond.
     const searchOld = async (): Promise<string> => (await xylem('audit', '--until', '1d')).err;
-    await until('p1 is no longer a member', async () => !(await searchOld()).includes('p1 did not respond'));
+    await eventually(
+      'p1 is no longer a member',
+      async () => !(await searchOld()).includes('p1 did not respond'),
+      LONG_WAIT,
+    );
     assert.equal(await searchOld(), 'no matching audit events\n');
   });
 

@@ -6,10 +6,10 @@ import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { EVENT } from '@xylem/service';
 import { S3Mock, startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { generateIdentity, identityToRecipient } from 'age-encryption';
 import type { Browser, Page } from 'playwright-core';
 import { openBrowser } from '@xylem/e2e-kit/browser';
@@ -45,14 +45,6 @@ describe('reading recordings', { timeout: 540_000 }, () => {
   ];
   const as = (user: string, ...args: string[]) => deployment.xylem([...flagsOf(user), ...args]);
   const recordings = (...args: string[]) => as('tester', 'recordings', ...args);
-
-  async function eventually<T>(find: () => Promise<T | undefined | false>): Promise<T> {
-    for (const deadline = Date.now() + 60_000; ; await sleep(100)) {
-      assert.ok(Date.now() < deadline, `timed out waiting for ${String(find)}`);
-      const found = await find();
-      if (found !== undefined && found !== false) return found;
-    }
-  }
 
   const find = (text: string, state = 'ended', ...flags: string[]) =>
     eventually(async () => {

@@ -7,11 +7,11 @@ import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { assembleRecording } from '@xylem/recordings';
 import { EVENT } from '@xylem/service';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { generateIdentity, identityToRecipient } from 'age-encryption';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import type { JoinedProxy } from '@xylem/e2e-kit/joined-deployment';
@@ -43,15 +43,6 @@ function defineTests(isForwarded: boolean): void {
   ];
   const xylem = (args: string[], input?: string) => deployment.xylem([...client(), ...args], input);
   const ssh = (...args: string[]) => xylem(['ssh', ...args]);
-
-  async function eventually<T>(find: () => Promise<T | undefined | false>): Promise<T> {
-    for (const deadline = Date.now() + 40_000; ;) {
-      assert.ok(Date.now() < deadline, `timed out waiting for ${String(find)}`);
-      const found = await find();
-      if (found !== undefined && found !== false) return found;
-      await sleep(100);
-    }
-  }
 
   async function setPolicy(text: string): Promise<void> {
     writeFileSync(join(deployment.directory, 'next.yaml'), text);

@@ -18,6 +18,7 @@ import type { SshdProcess } from '@xylem/testkit';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import type { XylemResult } from '@xylem/e2e-kit/joined-deployment';
 import { programOutput, runToCompletion } from '@xylem/e2e-kit/running-demo';
+import { eventually } from '@xylem/testkit/eventually';
 
 const DEADLINE_MS = 60_000;
 const HOUR_MS = 3_600_000;
@@ -50,12 +51,11 @@ describe('with a login and no keys', { timeout: 300_000 }, () => {
   /** Waits until a service has audited a refused SSH login that matches. */
   const refusalAudited = async (expected: RegExp): Promise<void> => {
     const files = globSync(join(deployment.directory, '**', '*.audit'));
-    for (const until = performance.now() + DEADLINE_MS; ; await sleep(100)) {
-      const lines = files.flatMap((file) => readFileSync(file, 'utf8').split('\n'));
-      const refusals = lines.filter((line) => line.includes('"kind":"user.ssh-refused"'));
-      if (refusals.some((line) => expected.test(line))) return;
-      assert.ok(performance.now() < until, refusals.join('\n'));
-    }
+    const readRefusals = (): string[] =>
+      files
+        .flatMap((file) => readFileSync(file, 'utf8').split('\n'))
+        .filter((line) => line.includes('"kind":"user.ssh-refused"'));
+    await eventually(readRefusals, (refusals) => refusals.some((line) => expected.test(line)));
   };
 
   before(async () => {
@@ -124,9 +124,7 @@ describe('with a login and no keys', { timeout: 300_000 }, () => {
   test('xylem ssh prints a single message when its connection is reset during a session', async () => {
     const marker = join(deployment.directory, 'session-started');
     const session = xylem('ssh', 'web.berlin', `touch ${marker}; while echo; do sleep 1; done`);
-    for (const until = performance.now() + DEADLINE_MS; !existsSync(marker); await sleep(50)) {
-      assert.ok(performance.now() < until, 'the session did not start');
-    }
+    await eventually('the session to start', () => existsSync(marker));
     const { connections } = JSON.parse((await xylem('top', '--json')).out) as { connections: { id: string }[] };
     assert.match((await xylem('top')).out, /web\.berlin:22 .* end to end \(SSH\)$/m);
     await xylem('kill', ...connections.map(({ id }) => id));
@@ -340,9 +338,7 @@ describe('with a login and no keys', { timeout: 300_000 }, () => {
       const [file = ''] = readdirSync(directory);
       const readRecording = (): string => readFileSync(join(directory, file), 'utf8');
       // The recorder may still be writing the last lines to disk when the client exits.
-      const deadline = performance.now() + DEADLINE_MS;
-      while (!readRecording().includes('kept 42') && performance.now() < deadline) await sleep(20);
-      assert.match(readRecording(), /"user":"bob"[^]*echo kept[^]*kept 42/);
+      await eventually(readRecording, /"user":"bob"[^]*echo kept[^]*kept 42/);
     });
 
     test('a remote command is notified when its client disconnects', async () => {
@@ -375,9 +371,7 @@ describe('with a login and no keys', { timeout: 300_000 }, () => {
         const metrics = await (await fetch(`http://${ops}/metrics`)).text();
         return /^xylem_connections (\d+)$/m.exec(metrics)?.[1] ?? '';
       };
-      for (const until = performance.now() + DEADLINE_MS; (await open()) !== '0'; await sleep(200)) {
-        assert.ok(performance.now() < until, 'connections to nodes are still open');
-      }
+      await eventually('the connections to nodes to close', async () => (await open()) === '0');
     });
 
     test('unknown and disabled users are refused, and disabling a user closes their open shell', async () => {
@@ -407,13 +401,13 @@ describe('with a login and no keys', { timeout: 300_000 }, () => {
   test('a changed host key is refused with a remedy and accepted once the remedy is applied', async () => {
     await web.restartWithNewHostKey();
     const connect = (): Promise<XylemResult> => xylem('ssh', 'web.berlin', 'echo in');
-    let refused = await connect();
     // The agent reads the host key every ten seconds. Until then, ssh itself detects the change.
-    for (const until = performance.now() + DEADLINE_MS; !refused.err.includes('run on'); refused = await connect()) {
-      assert.equal(refused.status, 255);
-      assert.match(refused.err, /HOST IDENTIFICATION HAS CHANGED/);
-      assert.ok(performance.now() < until, refused.err);
-    }
+    const refused = await eventually(connect, ({ status, err }) => {
+      if (err.includes('run on')) return true;
+      assert.equal(status, 255);
+      assert.match(err, /HOST IDENTIFICATION HAS CHANGED/);
+      return false;
+    });
     const [remedy = ''] = /rm \S+/.exec(refused.err) ?? [];
     execFileSync('sh', ['-c', remedy], { stdio: 'ignore' });
     const accepted = await connect();

@@ -4,7 +4,8 @@ import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { installOpenSsh10, startSshd } from '@xylem/testkit';
-import { pollUntilMatch, Machine } from '@xylem/e2e-kit/machine';
+import { Machine } from '@xylem/e2e-kit/machine';
+import { eventually } from '@xylem/testkit/eventually';
 
 test('xylem ssh explains a penalty for failed logins, and names the remedy', { timeout: 900_000 }, async (t) => {
   const { sshd: program } = await installOpenSsh10();
@@ -18,6 +19,6 @@ test('xylem ssh explains a penalty for failed logins, and names the remedy', { t
   await machine.waitUntilReachable('a1');
   const logIn = (): Promise<string> => machine.run(['ssh', `${userInfo().username}@web.berlin`, 'true']);
   assert.match(await logIn(), /^255 .*Permission denied/s);
-  const refusal = await pollUntilMatch(logIn, /PerSourcePenalties/);
+  const { input: refusal } = await eventually(logIn, /PerSourcePenalties/);
   assert.match(refusal, /^255 xylem: .*web\.berlin.*add it to PerSourcePenaltyExemptList in the node's sshd_config\n$/);
 });

@@ -7,13 +7,11 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { freeAddress } from '@xylem/testkit';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 import { parseDocument, stringify } from 'yaml';
 import { childEnvironment, xylemCommand } from '@xylem/harness';
 import type { Command } from '@xylem/harness';
-
-const DEADLINE_MS = 90_000;
 
 /** A running `xylem` process. */
 export interface XylemProcess {
@@ -29,17 +27,6 @@ interface RunOptions {
   readonly input?: string;
   /** A command that runs `xylem`, such as `unshare`. */
   readonly wrapper?: readonly string[];
-}
-
-/** Retries until `read` returns text that matches the pattern. */
-export async function pollUntilMatch(read: () => Promise<string> | string, pattern: RegExp): Promise<string> {
-  const deadline = performance.now() + DEADLINE_MS;
-  for (;;) {
-    const text = await read();
-    if (pattern.test(text)) return text;
-    if (performance.now() > deadline) assert.match(text, pattern);
-    await sleep(200);
-  }
 }
 
 /**
@@ -78,10 +65,14 @@ export class Machine {
       text: () => text,
       exited,
       until: (pattern) =>
-        pollUntilMatch(() => {
-          if (!this.#running.has(running)) assert.match(text, pattern);
-          return text;
-        }, pattern),
+        eventually(
+          () => {
+            if (!this.#running.has(running)) assert.match(text, pattern);
+            return text;
+          },
+          pattern,
+          LONG_WAIT,
+        ).then(({ input }) => input),
       stop: async (signal = 'SIGTERM') => void (child.kill(signal), await exited),
     };
     this.#running.add(running);
@@ -143,7 +134,7 @@ export class Machine {
 
   /** Resolves when alice reaches the node of this agent. */
   async waitUntilReachable(name: string): Promise<void> {
-    await pollUntilMatch(() => this.run(['connect', `${name}.berlin:${this.#nodePort}`]), /^0 hello$/);
+    await eventually(() => this.run(['connect', `${name}.berlin:${this.#nodePort}`]), /^0 hello$/, LONG_WAIT);
   }
 
   secret(name: string, text: string): string {

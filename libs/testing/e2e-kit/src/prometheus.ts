@@ -1,12 +1,10 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as pause } from 'node:timers/promises';
 import { programPath } from '@xylem/testkit';
 import { z } from 'zod';
 import type { Rig } from '@xylem/harness';
 
 const INTERVAL_MS = 250;
-const POLL_MS = 100;
 const REQUEST_TIMEOUT_MS = 5_000;
 
 const queryResponse = z.object({
@@ -59,19 +57,6 @@ export class Prometheus {
   /** Returns the labels of each firing alert. */
   async alerts(): Promise<readonly Readonly<Record<string, string>>[]> {
     return alertsResponse.parse(await this.#get('alerts')).data.alerts.map(({ labels }) => labels);
-  }
-
-  /** Polls until `find` returns a defined result. Rejects after the deadline, with the last error as the cause. */
-  async until<T>(what: string, find: () => Promise<T | undefined>, deadlineMs: number): Promise<T> {
-    let last: unknown;
-    for (const until = performance.now() + deadlineMs; performance.now() < until; await pause(POLL_MS)) {
-      const found = await find().catch((error: unknown) => {
-        last = error;
-        return undefined;
-      });
-      if (found !== undefined) return found;
-    }
-    throw new Error(`timed out after ${deadlineMs} ms waiting for: ${what}`, { cause: last });
   }
 
   async #get(path: string): Promise<unknown> {

@@ -5,9 +5,8 @@ import { createServer } from 'node:net';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { setTimeout as delay } from 'node:timers/promises';
+import { eventually } from '@xylem/testkit/eventually';
 
-const TIMEOUT_MS = 30_000;
 const STATE = { resolver: 'a test', suffixes: ['xylem.internal'], warnings: [] };
 
 export interface StandInNameHelper {
@@ -33,8 +32,7 @@ export async function startStandInNameHelper(directory: string): Promise<StandIn
   await once(server.listen(join(directory, 'helper.sock')), 'listening');
   const isConnected = (): boolean => client?.writable === true;
   const dial = async (host: string, port: number): Promise<Socket> => {
-    const signal = AbortSignal.timeout(TIMEOUT_MS);
-    while (!isConnected()) await delay(50, undefined, { signal });
+    await eventually('the client to connect', isConnected);
     const { promise, resolve } = Promise.withResolvers<Socket>();
     const relay = createServer({ allowHalfOpen: true }, (socket) => resolve(socket.on('error', () => undefined)));
     await once(relay.listen(0, '127.0.0.1'), 'listening');

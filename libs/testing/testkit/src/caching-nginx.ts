@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
+import { eventually } from './eventually.ts';
 import { freeAddress } from './ports.ts';
 import { guardChild, programPath } from './process.ts';
 import { installDebianPackages } from './external-programs.ts';
@@ -33,8 +33,7 @@ export async function startCachingNginx(
   const exited = once(nginx, 'exit');
   guardChild(nginx, home);
   // nginx writes this file once it listens.
-  for (const signal = AbortSignal.timeout(30_000); !existsSync(join(home, 'pid'));)
-    await delay(20, undefined, { signal });
+  await eventually('nginx to start', () => existsSync(join(home, 'pid')));
   const stop = async (): Promise<void> => {
     nginx.kill();
     await exited;

@@ -16,8 +16,8 @@ test('returns the first result that is not undefined, null or false', async () =
   assert.equal(await eventually(sequence(Promise.resolve(false), '')), '');
 });
 
-test('returns the first result that matches a pattern or satisfies a predicate', async () => {
-  assert.equal(await eventually(sequence('starting', 'is ready'), /ready/), 'is ready');
+test('returns the first match of a pattern, or the first result that satisfies a predicate', async () => {
+  assert.equal((await eventually(sequence('starting', 'port 22'), /port (\d+)/))[1], '22');
   assert.equal(await eventually(sequence(true, false), (value) => value === false), false);
 });
 

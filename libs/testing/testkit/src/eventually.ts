@@ -14,7 +14,12 @@ interface Options {
 
 type Attempt<T> = () => T | Promise<T>;
 type Found<T> = Exclude<T, undefined | null | false>;
-type Expectation<T> = RegExp | ((value: T) => boolean);
+type Predicate<T> = (value: T) => boolean;
+
+/** For a wait that must fail before a timeout or a periodic refresh in the product has the awaited effect. */
+export const PROMPTLY: Options = { timeoutMs: 10_000 };
+/** For a wait that spans a restart or a periodic task, in a test that has raised its own timeout. */
+export const LONG_WAIT: Options = { timeoutMs: 90_000 };
 
 const TIMEOUT_MS = 50_000;
 const PAUSE_MS = { min: 5, max: 1_000 } as const;
@@ -29,15 +34,20 @@ const now = performance.now.bind(performance);
  */
 export function eventually<T>(what: string, attempt: Attempt<T>, options?: Options): Promise<Found<T>>;
 export function eventually<T>(attempt: Attempt<T>, options?: Options): Promise<Found<T>>;
-/** Repeats `attempt` until its result matches a pattern or satisfies a predicate, and returns that result. */
-export function eventually<T>(attempt: Attempt<T>, expected: Expectation<T>, options?: Options): Promise<T>;
+/** Repeats `attempt` until its text matches, and returns the match, whose `input` is the whole text. */
+export function eventually(attempt: Attempt<string>, pattern: RegExp, options?: Options): Promise<RegExpExecArray>;
+/** Repeats `attempt` until its result satisfies a predicate, and returns that result. */
+export function eventually<T>(attempt: Attempt<T>, isExpected: Predicate<T>, options?: Options): Promise<T>;
 export function eventually<T>(
   first: string | Attempt<T>,
-  second?: Attempt<T> | Expectation<T> | Options,
+  second?: Attempt<T> | RegExp | Predicate<T> | Options,
   options?: Options,
-): Promise<T> {
+): Promise<unknown> {
   if (typeof first === 'string') return poll(first, second as Attempt<T>, isFound, options);
-  if (second instanceof RegExp) return poll(String(second), first, (text) => second.test(String(text)), options);
+  if (second instanceof RegExp) {
+    const match = (text: T): RegExpExecArray | null => second.exec(String(text));
+    return poll(String(second), first, match, options).then(match);
+  }
   if (typeof second === 'function') return poll(String(second), first, second, options);
   return poll(String(first), first, isFound, second);
 }

@@ -6,8 +6,8 @@ import type { IncomingMessage } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
+import { eventually } from './eventually.ts';
 import { cacheDirectory } from './external-programs.ts';
 import { freeAddress } from './ports.ts';
 import { guardChild, programPath } from './process.ts';
@@ -38,8 +38,6 @@ export interface Pebble {
   readonly root: string;
 }
 
-const START_TIMEOUT_MS = 10_000;
-const POLL_MS = 50;
 const PACKAGE = 'pebble';
 const SOURCE_VERSION = 'v2.8.0';
 
@@ -87,15 +85,10 @@ function run(program: string, args: readonly string[], directory: string): void 
 }
 
 async function fetchWithRetry(url: string, ca: string): Promise<string> {
-  const deadline = performance.now() + START_TIMEOUT_MS;
-  for (;;) {
-    try {
-      const { promise, resolve, reject } = Promise.withResolvers<IncomingMessage>();
-      get(url, { ca }, resolve).once('error', reject);
-      return await text(await promise);
-    } catch (error) {
-      if (performance.now() > deadline) throw new Error(`Pebble did not respond at ${url}`, { cause: error });
-    }
-    await sleep(POLL_MS);
-  }
+  const request = async (): Promise<string> => {
+    const { promise, resolve, reject } = Promise.withResolvers<IncomingMessage>();
+    get(url, { ca }, resolve).once('error', reject);
+    return text(await promise);
+  };
+  return eventually(`Pebble at ${url}`, request, { retryErrors: true });
 }

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import { pollUntilTrue } from '../../testing/services.ts';
+import { eventually } from '@xylem/testkit/eventually';
 import { SingleServer } from '../../testing/single-server.ts';
 
 const POLICY = `admins: [alice]
@@ -30,10 +30,7 @@ before(
     await run('alice', 'labels', 'set', 'first', 'env=prod');
     await run('alice', 'policy', 'set', server.writeFile('policy.yaml', POLICY));
     const listRequestable = (): Promise<string> => run('bob', 'api', '/v1/requestable-nodes');
-    await pollUntilTrue(
-      async () => (await listRequestable()).includes('web.first'),
-      () => 'the registry does not know the node',
-    );
+    await eventually('the registry knows the node', async () => (await listRequestable()).includes('web.first'));
   },
   { timeout: 170_000 },
 );

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import { pollUntilTrue } from '../../testing/services.ts';
+import { eventually } from '@xylem/testkit/eventually';
 import { PASSWORD, SingleServer } from '../../testing/single-server.ts';
 
 const POLICY = `admins: [alice]
@@ -25,10 +25,7 @@ const listKinds = async (...args: readonly string[]): Promise<string> =>
     .rows.map(({ kind }: { kind: string }) => kind)
     .join();
 const untilKinds = (kinds: string) =>
-  pollUntilTrue(
-    async () => (await listKinds()) === kinds,
-    () => `the report lists ${kinds}`,
-  );
+  eventually(`the report lists ${kinds}`, async () => (await listKinds()) === kinds);
 
 before(async () => {
   await server.start();

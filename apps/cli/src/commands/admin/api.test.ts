@@ -5,8 +5,8 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { promisify } from 'node:util';
+import { eventually } from '@xylem/testkit/eventually';
 import { runCommand } from '../../testing/run.ts';
-import { pollUntilTrue } from '../../testing/services.ts';
 import { PASSWORD, SingleServer } from '../../testing/single-server.ts';
 
 const run = promisify(execFile);
@@ -196,10 +196,7 @@ describe('the JSON API', { timeout: 170_000 }, () => {
       assert.equal((await curl('reporter', path, '-X', verb)).status, 403, `${verb} ${path}`);
     assert.equal((await server.runAs('reporter', 'api', 'POST', '/v1/agent-upgrades')).status, 77);
     await api('alice', 'PATCH', '/v1/users/bob', '-F', 'disabled=true');
-    await pollUntilTrue(
-      async () => (await curl('bob', '/v1/me')).status === 401,
-      () => 'a disabled user is refused',
-    );
+    await eventually('a disabled user is refused', async () => (await curl('bob', '/v1/me')).status === 401);
   });
 
   it('serves the local administrator on the private port', async () => {
@@ -213,10 +210,7 @@ describe('the JSON API', { timeout: 170_000 }, () => {
     const web = `https://${server.root}`;
     await server.joinAgent();
     const listed = async () => (await curl(undefined, `${web}/v1/machines`, '-k', ...header)).body.machines;
-    await pollUntilTrue(
-      async () => (await listed()).length > 0,
-      () => 'the machine is listed',
-    );
+    await eventually('the machine is listed', async () => (await listed()).length > 0);
     assert.equal((await api('reporter', '/v1/machines')).machines[0].leaf, 'first');
     assert.equal((await curl('reporter', '/v1/machines')).body.machines[0].leaf, 'first');
     assert.match(

@@ -8,9 +8,10 @@ import { after, before, test } from 'node:test';
 import { freeAddress } from '@xylem/testkit';
 import { CertificateIssuer, createRootCa } from '@xylem/pki';
 import type { Identity } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
 import { runCommand, runXylem } from '../../testing/run.ts';
 import type { CliResult } from '../../testing/run.ts';
-import { pollUntilTrue, ServiceProcesses } from '../../testing/services.ts';
+import { ServiceProcesses } from '../../testing/services.ts';
 import type { ServiceProcess } from '../../testing/services.ts';
 
 const DOMAIN = 'xylem.internal';
@@ -79,10 +80,7 @@ before(async () => {
     tls: await issue('a1', { kind: 'agent', leaf: 'berlin', agent: 'a1' }),
     nodes: [{ name: 'web', ports: [{ port: 80, address: nodeAddress }] }],
   });
-  await pollUntilTrue(
-    async () => (await dialAs('alice')).status === 0,
-    () => agent.output(),
-  );
+  await eventually(async () => (await dialAs('alice')).status === 0, { describe: () => agent.output() });
 });
 
 after(async () => {
@@ -107,10 +105,7 @@ test('the registry issues nothing and does not listen for enrolment', async () =
 test('an identity that never joined can be revoked', async () => {
   assert.equal((await dialAs('carol')).status, 0);
   assert.equal((await administer('identities', 'revoke', 'user/carol')).status, 0);
-  await pollUntilTrue(
-    async () => (await dialAs('carol')).status !== 0,
-    () => 'carol can still dial',
-  );
+  await eventually('carol is refused', async () => (await dialAs('carol')).status !== 0);
   assert.equal((await dialAs('alice')).status, 0);
 });
 
@@ -122,10 +117,7 @@ test('broken files leave the old certificate in use, and a renewed one signs the
   await registry.logged('tls.reloaded');
   writeFileSync(join(tempDir, 'policy.yaml'), POLICY.replace('carol', 'bob'));
   assert.equal((await administer('policy', 'set', join(tempDir, 'policy.yaml'))).status, 0);
-  await pollUntilTrue(
-    async () => (await dialAs('bob')).out === 'hello',
-    () => registry.output(),
-  );
+  await eventually(async () => (await dialAs('bob')).out === 'hello', { describe: () => registry.output() });
 });
 
 test('a registry refuses to start with the certificate of another name or an unlisted CA', async () => {

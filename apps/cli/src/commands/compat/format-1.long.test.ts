@@ -8,11 +8,12 @@ import { text } from 'node:stream/consumers';
 import { after, before, describe, it } from 'node:test';
 import { VERSION } from '@xylem/service/version';
 import { freeAddress } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { parse } from 'yaml';
 import * as z from 'zod';
 import { runCommand, runXylem } from '../../testing/run.ts';
 import type { CliResult } from '../../testing/run.ts';
-import { pollUntilTrue, ServiceProcesses } from '../../testing/services.ts';
+import { ServiceProcesses } from '../../testing/services.ts';
 import type { ServiceProcess } from '../../testing/services.ts';
 
 const POLICY = "rules:\n  - { name: staff, allow: [everyone], leaves: [berlin], nodes: ['*'] }\n";
@@ -99,7 +100,7 @@ before(async () => {
   const login = await xylem(['login', ...where, '--user', 'alice', '--pin', pin, ...password]);
   assert.equal(login.status, 0, login.err);
   const isReachable = async (): Promise<boolean> => (await xylem(['connect', 'web.berlin:80'])).status === 0;
-  await pollUntilTrue(isReachable, () => proxy.output());
+  await eventually(isReachable, { describe: () => proxy.output() });
 });
 
 after(async () => {

@@ -7,8 +7,9 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { freeAddress } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { runCommand, runXylem } from '../../testing/run.ts';
-import { pollUntilTrue, ServiceProcesses } from '../../testing/services.ts';
+import { ServiceProcesses } from '../../testing/services.ts';
 
 const POLICY = "rules:\n  - { name: staff, allow: [everyone], leaves: [berlin], nodes: ['*'] }\n";
 const portOf = (address: string): number => Number(address.split(':')[1]);
@@ -53,7 +54,7 @@ test('grants.requireSigned allows dials that the client signs and refuses access
   assert.equal((await xylem('login', '--root', root, '--user', 'alice', '--pin', pin, ...password)).status, 0);
 
   const isReachable = async (): Promise<boolean> => (await xylem('connect', 'web.berlin:80')).out === 'hello';
-  await pollUntilTrue(isReachable, () => 'a signed dial');
+  await eventually('a signed dial', isReachable);
   const token = (await xylem('login', '--print-token')).out.trim();
   const socket = connect(portOf(root), '127.0.0.1');
   socket.write(`CONNECT web.berlin:80 HTTP/1.1\r\nHost: web.berlin:80\r\nProxy-Authorization: Bearer ${token}\r\n\r\n`);

@@ -5,9 +5,9 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { setTimeout as pause } from 'node:timers/promises';
 import { readIdentityDirectory } from '@xylem/pki';
 import { freeAddress } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import type { Registry } from '@xylem/client/admin/admin-client';
@@ -33,7 +33,7 @@ test('a server recovers from a distrust, a removal and a killed registry', { tim
   const administer = <T>(run: (registry: Registry) => Promise<T>): Promise<T> =>
     withRegistry(serverAdminFlags(loaded.config.registry, files), run);
   const waitForNote = async (pattern: RegExp): Promise<void> => {
-    while (!pattern.test(output) && server.exitCode === null) await pause(20, undefined, { signal: t.signal });
+    await eventually(() => pattern.test(output) || server.exitCode !== null, { describe: () => output });
     assert.match(output, pattern);
   };
   await waitForNote(/more machines/);

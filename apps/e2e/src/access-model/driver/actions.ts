@@ -10,6 +10,7 @@ import {
   sendPublishRequest,
   createDelegation,
 } from '@xylem/api';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, WorkloadService, admin, workload } from '@xylem/wire/admin';
 import * as z from 'zod';
 import { parseTarget } from '@xylem/base';
@@ -22,7 +23,7 @@ import type { Action, Actions } from '../oracle/steps.ts';
 import { keysOf } from '../oracle/world.ts';
 import { applyChange } from './apply.ts';
 import { distrustCa, finishRotation, rotateCa } from './ca.ts';
-import { pollUntil, refused } from './channel.ts';
+import { refused } from './channel.ts';
 import type { Observation } from './channel.ts';
 import { BRIEF_MS, WORKLOAD_RULE } from './deployment.ts';
 import type { ModelDeployment } from './deployment.ts';
@@ -288,7 +289,8 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
     const { stdout, stderr } = await programs.run('restore', ...flags, join(directory, 'model.backup'));
     people.discardRecoveryCodes();
     await deployment.startRegistry(false);
-    if (noReplay) await pollUntil('the keeper to log in again', () => people.logIn(KEEPER, KEEPER, false));
+    if (noReplay)
+      await eventually('the keeper to log in again', () => people.logIn(KEEPER, KEEPER, false), { retryErrors: true });
     const [undecided = ''] = /^UNDECIDED.*(?:\n .*)*/m.exec(stdout + stderr) ?? [];
     const isNamed = (name: string): boolean => new RegExp(`user/${name}\\b`).test(undecided);
     return [NAMING, ...listGainers(state, action).filter(isNamed)].join(' ');

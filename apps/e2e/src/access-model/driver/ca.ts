@@ -1,19 +1,19 @@
 /** Rotates the CA: two steps, and then the third or the distrust of the old root. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, admin } from '@xylem/wire/admin';
 import type { State } from '../oracle/state.ts';
-import { pollUntil } from './channel.ts';
 import type { ModelDeployment } from './deployment.ts';
 import { KEEPER } from './policy-text.ts';
 
 /** Waits until the registry, and then each of the services, has a certificate with other roots than `before`. */
 async function awaitRenewals(deployment: ModelDeployment, before: string, services: readonly string[]): Promise<void> {
   const { registry, directory } = deployment;
-  await pollUntil('the registry to renew', async () => registry.trust !== before || undefined);
+  await eventually('the registry to renew', () => registry.trust !== before, { retryErrors: true });
   for (const name of services) {
     const hasRenewed = (): boolean => readFileSync(join(directory, name, 'ca.pem'), 'utf8') === registry.trust;
-    await pollUntil(`${name} to renew`, async () => hasRenewed() || undefined);
+    await eventually(`${name} to renew`, hasRenewed, { retryErrors: true });
   }
 }
 

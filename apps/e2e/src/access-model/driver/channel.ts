@@ -1,12 +1,10 @@
 /** What the run observes of a step, and the open connections that it keeps checking. */
 import { randomUUID } from 'node:crypto';
 import type { Duplex } from 'node:stream';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { escapeUnprintable } from '@xylem/base';
 
 /** The deadline of each single operation. It is reached only if something is broken. */
 export const DEADLINE_MS = 30_000;
-const POLL_MS = 25;
 const KEPT_CHARACTERS = 16_384;
 
 export interface Channel {
@@ -27,18 +25,6 @@ export const ALLOWED: Observation = { kind: 'allowed' };
 
 export function refused(why: string): Observation {
   return { kind: 'refused', why: escapeUnprintable(why.trim().slice(-400)) };
-}
-
-/** Repeats `attempt` until it returns a value. Rejects at the deadline. */
-export async function pollUntil<Value>(what: string, attempt: () => Promise<Value | undefined>): Promise<Value> {
-  const deadline = performance.now() + DEADLINE_MS;
-  let cause: unknown;
-  while (performance.now() < deadline) {
-    const value = await attempt().catch((error: unknown) => void (cause = error));
-    if (value !== undefined) return value;
-    await sleep(POLL_MS);
-  }
-  throw new Error(`timed out waiting for ${what}${cause instanceof Error ? `: ${cause.message}` : ''}`, { cause });
 }
 
 /** The text that has arrived on a connection. */

@@ -11,12 +11,13 @@ import { bindWithoutAccepting } from '@xylem/net/node-internals';
 import { Secret } from '@xylem/pki';
 import { requestSshCertificate, formatCaPin } from '@xylem/api';
 import { joinByIdToken } from '@xylem/api/workloads';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, WorkloadService, admin, workload } from '@xylem/wire/admin';
 import { parse, stringify } from 'yaml';
 import type { OwnerConditions, Policy } from '../oracle/state.ts';
 import { HOSTS } from '../oracle/world.ts';
 import type { Host, Place, Service as NodeService, Site } from '../oracle/world.ts';
-import { DEADLINE_MS, Transcript, awaitGreeting, pollUntil } from './channel.ts';
+import { DEADLINE_MS, Transcript, awaitGreeting } from './channel.ts';
 import type { Channel, Observation } from './channel.ts';
 import { DB_ADDRESS, LOOPBACK, Nodes, SUBNET, WEB_ADDRESS, freePort } from './nodes.ts';
 import { SiteOwner } from './owner.ts';
@@ -333,7 +334,9 @@ export class ModelDeployment {
       seen.channel?.close();
       return true;
     };
-    await Promise.all(sites.map((site) => pollUntil(`a change to reach ${site}`, () => reach(site))));
+    await Promise.all(
+      sites.map((site) => eventually(`a change to reach ${site}`, () => reach(site), { retryErrors: true })),
+    );
   }
 
   connectToRoot(): Socket {

@@ -1,11 +1,11 @@
 /** Reads the recordings on the root proxy's disk, by the format in the manual and without the product's reader. */
 import { existsSync, readFileSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
+import { eventually } from '@xylem/testkit/eventually';
 import { Decrypter, generateIdentity, identityToRecipient } from 'age-encryption';
 import * as z from 'zod';
 import type { RecordingKind } from '../oracle/steps.ts';
 import type { SshChannel } from '../oracle/world.ts';
-import { pollUntil } from './channel.ts';
 
 const fileHeader = z.object({
   xylem: z.object({ user: z.string(), login: z.string(), address: z.string(), partOf: z.string().optional() }),
@@ -122,10 +122,14 @@ export class Recordings {
   /** Waits until the recordings have every probe that was echoed. Rejects at the deadline. */
   async confirmEchoes(): Promise<void> {
     for (const { id, echoes, isEncrypted } of this.#terminals) {
-      const { hasPlainEvents } = await pollUntil(`recording ${id} to have ${echoes} echoes`, async () => {
-        const contents = await this.#read(id);
-        return new Set(contents.output.match(PROBE)).size >= echoes ? contents : undefined;
-      });
+      const { hasPlainEvents } = await eventually(
+        `recording ${id} to have ${echoes} echoes`,
+        async () => {
+          const contents = await this.#read(id);
+          return new Set(contents.output.match(PROBE)).size >= echoes ? contents : undefined;
+        },
+        { retryErrors: true },
+      );
       if (isEncrypted && hasPlainEvents) throw new Error(`recording ${id} began encrypted, and has plain output`);
     }
   }

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { CA_HANDOVERS_PATH, renewIdentity } from '@xylem/api';
 import { activeRoot, createCsr, decodeIdentity, encodeRecord, generatePrivateKey, identityKey } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { enrol, getEnrolmentAddresses, makeToken } from '../../testing/enrolment.ts';
 import { sendRaw } from '../../testing/raw-enrolment.ts';
@@ -30,7 +30,7 @@ async function rotate(at: BenchRegistry, steps: number): Promise<readonly string
   const { keyring, tls } = at.registry.authority;
   const step = admin.RotationStep.ROTATION_STEP_FORWARD;
   const { phase, leftBehind } = await at.call(AdminService.rotateAuthority, { step, force: true });
-  while (keyring.trust.phase !== phase || tls.current().ca !== keyring.issuer.ca) await sleep(10);
+  await eventually(() => keyring.trust.phase === phase && tls.current().ca === keyring.issuer.ca);
   return steps > 1 ? rotate(at, steps - 1) : leftBehind.map(({ outcome }) => outcome);
 }
 
@@ -154,8 +154,7 @@ test('a denied return stays denied after a restore, and an approved one waits ag
   const decide = async ({ registry }: BenchRegistry, name: string, decision: 'approved' | 'denied' | 'removed') => {
     const { returns } = registry.authority;
     const find = async () => (await returns.list()).find(({ identity }) => identity.endsWith(`/${name}`));
-    while ((await find()) === undefined) await sleep(10);
-    await returns.decide((await find()).id, decision, ACTOR);
+    await returns.decide((await eventually(name, find)).id, decision, ACTOR);
   };
   for (const ask of [asks[0], asks[2]]) await ask(r1);
   await decide(r1, 'before', 'denied');

@@ -5,7 +5,6 @@ import { appendFileSync, readFileSync, renameSync, writeFileSync } from 'node:fs
 import { join } from 'node:path';
 import { describe, it, test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { LocalWorkloadIssuer } from '@xylem/testkit';
 import { chainLine, findAuditLogs } from '@xylem/audit';
 import {
@@ -32,6 +31,7 @@ import {
   PUBLISH_PATH,
 } from '@xylem/api';
 import { API_KEY_LOGIN_PATH, WORKLOAD_LOGIN_PATH } from '@xylem/api/workloads';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, WorkloadService, admin, workload } from '@xylem/wire/admin';
 import { TOTP } from 'otpauth';
 import { decodeUser } from '../../users/user-record.ts';
@@ -307,7 +307,7 @@ for (const kind of STORES) {
       await proxy.welcome();
       proxy.beat(1_000);
       await proxy.acquire('berlin', 'connected');
-      while ((await listAgents(r3)).length === 0) await sleep(50);
+      await eventually(async () => (await listAgents(r3)).length > 0);
       const remove = async (agent: string) =>
         (await r3.call(AdminService.removeSite, { leaf: 'berlin', agent, checkOnly: false })).agents;
       assert.deepEqual([await remove(''), await remove('offline')], [['connected'], ['offline']]);

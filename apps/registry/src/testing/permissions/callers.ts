@@ -2,13 +2,13 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import type { GrpcChannel } from '@xylem/grpc';
 import { createCsr, generatePrivateKey, parseJoinToken, readIdentityDirectory, signRequest } from '@xylem/pki';
 import type { TlsMaterial } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, WorkloadService, admin } from '@xylem/wire/admin';
 import { createTempDir, startRegistryWithCa } from '../world.ts';
-import { callOnce, DEADLINE_MS, RegistryWire } from './wire.ts';
+import { callOnce, RegistryWire } from './wire.ts';
 
 export const PASSWORD = 'correct horse battery';
 /** Older than the 15 minutes for which a login counts as recent. */
@@ -128,8 +128,6 @@ export async function openPermissionBench(t: TestContext): Promise<PermissionBen
   await callOnce(local, AdminService.putUser, disable);
   await callOnce(local, AdminService.removeUser, { name: removed.name });
   // The registry checks callers against its mirror of the store, which learns of changes in order.
-  const signal = AbortSignal.timeout(DEADLINE_MS);
-  while ((await wire.json('/v1/logins', { accessToken: removed.accessToken })).status === 200)
-    await delay(10, undefined, { signal });
+  await eventually(async () => (await wire.json('/v1/logins', { accessToken: removed.accessToken })).status !== 200);
   return { wire, ports: registry, callers, local, proxy: wire.channel(proxy.tls, 'direct') };
 }

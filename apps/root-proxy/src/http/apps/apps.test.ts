@@ -6,10 +6,11 @@ import type { IncomingMessage, OutgoingHttpHeaders } from 'node:http';
 import type { Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { after, before, describe, test } from 'node:test';
+import { eventually } from '@xylem/testkit/eventually';
 import { createRemoteJWKSet, jwtVerify } from 'jose';
 import { WebSocket, WebSocketServer } from 'ws';
 import { RawClient } from '../../testing/raw-client.ts';
-import { claimedBy, eventually, World } from '../../testing/world.ts';
+import { claimedBy, World } from '../../testing/world.ts';
 import type { WorldProxy } from '../../testing/world.ts';
 
 const DEADLINE_MS = 10_000;

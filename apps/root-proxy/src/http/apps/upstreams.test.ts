@@ -13,9 +13,10 @@ import * as grpc from '@grpc/grpc-js';
 import { GrpcChannel } from '@xylem/grpc';
 import { fakeClockEnvironment, freeAddress } from '@xylem/testkit';
 import type { TlsMaterial } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService } from '@xylem/wire/admin';
 import { Credentials, DOMAIN } from '../../testing/credentials.ts';
-import { claimedBy, eventually, World } from '../../testing/world.ts';
+import { claimedBy, World } from '../../testing/world.ts';
 import type { WorldProxy } from '../../testing/world.ts';
 
 const DEADLINE_MS = 20_000;
@@ -72,7 +73,7 @@ async function setApps(changes: Record<string, unknown>): Promise<void> {
   const request = { yaml, expectedVersion: BigInt(version), checkOnly: false };
   const { problems } = await channel.unary(AdminService.setPolicy, request, DEADLINE_MS).finally(() => channel.close());
   assert.deepEqual(problems, []);
-  await eventually('the policy is active', () => proxy.status().policyVersion === version + 1, DEADLINE_MS);
+  await eventually('the policy is active', () => proxy.status().policyVersion === version + 1);
 }
 
 async function get(
@@ -207,7 +208,7 @@ before(async () => {
   await startGrpcNode();
   proxy = await world.proxy('p1');
   await world.agent('berlin', 'a1');
-  await eventually('the root proxy is claimed', () => claimedBy(proxy, 'a1'), DEADLINE_MS);
+  await eventually('the root proxy is claimed', () => claimedBy(proxy, 'a1'));
 });
 after(async () => {
   grpcServer.forceShutdown();
@@ -283,7 +284,7 @@ describe('each cause of a 502 has its own message and log line', { timeout: 120_
   test('unreachable, and tunnel-lost while a request is waiting', async () => {
     world.nodes.set('nowhere', 'nowhere.invalid:80');
     const agent = await world.agent('tokyo', 't1', { resolve: () => Promise.resolve([]) });
-    await eventually('the root proxy is claimed', () => claimedBy(proxy, 't1'), DEADLINE_MS);
+    await eventually('the root proxy is claimed', () => claimedBy(proxy, 't1'));
     await assertBadGateway('nowhere', 'unreachable', /DNS lookup[^]*Check that the node is up/);
     const arrived = Promise.all([
       once(silent, 'connection').then(([socket]) => once(socket, 'data')),
@@ -472,7 +473,7 @@ describe('trust on first use', { timeout: 120_000 }, () => {
     await world.registry?.kill();
     await world.startRegistry();
     proxy = await world.proxy('p2');
-    await eventually('the new root proxy is claimed', () => claimedBy(proxy, 'a1'), 3 * DEADLINE_MS);
+    await eventually('the new root proxy is claimed', () => claimedBy(proxy, 'a1'), { timeoutMs: 3 * DEADLINE_MS });
     await assertBadGateway('first', 'certificate-changed', changed);
 
     await setApps({ 'first.apps.example': { upstream: 'https://secure.berlin:80', pin: fingerprintOf(second) } });

@@ -2,9 +2,10 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { after, before, test } from 'node:test';
 import { connect as tlsConnect } from 'node:tls';
+import { eventually, PROMPTLY } from '@xylem/testkit/eventually';
 import { DOMAIN } from '../../testing/credentials.ts';
 import { RawClient } from '../../testing/raw-client.ts';
-import { claimedBy, connectThrough, eventually, World } from '../../testing/world.ts';
+import { claimedBy, connectThrough, World } from '../../testing/world.ts';
 import type { WorldProxy } from '../../testing/world.ts';
 
 let world: World;
@@ -102,5 +103,5 @@ test('releases the connection when the user disconnects', async () => {
   const { client } = await connectThrough(proxy, 'web.berlin:80');
   await eventually('the connection is open', () => proxy.status().dials.openConnections > 0);
   client.socket.resetAndDestroy();
-  await eventually('the connection is closed', () => proxy.status().dials.openConnections === 0);
+  await eventually('the connection is closed', () => proxy.status().dials.openConnections === 0, PROMPTLY);
 });

@@ -7,17 +7,17 @@ import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { gunzipSync, gzipSync } from 'node:zlib';
 import { GrpcChannel } from '@xylem/grpc';
 import { ExecutableCatalog } from '@xylem/service/executables';
 import { VERSION } from '@xylem/service/version';
 import { fakeExecutable } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { admin, AdminService } from '@xylem/wire/admin';
 import { DOMAIN } from '../../testing/credentials.ts';
 import { sendErrorResponse } from '@xylem/proxy/http/respond';
 import { BinaryDownload, openDownloadCatalog } from './binary-download.ts';
-import { World, eventually } from '../../testing/world.ts';
+import { World } from '../../testing/world.ts';
 
 const HOLDER = { user: 'alice', issuedAtMs: Date.now(), notAfterMs: Date.now() + 3_600_000 };
 const directory = mkdtempSync(join(tmpdir(), 'xylem-downloads-'));
@@ -127,6 +127,5 @@ test('A111: a download link stops working when its user, signed in or invited, i
   const disabled = admin.PutUserRequest.fromPartial({ name: 'alice', disabled: true, replace: true });
   await channel.unary(AdminService.putUser, disabled, 20_000);
   await channel.unary(AdminService.removeUser, { name: 'carol' }, 20_000);
-  for (const deadline = performance.now() + 20_000; (await readStatuses()) !== '404,404,200'; await sleep(25))
-    assert.ok(performance.now() < deadline, await readStatuses());
+  await eventually(readStatuses, /^404,404,200$/, { timeoutMs: 20_000 });
 });

@@ -3,10 +3,11 @@ import { generateKeyPairSync } from 'node:crypto';
 import { once } from 'node:events';
 import { request as httpRequest } from 'node:http';
 import { afterEach, beforeEach, test } from 'node:test';
+import { eventually, PROMPTLY } from '@xylem/testkit/eventually';
 import { AdminService } from '@xylem/wire/admin';
 import ssh2 from 'ssh2';
 import { WebSocket } from 'ws';
-import { claimedBy, eventually, World } from '../../testing/world.ts';
+import { claimedBy, World } from '../../testing/world.ts';
 import type { WorldProxy } from '../../testing/world.ts';
 
 /** Tests that malicious browsers and nodes cannot harm a root proxy through the web UI's terminals and file browser. */
@@ -74,7 +75,7 @@ test('terminals that a user opens concurrently count against the limit', LIMIT, 
 
 test('the connection to a node without SFTP is closed', LIMIT, async () => {
   assert.equal((await logIn()).status, 409);
-  await eventually('the connection to the node has ended', () => p1.status().dials.openConnections === 0);
+  await eventually('the connection to the node has ended', () => p1.status().dials.openConnections === 0, PROMPTLY);
 });
 
 test('A43: file names that exceed the file system limit are omitted', LIMIT, async () => {

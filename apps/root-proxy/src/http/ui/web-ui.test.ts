@@ -6,10 +6,11 @@ import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { after, before, describe, test } from 'node:test';
+import { eventually, PROMPTLY } from '@xylem/testkit/eventually';
 import { AccessService } from '@xylem/wire/access';
 import type { access } from '@xylem/wire/access';
 import { WebSocket } from 'ws';
-import { claimedBy, eventually, World } from '../../testing/world.ts';
+import { claimedBy, World } from '../../testing/world.ts';
 import type { WorldProxy } from '../../testing/world.ts';
 
 const DEADLINE_MS = 10_000;
@@ -225,7 +226,7 @@ describe('the web UI', { timeout: 60_000 }, () => {
     for (let asked = 0; asked < 30; asked += 1) {
       assert.equal((await browser.ask('GET', '/at/p2/api/session')).status, 401);
     }
-    await eventually('their ends', () => sockets() < earlier + 30);
+    await eventually('their ends', () => sockets() < earlier + 30, PROMPTLY);
   });
 
   test('A38: rate limits unauthenticated sign-in attempts before they reach a registry', async () => {

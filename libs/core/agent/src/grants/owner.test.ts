@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { after, test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { STANDBY_CONNECTION } from '@xylem/connection';
 import { LOGIN_NAMESPACE, formatSignedLogin } from '@xylem/pki/signers';
 import { SshKeys } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { GrantBench } from '../testing/grants.ts';
 
 const keys = new SshKeys();
@@ -107,7 +107,7 @@ test("A239: a lock covers the host's addresses and other nodes", async () => {
     assert.equal(await dial(name, signed()), 'granted');
   }
   assert.deepEqual([await dial('db'), await dial('10-0-0-6')], ['granted', 'granted']);
-  while (cut.some(({ length }) => length === 0)) await delay(10);
+  await eventually(() => cut.every(({ length }) => length > 0));
   assert.deepEqual(kept, [[], []]);
   assert.deepEqual(['twin', 'socket', 'db'].map(bench.owner.describeNodes()), ['locked', 'locked', undefined]);
 });

@@ -3,9 +3,9 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { Bucket } from '@xylem/net/s3';
 import { S3Mock } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import type { Log } from '../telemetry/log.ts';
 import { createMetrics } from '../telemetry/metrics.ts';
 import { BucketStorage, openBucketStorage } from './bucket-storage.ts';
@@ -18,10 +18,6 @@ function recordTelemetry() {
   const events: string[] = [];
   const record = (event: string): void => void events.push(event);
   return { events, metrics: createMetrics({}), log: { info: record, error: record } as Log };
-}
-
-async function until(condition: () => boolean): Promise<void> {
-  while (!condition()) await delay(10);
 }
 
 test('settings take precedence over the AWS variables', () => {
@@ -71,12 +67,12 @@ for (const [name, fault, cause] of [
     const storage = new BucketStorage(bucket, { service: 'root-proxy', instance: 'p1', path: '' }, 10, telemetry);
     let content = 'first';
     storage.upload('recordings', { flush: () => bucket.put('data', Buffer.from(content)), pendingBytes: () => 5 });
-    await until(() => storage.problems().length > 0);
+    await eventually(() => storage.problems().length > 0);
     assert.match(storage.problems()[0]?.detail ?? '', cause);
     assert.match(telemetry.metrics.render(), /^xylem_storage_healthy 0$/m);
     assert.match(telemetry.metrics.render(), /^xylem_storage_pending_bytes{kind="recordings"} 5$/m);
     mock.fault = undefined;
-    await until(() => storage.problems().length === 0);
+    await eventually(() => storage.problems().length === 0);
     assert.deepEqual([...new Set(telemetry.events)], ['storage.failed', 'storage.recovered']);
     storage.reportLoss('recordings', 'a recording was deleted');
     assert.match(storage.problems()[0]?.detail ?? '', /^a recording was deleted/);
@@ -94,7 +90,7 @@ test('the health check passes after a restart on a bucket that forbids overwriti
   mock.objects.set('health/root-proxy_p1', Buffer.from('2026-03-01T00:00:00.000Z\n'));
   const source = { service: 'root-proxy', instance: 'p1', path: '' };
   const storage = new BucketStorage(new Bucket(mock.options), source, 10, recordTelemetry());
-  await until(() => mock.objects.size === 2 || storage.problems().length > 0);
+  await eventually(() => mock.objects.size === 2 || storage.problems().length > 0);
   await storage.close();
   assert.deepEqual(storage.problems(), []);
 });

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { setTimeout as wait } from 'node:timers/promises';
+import { eventually } from '@xylem/testkit/eventually';
 import type { StoreOutcome } from '../types.ts';
 import type { MvccChange } from '../mvcc/store.ts';
 import { EmbeddedEngine } from './engine.ts';
@@ -61,7 +61,7 @@ test('a reader sees only committed data', async () => {
     assert.equal(engine.durableRevision, BigInt(file.commits.flat().length) + 1n);
   });
   await put(engine, 'a');
-  while (seen.at(-1) !== 3n) await wait(1);
+  await eventually(() => seen.at(-1) === 3n);
   engine.close();
 });
 
@@ -73,12 +73,10 @@ test('operations fail while the file is unwritable, and memory and file agree af
   assert.equal((await put(engine, 'unknown')).status, 'unknown');
   assert.equal((await put(engine, 'refused')).status, 'failed');
   file.failing = false;
-  const deadline = performance.now() + 5_000;
-  let after = await put(engine, 'after');
-  while (after.status !== 'done' && performance.now() < deadline) {
-    await wait(20);
-    after = await put(engine, 'after');
-  }
+  const after = await eventually(
+    () => put(engine, 'after'),
+    ({ status }) => status === 'done',
+  );
   assert.equal(revisionOf(after), 4n);
   assert.equal(file.commits.flat().length, 3);
   engine.close();

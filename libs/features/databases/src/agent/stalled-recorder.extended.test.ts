@@ -9,6 +9,7 @@ import { databaseSchema, toDatabaseNode } from '@xylem/agent/config-keys/databas
 import { createAuthority, GrantBench } from '@xylem/agent/testing/grants';
 import { Journal, Recorder } from '@xylem/recordings';
 import { startPostgresServer } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { openDatabaseEngine } from './engine.ts';
 import { DatabaseRecordings } from './recordings.ts';
 import { ClientSession } from './session.ts';
@@ -69,7 +70,7 @@ test('a session waits for a stalled recorder, and is closed if the stall lasts',
   const isPaused = (): boolean => recorder?.needsDrain === true;
 
   const inserting = insert(4, 600_000);
-  while (!isPaused()) await delay(100, undefined, { signal: t.signal });
+  await eventually(isPaused, { timeoutMs: 120_000 });
   await delay(2_000);
   assert.equal(await listInserted(), '');
   isStalled = false;

@@ -5,9 +5,9 @@ import { connect as connectSocket } from 'node:net';
 import { Readable } from 'node:stream';
 import { after, before, describe, test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { freeAddress, startMysql } from '@xylem/testkit';
 import type { MysqlServer } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import type { Connection } from 'mysql2/promise';
 import { PacketChannel } from './channel.ts';
 import { Capability, encodeLogin } from './handshake.ts';
@@ -26,9 +26,9 @@ function start(t: TestContext, options: Partial<WorldOptions> = {}, roles = ['wr
   return startWorld(t, server, { account: { name: unique(), user: "o'hara\\é", roles }, ...options });
 }
 
-async function waitForCount(t: TestContext, condition: string, count: number): Promise<void> {
+async function waitForCount(condition: string, count: number): Promise<void> {
   const sql = `SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE ${condition}`;
-  while ((await server.sql(sql)) !== String(count)) await delay(50, undefined, { signal: t.signal });
+  await eventually(async () => (await server.sql(sql)) === String(count));
 }
 
 async function setGlobal(t: TestContext, name: string, value: number): Promise<void> {
@@ -128,7 +128,7 @@ function testEndOfAccess(flavor: Flavor): void {
     await direct.query(flavor === 'mysql' ? "SET PASSWORD = 'mine'" : "SET PASSWORD = PASSWORD('mine')");
     await assert.rejects(connectDirectly(), /locked/);
     await world.engine.disableAccount((await findAccount(world)) ?? assert.fail(), 'ended');
-    await waitForCount(t, `USER = '${name}'`, 0);
+    await waitForCount(`USER = '${name}'`, 0);
     assert.equal(await findAccount(world), undefined);
     assert.equal(await server.sql(`SELECT * FROM shop.${name}`), '7');
     assert.deepEqual(world.changes, ['created', 'disabled']);
@@ -140,8 +140,9 @@ function testEndOfAccess(flavor: Flavor): void {
   test('locks an account when its time is up, and when the agent stops', async (t) => {
     const expiring = await start(t, { untilMs: Date.now() + 2_000 });
     await expiring.connect();
-    while (!(await server.sql(`SHOW CREATE USER ${expiring.account.name}`)).includes('ACCOUNT LOCK'))
-      await delay(200, undefined, { signal: t.signal });
+    await eventually(async () =>
+      (await server.sql(`SHOW CREATE USER ${expiring.account.name}`)).includes('ACCOUNT LOCK'),
+    );
     const stopping = await start(t);
     const connectDirectly = await setOwnPassword(stopping, flavor);
     await stopping.engine.close();
@@ -161,9 +162,9 @@ function testEndOfAccess(flavor: Flavor): void {
     assert.equal(await server.sql("SELECT COUNT(*) FROM mysql.user WHERE User LIKE 'xylem_check%'"), '0');
     const client = await connect();
     const stopped = assert.rejects(client.query('DO BENCHMARK(1e12, RAND())'), /access was revoked/);
-    await waitForCount(t, `ID = ${client.threadId} AND INFO LIKE 'DO %'`, 1);
+    await waitForCount(`ID = ${client.threadId} AND INFO LIKE 'DO %'`, 1);
     await Promise.all([revoke(), stopped]);
-    await waitForCount(t, `ID = ${client.threadId}`, 0);
+    await waitForCount(`ID = ${client.threadId}`, 0);
   });
 
   test("refuses to cancel another user's query", async (t) => {
@@ -191,21 +192,19 @@ function testRevocation(flavor: Flavor): void {
       const [definer] = (await server.sql(`SELECT DEFINER ${event}`)).split('@');
       await server.sql(`SET GLOBAL event_scheduler = ON;
         ALTER DEFINER = ${definer} EVENT shop.${name}_${number} ON SCHEDULE AT NOW() + INTERVAL 1 SECOND`);
-      while ((await server.sql(`SELECT 1 ${event} AND LAST_EXECUTED IS NULL`)) !== '')
-        await delay(100, undefined, { signal: t.signal });
-      await waitForCount(t, "COMMAND = 'Connect'", 0);
+      await eventually(async () => (await server.sql(`SELECT 1 ${event} AND LAST_EXECUTED IS NULL`)) === '');
+      await waitForCount("COMMAND = 'Connect'", 0);
       return server.sql(`SELECT n FROM shop.${name}_runs`);
     };
     const uses = [`SELECT * FROM shop.${name}`, `CALL shop.${name}()`];
     await client.end();
-    await waitForCount(t, `USER = '${name}'`, 0);
+    await waitForCount(`USER = '${name}'`, 0);
     await world.engine.disableAccount((await findAccount(world)) ?? assert.fail(), 'unused');
     const locked = (await findAccount(world)) ?? assert.fail();
     assert.partialDeepStrictEqual(locked, { isEnabled: false, hasSessions: false });
     for (const use of uses) assert.equal(await server.sql(use), '3');
     await runEvent(1);
-    while ((await server.sql(`SELECT n FROM shop.${name}_runs`)) !== '1')
-      await delay(100, undefined, { signal: t.signal });
+    await eventually(async () => (await server.sql(`SELECT n FROM shop.${name}_runs`)) === '1');
     for (let round = 0; round < 2; round++) await world.engine.disableAccount(locked, 'ended');
     for (const use of uses) await assert.rejects(server.sql(use), /ERROR (1356|1370|1142)/);
     assert.equal(await runEvent(2), '1');
@@ -226,7 +225,7 @@ function testRevocation(flavor: Flavor): void {
     await world.connect();
     await server.sql(`REVOKE ${role} FROM xylem`);
     await assert.rejects(world.engine.disableAccount(account, 'ended'), /Access denied/);
-    await waitForCount(t, `USER = '${account.name}'`, 0);
+    await waitForCount(`USER = '${account.name}'`, 0);
     assert.equal((await findAccount(world))?.isEnabled, false);
     await server.sql(`DROP ROLE ${role}`);
     await world.engine.disableAccount(account, 'ended');
@@ -287,11 +286,11 @@ function testCancellation(): void {
     const id = Number(await rows(client, 'SELECT CONNECTION_ID()'));
     assert.notEqual(id, client.threadId);
     const stopped = assert.rejects(client.query('SELECT * FROM orders WHERE SLEEP(600)'), { errno: 1317 });
-    await waitForCount(t, `ID = ${id} AND STATE = 'User sleep'`, 1);
+    await waitForCount(`ID = ${id} AND STATE = 'User sleep'`, 1);
     await Promise.all([other.query(`KILL QUERY ${client.threadId}`), stopped]);
     await client.ping();
     await other.query(`KILL ${client.threadId}`);
-    await waitForCount(t, `ID = ${id}`, 0);
+    await waitForCount(`ID = ${id}`, 0);
   });
 }
 

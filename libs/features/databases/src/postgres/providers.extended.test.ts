@@ -5,10 +5,11 @@ import { connect, createServer } from 'node:net';
 import { after, before, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { startPgBouncer, startPostgresServer } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { encodeMessage } from './messages.ts';
 import { encodePostgresRefusal } from './refusal.ts';
 import { query } from './testing/client-messages.ts';
-import { Gateway, openSocket, until } from './testing/gateway.ts';
+import { Gateway, openSocket } from './testing/gateway.ts';
 
 let server;
 before(
@@ -60,7 +61,7 @@ for (const mode of ['session', 'transaction'])
     const address = { host: '127.0.0.1', port: pooler.port };
     await assertLifecycle(open(t, address), `in_${mode}`);
     const sleepers = (count) =>
-      until(
+      eventually(
         async () => (await server.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'")) === count,
       );
     const client = await open(t, address, { isFixedAccount: true }).logIn();

@@ -4,13 +4,14 @@ import { text } from 'node:stream/consumers';
 import { after, afterEach, before, describe, it } from 'node:test';
 import { startPostgresServer } from '@xylem/testkit';
 import type { PostgresServer } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { Client } from 'pg';
 import { DatabaseError } from '../types.ts';
 import type { DatabaseServer } from '../types.ts';
 import { CANCEL_REQUEST, encodeMessage } from './messages.ts';
 import { ScramExchange } from './scram.ts';
 import { SYNC, execute, parse, query, run, startup } from './testing/client-messages.ts';
-import { Gateway, openSocket, until } from './testing/gateway.ts';
+import { Gateway, openSocket } from './testing/gateway.ts';
 import { testRecording } from './testing/recording-cases.ts';
 
 const HBA = [
@@ -36,7 +37,7 @@ const fixed = (user: string, password = 'secret') => ({
   isFixedAccount: true,
 });
 const untilSleeping = (count: number) =>
-  until(
+  eventually(
     async () =>
       (await server.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'")) === String(count),
   );
@@ -192,7 +193,7 @@ function testRevocation(): void {
     await temporary.ask(`CREATE VIEW lent AS TABLE orders; GRANT ALL ON lent TO lasting_1;
       CREATE FUNCTION lend() RETURNS void SECURITY DEFINER LANGUAGE sql AS 'UPDATE orders SET id = id'`);
     await temporary.finish();
-    await until(async () => !(await findAccount(gateway, 'brief')).hasSessions);
+    await eventually(async () => !(await findAccount(gateway, 'brief')).hasSessions);
     const writes = ['UPDATE lent SET id = id', 'SELECT lend()'];
     await gateway.engine.disableAccount(await findAccount(gateway, 'brief'), 'unused');
     for (const sql of writes) await permanent.ask(sql);

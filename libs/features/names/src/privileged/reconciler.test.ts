@@ -11,9 +11,9 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { Connection, SocketEndpoint } from '@xylem/connection';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { eventually } from '@xylem/testkit/eventually';
 import { connectToHelper, helperEndpoint } from '../protocol/control-connection.ts';
 import { NameClient } from '../client/name-client.ts';
 import { MAX_LISTED_NAMES, sendMessage } from '../protocol/messages.ts';
@@ -73,7 +73,7 @@ async function start(t: TestContext) {
   });
   resolver.setServers([`127.0.0.1:${dns.address().port}`]);
   client.update([createSession(directory, port)]);
-  while (client.status().state !== 'active') await delay(5, undefined, { signal: t.signal });
+  await eventually(() => client.status().state === 'active');
   const request = async (name: string, headers = {}): Promise<string> => {
     const [host] = await resolver.resolve4(name);
     const [response] = await once(get({ host, port, agent, headers: { host: name, ...headers } }), 'response');
@@ -124,7 +124,7 @@ test("flushes the system's cache once when a refused name becomes available", as
   await helper.reconcile();
   assert.equal(seen.flushes, 0);
   client.update([createSession(directory, port, ['late.berlin'])]);
-  while (seen.flushes === 0) await delay(5, undefined, { signal: t.signal });
+  await eventually(() => seen.flushes !== 0);
   assert.equal((await resolver.resolve4(late)).length, 1);
   await helper.reconcile();
   assert.equal(seen.flushes, 1);
@@ -137,7 +137,7 @@ test('withholds a name while another program listens on its port', async (t) => 
   await assert.rejects(request(WEB), { code: 'ENOTFOUND' });
   t.after(() => other.close());
   await helper.reconcile();
-  while (!/withheld.*EADDRINUSE/.test(client.status().detail)) await delay(5, undefined, { signal: t.signal });
+  await eventually(() => /withheld.*EADDRINUSE/.test(client.status().detail));
   assert.equal(seen.flushes, 0);
   await once(other.close(), 'close');
   await helper.reconcile();

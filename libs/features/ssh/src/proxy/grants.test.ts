@@ -6,10 +6,11 @@ import type { AddressInfo } from 'node:net';
 import { after, before, describe, test } from 'node:test';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { WebSocket } from 'ws';
 import { NodeSshClient } from './node-ssh.ts';
 import { runScript, SSH_ACCOUNT, SshDeployment } from './testing/ssh-deployment.ts';
-import { connectThrough, eventually } from '@xylem/root-proxy/testing/world';
+import { connectThrough } from '@xylem/root-proxy/testing/world';
 
 const OPEN = `{ name: open, allow: [everyone], leaves: [berlin], nodes: ['*'], logins: [${SSH_ACCOUNT}, other] }`;
 const WITHOUT_ACCOUNT = OPEN.replace(`${SSH_ACCOUNT}, `, '');
@@ -64,7 +65,7 @@ describe('grants', { timeout: 120_000 }, () => {
     socket.on('open', () => send({ kind: 'start', login: SSH_ACCOUNT, columns: 80, rows: 24 }));
     socket.on('message', (data: Buffer, isBinary) => isBinary || messages.push(JSON.parse(data.toString())));
     const receive = (kinds: string, key = 'kind') =>
-      eventually(kinds, () => messages.find((one) => kinds.includes(one['kind'] ?? '') && one[key]), 30_000);
+      eventually(kinds, () => messages.find((one) => kinds.includes(one['kind'] ?? '') && one[key]));
     return { send, receive, messages };
   }
 

@@ -7,7 +7,6 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { requestRecordedSshCertificate } from '@xylem/api';
 import type { Target } from '@xylem/base';
@@ -15,19 +14,18 @@ import { PreambleEndpoint, ResumableEndpoint } from '@xylem/connection';
 import { isRecordingTicket } from '@xylem/pki';
 import type { Identity } from '@xylem/pki';
 import { SegmentsRefusedError } from '@xylem/recordings';
+import { eventually } from '@xylem/testkit/eventually';
 import type { Client, ClientChannel } from 'ssh2';
 import { RecordingIntake } from '@xylem/recordings/proxy';
 import { DOMAIN } from '@xylem/root-proxy/testing/credentials';
 import { attachStream, RecordedSite } from './testing/recorded-site.ts';
 import { ScriptedAgent } from '@xylem/root-proxy/testing/scripted-agent';
 import { SSH_ACCOUNT } from './testing/ssh-deployment.ts';
-import { eventually } from '@xylem/root-proxy/testing/world';
 
 const WEB = { leaf: 'berlin', node: 'web', port: 22 };
 const OTHER_PORT = { ...WEB, port: 2_222 };
 const RECORDED = { name: 'recorded', record: ['everyone'], nodes: ['web'] };
 const MIB = 1_048_576;
-const DEADLINE_MS = 30_000;
 
 let site: RecordedSite;
 let address: Target;
@@ -56,7 +54,7 @@ async function assertRecorded(client: Client, word: string): Promise<void> {
   assert.match(await run(client, `echo ${word}-$((6 * 7))`), new RegExp(output));
   const directory = join(site.world.tempDir, 'recordings-p1');
   const hasOutput = (file: string) => file.endsWith('.cast') && readFileSync(join(directory, file)).includes(output);
-  await eventually(`a recording has ${output}`, () => readdirSync(directory).some(hasOutput), DEADLINE_MS);
+  await eventually(`a recording has ${output}`, () => readdirSync(directory).some(hasOutput));
 }
 
 async function assertRefused(t: TestContext, target: Target): Promise<void> {
@@ -134,7 +132,7 @@ test('a certificate opens no server that a rule restricts by its address or anot
   const www = { ...WEB, node: 'www' };
   // The agent's report of its addresses takes some seconds to reach the registry.
   await site.setRules(t, { ...deny, networks: ['240.0.0.0/24'] });
-  while (isRecordingTicket((await site.certify(WEB)).certificate)) await sleep(100, undefined, { signal: t.signal });
+  await eventually(async () => !isRecordingTicket((await site.certify(WEB)).certificate));
   for (const target of [WEB, www, address]) await site.logInDirectly(t, target);
   for (const [rule, target] of [
     [{ ...record, networks: [`127.0.0.0/24:${site.realPort}`] }, WEB],
@@ -176,7 +174,7 @@ test('a login that the node refuses is audited with the session whose recording 
   await assert.rejects(site.logIn(t, WEB));
   const expected = [/user\.ssh-refused/, /"session":"\w+"/, /failed for the account \S+ Check .*xylem ssh-authority/];
   const isRefusal = (line: object): boolean => expected.every((part) => part.test(JSON.stringify(line)));
-  await eventually('the refusal is audited', () => site.proxy.log.some(isRefusal), DEADLINE_MS);
+  await eventually('the refusal is audited', () => site.proxy.log.some(isRefusal));
 });
 
 test("A176: only an agent of the node's site exchanges a user's certificate, for that node and an allowed account", async (t) => {
@@ -233,7 +231,7 @@ test('A179: a session pauses while its recording is not stored, and closes when 
   t.mock.method(RecordingIntake.prototype, 'append', () => stall.promise);
   let bytes = 0;
   channel.on('data', (chunk: Buffer) => (bytes += chunk.length)).write('\n');
-  await eventually('output that is not stored', () => bytes > 2_048, DEADLINE_MS);
+  await eventually('output that is not stored', () => bytes > 2_048);
   // Another login takes many round trips, during which a session that did not pause would print much more.
   await site.logIn(t, WEB);
   stall.reject(new SegmentsRefusedError('disk full'));

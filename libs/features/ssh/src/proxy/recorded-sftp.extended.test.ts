@@ -10,9 +10,9 @@ import { after, before, test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { promisify } from 'node:util';
 import { installDebianPackages } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { RecordedSite } from './testing/recorded-site.ts';
 import { SSH_ACCOUNT, SSH_POLICY, SshDeployment } from './testing/ssh-deployment.ts';
-import { eventually } from '@xylem/root-proxy/testing/world';
 
 const LIMIT = { timeout: 900_000 };
 const WEB = { leaf: 'berlin', node: 'web', port: 22 };
@@ -111,7 +111,7 @@ async function assertRecorded(tempDir: string, line: RegExp, count: number): Pro
   const stored = join(tempDir, 'recordings-p1');
   const read = (name: string) => (name.endsWith('.cast') ? readFileSync(join(stored, name), 'utf8') : '');
   const isComplete = () => readdirSync(stored).map(read).join('').match(line)?.length === count;
-  await eventually(`the recording has ${line} ${count} times`, isComplete, 30_000);
+  await eventually(`the recording has ${line} ${count} times`, isComplete);
 }
 
 for (const [task, amount, line, count] of [

@@ -11,9 +11,9 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Recorder } from '@xylem/recordings';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { WebSocket } from 'ws';
 import { runScript, SSH_ACCOUNT, SSH_POLICY, SshDeployment } from './testing/ssh-deployment.ts';
-import { eventually } from '@xylem/root-proxy/testing/world';
 
 const POLICY = `${SSH_POLICY}  - { name: watched, record: [everyone], leaves: ['*'], nodes: ['*:80'] }\n`;
 /** Twice the buffer, and within the user's quota. */
@@ -54,7 +54,7 @@ async function assertRecordedWhole(t: TestContext, runShell: () => Promise<unkno
     await this.writeFile(data);
   });
   await runShell();
-  await eventually('the recording is complete', () => countRecordedBytes() >= OUTPUT_BYTES, 20_000);
+  await eventually('the recording is complete', () => countRecordedBytes() >= OUTPUT_BYTES);
   assert.ok(mostWaiting < MAX_WAITING_BYTES, `${mostWaiting} bytes waited for the disk`);
 }
 
@@ -74,7 +74,7 @@ test('a terminal in the web UI waits for a slow disk', (t) =>
     });
     await once(socket, 'open');
     socket.send(JSON.stringify({ kind: 'start', login: SSH_ACCOUNT, columns: 80, rows: 24 }));
-    await eventually('a prompt', () => isPrompted, 20_000);
+    await eventually('a prompt', () => isPrompted);
     socket.send(Buffer.from(`${COMMAND}; exit\n`));
     await once(socket, 'close');
   }));

@@ -5,8 +5,8 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, describe, it } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
+import { eventually } from '@xylem/testkit/eventually';
 import { Service } from './service.ts';
 import type { LogLine } from './service.ts';
 
@@ -23,14 +23,6 @@ function isRunning(pid: number): boolean {
   }
   const [state] = readFileSync(`/proc/${pid}/stat`, 'latin1').split(') ').at(-1) ?? '';
   return state !== 'Z';
-}
-
-async function until(condition: () => boolean): Promise<void> {
-  const deadline = performance.now() + 10_000;
-  while (!condition()) {
-    assert.ok(performance.now() < deadline, 'timed out after 10 s');
-    await delay(10);
-  }
 }
 
 describe('service', LIMIT, () => {
@@ -50,7 +42,7 @@ describe('service', LIMIT, () => {
     const [structured] = lines.filter(({ event }) => event !== '');
     assert.deepEqual(structured, { service: 'a1', event: 'claim.granted', level: 'info', fields: { proxy: 'p1' } });
     assert.match(service.failure('ended:').message, /^a1 ended:\n(?: {2}a1 \| .*\n)*? {2}a1 \| (?:oops|\{.*)$/);
-    await until(() => readFileSync(logFile, 'utf8').includes('oops'));
+    await eventually(() => readFileSync(logFile, 'utf8').includes('oops'));
   });
 
   it('reports when a program cannot be started', async () => {
@@ -72,6 +64,6 @@ describe('service', LIMIT, () => {
     const [, guard = 0, sleeper = 0] = (/^(\d+) pid (\d+)/.exec(String(chunk)) ?? []).map(Number);
     assert.ok(isRunning(guard) && isRunning(sleeper));
     parent.kill('SIGKILL');
-    await until(() => !isRunning(guard) && !isRunning(sleeper));
+    await eventually(() => !isRunning(guard) && !isRunning(sleeper));
   });
 });

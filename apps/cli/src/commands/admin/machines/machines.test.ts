@@ -9,8 +9,8 @@ import type { EnrolmentError } from '@xylem/api';
 import { parseJoinToken } from '@xylem/pki';
 import { VERSION } from '@xylem/service/version';
 import { freeAddress } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { runCommand, startXylem } from '../../../testing/run.ts';
-import { pollUntilTrue } from '../../../testing/services.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'xylem-machines-'));
 const stops: (() => Promise<unknown>)[] = [];
@@ -64,12 +64,12 @@ before(async () => {
   const user = ['--user', 'alice', '--password-file', join(directory, 'password')];
   const address = ['--address', '127.0.0.1', '--port', String(port)];
   const server = start(['server', '--dir', join(directory, 'server'), ...address, ...user, '--site', 'first']);
-  await pollUntilTrue(() => server().includes('more machines'), server);
+  await eventually(() => server().includes('more machines'), { describe: server });
   const token = await succeed('tokens', 'add', '--site', 'berlin', '--label', 'env=prod');
   const agent = start(['join', '--name', 'a1', '--dir', join(directory, 'a1'), '--node', 'web:80=127.0.0.1:9'], token);
   const shared = await succeed('tokens', 'add', '--uses', '2', '--site', 'tokyo', '--shared');
   for (const name of ['t1', 't2']) await joinDevice(name, shared);
-  await pollUntilTrue(async () => (await json('ls')).machines[0]?.nodes.length === 1, agent);
+  await eventually(async () => (await json('ls')).machines[0]?.nodes.length === 1, { describe: agent });
 });
 
 after(async () => {
@@ -101,10 +101,7 @@ describe('xylem machines', () => {
   });
 
   it('shows one machine, named by its site if it is the only one', async () => {
-    await pollUntilTrue(
-      async () => (await json('show', 'berlin/a1')).tunnels[0]?.state === 'claimed',
-      () => 'the claim',
-    );
+    await eventually('the claim', async () => (await json('show', 'berlin/a1')).tunnels[0]?.state === 'claimed');
     const text = await succeed('machines', 'show', 'berlin');
     for (const line of [/^machine: +berlin\/a1$/m, /^remote upgrades: +not opted in/m, /^certificate: +expires in/m])
       assert.match(text, line);

@@ -3,11 +3,12 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { connect as connectTls } from 'node:tls';
 import type { TLSSocket } from 'node:tls';
+import { eventually } from '@xylem/testkit/eventually';
 import { WebSocket } from 'ws';
 import * as z from 'zod';
 import type { Attempt } from '../../oracle/steps.ts';
 import { channelOf } from '../../oracle/world.ts';
-import { Transcript, awaitGreeting, greetOverHttp, pollUntil, refused } from '../channel.ts';
+import { Transcript, awaitGreeting, greetOverHttp, refused } from '../channel.ts';
 import type { Observation } from '../channel.ts';
 import type { ModelDeployment } from '../deployment.ts';
 import { LOOPBACK } from '../nodes.ts';
@@ -46,11 +47,12 @@ async function throughHelper(
       port,
       program: programs.start(programs.xylem, ['kubernetes-helper', 'berlin', ...flags]),
     });
-  return pollUntil('the helper for kubectl', async () => {
+  const greetHelper = async (): Promise<Observation | undefined> => {
     const socket = connectTls({ host: LOOPBACK, port, ca: cert, cert, key });
     const seen = await greet(socket);
     return seen.kind === 'refused' && !socket.authorized ? undefined : seen;
-  });
+  };
+  return eventually('the helper for kubectl', greetHelper, { retryErrors: true });
 }
 
 export function callKubernetes(deployment: ModelDeployment, attempt: Attempt): Promise<Observation> {

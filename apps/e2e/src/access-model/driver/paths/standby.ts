@@ -7,8 +7,9 @@ import { readFileSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
 import { join } from 'node:path';
+import { eventually } from '@xylem/testkit/eventually';
 import type { Attempt } from '../../oracle/steps.ts';
-import { Transcript, pollUntil, refused } from '../channel.ts';
+import { Transcript, refused } from '../channel.ts';
 import type { Observation } from '../channel.ts';
 import type { ModelDeployment } from '../deployment.ts';
 import { LOOPBACK } from '../nodes.ts';
@@ -54,7 +55,7 @@ async function enterStandby({ directory }: ModelDeployment, relay: Relay): Promi
   const start = readFileSync(file).length;
   const count = (pattern: RegExp): number => readFileSync(file).toString('utf8', start).match(pattern)?.length ?? 0;
   relay.cut();
-  await pollUntil('a standby channel', async () => count(/"connected".*"standby":true/g) > 0 || undefined);
+  await eventually('a standby channel', () => count(/"connected".*"standby":true/g) > 0, { retryErrors: true });
   relay.isBlocked = true;
   if (count(/"detail":"resumed"/g) >= CONNECTIONS) throw new Error('every connection has left the standby channel');
 }

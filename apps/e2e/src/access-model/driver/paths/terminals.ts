@@ -1,8 +1,9 @@
 /** The web UI's terminals, spoken to as its page does. */
+import { eventually } from '@xylem/testkit/eventually';
 import { WebSocket } from 'ws';
 import * as z from 'zod';
 import type { Attempt } from '../../oracle/steps.ts';
-import { Transcript, awaitGreeting, pollUntil, refused } from '../channel.ts';
+import { Transcript, awaitGreeting, refused } from '../channel.ts';
 import type { Channel, Observation } from '../channel.ts';
 import type { ModelDeployment } from '../deployment.ts';
 import { recordingMark } from '../recordings.ts';
@@ -111,7 +112,7 @@ export async function reattachTerminal(deployment: ModelDeployment, attempt: Att
 export async function watchTerminal(deployment: ModelDeployment, attempt: Attempt): Promise<Observation> {
   const terminal = findTerminal(deployment, attempt);
   if (terminal.viewer.shareCode === '') terminal.viewer.send({ kind: 'share', isShared: true });
-  const code = await pollUntil('the link of a shared terminal', async () => terminal.viewer.shareCode || undefined);
+  const code = await eventually('the link of a shared terminal', () => terminal.viewer.shareCode || undefined);
   const { transcript, close } = new Viewer(deployment, attempt, `watch/${code}`);
   const isOpen = (): Promise<boolean> => transcript.echoes(terminal.viewer.write);
   if ((await transcript.find(/./s)) !== undefined) return { kind: 'allowed', channel: { isOpen, close } };

@@ -4,7 +4,6 @@ import { connect } from 'node:net';
 import type { NetConnectOpts, Socket } from 'node:net';
 import { duplexPair } from 'node:stream';
 import type { Duplex } from 'node:stream';
-import { setTimeout as sleep } from 'node:timers/promises';
 import type { PostgresServer } from '@xylem/testkit';
 import type { DatabaseError, DatabaseServer } from '../../types.ts';
 import { PostgresEngine } from '../engine.ts';
@@ -27,11 +26,6 @@ export async function openSocket(address: NetConnectOpts): Promise<Socket> {
   const socket = connect(address);
   await once(socket, 'connect');
   return socket;
-}
-
-export async function until(condition: () => Promise<boolean>): Promise<void> {
-  const signal = AbortSignal.timeout(30_000);
-  while (!(await condition())) await sleep(20, undefined, { signal });
 }
 
 export class Gateway {

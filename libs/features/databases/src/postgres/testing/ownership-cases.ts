@@ -5,8 +5,9 @@ import { dirname } from 'node:path';
 import { after, before, it } from 'node:test';
 import { startPostgresServer } from '@xylem/testkit';
 import type { PostgresServer } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { query, startup } from './client-messages.ts';
-import { Gateway, until } from './gateway.ts';
+import { Gateway } from './gateway.ts';
 
 let server: PostgresServer;
 let gateway: Gateway;
@@ -170,7 +171,7 @@ function testLastingRoles(): void {
         server.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'");
       const client = await fixed.logIn();
       client.stream.write(query('SELECT pg_sleep(600)'));
-      await until(async () => (await countSleepers()) === '1');
+      await eventually(async () => (await countSleepers()) === '1');
       client.stream[leaving]();
       assert.equal(await client.served, undefined);
       assert.equal(await countSleepers(), '0');

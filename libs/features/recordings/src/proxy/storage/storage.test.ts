@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { text as readText } from 'node:stream/consumers';
 import { describe, test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { setTimeout as delay } from 'node:timers/promises';
 import { Bucket } from '@xylem/net/s3';
 import { S3Mock } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { RecordingArchive } from './archive.ts';
 import { RecordingStore } from './recordings.ts';
 import { BLOCK_BYTES } from './search-index.ts';
@@ -142,7 +142,7 @@ describe('recordings in a bucket', () => {
         const isWritten = (): boolean =>
           readFileSync(store.pathOf(id), 'utf8').includes(output.trim()) &&
           recording.extent.bytes === statSync(store.pathOf(id)).size;
-        while (!isWritten()) await delay(5);
+        await eventually(isWritten);
         await uploader.flush(NEVER);
         assert.equal(await download(archive, id), readFileSync(store.pathOf(id), 'utf8'));
       }

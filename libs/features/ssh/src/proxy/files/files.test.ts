@@ -21,9 +21,10 @@ import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import type { Listing, UploadState } from './messages.ts';
 import { AccessService } from '@xylem/wire/access';
-import { claimedBy, eventually, World } from '@xylem/root-proxy/testing/world';
+import { claimedBy, World } from '@xylem/root-proxy/testing/world';
 import type { WorldProxy } from '@xylem/root-proxy/testing/world';
 import { FilesApi } from './files-api.ts';
 

@@ -8,9 +8,10 @@ import { buffer } from 'node:stream/consumers';
 import { afterEach, beforeEach, test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { promisify } from 'node:util';
+import { eventually, PROMPTLY } from '@xylem/testkit/eventually';
 import ssh2 from 'ssh2';
 import { WebSocket } from 'ws';
-import { claimedBy, eventually, World } from '@xylem/root-proxy/testing/world';
+import { claimedBy, World } from '@xylem/root-proxy/testing/world';
 import type { WorldProxy } from '@xylem/root-proxy/testing/world';
 
 const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
@@ -90,7 +91,7 @@ test('a slow reader gets all output of a node that has disconnected since', asyn
   };
   const client = await logIn(t);
   const ended = once(client, 'close');
-  const nodeGone = eventually('the node has disconnected', () => p1.status().dials.openConnections === 0);
+  const nodeGone = eventually('the node has disconnected', () => p1.status().dials.openConnections === 0, PROMPTLY);
   assert.ok(isWhole(await readLate(client, nodeGone)));
   await ended;
 });
@@ -122,7 +123,7 @@ test('a forwarded port keeps carrying the upload after the node has half-closed'
   channel.end(ERR);
   assert.equal((await buffer(atNode)).length, ERR.length);
   await closed;
-  await eventually('only the login is left', () => p1.status().dials.openConnections === 1);
+  await eventually('only the login is left', () => p1.status().dials.openConnections === 1, PROMPTLY);
 });
 
 test('a browser that is behind gets all output of a node that has disconnected', async () => {

@@ -11,9 +11,9 @@ import type { TestContext } from 'node:test';
 import { promisify } from 'node:util';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import ssh2 from 'ssh2';
 import { runScript, SSH_ACCOUNT, SSH_POLICY, SshDeployment } from '../testing/ssh-deployment.ts';
-import { eventually } from '@xylem/root-proxy/testing/world';
 
 const directory = mkdtempSync(join(tmpdir(), 'xylem-ssh-'));
 const path = join(directory, 'echo');

@@ -4,8 +4,8 @@ import { on, once } from 'node:events';
 import { connect, createServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
 import { test } from 'node:test';
+import { eventually, PROMPTLY } from '@xylem/testkit/eventually';
 import ssh2 from 'ssh2';
-import { eventually } from '@xylem/root-proxy/testing/world';
 import { SshGateway } from './gateway.ts';
 import type { SshGatewayDeps } from './gateway.ts';
 
@@ -61,6 +61,6 @@ test(
     });
     await assert.rejects(once(costly, 'ready'), /no matching key exchange algorithm/);
     gateway.close();
-    await eventually('all connections are closed, although no client has closed its end', () => open === 0);
+    await eventually('all connections are closed, although no client has closed its end', () => open === 0, PROMPTLY);
   },
 );

@@ -5,9 +5,10 @@ import { once } from 'node:events';
 import { afterEach, beforeEach, test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { promisify } from 'node:util';
+import { eventually, PROMPTLY } from '@xylem/testkit/eventually';
 import ssh2 from 'ssh2';
 import { ScriptedAgent } from '@xylem/root-proxy/testing/scripted-agent';
-import { claimedBy, eventually, World } from '@xylem/root-proxy/testing/world';
+import { claimedBy, World } from '@xylem/root-proxy/testing/world';
 import type { WorldProxy } from '@xylem/root-proxy/testing/world';
 
 /** Tests that misbehaving SSH clients and SSH servers cannot harm a root proxy. */
@@ -72,7 +73,7 @@ function logged(expected: RegExp): Promise<boolean> {
 }
 
 function allClosed(): Promise<boolean> {
-  return eventually('the connection to the node has ended', () => p1.status().dials.openConnections === 0);
+  return eventually('the connection to the node has ended', () => p1.status().dials.openConnections === 0, PROMPTLY);
 }
 
 test('A44: a client with a maximum packet size of 0 is refused that channel', LIMIT, async (t) => {
@@ -89,8 +90,10 @@ test('A44: a client with a maximum packet size of 0 is refused that channel', LI
 test('A44: a node with a maximum packet size of 0 is disconnected', LIMIT, async (t) => {
   node.packetBytes = 0;
   await assert.rejects(exec(await logIn(t)), /the connection was closed/);
-  await eventually('the connection to the node is closed', () =>
-    p1.log.some(({ event }) => event === 'connection.closed'),
+  await eventually(
+    'the connection to the node is closed',
+    () => p1.log.some(({ event }) => event === 'connection.closed'),
+    PROMPTLY,
   );
   await allClosed();
 });

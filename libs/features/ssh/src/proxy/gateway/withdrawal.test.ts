@@ -6,9 +6,9 @@ import { join } from 'node:path';
 import { after, before, beforeEach, test } from 'node:test';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { runScript, SSH_ACCOUNT, SSH_POLICY, SshDeployment } from '../testing/ssh-deployment.ts';
 import type { ScriptResult } from '../testing/ssh-deployment.ts';
-import { eventually } from '@xylem/root-proxy/testing/world';
 
 const DENYING = `${SSH_POLICY}  - { name: closed, deny: [everyone], leaves: ['*'], nodes: ['*:80'] }\n`;
 const CAUSE = /xylem: [^\n]*rule closed/;

@@ -8,9 +8,10 @@ import { test } from 'node:test';
 import { execFileSync } from 'node:child_process';
 import { startSshd } from '@xylem/testkit';
 import type { RecordingMetadata } from '@xylem/recordings/proxy/messages';
+import { eventually } from '@xylem/testkit/eventually';
 import type { TerminalClientMessage, ShellSummary } from './messages.ts';
 import { WebSocket } from 'ws';
-import { claimedBy, eventually, World } from '@xylem/root-proxy/testing/world';
+import { claimedBy, World } from '@xylem/root-proxy/testing/world';
 
 const POLICY = `rules:
   - { name: all, allow: [everyone], leaves: ['*'], nodes: ['*'] }

@@ -5,11 +5,12 @@ import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { startSshd } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { AccessService } from '@xylem/wire/access';
 import type { RecordingSearchResult, RecordingMetadata } from '@xylem/recordings/proxy/messages';
 import type { TerminalClientMessage } from './messages.ts';
 import { WebSocket } from 'ws';
-import { claimedBy, connectThrough, eventually, World } from '@xylem/root-proxy/testing/world';
+import { claimedBy, connectThrough, World } from '@xylem/root-proxy/testing/world';
 import { openUserChannel } from '@xylem/root-proxy/testing/user-channel';
 import { ScrollbackBuffer } from './shell.ts';
 
@@ -54,7 +55,7 @@ test(
         else received.messages.push(JSON.parse(data.toString()));
       });
       const receive = (kind: string) =>
-        eventually(kind, () => received.messages.find((control) => control['kind'] === kind), 20_000);
+        eventually(kind, () => received.messages.find((control) => control['kind'] === kind));
       return { socket, send, received, receive };
     };
     const first = open('open/web.berlin:80');

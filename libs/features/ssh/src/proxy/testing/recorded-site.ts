@@ -26,6 +26,7 @@ import { GrpcChannel } from '@xylem/grpc';
 import { installIssuedCertificate, memoryTlsSource, readIdentityDirectory, verifyHostKey } from '@xylem/pki';
 import type { TlsMaterial } from '@xylem/pki';
 import { VerifiedCertificateCache } from '@xylem/pki/statements';
+import { eventually } from '@xylem/testkit/eventually';
 import { logInToNode, NodeAuthenticator } from '../../index.ts';
 import { startSshd } from '@xylem/testkit';
 import type { SshdProcess } from '@xylem/testkit';
@@ -35,7 +36,7 @@ import type { Client } from 'ssh2';
 import { DOMAIN } from '@xylem/root-proxy/testing/credentials';
 import { SSH_ACCOUNT } from './ssh-deployment.ts';
 import { buildOpenMessage, laneTo, signed } from '@xylem/root-proxy/testing/user-channel';
-import { claimedBy, eventually, World } from '@xylem/root-proxy/testing/world';
+import { claimedBy, World } from '@xylem/root-proxy/testing/world';
 import type { WorldProxy } from '@xylem/root-proxy/testing/world';
 
 const DEADLINE_MS = 30_000;
@@ -79,7 +80,7 @@ export class RecordedSite {
     };
     await world.agent('berlin', 'a1');
     await world.join('berlin', 'a1');
-    await eventually('the root proxy is claimed', () => claimedBy(site.proxy, 'a1'), DEADLINE_MS);
+    await eventually('the root proxy is claimed', () => claimedBy(site.proxy, 'a1'));
     await site.addLogin('alice');
     await site.trust('web');
     return site;
@@ -142,14 +143,12 @@ export class RecordedSite {
     const { version } = await channel
       .unary(AdminService.setPolicy, request, DEADLINE_MS)
       .finally(() => channel.close());
-    await eventually('the policy', () => this.proxy.status().policyVersion === Number(version), DEADLINE_MS);
-    const deadline = performance.now() + DEADLINE_MS;
-    for (let rulesOfGrant: readonly string[] = []; !rulesOfGrant.includes(name);) {
-      assert.ok(performance.now() < deadline, 'the agent did not get the policy');
+    await eventually('the policy', () => this.proxy.status().policyVersion === Number(version));
+    await eventually('the agent has the policy', async () => {
       const { lane, outcome } = await this.dial(t, { leaf: 'berlin', node: 'probe', port: 80 });
-      rulesOfGrant = outcome.grant?.rules ?? [];
       lane.close();
-    }
+      return outcome.grant?.rules.includes(name);
+    });
   }
 
   /** Asks the registry for alice's certificate, as `xylem ssh` does. */

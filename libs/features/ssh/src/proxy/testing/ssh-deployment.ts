@@ -9,10 +9,11 @@ import { buffer } from 'node:stream/consumers';
 import { GrpcChannel } from '@xylem/grpc';
 import type { SshdProcess } from '@xylem/testkit';
 import { sshString } from '@xylem/pki';
+import { eventually } from '@xylem/testkit/eventually';
 import { AdminService } from '@xylem/wire/admin';
 import { RegistryService } from '@xylem/wire/registry';
 import { DOMAIN } from '@xylem/root-proxy/testing/credentials';
-import { claimedBy, eventually, WITHOUT_TUNNELS, World } from '@xylem/root-proxy/testing/world';
+import { claimedBy, WITHOUT_TUNNELS, World } from '@xylem/root-proxy/testing/world';
 import type { WorldProxy } from '@xylem/root-proxy/testing/world';
 
 /** The account that runs the tests. An sshd that does not run as root accepts logins for this account only. */
