@@ -254,7 +254,7 @@ test('A76: a 0.2 agent refuses the dials that a subnet rule could deny', LONG, a
   assert.deepEqual(old.read('connections'), ['10.0.0.10 5432']);
 });
 
-test('a reloaded configuration changes the offered networks', async (t) => {
+test('a reloaded configuration changes the offered networks', async () => {
   berlin.configure({ networks: [...BERLIN.networks, { subnets: ['10.0.1.0/24'] }] });
   await eventually(async () => (await dial('10-0-1-5.berlin:7')) === 'berlin 10.0.1.5 7');
   assert.equal(berlin.read('connections').at(-1), '10.0.1.5 7');

@@ -125,7 +125,7 @@ async function typeWhilePrinting(ssh: readonly string[], command: string) {
 function verifyRecording(site: string, isExpected: (output: string) => boolean): Promise<readonly object[]> {
   const directory = join(rig.directory, 'p1', 'recordings');
   const trust = readFileSync(join(rig.user.path, 'ca.pem'), 'utf8');
-  const findProblems = async (): Promise<readonly string[] | undefined> => {
+  const findProblems = async (): Promise<readonly object[] | undefined> => {
     const parts = (existsSync(directory) ? readdirSync(directory) : [])
       .filter((file) => file.endsWith('.cast'))
       .map((file) => readFileSync(join(directory, file), 'utf8'))

@@ -72,7 +72,7 @@ export class Machine {
           },
           pattern,
           LONG_WAIT,
-        ).then(({ input }) => input),
+        ).then((match) => match.input),
       stop: async (signal = 'SIGTERM') => void (child.kill(signal), await exited),
     };
     this.#running.add(running);

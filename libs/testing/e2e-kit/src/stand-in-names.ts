@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { eventually } from '@xylem/testkit/eventually';
 
+const TIMEOUT_MS = 30_000;
 const STATE = { resolver: 'a test', suffixes: ['xylem.internal'], warnings: [] };
 
 export interface StandInNameHelper {
@@ -39,7 +40,7 @@ export async function startStandInNameHelper(directory: string): Promise<StandIn
     const address = relay.address();
     const relayPort = typeof address === 'object' ? address?.port : undefined;
     client?.write(`${JSON.stringify({ type: 'connection', host, port, relayPort, ticket: '' })}\n`);
-    await once(relay, 'connection', { signal }).finally(() => relay.close());
+    await once(relay, 'connection', { signal: AbortSignal.timeout(TIMEOUT_MS) }).finally(() => relay.close());
     return promise;
   };
   const close = (): void => {
