@@ -59,6 +59,22 @@ export function planChanges(
   return { changes: changes.sort((a, b) => rank(a) - rank(b)), outcome, problems, warnings };
 }
 
+/**
+ * Says why a plan removes too much. Sites that lose all labels count, and so do the publications of removed users, whoever
+ * owns them. Those of disabled users do not, so that the limit never stops a lockout.
+ */
+export function findExcessRemovals({ changes, outcome }: Plan, limit: number): string | undefined {
+  const removed = [
+    ...changes.filter(({ action, after }) => action === 'remove' || (action === 'update' && isEmptyLabels(after))),
+    ...[...outcome.values()].filter(
+      (each) => each.kind === 'Publication' && !outcome.has(getResourceId({ kind: 'User', name: each.user })),
+    ),
+  ].map(formatResource);
+  if (removed.length <= limit) return undefined;
+  const problem = `maxRemovals is ${limit}, but this run would remove ${removed.length}: ${abbreviate(removed)}`;
+  return `${problem}; check that no file is missing or truncated, or raise maxRemovals for this run`;
+}
+
 /** Returns a resource as its owner wrote it. Without an owner, a field that has its default value is left out. */
 export function withoutDefaults({ resource, ownership }: DeployedResource, defaults: RuleDefaults): Resource {
   const { disabled, audience, ttlSeconds } = ownership?.written ?? {};
@@ -252,8 +268,8 @@ function listWritten(resource: Resource): OwnerRecord['written'] {
   return { ...(audience !== '' && { audience }), ...(ttlSeconds !== 0 && { ttlSeconds }) };
 }
 
-function isEmptyLabels(resource: Resource): boolean {
-  return resource.kind === 'Labels' && resource.labels.length + resource.nodes.length === 0;
+function isEmptyLabels(resource: Resource | undefined): boolean {
+  return resource?.kind === 'Labels' && resource.labels.length + resource.nodes.length === 0;
 }
 
 function isSame(before: Resource, after: Resource): boolean {

@@ -12,7 +12,7 @@ import { getRuleDefaults } from '../workloads/workload-rules.ts';
 import { findInstance, readDeployment } from './deployed.ts';
 import { deleteJournals, writeJournal } from './journal.ts';
 import { createPacer } from './pacer.ts';
-import { planChanges, withoutDefaults } from './plan.ts';
+import { findExcessRemovals, planChanges, withoutDefaults } from './plan.ts';
 import type { Change, PlanOptions } from './plan.ts';
 import { MAX_PROBLEMS, readResourceFiles } from './read-files.ts';
 import type { ParsedFiles } from './read-files.ts';
@@ -190,6 +190,9 @@ export class ResourceReconciler {
       return refuse([{ ...NO_SOURCE, message: `the files contain no resources${effect}; check the path` }]);
     }
     const planned = planChanges(files.declarations, deployment, options, getRuleDefaults(this.#deps));
+    const excess = scope?.maxRemovals === undefined ? undefined : findExcessRemovals(planned, scope.maxRemovals);
+    if (scope !== undefined && excess !== undefined)
+      return refuse([{ ...scope.source, message: excess }, ...planned.problems]);
     const { changes } = planned;
     const problems = [...planned.problems, ...(await this.#stageAll(stage, changes, { ...options, actor }))];
     if (problems.length > 0) return refuse(problems);

@@ -89,6 +89,12 @@ function readSeconds(duration: string): number {
   return seconds > 0 ? seconds : reject(`invalid duration ${quote(duration)}; write one such as 30m or 12h`);
 }
 
+function readCount(count: string): number {
+  return /^[0-9]+$/.test(count)
+    ? Number(count)
+    : reject(`invalid count ${quote(count)}; write a whole number, 0 or more`);
+}
+
 const shortName = text.transform(checked(readName));
 
 function account(kind: UserResource['kind']): z.ZodType<UserResource> {
@@ -155,6 +161,7 @@ const deployment = z
     pin: text.regex(/^sha256:[0-9a-f]{64}$/, 'expected the pin that xylem export writes').optional(),
     owner: text.max(100).optional(),
     complete: boolean.default(false),
+    maxRemovals: text.transform(checked(readCount)).optional(),
   })
   .transform((fields): DeploymentDeclaration => ({ kind: 'Deployment', ...fields }));
 

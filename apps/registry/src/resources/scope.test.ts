@@ -72,3 +72,46 @@ test('a forgotten file does not remove the last administrator', async (t) => {
   assert.match(describeProblems(await bench.diff(partial)), /no administrator would remain/);
   assert.deepEqual(listChanges(await bench.diff(partial, { prune: true })), ['remove User alice']);
 });
+
+test('a run that exceeds maxRemovals changes nothing, however it prunes', async (t) => {
+  const bench = await open(t);
+  await bench.apply(users('alice', 'b', 'c', 'd', 'e', 'f', 'g', 'h'));
+  const before = await bench.exportFiles();
+  const truncated = (limit: number): string => `maxRemovals: ${limit}\n${users('alice', 'new')}`;
+  for (const [scope, options] of [
+    [COMPLETE, {}],
+    [COMPLETE, { prune: true, takeOver: true }],
+    ['kind: Deployment\n', { prune: true }],
+    [`${COMPLETE}name: other.example:443\n`, { prune: true, otherDeployment: true }],
+  ] as const) {
+    const { plan, accepted } = await bench.tryApply(scope + truncated(6), options);
+    assert.equal(accepted, false);
+    assert.match(describeProblems(plan), /^all.yaml: maxRemovals is 6, .* remove 7: User b, .* and 2 more; check/);
+    assert.deepEqual(await bench.diff(scope + truncated(6), options), plan);
+  }
+  assert.deepEqual(await bench.exportFiles(), before);
+  assert.deepEqual((await bench.diff(COMPLETE + truncated(0), { release: true })).problems, []);
+  assert.equal((await bench.apply(COMPLETE + truncated(7))).changes.length, 8);
+});
+
+test('maxRemovals counts every kind of resource, but does not stop a lockout', async (t) => {
+  const bench = await open(t);
+  await bench.apply(`${users('alice', 'bob')}---
+- { kind: ServiceAccount, name: ci }
+- { kind: WorkloadRule, name: main, issuer: 'https://ci.example', claims: { sub: main }, serviceAccount: ci }
+- { kind: Labels, name: berlin, labels: { env: prod } }
+- { kind: Labels, name: tokyo, labels: { env: prod } }
+- { kind: Publication, name: 20000, user: bob, to: 'web.berlin:80' }`);
+  await bench.apply('kind: Publication\nname: 20001\nuser: bob\nto: web.berlin:80', { owner: 'web' });
+  const emptied = `${COMPLETE}maxRemovals: 0\n${users('alice')}---\nkind: Labels\nname: tokyo\n`;
+  assert.match(describeProblems(await bench.diff(emptied)), /would remove 7:/);
+  await bench.apply(`kind: Deployment\nmaxRemovals: 0\n${users('bob')}disabled: true\n`);
+});
+
+test('an invalid maxRemovals is refused instead of ignored', async (t) => {
+  const bench = await open(t);
+  for (const value of ['', '-1', '1.5', '1e3', '0x10', '10%', 'false', '.inf', '~', '[1]', '1\nmaxRemovals: 9']) {
+    const { plan } = await bench.tryApply(`${COMPLETE}maxRemovals: ${value}\n${users('alice')}`);
+    assert.ok(plan.problems[0]?.line >= 3, value);
+  }
+});

@@ -1,4 +1,4 @@
-/** The `Deployment` document, which says where the files belong and whether they are complete. */
+/** The `Deployment` document, which says where the files belong, and what applying them may remove. */
 import { TRUST_KEY, activeRoot, decodeTrust } from '@xylem/pki';
 import type { resources as wire } from '@xylem/wire/admin';
 import { stringify } from 'yaml';
@@ -12,6 +12,8 @@ export interface DeploymentDeclaration {
   readonly pin?: string | undefined;
   readonly owner?: string | undefined;
   readonly complete: boolean;
+  /** Older registries refuse this key, whereas they would ignore a new field of the request. */
+  readonly maxRemovals?: number | undefined;
 }
 
 export interface OwnDeployment {

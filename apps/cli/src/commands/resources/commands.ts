@@ -6,9 +6,12 @@ import { Option } from 'commander';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import type { Registry } from '@xylem/client/admin/admin-client';
+import { isCiJob, isExportPartial } from '@xylem/client/profiles/config';
+import { confirmOrCancel } from '@xylem/client/terminal/confirm';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
+import { canPrompt } from '@xylem/client/terminal/prompt';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { adminFlags, withAdminOptions } from '@xylem/client/options/common';
 import { readResourceFiles, writeResourceFiles } from './files.ts';
@@ -22,6 +25,13 @@ interface DesiredFlags extends JsonFlag {
   readonly otherDeployment?: boolean;
   readonly expect?: string;
   readonly dryRun?: boolean;
+  readonly yes?: boolean;
+}
+
+interface ExportFlags {
+  readonly out?: string;
+  readonly owner?: string;
+  readonly partial?: boolean;
 }
 
 /** A run with thousands of users takes longer, and has larger messages, than any other administrative call. */
@@ -45,6 +55,7 @@ export function addResourceCommands(program: Command, terminal: Terminal): void 
   withDesiredOptions(program.command('apply <path...>'))
     .description('apply the policy, users and other resources in files or directories, all or nothing')
     .option('--expect <revision>', 'fail if the resources have changed since xylem diff printed this revision')
+    .option('--yes', 'in a terminal, do not ask before removing more than one resource')
     .addOption(new Option('--dry-run', 'change nothing; the same as xylem diff').conflicts('expect'))
     .action((paths: string[], flags: DesiredFlags, self: Command) =>
       (flags.dryRun === true ? diff : apply)(terminal, paths, flags, self),
@@ -56,10 +67,14 @@ export function addResourceCommands(program: Command, terminal: Terminal): void 
     .description('print the policy, users and other resources as YAML for xylem apply, without secrets')
     .option('--out <directory>', 'write one file for each kind into a new or empty directory')
     .option('--owner <name>', 'export only the resources of this owner')
+    .option(
+      '--partial',
+      'omit the Deployment document, so that any deployment accepts the files and only --prune removes what they lack (default: XYLEM_EXPORT_PARTIAL)',
+    )
     .addHelpText('after', EXAMPLE)
-    .action(async ({ out, owner = '' }: { out?: string; owner?: string }, self: Command) => {
+    .action(async ({ out, owner = '', partial = isExportPartial() }: ExportFlags, self: Command) => {
       const { files, warnings } = await call(self, ({ channel, deadlineMs }) =>
-        channel.unary(ResourceService.exportResources, { owner, declareDeployment: true }, deadlineMs),
+        channel.unary(ResourceService.exportResources, { owner, declareDeployment: !partial }, deadlineMs),
       );
       printWarnings(terminal, warnings);
       if (files.length === 0) terminal.note('there are no resources to export\n');
@@ -87,11 +102,7 @@ function withDesiredOptions(command: Command): Command {
 }
 
 async function diff(terminal: Terminal, paths: string[], flags: DesiredFlags, command: Command): Promise<void> {
-  const request = { desired: readDesired(paths, flags) };
-  const response = await call(command, ({ channel, deadlineMs }) =>
-    channel.unary(ResourceService.diffResources, request, deadlineMs),
-  );
-  const plan = requirePlan(response);
+  const plan = await fetchPlan(readDesired(paths, flags), command);
   if (flags.json === true) terminal.out(formatJsonOutput(describePlan(plan)));
   rejectProblems(plan);
   if (hasDifferences(plan)) process.exitCode = STATUS.failed;
@@ -105,7 +116,10 @@ async function diff(terminal: Terminal, paths: string[], flags: DesiredFlags, co
 async function apply(terminal: Terminal, paths: string[], flags: DesiredFlags, command: Command): Promise<void> {
   // An unset shell variable must not turn the check off.
   if (flags.expect === '') throw new CommandError(STATUS.usage, '--expect is empty; see the revision in: xylem diff');
-  const request = { desired: readDesired(paths, flags), expectedRevision: flags.expect ?? '' };
+  const desired = readDesired(paths, flags);
+  const expectedRevision =
+    flags.expect ?? (mayAsk(paths, flags) ? await confirmRemovals(terminal, desired, command) : '');
+  const request = { desired, expectedRevision };
   const response = await call(command, ({ channel, deadlineMs }) =>
     channel.unary(ResourceService.applyResources, request, deadlineMs),
   ).catch(explainUnknownOutcome);
@@ -124,6 +138,33 @@ async function apply(terminal: Terminal, paths: string[], flags: DesiredFlags, c
   }
   if (skipped.length > 0)
     throw new CommandError(STATUS.temporary, 'other commands changed some resources meanwhile; run xylem apply again');
+}
+
+/** Scripts must keep running without `--yes`. If the files come from standard input, the terminal can still answer. */
+function mayAsk(paths: readonly string[], { yes, json }: DesiredFlags): boolean {
+  return yes !== true && json !== true && !isCiJob() && (process.stdin.isTTY || paths.includes('-')) && canPrompt();
+}
+
+/** Asks before several resources are removed. Returns the revision that the user confirmed, or '' without a question. */
+async function confirmRemovals(
+  terminal: Terminal,
+  desired: resources.DesiredResources,
+  command: Command,
+): Promise<string> {
+  const plan = await fetchPlan(desired, command);
+  rejectProblems(plan);
+  const removals = plan.changes.filter(({ action }) => action === 'remove');
+  if (removals.length <= 1) return '';
+  terminal.note(formatLines(removals.map(({ kind, name }) => `- ${kind} ${name}`)));
+  await confirmOrCancel(`remove ${removals.length} resources that are not in the files?`, false, terminal);
+  return plan.revision;
+}
+
+async function fetchPlan(desired: resources.DesiredResources, command: Command): Promise<resources.ResourcePlan> {
+  const response = await call(command, ({ channel, deadlineMs }) =>
+    channel.unary(ResourceService.diffResources, { desired }, deadlineMs),
+  );
+  return requirePlan(response);
 }
 
 /** A run that the registry has accepted is completed even if the call fails afterwards. */

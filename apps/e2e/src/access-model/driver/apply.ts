@@ -1,4 +1,5 @@
 /** Makes a change as someone does who keeps everything in files: export, edit, and apply with pruning. */
+import assert from 'node:assert/strict';
 import { ResourceService, resources } from '@xylem/wire/admin';
 import { parseAllDocuments } from 'yaml';
 import * as z from 'zod';
@@ -31,16 +32,35 @@ export async function applyChange(
     documents.push({ kind: 'User', name: change.user });
   // Only what the owner has adopted can be pruned.
   await apply(deployment, documents);
-  await apply(deployment, edit(deployment, documents, change));
+  const edited = edit(deployment, documents, change);
+  const removals = documents.length - edited.length;
+  if (removals > 0) {
+    const { plan } = await tryApply(deployment, edited, removals - 1);
+    assert.match(plan?.problems[0]?.message ?? 'accepted', /^maxRemovals is/);
+    // The revision proves that the refused run changed nothing.
+    return apply(deployment, edited, removals, plan?.revision);
+  }
+  // Removing a site's last label removes its resource.
+  await apply(deployment, edited, change.do === 'label' ? 1 : 0);
 }
 
-async function apply({ registry }: ModelDeployment, documents: readonly Document[]): Promise<void> {
-  // An exported Deployment document has `complete: true`, which must prune without the option.
-  const prune = !documents.some(({ kind }) => kind === 'Deployment');
-  const desired = { files: [{ path: 'model.json', text: JSON.stringify(documents) }], prune };
-  const request = resources.ApplyResourcesRequest.fromPartial({ desired });
-  const { plan, finished } = await registry.call(ResourceService.applyResources, request);
+async function apply(...args: Parameters<typeof tryApply>): Promise<void> {
+  const { plan, finished } = await tryApply(...args);
   if (!finished) throw new Error(`the files were not applied: ${JSON.stringify(plan?.problems)}`);
+}
+
+function tryApply(
+  { registry }: ModelDeployment,
+  documents: readonly Document[],
+  maxRemovals?: number,
+  expectedRevision = '',
+): Promise<resources.ApplyResourcesResponse> {
+  const scope = documents.find(({ kind }) => kind === 'Deployment');
+  const limited = [...documents.filter((each) => each !== scope), { kind: 'Deployment', ...scope, maxRemovals }];
+  // An exported Deployment document has `complete: true`, which must prune without the option.
+  const desired = { files: [{ path: 'model.json', text: JSON.stringify(limited) }], prune: scope === undefined };
+  const request = resources.ApplyResourcesRequest.fromPartial({ desired, expectedRevision });
+  return registry.call(ResourceService.applyResources, request);
 }
 
 function edit(

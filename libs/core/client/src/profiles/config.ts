@@ -208,6 +208,19 @@ export function adminEnvironment(): {
   };
 }
 
+/** Reads XYLEM_EXPORT_PARTIAL. Throws a CommandError if it is not a boolean. */
+export function isExportPartial(): boolean {
+  const text = variable('XYLEM_EXPORT_PARTIAL') ?? '0';
+  const value = z.stringbool().safeParse(text.trim()).data;
+  if (value !== undefined) return value;
+  throw new CommandError(STATUS.usage, `invalid XYLEM_EXPORT_PARTIAL ${JSON.stringify(text)}; use 1 or 0`);
+}
+
+/** Reports whether this is a CI job. Some CI services give jobs a terminal, at which nobody answers. */
+export function isCiJob(): boolean {
+  return z.stringbool().safeParse(variable('CI') ?? '0').data !== false;
+}
+
 /** Returns the Kubernetes API address and the service account directory, or undefined outside a pod. */
 export function kubernetesEnvironment():
   | { readonly host: string; readonly port: string; readonly account: string }

@@ -54,8 +54,8 @@ export type ConfigResult<Config> =
   | { readonly kind: 'invalid'; readonly text: string; readonly problems: readonly ConfigProblem[] };
 
 const CONFIG_VARIABLE = 'XYLEM_CONFIG';
-/** Selects a login of the CLI. A service may be started from a shell that exports it. */
-const PROFILE_VARIABLE = 'XYLEM_PROFILE';
+/** Variables of the CLI that are not configuration keys. A service may be started from a shell that exports them. */
+const CLI_VARIABLES = ['XYLEM_PROFILE', 'XYLEM_EXPORT_PARTIAL'];
 const CONFIG_FLAG = '--config';
 const QUOTED_LENGTH_MAX = 80;
 /** Maximum size of a configuration file: several times the longest node list that an agent can offer. */
@@ -74,7 +74,7 @@ export function loadConfig<Schema extends z.ZodType>(
   const current = keys.filter(({ status }) => status === 'current');
   if (flags.help) return { kind: 'shown', text: helpText(spec, current) };
   if (flags.version) return { kind: 'shown', text: `${spec.service} ${spec.version}\n` };
-  const environment = readEnvironment(input.env, keys, [CONFIG_VARIABLE, PROFILE_VARIABLE]);
+  const environment = readEnvironment(input.env, keys, [CONFIG_VARIABLE, ...CLI_VARIABLES]);
   const given = flags.config ?? input.env[CONFIG_VARIABLE] ?? '';
   const path = given === '' ? undefined : expandHome(given);
   const file = readFile(path, input.readFile ?? readText, keys);

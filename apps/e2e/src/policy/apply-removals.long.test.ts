@@ -1,0 +1,54 @@
+/** What protects the users whom a truncated or filtered file leaves out. */
+import assert from 'node:assert/strict';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { Machine } from '@xylem/e2e-kit/machine';
+import { onTerminal } from '@xylem/e2e-kit/pseudo-terminal';
+import type { Step } from '@xylem/e2e-kit/pseudo-terminal';
+
+const QUESTION = /- User u\d+\s+remove 2 resources that are not in the files\?/;
+
+test('removals by xylem apply', { timeout: 300_000 }, async (t) => {
+  const machine = new Machine(t);
+  const adminDir = join(machine.home, 'server', 'admin');
+  await machine.server(join(machine.home, 'server'));
+  machine.wrapper = ['env', `XYLEM_ADMIN_DIR=${adminDir}`];
+  const keep = (count: number, maxRemovals?: number): string => {
+    const users = Array.from({ length: count }, (_, index) => ({ kind: 'User', name: index ? `u${index}` : 'alice' }));
+    return machine.secret(
+      'users.json',
+      JSON.stringify([{ kind: 'Deployment', complete: true, maxRemovals }, ...users]),
+    );
+  };
+  const type = (line: string, ...steps: Step[]): Promise<string> => {
+    const shell = ['CI=', 'sh', '-c', `${line.replace('xylem ', '"$@" ')}; echo status $?`, 'sh'];
+    return onTerminal([...machine.wrapper, ...shell, ...machine.program], machine.home, ...steps);
+  };
+  assert.match(await machine.run(['apply', keep(14)]), /^0 /);
+
+  await t.test('--yes does not override the limit', async () => {
+    assert.match(await machine.run(['apply', keep(12, 1), '--yes']), /^2 .*users.json:1: maxRemovals is 1/s);
+  });
+
+  await t.test('a terminal asks, and the answer holds only for the state that was shown', async () => {
+    const file = keep(12);
+    assert.match(await type(`cat ${file} | xylem apply -`, [QUESTION, () => '\n']), /cancelled.*status 1/s);
+    const agreeLate = (): Promise<string> => machine.run(['users', 'disable', 'u1']).then(() => 'yes\n');
+    assert.match(await type(`xylem apply ${file}`, [QUESTION, agreeLate]), /have changed since.*status 1/s);
+    assert.match(await type(`xylem apply ${file}`, [QUESTION, () => 'yes\n']), /2 removed.*status 0/s);
+  });
+
+  await t.test('one removal and unattended runs need no answer', async () => {
+    assert.match(await type(`xylem apply ${keep(11)}`), /1 removed/);
+    assert.match(await type(`xylem apply ${keep(9)} --yes`), /2 removed/);
+    assert.match(await type(`xylem apply ${keep(7)} --json`), /"finished": ?true/);
+    assert.match(await type(`xylem apply ${keep(5)} < /dev/null`), /2 removed/);
+    assert.match(await type(`CI=true xylem apply ${keep(3)}`), /2 removed/);
+  });
+
+  await t.test('--partial overrides XYLEM_EXPORT_PARTIAL, which must be a boolean', async () => {
+    assert.match(await type('XYLEM_EXPORT_PARTIAL=0 xylem export'), /complete: true/);
+    assert.match(await type('XYLEM_EXPORT_PARTIAL=0 xylem export --partial'), /name: u2\s+status 0/);
+    assert.match(await type('XYLEM_EXPORT_PARTIAL=ture xylem export'), /PARTIAL "ture"; use 1 or 0\s+status 2/);
+  });
+});
