@@ -1,0 +1,3 @@
+import { SCRIPT_IN_CI, testScript } from './scripts.ts';
+
+testScript(SCRIPT_IN_CI);
