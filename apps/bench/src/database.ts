@@ -52,7 +52,7 @@ export async function benchDatabase({ options, report }: BenchRun): Promise<void
         const rate = parseFigure(await pgbench(...PGBENCH_LOAD, '-T', `${options.seconds}`), /^tps = ([\d.]+)/m);
         if (isPlain) plainRate = rate;
         report.record(TABLE, 'transactions per second', name, rate);
-        report.record(TABLE, '% of xylem forward', name, (100 * rate) / plainRate);
+        report.record(TABLE, '% of xylem forward, median of the rounds', name, (100 * rate) / plainRate);
         report.record(TABLE, 'ms per repeat login', name, loginMs);
       }
     }
@@ -61,6 +61,7 @@ export async function benchDatabase({ options, report }: BenchRun): Promise<void
   }
   report.about(
     `Medians of ${options.rounds} rounds, each with ${options.seconds} s of load on 100,000 rows and ${LOGINS_PER_ROUND} logins.`,
+    "A percentage is the median of the rounds' own ratios to the plain node with the same TLS setting, so it can differ from the ratio of the medians.",
     'All columns use `xylem forward` and one server with SCRAM. TLS to the server starts at pgbench for a plain node, and at the agent for a database node.',
   );
 }

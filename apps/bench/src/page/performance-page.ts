@@ -164,6 +164,8 @@ function renderSource({ command, stealPercent, about, versions }: BenchResult): 
   const missing = Object.keys(versions).filter((name) => versions[name] === null);
   const facts = stealPercent === undefined ? [] : [`Steal time: ${stealPercent} %.`];
   if (installed.length > 0) facts.push(`Versions: ${installed.join(', ')}.`);
+  if (versions['xylem']?.endsWith('-dirty') === true)
+    facts.push('That build had uncommitted changes, so no commit reproduces these figures exactly.');
   if (missing.length > 0) facts.push(`Not measured because they were not installed: ${missing.join(', ')}.`);
   return `- \`${command}\`: ${[...about, ...facts].join(' ')}`;
 }

@@ -21,6 +21,7 @@ const HELPERS = `
 await() { for i in $(seq 600); do grep -qs "$1" "$2" && return; sleep 0.1; done; echo "no $1 in $2" >&2; tail -n 5 "$2" >&2; exit 1; }
 machine() { mkdir -p "$OUT/$1"; export HOME="$OUT/$1" MACHINE="$1"; }
 printed() { grep -o "$1.*" "$OUT/server.log"; }
+sudo() { "$@"; }
 `;
 
 /** `on MACHINE COMMAND...` runs a command in the machine's network namespace, if it has one. */

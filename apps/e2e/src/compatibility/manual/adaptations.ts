@@ -66,7 +66,7 @@ const ADAPTATIONS: readonly (readonly [Selector, Partial<Omit<Example, 'command'
 
   // Servers and agents.
   [/: xylem server --(?!yes)/, { startsDeployment: true, keepsRunning: true, output: /more machines/ }],
-  [/\| xylem join --node/, { keepsRunning: true, output: /the agent is ready/ }],
+  [/\| (?:sudo )?xylem join --node/, { keepsRunning: true, output: /the agent is ready/ }],
   [/: xylem join/, { before: 'remove_agent; token --name web > /run/token', add: '--yes < /run/token' }],
   [/subnets\.md: xylem ls/, { before: 'retry is_offered 10.1.0.0/16; accept_key', output: /10-1-0-1\.berlin/ }],
   [/: xylem leaf-agent --config/, { before: 'use_old_agent_key', keepsRunning: true, output: /root\.reached/ }],
