@@ -1,6 +1,7 @@
 import { signal } from '@preact/signals';
 import { deviceName } from './device-name.ts';
 import type { FactorChallenge, FactorResult } from './mfa/api.ts';
+import { fetchWithBusyRetry } from './busy-retry.ts';
 
 /** The signed-in user. */
 export interface WebSession {
@@ -148,7 +149,7 @@ async function sendAuthenticated(
 }
 
 async function request(method: 'GET' | 'POST', url: string, body: BodyInit | undefined, until: AbortSignal) {
-  return fetch(url, { method, signal: until, ...(body === undefined ? {} : { body }) }).catch(() => {
+  return fetchWithBusyRetry(url, { method, signal: until, ...(body === undefined ? {} : { body }) }).catch(() => {
     throw new RequestFailedError(0, 'Cannot reach the root proxy. Check your network, then try again.');
   });
 }

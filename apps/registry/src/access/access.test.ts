@@ -104,12 +104,12 @@ for (const kind of STORES) {
       await users.put(ALICE, ADMIN);
       await assert.rejects(users.put(ALICE, ADMIN), isAccess('exists', /alice already exists/));
       const { record } = await users.find('alice');
-      assert.ok(await passwords.matches('correct horse', record?.password));
-      assert.ok(!(await passwords.matches('correct horses', record?.password)));
+      assert.ok(await passwords.matches('alice', 'correct horse', record?.password));
+      assert.ok(!(await passwords.matches('alice', 'correct horses', record?.password)));
       await users.put({ ...ALICE, groups: undefined, password: undefined, replace: true }, ADMIN);
       const again = await users.find('alice');
       assert.deepEqual(again.record?.groups, ['dba']);
-      assert.ok(await passwords.matches('correct horse', again.record?.password));
+      assert.ok(await passwords.matches('alice', 'correct horse', again.record?.password));
       assert.equal(await users.remove('alice', ADMIN), true);
       assert.equal(await users.remove('alice', ADMIN), false);
       assert.deepEqual(
@@ -287,11 +287,11 @@ describe('names and passwords', () => {
 
   it('take equally long to check for an unknown user, and never match', async () => {
     const passwords = new PasswordHasher();
-    const kept = await passwords.hash('correct horse');
+    const kept = await passwords.hash('alice', 'correct horse');
     // Measure CPU time, because other processes may share the machine.
     const took = async (of: typeof kept | undefined): Promise<number> => {
       const before = process.cpuUsage();
-      assert.equal(await passwords.matches('something else', of), false);
+      assert.equal(await passwords.matches('alice', 'something else', of), false);
       const { user, system } = process.cpuUsage(before);
       return (user + system) / 1_000;
     };

@@ -152,7 +152,8 @@ export class LoginService {
       this.#take(this.#unknownNetworkRate, user, user, address);
     const read = await this.#deps.users.find(user);
     const { record } = read;
-    const matches = await this.#deps.passwords.matches(password, record?.password, device !== undefined);
+    const caller = device === undefined ? 'anonymous' : 'known';
+    const matches = await this.#deps.passwords.matches(user, password, record?.password, caller);
     if (record === undefined || !matches) {
       const problem = new RegistryRequestError('login-refused', 'incorrect user name or password');
       throw this.#refused(user, address, record === undefined ? 'unknown user' : 'wrong password', problem);
@@ -311,7 +312,7 @@ export class LoginService {
   /** Checks the password of a user who is already logged in. Attempts are limited per user, from all networks. */
   async confirmPassword({ name, password: stored }: UserRecord, password: string, address: string): Promise<void> {
     this.#take(this.#rate, `confirm ${name}`, name, address);
-    if (await this.#deps.passwords.matches(password, stored)) return;
+    if (await this.#deps.passwords.matches(name, password, stored, 'known')) return;
     const problem = new RegistryRequestError('wrong-password', 'the current password is incorrect');
     throw this.#refused(name, address, 'wrong current password', problem);
   }

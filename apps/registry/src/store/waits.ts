@@ -12,11 +12,12 @@ interface WaitTime {
   finishedMs: number;
 }
 
-const currentRequest = new AsyncLocalStorage<{ readonly waits: Map<Dependency, WaitTime>; hasTimedOut: boolean }>();
+const currentRequest = new AsyncLocalStorage<{ readonly waits: Map<Dependency, WaitTime>; readonly dueAt: number }>();
 
-/** Whether the caller of the current request has already been told that it missed its deadline. */
-export function hasRequestTimedOut(): boolean {
-  return currentRequest.getStore()?.hasTimedOut === true;
+/** Returns the time until the deadline of the current request, or undefined if it has none. */
+export function remainingRequestMs(): number | undefined {
+  const request = currentRequest.getStore();
+  return request === undefined ? undefined : request.dueAt - performance.now();
 }
 
 /** Returns `work`, and counts the time until it settles against the current request, if there is one. */
@@ -40,10 +41,9 @@ export function withExplainedDeadline<Result>(
   onTimeout: (problem: string) => never,
 ): Promise<Result> {
   const waits = new Map<Dependency, WaitTime>();
-  const request = { waits, hasTimedOut: false };
   const started = performance.now();
+  const request = { waits, dueAt: started + timeoutMs };
   return withDeadline(currentRequest.run(request, work), timeoutMs, () => {
-    request.hasTimedOut = true;
     const now = performance.now();
     const [slow] =
       [...waits].find(([, time]) => time.finishedMs + (time.open > 0 ? now - time.since : 0) > (now - started) / 2) ??

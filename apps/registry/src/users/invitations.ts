@@ -140,7 +140,7 @@ export class InvitationService {
     const { users, passwords } = this.#deps;
     const chosen =
       'password' in credential
-        ? { password: await passwords.hash(validatePassword(credential.password)) }
+        ? { password: await passwords.hash(user, validatePassword(credential.password)) }
         : { passkeys: [credential.passkey] };
     await users.change(user, (read) => {
       const { record } = this.#requireValid(read.record, hash, address);

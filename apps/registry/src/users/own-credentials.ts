@@ -32,7 +32,7 @@ export class OwnCredentials {
       const remedy = `change your password at ${external.issuer}`;
       throw new RegistryRequestError('denied', 'your account uses single sign-on', remedy);
     }
-    const password = await this.#passwords.hash(validatePassword(text));
+    const password = await this.#passwords.hash(owner.record.name, validatePassword(text));
     const change = (): Partial<UserRecord> => ({ password, invitation: undefined });
     return this.update(owner, 'set-password', change, 'the password was changed');
   }

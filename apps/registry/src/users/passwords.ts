@@ -1,6 +1,8 @@
-import { randomBytes, scrypt, timingSafeEqual } from 'node:crypto';
+import { createHmac, randomBytes, scrypt, timingSafeEqual } from 'node:crypto';
+import { BUSY_RETRY_MS } from '@xylem/base';
+import { withDeadline } from '@xylem/net';
 import { RegistryRequestError } from '@xylem/operations/errors';
-import { hasRequestTimedOut, waitFor } from '../store/waits.ts';
+import { remainingRequestMs, waitFor } from '../store/waits.ts';
 import { UNUSABLE_HASH } from './user-record.ts';
 import type { PasswordHash } from './user-record.ts';
 
@@ -13,17 +15,30 @@ const SALT_BYTES = 16;
 const HASH_BYTES = 32;
 /** Leaves two of libuv's four threads free for file I/O and DNS, and limits memory use to 64 MiB. */
 const MAX_CONCURRENT = 2;
-/** At 250 ms per hash, the last queued request waits 4 s, which is less than the client's timeout. */
-const MAX_WAITING = 32;
+/** Each kind of caller has its own queue, so that a flood of logins cannot block administrators or known devices. */
+const MAX_WAITING = { anonymous: 32, known: 256 } as const;
+/** The part of a request's deadline that is left for the work after hashing. */
+const RESERVE_MS = 500;
 /** Limit on scrypt's memory (128 * N * r bytes plus overhead). A record that needs more is rejected. */
 const MAX_MEMORY_BYTES = 192 * 1024 * 1024;
 
-/** Hashes passwords with scrypt outside the event loop, a bounded number at a time. */
+/** A `known` caller has presented another credential, such as a login or an invitation, and is served first. */
+type Caller = keyof typeof MAX_WAITING;
+
+/**
+ * Hashes passwords with scrypt outside the event loop, a bounded number at a time.
+ *
+ * A request that cannot wait any longer is refused with the reason `busy`, but its hash stays in the queue. The client's
+ * next attempt receives that result, so a login succeeds even if one hash takes longer than a request may.
+ */
 export class PasswordHasher {
   readonly #cost: PasswordCost;
-  readonly #waiting: (() => void)[] = [];
+  readonly #waiting: Readonly<Record<Caller, (() => void)[]>> = { anonymous: [], known: [] };
   /** Compared against when no password is stored, so that timing does not reveal whether a user exists. */
   readonly #dummyHash: PasswordHash;
+  /** The hashes that outlasted their request, by a keyed digest of their input. */
+  readonly #unclaimed = new Map<string, Promise<PasswordHash>>();
+  readonly #digestKey = randomBytes(HASH_BYTES);
   #running = 0;
 
   constructor(cost: PasswordCost = PASSWORD_COST) {
@@ -32,20 +47,16 @@ export class PasswordHasher {
     this.#dummyHash = { ...cost, salt: random(SALT_BYTES), hash: random(HASH_BYTES) };
   }
 
-  /** Rejects with a RegistryRequestError if the queue is full or the password was decoded with the wrong encoding. */
-  async hash(password: string): Promise<PasswordHash> {
+  /** Rejects with a RegistryRequestError if the registry is busy or the password was decoded with the wrong encoding. */
+  async hash(user: string, password: string): Promise<PasswordHash> {
     // Older clients replace each byte that is not UTF-8 with U+FFFD, so different passwords would get the same hash.
     if (password.includes('\uFFFD'))
       throw new RegistryRequestError(
         'invalid',
         'invalid password: it is not UTF-8 text; save the password file as UTF-8',
       );
-    const salt = randomBytes(SALT_BYTES);
-    const hash = await waitFor('password hashing', this.#derive(password, salt, this.#cost));
-    // Storing it now would end the user's logins after they were told that the change had failed.
-    if (hasRequestTimedOut())
-      throw new RegistryRequestError('unavailable', 'password hashing took too long', 'try again');
-    return { ...this.#cost, salt: salt.toString('base64'), hash: hash.toString('base64') };
+    const salt = randomBytes(SALT_BYTES).toString('base64');
+    return this.#startOrResume([user, password], () => this.#derive(password, { ...this.#cost, salt }, 'known'));
   }
 
   /**
@@ -56,44 +67,77 @@ export class PasswordHasher {
     return { ...this.#cost, salt: randomBytes(SALT_BYTES).toString('base64'), hash: UNUSABLE_HASH };
   }
 
-  /**
-   * Checks a password, taking the same time whether or not a hash is stored. Rejects if the queue is full, unless
-   * `first` is set, which puts the request at the front of the queue.
-   */
-  async matches(password: string, stored: PasswordHash | undefined, first = false): Promise<boolean> {
+  /** Checks a password, taking the same time whether or not a hash is stored. Rejects if the registry is busy. */
+  async matches(
+    user: string,
+    password: string,
+    stored: PasswordHash | undefined,
+    caller: Caller = 'anonymous',
+  ): Promise<boolean> {
     const against = stored ?? this.#dummyHash;
     const expected = Buffer.from(against.hash, 'base64');
-    const salt = Buffer.from(against.salt, 'base64');
-    const derived = await waitFor('password hashing', this.#derive(password, salt, against, first));
+    const derived = await this.#startOrResume([user, password, against.salt], () =>
+      this.#derive(password, against, caller),
+    );
     return (
-      timingSafeEqual(derived, expected.length === HASH_BYTES ? expected : randomBytes(HASH_BYTES)) &&
-      stored !== undefined
+      timingSafeEqual(
+        Buffer.from(derived.hash, 'base64'),
+        expected.length === HASH_BYTES ? expected : randomBytes(HASH_BYTES),
+      ) && stored !== undefined
     );
   }
 
-  async #derive(password: string, salt: Buffer, { N, r, p }: PasswordCost, first = false): Promise<Buffer> {
-    await this.#acquireSlot(first);
+  /** @param input Includes the user's name. Unknown users share a salt, so a quick answer would otherwise reveal them. */
+  async #startOrResume(input: readonly string[], start: () => Promise<PasswordHash>): Promise<PasswordHash> {
+    const key = createHmac('sha256', this.#digestKey).update(JSON.stringify(input)).digest('base64');
+    const hashing = this.#unclaimed.get(key) ?? start();
+    const waitMs = (remainingRequestMs() ?? BUSY_RETRY_MS) - RESERVE_MS;
+    // A late request gets no result, because it would make its change after the user was told that it had failed.
+    const result = waitMs > 0 ? await waitFor('password hashing', withDeadline(hashing, waitMs)) : undefined;
+    if (result !== undefined) return result;
+    if (!this.#unclaimed.has(key)) {
+      this.#unclaimed.set(key, hashing);
+      const forget = (): boolean => this.#unclaimed.delete(key);
+      // The result serves every further attempt, because a password change needs two hashes in one request.
+      void hashing.then(() => setTimeout(forget, BUSY_RETRY_MS).unref(), forget);
+    }
+    throw busyError('the registry is busy, and has not finished hashing the password');
+  }
+
+  async #derive(
+    password: string,
+    { N, r, p, salt }: Omit<PasswordHash, 'hash'>,
+    caller: Caller,
+  ): Promise<PasswordHash> {
+    await this.#acquireSlot(caller);
     try {
       const { promise, resolve, reject } = Promise.withResolvers<Buffer>();
       // Normalize so that the same password matches regardless of the input method.
       const text = Buffer.from(password.normalize('NFC'), 'utf8');
-      scrypt(text, salt, HASH_BYTES, { N, r, p, maxmem: MAX_MEMORY_BYTES }, (error, key) => {
+      scrypt(text, Buffer.from(salt, 'base64'), HASH_BYTES, { N, r, p, maxmem: MAX_MEMORY_BYTES }, (error, key) => {
         if (error === null) resolve(key);
         else reject(error);
       });
-      return await promise;
+      return { N, r, p, salt, hash: (await promise).toString('base64') };
     } finally {
-      this.#running -= 1;
-      this.#waiting.shift()?.();
+      // The slot passes directly to the next request, so that a new one cannot take it in between.
+      const next = this.#waiting.known.shift() ?? this.#waiting.anonymous.shift();
+      if (next === undefined) this.#running -= 1;
+      else next();
     }
   }
 
-  async #acquireSlot(first: boolean): Promise<void> {
-    if (this.#running >= MAX_CONCURRENT) {
-      if (!first && this.#waiting.length >= MAX_WAITING)
-        throw new RegistryRequestError('unavailable', 'too many password checks are in progress', 'try again');
-      await new Promise<void>((resolve) => (first ? this.#waiting.unshift(resolve) : this.#waiting.push(resolve)));
+  async #acquireSlot(caller: Caller): Promise<void> {
+    if (this.#running < MAX_CONCURRENT) {
+      this.#running += 1;
+      return;
     }
-    this.#running += 1;
+    const queue = this.#waiting[caller];
+    if (queue.length >= MAX_WAITING[caller]) throw busyError('too many password checks are in progress');
+    await new Promise<void>((resolve) => queue.push(resolve));
   }
+}
+
+function busyError(message: string): RegistryRequestError {
+  return new RegistryRequestError('unavailable', message, 'try again', { reason: 'busy' });
 }

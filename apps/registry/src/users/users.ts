@@ -112,7 +112,7 @@ export class UserStore {
     const { name } = update;
     checkUserName(name);
     const sshKeys = update.sshKeys && (await this.checkedSshKeys(name, update.sshKeys));
-    const password = await this.#hash(update.password);
+    const password = await this.#hash(name, update.password);
     return this.change(name, ({ record }) => {
       if (record !== undefined && !update.replace)
         throw new RegistryRequestError(
@@ -128,7 +128,7 @@ export class UserStore {
     const { name } = edit;
     checkUserName(name);
     const added = edit.sshKeys.add.length === 0 ? [] : await this.checkedSshKeys(name, edit.sshKeys.add);
-    const password = await this.#hash(edit.password);
+    const password = await this.#hash(name, edit.password);
     return this.change(name, ({ record }) => {
       if (record === undefined) throw notFoundError('absent', `user ${name} not found`, 'see: xylem users ls');
       if (password !== undefined) checkMayHavePassword(record);
@@ -139,8 +139,8 @@ export class UserStore {
     });
   }
 
-  async #hash(password: string | undefined): Promise<PasswordHash | undefined> {
-    return password === undefined ? undefined : this.#deps.passwords.hash(validatePassword(password));
+  async #hash(name: string, password: string | undefined): Promise<PasswordHash | undefined> {
+    return password === undefined ? undefined : this.#deps.passwords.hash(name, validatePassword(password));
   }
 
   #planUpdate(record: UserRecord | undefined, update: HashedUpdate, actor: string): Change {

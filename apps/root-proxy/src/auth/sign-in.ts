@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { status as Status } from '@grpc/grpc-js';
+import { isBusyResponse } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import {
   DEVICE_REVIEW_PATH,
@@ -19,7 +20,7 @@ import type { registry as wire } from '@xylem/wire/registry';
 import * as z from 'zod';
 import { now } from '@xylem/proxy/clock';
 import type { UserPrincipal } from '@xylem/proxy/auth/principal';
-import { HttpStatusError } from '@xylem/proxy/http/http-error';
+import { HttpStatusError, RegistryBusyError } from '@xylem/proxy/http/http-error';
 import { clientNetworkKey, extractHost } from '@xylem/proxy/net/clients';
 
 export interface WebSignInDeps {
@@ -240,6 +241,7 @@ export class WebSignIn {
       address,
     });
     const answer: unknown = JSON.parse(body);
+    if (isBusyResponse(answer)) throw new RegistryBusyError(formatFactorRefusal(body));
     if (status !== 200) return { kind: 'refused', status, detail: readRefusal(answer) };
     return signedIn(granted.parse(answer));
   }

@@ -9,6 +9,7 @@ import { Logo } from '../ui/logo.tsx';
 import { createPasskey } from './create-passkey.ts';
 import type { RegistrationChallenge } from './create-passkey.ts';
 import { AccountForm, NewPasswordFields, readNewPassword } from './form.tsx';
+import { fetchWithBusyRetry } from '../busy-retry.ts';
 
 interface InvitationResponse extends DownloadOffer {
   readonly invitation: {
@@ -38,7 +39,11 @@ const problem = signal('');
  */
 async function send(credential: object): Promise<InvitationResponse> {
   const body = JSON.stringify({ token: location.hash.slice(1), ...credential });
-  const response = await fetch('/api/invitation', { method: 'POST', body, signal: AbortSignal.timeout(TIMEOUT_MS) });
+  const response = await fetchWithBusyRetry('/api/invitation', {
+    method: 'POST',
+    body,
+    signal: AbortSignal.timeout(TIMEOUT_MS),
+  });
   const answer = (await response.json()) as InvitationResponse & { readonly error?: string; readonly remedy?: string };
   if (response.ok) return answer;
   const sentences = [answer.error, answer.remedy].flatMap((text) => (text ? [text.replace(/\.?$/, '.')] : []));

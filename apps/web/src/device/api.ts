@@ -1,6 +1,7 @@
 import type { FactorChallenge, FactorResult } from '../mfa/api.ts';
 import { answerChallenge } from '../mfa/dialog.tsx';
 import { fetchSignInMethods } from '../session.ts';
+import { fetchWithBusyRetry } from '../busy-retry.ts';
 
 /** A machine on which `xylem login` is waiting for approval. */
 export interface WaitingDevice {
@@ -29,7 +30,7 @@ const SIGN_ON_KEY = 'device:';
 /** Sends a request about a code. `prefix` selects a root proxy. Resolves with the challenge if one must be answered. */
 async function post<Answer>(body: object, prefix = ''): Promise<Answer & { readonly mfa?: FactorChallenge }> {
   const options = { method: 'POST', body: JSON.stringify(body), signal: AbortSignal.timeout(TIMEOUT_MS) };
-  const response = await fetch(`${prefix}/api/device`, options).catch(() => {
+  const response = await fetchWithBusyRetry(`${prefix}/api/device`, options).catch(() => {
     throw new Error('Cannot reach the root proxy. Check your network, then try again.');
   });
   const answer = (await response.json().catch(() => ({}))) as Answer & {

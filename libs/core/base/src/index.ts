@@ -8,6 +8,7 @@ export { formatAccessChange, formatAccessDiffLimits, formatAffectedUsers } from 
 export { assert, unreachable } from './assert.ts';
 export { backoffMs, earliest, equalJitterMs, fullJitterMs, nextBackoffMs, randomDelayMs } from './backoff.ts';
 export { BoundedMap } from './bounded-map.ts';
+export { BUSY_RETRY_MS, busyPauseMs, isBusyResponse } from './busy.ts';
 export { CloserStack } from './closer-stack.ts';
 export { Deadlines } from './deadlines.ts';
 export { findDelegatedTarget } from './delegation.ts';

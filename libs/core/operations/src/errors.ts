@@ -56,7 +56,7 @@ export interface RegistryErrorOptions extends ErrorOptions {
   readonly allow?: string;
   /** With `mfa-required`, the challenge that the login must answer. */
   readonly challenge?: MfaChallenge;
-  /** Refines the gRPC status. See `StatusError.reason`. */
+  /** Refines the code or the gRPC status. See `StatusError.reason`. */
   readonly reason?: string;
 }
 

@@ -8,7 +8,7 @@ import { MAX_ANSWER_BYTES } from '@xylem/wire';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { DOMAIN } from './layout.ts';
 
-const DEADLINE_MS = 15_000;
+const DEADLINE_MS = 45_000;
 const TOKEN_TTL_S = 60;
 const FLEET_TOKEN_TTL_S = 3_600;
 

@@ -66,7 +66,6 @@ async function assertUserIsNew(registry: Registry, name: string): Promise<void> 
 
 /** Adds or updates a user. */
 export async function addUser(registry: Registry, options: AddUserOptions): Promise<AddedUser> {
-  const { channel, deadlineMs } = registry;
   const { name, groups, password, sshKeys, logins, replace } = options;
   const before = replace ? await fetchUser(registry, name) : undefined;
   const request: admin.PutUserRequest = {
@@ -80,7 +79,13 @@ export async function addUser(registry: Registry, options: AddUserOptions): Prom
     sshKeys: sshKeys && { lines: [...sshKeys] },
     logins: logins && { names: [...logins] },
   };
-  const { pin, root, warnings, logins: stored } = await channel.unary(AdminService.putUser, request, deadlineMs);
+  const deadlineMs = chooseDeadline(registry, request.password);
+  const {
+    pin,
+    root,
+    warnings,
+    logins: stored,
+  } = await registry.channel.unary(AdminService.putUser, request, deadlineMs);
   if (logins !== undefined && stored === undefined) {
     const problem = `user ${name} was saved without the requested SSH logins, because the registry is too old for --login`;
     throw new CommandError(STATUS.failed, `${problem}; upgrade it, or list the logins in a policy rule`);
@@ -343,13 +348,14 @@ async function readChangedPassword(
 }
 
 /** Applies an edit and returns the output of `xylem users set`. */
-async function updateUser(
-  { channel, deadlineMs }: Registry,
-  request: admin.UpdateUserRequest,
-  json: boolean,
-): Promise<string> {
+function chooseDeadline({ deadlineMs, passwordDeadlineMs = deadlineMs }: Registry, password: string): number {
+  return password === '' ? deadlineMs : passwordDeadlineMs;
+}
+
+async function updateUser(registry: Registry, request: admin.UpdateUserRequest, json: boolean): Promise<string> {
   const { name } = request;
-  const answer = await channel.unary(AdminService.updateUser, request, deadlineMs).catch((error: unknown) => {
+  const deadlineMs = chooseDeadline(registry, request.password);
+  const answer = await registry.channel.unary(AdminService.updateUser, request, deadlineMs).catch((error: unknown) => {
     if (!isUnimplemented(error)) throw error;
     const remedy = `upgrade it, or replace whole lists with: xylem users add ${name} --replace`;
     throw new CommandError(STATUS.failed, `${name} is unchanged: the registry is too old for users set; ${remedy}`);

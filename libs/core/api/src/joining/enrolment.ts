@@ -1,3 +1,5 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { BUSY_RETRY_MS, busyPauseMs, isBusyResponse } from '@xylem/base';
 import { formatHostPort, SilentEndpoints } from '@xylem/net';
 import type { HttpProxy } from '@xylem/net';
 import type * as z from 'zod';
@@ -169,6 +171,7 @@ export async function sendSignedRequestTo<Answer>(
 /**
  * Tries each address in order until one succeeds or fails permanently. An address whose handshake is slow, such as that
  * of a frozen root proxy, gets its full timeout only after the others have failed, and later calls try it last.
+ * If a registry is busy and no other succeeds, the addresses are tried again after a pause.
  *
  * @param mayContinue Whether the next address may be tried after an error that is not permanent.
  */
@@ -177,7 +180,23 @@ export async function tryEachAddress<T>(
   attempt: (address: EnrolmentAddress) => Promise<T>,
   mayContinue: (error: EnrolmentError) => boolean = () => true,
 ): Promise<T> {
-  let failure: unknown = new EnrolmentError('no enrolment address is configured', { stage: 'resolve' });
+  const deadline = performance.now() + BUSY_RETRY_MS;
+  for (;;) {
+    try {
+      return await tryEachAddressOnce(addresses, attempt, mayContinue);
+    } catch (error) {
+      if (!(error instanceof EnrolmentError && isBusyResponse(error.body)) || performance.now() > deadline) throw error;
+    }
+    await sleep(busyPauseMs(Math.random()));
+  }
+}
+
+async function tryEachAddressOnce<T>(
+  addresses: readonly EnrolmentAddress[],
+  attempt: (address: EnrolmentAddress) => Promise<T>,
+  mayContinue: (error: EnrolmentError) => boolean,
+): Promise<T> {
+  let failure = new EnrolmentError('no enrolment address is configured', { stage: 'resolve' });
   const queue = silentAddresses
     .order(addresses)
     .map((address, index) => ({ address, isPatient: index === addresses.length - 1 }));
@@ -191,7 +210,7 @@ export async function tryEachAddress<T>(
       if (error.stage === 'deadline' || error.reason === 'timeout') silentAddresses.markSilent(address);
       if (!mayContinue(error)) throw error;
       if (!isPatient && error.stage === 'deadline') queue.push({ address, isPatient: true });
-      failure = error;
+      if (!isBusyResponse(failure.body)) failure = error;
     }
   }
   throw failure;

@@ -1,3 +1,4 @@
+import { BUSY_RETRY_MS } from '@xylem/base';
 import { StatusError, GrpcChannel } from '@xylem/grpc';
 import { clientTransport, ConnectError } from '@xylem/net';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
@@ -16,6 +17,8 @@ export type { AdminFlags };
 export interface Registry {
   readonly channel: GrpcChannel;
   readonly deadlineMs: number;
+  /** Replaces `deadlineMs` for a call that sets a password, which may wait in the registry's queue for hashing. */
+  readonly passwordDeadlineMs?: number;
 }
 
 type RouteKind = Pick<AdminRoute, 'adminDir' | 'isThroughRootProxy'>;
@@ -33,6 +36,7 @@ export async function withRegistry<T>(
   maxMessageBytes = MAX_ANSWER_BYTES,
 ): Promise<T> {
   const deadlineMs = parseTimeout(flags);
+  const passwordDeadlineMs = flags.timeoutMs === undefined ? deadlineMs + BUSY_RETRY_MS : deadlineMs;
   const route = openAdminRoute(flags);
   const { address, proxy, tls, serverName } = route;
   const channel = new GrpcChannel({
@@ -46,7 +50,7 @@ export async function withRegistry<T>(
   });
   try {
     await withProgress('connecting to a registry', channel.connect());
-    return await withProgress('waiting for a registry', run({ channel, deadlineMs }));
+    return await withProgress('waiting for a registry', run({ channel, deadlineMs, passwordDeadlineMs }));
   } catch (error) {
     throw toAdminError(error, route);
   } finally {

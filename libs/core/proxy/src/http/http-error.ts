@@ -18,3 +18,10 @@ export class SecondFactorRequiredError extends HttpStatusError {
     super(403, detail);
   }
 }
+
+/** The registry was too busy to check a password. The response carries the reason `busy`, and the web UI retries. */
+export class RegistryBusyError extends HttpStatusError {
+  constructor(detail: string) {
+    super(503, detail);
+  }
+}

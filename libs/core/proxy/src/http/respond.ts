@@ -8,7 +8,7 @@ import { StatusError } from '@xylem/grpc';
 import type { RateQuota } from '@xylem/base';
 import { now } from '../clock.ts';
 import { clientNetworkKey } from '../net/clients.ts';
-import { HttpStatusError, SecondFactorRequiredError } from './http-error.ts';
+import { HttpStatusError, RegistryBusyError, SecondFactorRequiredError } from './http-error.ts';
 
 /**
  * Returns the Content-Security-Policy. Inline styles are allowed because the terminal needs them, but inline scripts
@@ -98,6 +98,7 @@ export function sendErrorResponse(response: ServerResponse, error: unknown): boo
   const body = JSON.stringify({
     error: message,
     ...(error instanceof SecondFactorRequiredError && { code: 'mfa-required' }),
+    ...(error instanceof RegistryBusyError && { reason: 'busy' }),
   });
   sendResponse(response, status, body, { 'Content-Type': 'application/json', ...close, ...headers });
   return refused !== undefined;
