@@ -1,10 +1,11 @@
 /** Installs the third-party programs that only the extended tests need. Downloads are cached between runs. */
 import { execFile } from 'node:child_process';
-import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { APT_SCRIPT } from './apt-script.ts';
+import { buildOnce } from './build-once.ts';
 
 const INSTALL_TIMEOUT_MS = 15 * 60_000;
 
@@ -13,6 +14,20 @@ export function cacheDirectory(name: string): string {
   const cache = join(process.env['XDG_CACHE_HOME'] || join(homedir(), '.cache'), 'xylem', 'programs');
   mkdirSync(cache, { recursive: true });
   return join(cache, name);
+}
+
+/** Returns the directory `name` in the cache, and calls `install` first unless an earlier call has finished. */
+export async function installOnce(name: string, install: (directory: string) => Promise<unknown>): Promise<string> {
+  const directory = cacheDirectory(name);
+  // A conda environment cannot be moved into place, so a marker file shows that the installation finished.
+  const marker = join(directory, '.complete');
+  const build = async (): Promise<void> => {
+    rmSync(directory, { recursive: true, force: true });
+    await install(directory);
+    writeFileSync(marker, '');
+  };
+  await buildOnce(directory, build, marker);
+  return directory;
 }
 
 /** Installs the Debian packages that are missing, without starting their services. Needs root or passwordless sudo. */
@@ -34,19 +49,14 @@ export async function installDebianPackages(...packages: readonly string[]): Pro
 
 /** Installs a conda-forge package such as `gitea=1.24` with micromamba, and returns the directory of its programs. */
 export async function installCondaPackage(spec: string): Promise<string> {
-  const prefix = cacheDirectory(spec.replaceAll(/[^\w.]+/g, '-'));
-  // A conda environment cannot be moved, so a marker file shows that the installation finished.
-  const marker = join(prefix, '.complete');
-  if (!existsSync(marker)) {
-    rmSync(prefix, { recursive: true, force: true });
+  const directory = await installOnce(spec.replaceAll(/[^\w.]+/g, '-'), async (prefix) => {
     try {
       await run('micromamba', ['create', '--yes', '--quiet', '--prefix', prefix, '--channel', 'conda-forge', spec]);
     } catch (error) {
       throw new Error(`cannot install ${spec} from conda-forge; check that micromamba is in PATH`, { cause: error });
     }
-    writeFileSync(marker, '');
-  }
-  return join(prefix, 'bin');
+  });
+  return join(directory, 'bin');
 }
 
 async function run(command: string, args: readonly string[]): Promise<string> {

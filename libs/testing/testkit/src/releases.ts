@@ -4,6 +4,7 @@ import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, s
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { buildOnce } from './build-once.ts';
 
 export interface Release {
   /** The version, such as `0.2`. */
@@ -41,7 +42,8 @@ export async function releaseCommand(release: Release): Promise<readonly [string
   );
   const cache = join(process.env['XDG_CACHE_HOME'] || join(homedir(), '.cache'), 'xylem', 'releases');
   const checkout = join(cache, commit);
-  if (!existsSync(checkout)) await build(commit, cache, checkout);
+  mkdirSync(cache, { recursive: true });
+  await buildOnce(checkout, () => build(commit, cache, checkout));
   return [process.execPath, join(checkout, 'apps', 'cli', 'bin', 'xylem.js')];
 }
 
@@ -54,7 +56,11 @@ export async function shippedReleaseCommand(release: Release): Promise<readonly 
   if (release.format === 1) return fromSource;
   const checkout = join(fromSource[1], '..', '..', '..', '..');
   const executable = `${checkout}.executable`;
-  if (existsSync(executable)) return [executable];
+  await buildOnce(executable, () => buildExecutable(checkout, executable));
+  return [executable];
+}
+
+async function buildExecutable(checkout: string, executable: string): Promise<void> {
   for (const tool of ['esbuild', 'postject']) {
     // The checkout has no development dependencies. Another test file may be using the link, so it is replaced atomically.
     const link = join(checkout, 'node_modules', tool);
@@ -67,11 +73,9 @@ export async function shippedReleaseCommand(release: Release): Promise<readonly 
     fs.copyFileSync(await temporaryExecutable(process.cwd()), process.argv[1]);`;
   await run(process.execPath, ['--input-type=module', '--eval', script, draft], checkout);
   renameSync(draft, executable);
-  return [executable];
 }
 
 async function build(commit: string, cache: string, checkout: string): Promise<void> {
-  mkdirSync(cache, { recursive: true });
   const scratch = mkdtempSync(join(cache, 'building-'));
   try {
     await run('git', ['archive', '--output', join(scratch, 'source.tar'), commit], REPOSITORY);
