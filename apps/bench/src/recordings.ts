@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Rig, USER } from '@xylem/harness';
-import { startSeaweedFs } from '@xylem/testkit';
+import { startSeaweedFs } from '@xylem/testkit/seaweedfs';
 import { eventually } from '@xylem/testkit/eventually';
 import type { Report } from './report.ts';
 import { xylemVersion } from './run.ts';
@@ -93,7 +93,7 @@ async function measureSearches(
   }
 }
 
-async function withRootProxy(proxy: object, run: (api: Api) => Promise<void>): Promise<void> {
+async function withRootProxy(proxy: object, run: (api: Api) => Promise<unknown>): Promise<void> {
   const rig = await Rig.create({ proxy, policy: POLICY });
   try {
     await rig.startRegistry();

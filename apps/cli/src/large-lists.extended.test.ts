@@ -8,7 +8,8 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { promisify } from 'node:util';
-import { freeAddress, putRecords, startEtcd } from '@xylem/testkit';
+import { freeAddress, startEtcd } from '@xylem/testkit';
+import { putRecords } from '@xylem/testkit/records';
 import { userKey } from '@xylem/pki';
 import { BIN, runCommand, startXylem } from './testing/run.ts';
 

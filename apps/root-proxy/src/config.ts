@@ -10,9 +10,9 @@ import {
   loadConfig,
   name,
   readableFile,
-  storageKeys,
   tlsFileKeys,
 } from '@xylem/service';
+import { storageKeys } from '@xylem/service/storage';
 import type { ConfigInput, ConfigResult } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
-import { LaneServer } from '@xylem/testkit';
+import { LaneServer } from '@xylem/testkit/lane-server';
 import { Connection, ResumableConnections, outcomeToWire, SocketEndpoint } from '@xylem/connection';
 import type { DialOutcome, Lane } from '@xylem/connection';
 import { SessionLifetime, handleUnary } from '@xylem/grpc';

@@ -10,7 +10,7 @@ import { after, before, test } from 'node:test';
 import { StatusError, GrpcChannel } from '@xylem/grpc';
 import { readIdentityDirectory } from '@xylem/pki';
 import { EVENT } from '@xylem/service';
-import { readRootCa } from '@xylem/testkit';
+import { readRootCa } from '@xylem/testkit/authority';
 import { TunnelService } from '@xylem/wire';
 import { AccessService } from '@xylem/wire/access';
 import { AdminService } from '@xylem/wire/admin';

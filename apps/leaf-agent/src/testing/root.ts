@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { duplexPair } from 'node:stream';
 import type { Duplex } from 'node:stream';
 import { buildSessionProof, SigningRegistry } from '@xylem/agent/testing/registry';
-import { LaneServer } from '@xylem/testkit';
+import { LaneServer } from '@xylem/testkit/lane-server';
 import { Connection, ResumableEndpoint, SocketEndpoint } from '@xylem/connection';
 import type { Lane } from '@xylem/connection';
 import { handleStream } from '@xylem/grpc';

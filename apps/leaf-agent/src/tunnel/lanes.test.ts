@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
-import { LaneServer } from '@xylem/testkit';
+import { LaneServer } from '@xylem/testkit/lane-server';
 import type { Lane } from '@xylem/connection';
 import { CertificateIssuer, createRootCa, memoryTlsSource } from '@xylem/pki';
 import type { Identity } from '@xylem/pki';

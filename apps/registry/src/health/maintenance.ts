@@ -1,6 +1,7 @@
 import { errorMessage } from '@xylem/base';
 import { descriptorProblems, EVENT } from '@xylem/service';
-import type { BucketStorage, Telemetry } from '@xylem/service';
+import type { Telemetry } from '@xylem/service';
+import type { BucketStorage } from '@xylem/service/storage';
 import type { RecordStore } from '@xylem/store';
 import type { AuditLog } from '@xylem/audit';
 import type { RegistryStore } from '../store/registry-store.ts';

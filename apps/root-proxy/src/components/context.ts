@@ -7,15 +7,10 @@ import { openCredentials, openFileCredentials } from '@xylem/api';
 import type { ServiceCredentials } from '@xylem/api';
 import type { LivenessConfig } from '@xylem/discovery';
 import { parseHostPort } from '@xylem/net';
-import {
-  OperatingError,
-  auditHooks,
-  openBucketStorage,
-  startTelemetry,
-  credentialHooks,
-  observeFileCredentials,
-} from '@xylem/service';
-import type { BucketStorage, Telemetry } from '@xylem/service';
+import { OperatingError, auditHooks, startTelemetry, credentialHooks, observeFileCredentials } from '@xylem/service';
+import { openBucketStorage } from '@xylem/service/storage';
+import type { Telemetry } from '@xylem/service';
+import type { BucketStorage } from '@xylem/service/storage';
 import { VERSION } from '@xylem/service/version';
 import type { SessionLifetimeOptions } from '@xylem/grpc';
 import type { ProxyConfig } from '../config.ts';

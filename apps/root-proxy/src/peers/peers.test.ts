@@ -6,7 +6,7 @@ import type { TestContext } from 'node:test';
 import { bindServer } from '@xylem/net';
 import type { Lane } from '@xylem/connection';
 import { GrpcChannel, handleUnary } from '@xylem/grpc';
-import { LaneServer } from '@xylem/testkit';
+import { LaneServer } from '@xylem/testkit/lane-server';
 import { eventually, PROMPTLY } from '@xylem/testkit/eventually';
 import { carry, MAX_ANSWER_BYTES } from '@xylem/wire';
 import { access } from '@xylem/wire/access';

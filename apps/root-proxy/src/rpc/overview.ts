@@ -4,7 +4,7 @@ import { FairScheduler, START_BUDGET } from '@xylem/connection';
 import type { RegistryView, RootTunnelStatus } from '@xylem/discovery';
 import { StatusError } from '@xylem/grpc';
 import { descriptorProblems } from '@xylem/service';
-import type { BucketStorage } from '@xylem/service';
+import type { BucketStorage } from '@xylem/service/storage';
 import type { AuditLog } from '@xylem/audit';
 import type { AutoRenewingIdentity } from '@xylem/api';
 import { mergeNetworks } from '@xylem/policy';

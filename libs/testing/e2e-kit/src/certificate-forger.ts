@@ -12,7 +12,7 @@ import {
   X509CertificateGenerator,
   cryptoProvider,
 } from '@peculiar/x509';
-import { readRootCa } from '@xylem/testkit';
+import { readRootCa } from '@xylem/testkit/authority';
 
 /** A certificate chain and its private key, in PEM format. */
 export interface CertificateAndKey {

@@ -5,7 +5,7 @@ import { ACCESS_TOKEN_FILE } from '@xylem/api';
 import { StatementSigner } from '@xylem/pki/statements';
 import { CertificateIssuer, createRootCa, installIssuedCertificate, writeKeyFile } from '@xylem/pki';
 import type { Identity } from '@xylem/pki';
-import { seedRootCa } from '@xylem/testkit';
+import { seedRootCa } from '@xylem/testkit/authority';
 import { DeploymentFiles } from './files.ts';
 import type { ComponentFiles } from './files.ts';
 

@@ -5,7 +5,7 @@ import { ACCESS_TOKEN_FILE, logIn, requestSshCertificate, joinByToken } from '@x
 import { Secret, writeKeyFile } from '@xylem/pki';
 import type { JoinIdentity } from '@xylem/api';
 import { parseHostPort } from '@xylem/net';
-import { seedRootCa, readRootCa } from '@xylem/testkit';
+import { seedRootCa, readRootCa } from '@xylem/testkit/authority';
 import { AdminClient } from './admin-client.ts';
 import { setProxyAccessToken } from './clients/login.ts';
 import { childEnvironment, serviceCommand, xylemCommand } from './config.ts';

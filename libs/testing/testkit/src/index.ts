@@ -1,8 +1,9 @@
 /**
  * Shared test fixtures: real third-party servers (etcd, HAProxy, sshd, Pebble and an OpenID provider), port
  * allocation, child process cleanup, malformed protobuf messages and builds of earlier releases.
+ *
+ * Many tests import this file, so a fixture that loads large parts of the product has its own entry point instead.
  */
-export { seedRootCa, readRootCa } from './authority.ts';
 export { etcdctl, startEtcd, startEtcdCluster, startEtcdctl } from './etcd.ts';
 export type { EtcdCluster, EtcdctlResult, EtcdProcessOptions, EtcdProcess } from './etcd.ts';
 export { raiseNoSpaceAlarm } from './etcd-alarm.ts';
@@ -15,7 +16,6 @@ export type { HaproxyMode, HaproxyOptions, HaproxyProcess, HaproxyServer } from 
 export { retainedHeapBytes } from './heap.ts';
 export { hostileMessages, mutateMessage } from './hostile-messages.ts';
 export type { HostileMessage } from './hostile-messages.ts';
-export { LaneServer } from './lane-server.ts';
 export { startMysql } from './mysql.ts';
 export type { MysqlServer } from './mysql.ts';
 export { simulateBrowserLogin, LocalOidcProvider } from './openid.ts';
@@ -28,12 +28,9 @@ export { freeAddress } from './ports.ts';
 export { startPostgresServer } from './postgres.ts';
 export type { PostgresServer } from './postgres.ts';
 export { readToEnd } from './read-to-end.ts';
-export { putRecords } from './records.ts';
 export { findRelease, readReleases, releaseCommand, shippedReleaseCommand } from './releases.ts';
 export type { Release } from './releases.ts';
 export { S3Mock } from './s3-mock.ts';
-export { startSeaweedFs } from './seaweedfs.ts';
-export type { SeaweedFs } from './seaweedfs.ts';
 export { startSshd } from './sshd.ts';
 export type { SshdOptions, SshdProcess } from './sshd.ts';
 export { WinePrefix } from './wine.ts';

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { startSeaweedFs } from '@xylem/testkit';
+import { startSeaweedFs } from '@xylem/testkit/seaweedfs';
 import { Bucket } from './bucket.ts';
 import { mapConcurrently } from './segments.ts';
 

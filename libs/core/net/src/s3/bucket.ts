@@ -2,7 +2,6 @@ import { createHash } from 'node:crypto';
 import { addAbortListener } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import { backoffMs } from '@xylem/base';
-import { AwsV4Signer } from 'aws4fetch';
 import { readBody } from '../read-body.ts';
 import { createProxiedFetch, proxiedFetch } from '../proxied-fetch.ts';
 import type { BucketCredentials, CredentialProvider } from './credentials.ts';
@@ -207,6 +206,7 @@ export class Bucket {
     const method = body === undefined ? 'GET' : 'PUT';
     const { encryption, kmsKeyId } = this.#options;
     if (this.#signingKeys.size >= MAX_SIGNING_KEYS) this.#signingKeys.clear();
+    const { AwsV4Signer } = await import('aws4fetch');
     const { headers } = await new AwsV4Signer({
       ...(await this.#credentials(signal)),
       method,

@@ -2,7 +2,7 @@ import { promisify } from 'node:util';
 import { gunzip, gzip } from 'node:zlib';
 import { BucketError, mapConcurrently, ObjectConflictError } from '@xylem/net/s3';
 import type { Bucket } from '@xylem/net/s3';
-import type { Uploader } from '@xylem/service';
+import type { Uploader } from '@xylem/service/storage';
 import { now } from '@xylem/proxy/clock';
 import { dataKey, FILTERS_PER_OBJECT, indexKey, manifestKey, partsPrefix, revisionKey } from './bucket-layout.ts';
 import type { RecordingManifest } from './bucket-layout.ts';
