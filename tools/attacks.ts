@@ -9,7 +9,8 @@ import type { TestEvent } from 'node:test/reporters';
 
 import { findAttackTests, parseAttackId } from './testing/attack-tests.ts';
 import { prepareTestEnvironment } from './testing/environment.ts';
-import { runPhases, type FileReport } from './testing/run-files.ts';
+import type { FileReport } from './testing/file-report.ts';
+import { runPhases } from './testing/run-files.ts';
 import { planTests } from './testing/test-files.ts';
 
 const TEST_TIMEOUT_MS = 120_000;

@@ -10,6 +10,10 @@ permissions:
 
 jobs:
   verify:
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [1/3, 2/3, 3/3]
     runs-on: ubuntu-latest
     timeout-minutes: 60
     # The tests install Debian packages and create network namespaces.
@@ -22,4 +26,4 @@ jobs:
           # The compatibility suite builds earlier releases from history.
           fetch-depth: 0
       - uses: ./.github/actions/test-tools
-      - run: .ci/run
+      - run: .ci/run --shard ${{ matrix.shard }}

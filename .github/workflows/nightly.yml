@@ -29,6 +29,11 @@ jobs:
       - run: npm run test:extended -- --shard ${{ matrix.shard }}
       - if: strategy.job-index == 0
         run: npm run sim -- --seeds 2000
+      # Unit files share processes on each commit, and must not come to depend on that.
+      - if: strategy.job-index == 1
+        run: npm test -- --alone
+      - if: strategy.job-index == 2
+        run: npm test -- --shuffle ${{ github.run_number }}
 
   record:
     needs: extended

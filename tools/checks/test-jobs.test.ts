@@ -42,6 +42,7 @@ test('reports a test that the runner does not find, by its place or its name', a
 test('reports the files of a shard that the matrix omits', async (t) => {
   const orphans = await findOrphans(t, { [NIGHTLY]: read(NIGHTLY).replace(/ 2\/\d+,/, '') });
   assert.deepEqual(orphans, ['apps/e2e/src/b.extended.test.ts']);
+  assert.ok((await findOrphans(t, { [CI]: read(CI).replace(/1\/\d+, /, '') })).includes('apps/e2e/src/c.long.test.ts'));
 });
 
 test('a workflow that only starts by hand does not count', async (t) => {

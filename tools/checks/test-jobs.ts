@@ -9,7 +9,7 @@ import { isCode, listFiles } from './workspace.ts';
 const TEST_NAME = /\.(?:test|spec)\.\w+$/;
 /** A call at the start of a line runs when the file is loaded, unlike one in a function that test files share. */
 const DECLARES_TESTS = /^(?:test|it|describe|suite)\(/m;
-const EXTENDED_COMMAND = /^npm run test:extended(?: -- --shard (.+))?$/;
+const TEST_COMMAND = /^(\.ci\/run|npm run test:extended)(?:(?: --)? --shard (.+))?$/;
 
 /** The parts of a GitHub workflow that this check reads. */
 interface Workflow {
@@ -48,11 +48,12 @@ function findTestsWithoutJob(root: string): readonly Problem[] {
 
 function findRuns({ strategy, steps = [] }: Job): readonly (readonly [Suite, Shard?])[] {
   return steps.flatMap(({ run = '' }): readonly (readonly [Suite, Shard?])[] => {
-    if (run === '.ci/run') return [['all']];
-    const [command, argument = '1/1'] = EXTENDED_COMMAND.exec(run) ?? [];
+    const [, command, argument = '1/1'] = TEST_COMMAND.exec(run) ?? [];
     if (command === undefined) return [];
     const shards = argument === '${{ matrix.shard }}' ? (strategy?.matrix?.shard ?? []) : [argument];
-    return shards.flatMap((text) => parseShard(text) ?? []).map((shard) => ['extended', shard]);
+    return shards
+      .flatMap((text) => parseShard(text) ?? [])
+      .map((shard) => [command === '.ci/run' ? 'all' : 'extended', shard]);
   });
 }
 

@@ -1,4 +1,4 @@
-import type { SkippedTest } from './run-files.ts';
+import type { SkippedTest } from './file-report.ts';
 
 /** A test that cannot run on every machine. */
 interface AllowedSkip {

@@ -1,6 +1,6 @@
 /**
  * Records the commits on which all extended tests have passed, as git refs. The nightly workflow pushes such a ref to
- * the origin, and a whole local run creates it in the clone.
+ * the origin, and local runs create it in the clone.
  */
 import { run } from '../shipping/run.ts';
 
@@ -9,6 +9,11 @@ const PREFIX = 'refs/extended-tests/';
 /** Returns the commit that is checked out, or undefined if the working tree differs from it. */
 export function findCleanCommit(root: string): string | undefined {
   return git(root, 'status', '--porcelain') === '' ? git(root, 'rev-parse', 'HEAD') : undefined;
+}
+
+/** Returns the file that lists the extended tests that have passed so far. It is outside the working tree. */
+export function progressFileOf(root: string, commit: string): string {
+  return `${git(root, 'rev-parse', '--absolute-git-dir')}/extended-tests-${commit}.json`;
 }
 
 export function recordExtendedTestsPassed(root: string, commit: string): void {

@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict';
-import { spawnSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 
 import { makeFixture } from './fixture.ts';
+import { assertExtendedTestsPassed } from './passed-commits.ts';
 import { parseShard, planTests, type Suite } from './test-files.ts';
 
 const RUNNER = join(import.meta.dirname, 'run-tests.ts');
@@ -23,7 +24,7 @@ function runIn(root: string, patterns: readonly string[] = []) {
     root,
     `import { runTests } from ${JSON.stringify(RUNNER)};
     import { isSuccess, summaryLines } from ${JSON.stringify(join(import.meta.dirname, 'summary.ts'))};
-    const outcome = await runTests(${JSON.stringify(root)}, ${JSON.stringify(patterns)}, 'standard');
+    const outcome = await runTests(${JSON.stringify(root)}, 'standard', ${JSON.stringify({ patterns })});
     console.log(summaryLines(outcome).join('\\n'));
     process.exit(isSuccess(outcome) ? 0 : 1);`,
   );
@@ -126,7 +127,7 @@ test('long tests run in CI, and otherwise only if a pattern names them', (t) => 
   const root = makeTests(t, { [short]: '', [long]: '', 'apps/e2e/src/compatibility/old.extended.test.ts': '' });
   const filesFor = (suite: Suite, ...patterns: readonly string[]) => planTests(root, patterns, 2, suite).at(-1)?.files;
   assert.deepEqual(filesFor('standard'), [short]);
-  assert.deepEqual(filesFor('all'), [short, long]);
+  assert.deepEqual(filesFor('all'), [long, short]);
   assert.deepEqual(filesFor('standard', 'compatibility'), [long]);
 });
 
@@ -136,4 +137,115 @@ test('the shards of a suite divide its files between them', (t) => {
   const filesOf = (shard: string) => planTests(root, [], 2, 'extended', parseShard(shard))[0]?.files;
   assert.deepEqual([filesOf('1/2'), filesOf('2/2')], [[a, c], [b]]);
   for (const text of ['', '2', '0/2', '3/2', '1/0', '1/2/3']) assert.equal(parseShard(text), undefined, text);
+});
+
+/** Runs files in one batch, in the given order, and returns their reports by name. */
+function runAsBatch(t: TestContext, bodies: Readonly<Record<string, string>>, fileDeadlineMs = 50_000) {
+  const root = makeTests(t, Object.fromEntries(Object.entries(bodies).map(([name, body]) => [`${name}.mjs`, body])));
+  const phase = {
+    files: Object.keys(bodies).map((name) => `${name}.mjs`),
+    concurrency: 1,
+    shares: 'processes',
+    fileDeadlineMs,
+  };
+  const { status, output } = runProgram(
+    root,
+    `import { spec } from 'node:test/reporters';
+    import { runPhases } from ${JSON.stringify(join(import.meta.dirname, 'run-files.ts'))};
+    const reports = {};
+    const onFile = (report) => (reports[report.file.slice(0, -4)] = report);
+    const options = { root: import.meta.dirname, testTimeoutMs: 50_000, signal: new AbortController().signal, onFile };
+    await runPhases([${JSON.stringify(phase)}], options).compose(new spec()).toArray();
+    console.log(JSON.stringify(reports));`,
+  );
+  assert.equal(status, 0, output);
+  return JSON.parse(output);
+}
+
+const PASSES = "test('passes', () => {});";
+
+test('files share a process but not their hooks or results, unless one asks to be alone', (t) => {
+  const { first, second, alone } = runAsBatch(t, {
+    first: `globalThis.calls = 0; test.beforeEach(() => calls++); test.after(() => (calls += 10)); ${PASSES}`,
+    alone: "// @test-alone: it sets a variable\nprocess.env.LEFT = 1; test('a', () => assert.ok(!globalThis.calls));",
+    second: "describe('s', () => { test('b', () => assert.equal(calls, 11)); test.skip('c'); });",
+  });
+  assert.partialDeepStrictEqual(first.counts, { tests: 1, passed: 1, suites: 0 });
+  assert.partialDeepStrictEqual(second.counts, { tests: 2, passed: 1, skipped: 1, suites: 1 });
+  assert.partialDeepStrictEqual(alone.counts, { tests: 1, passed: 1 });
+  assert.deepEqual([second.ranAfter, alone.ranAfter], [['first.mjs'], []]);
+});
+
+test('a file that breaks its batch is named, and the later files still run', (t) => {
+  const faults = {
+    state: [
+      `process.env.LEFT = 1; Date.now = () => 0; ${PASSES}`,
+      /changed: Date.now, process.env.LEFT\..*@test-alone/,
+    ],
+    load: [`${PASSES} throw new Error('cannot load');`, /cannot load/],
+    hook: [`test.after(() => assert.fail('cannot clean up')); ${PASSES}`, /cannot clean up/],
+    suite: ["describe('s', () => assert.fail('cannot declare'));", /cannot declare/],
+    late: ["test('t', () => void setTimeout(() => assert.fail(), 50));", /test failed/],
+    crash: ['process.exit(3);', /test failed/],
+    exit: ["test('t', () => process.exit(0));", /test failed/],
+    nested: [
+      `describe('s', () => { ${PASSES} test('t', () => new Promise(() => setTimeout(process.exit, 200, 3))); });`,
+      /test failed/,
+    ],
+  };
+  const clean = "test('clean', () => assert.equal(process.env.LEFT, undefined));";
+  const pairs = Object.entries(faults).flatMap(([name, [body]]) => [
+    [`before-${name}`, clean],
+    [name, body],
+  ]);
+  const reports = runAsBatch(t, Object.fromEntries(pairs));
+  for (const [name, [, reason]] of Object.entries(faults)) {
+    assert.partialDeepStrictEqual(reports[`before-${name}`].counts, { tests: 1, passed: 1 }, name);
+    assert.equal(reports[name].counts.failed, 1, name);
+    assert.match(reports[name].failures.at(-1).reason, reason);
+  }
+});
+
+test('a file that leaves a handle open in a batch is named', (t) => {
+  const { leaks, next } = runAsBatch(t, { leaks: `setInterval(() => {}, 1_000); ${PASSES}`, next: PASSES }, 15_000);
+  assert.match(leaks.failures[0].reason, /a handle was left open/);
+  assert.deepEqual([next.counts.passed, next.failures, next.ranAfter], [1, [], []]);
+});
+
+test('the extended tests continue after an interruption, and count for a release once all have passed', (t) => {
+  const body = (name: string) => `import fs from 'node:fs';
+    test('${name}', async (t) => {
+      fs.appendFileSync('.git/ran', '${name}');
+      const action = JSON.parse(fs.readFileSync('.git/actions')).${name};
+      if (action === 'kill') process.kill(process.ppid, 'SIGKILL');
+      if (action === 'skip') t.skip();
+      assert.notEqual(action, 'fail');
+    });`;
+  const root = makeTests(
+    t,
+    Object.fromEntries(['a', 'b', 'c'].map((name) => [`tools/${name}.extended.test.ts`, body(name)])),
+  );
+  const shell = (script: string) => execFileSync('sh', ['-ec', script], { cwd: root, encoding: 'utf8' });
+  const commit = 'git add -A; git -c user.name=test -c user.email=test@example.com commit -qm change';
+  shell(`git init -q; echo program.mjs > .gitignore; ${commit}`);
+  const runWith = (actions: object, patterns: string[] = []) => {
+    writeFileSync(join(root, '.git/actions'), JSON.stringify(actions));
+    runProgram(
+      root,
+      `import { runExtendedTests } from ${JSON.stringify(join(import.meta.dirname, 'extended-run.ts'))};
+      await runExtendedTests(import.meta.dirname, ${JSON.stringify({ patterns })});`,
+    );
+    return shell('cat .git/ran; rm .git/ran');
+  };
+  assert.equal(runWith({ b: 'kill' }), 'ab');
+  assert.equal(runWith({ c: 'skip' }), 'bc');
+  assert.equal(runWith({ a: 'fail' }, ['tools/a']), 'a');
+  shell('touch changed');
+  assert.equal(runWith({}), 'abc', 'a changed working tree used the results of its commit');
+  shell(commit);
+  assert.equal(runWith({ a: 'skip', b: 'kill' }), 'ab', 'another commit used the results');
+  shell('git checkout -q HEAD~');
+  assert.throws(() => assertExtendedTestsPassed(root), /have not passed/);
+  assert.equal(runWith({}), 'ac');
+  assertExtendedTestsPassed(root);
 });

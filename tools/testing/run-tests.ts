@@ -1,57 +1,74 @@
+import { hash } from 'node:crypto';
 import { availableParallelism } from 'node:os';
 import { pipeline } from 'node:stream/promises';
 import { spec } from 'node:test/reporters';
 
 import { prepareTestEnvironment } from './environment.ts';
+import { addCounts, closingEvents, NO_TESTS, type FileReport } from './file-report.ts';
 import { ensureHostTools } from './host-tools.ts';
 import { precompile } from './precompile.ts';
-import { addCounts, closingEvents, NO_TESTS, runPhases, type FileReport } from './run-files.ts';
+import { runPhases } from './run-files.ts';
 import type { TestOutcome } from './summary.ts';
-import { planTests, type Shard, type Suite, type TestPhase } from './test-files.ts';
+import type { TestArguments } from './test-arguments.ts';
+import { planTests, type Suite, type TestPhase } from './test-files.ts';
 
 const TEST_TIMEOUT_MS = 60_000;
 
-/**
- * Runs the test files whose path contains one of `patterns`, or the whole suite if there are none, and reports on stdout.
- * SIGINT and SIGTERM abort the running files.
- */
-export async function runTests(
-  root: string,
-  patterns: readonly string[],
-  suite: Suite,
-  shard?: Shard,
-  projects?: readonly string[],
-): Promise<TestOutcome> {
+export interface TestRun extends TestArguments {
+  /** Limits the run to the projects in these directories. */
+  readonly projects?: readonly string[] | undefined;
+  /** Results of an earlier run. They are part of the outcome, and their files do not run again. */
+  readonly passedEarlier?: readonly FileReport[];
+  readonly onFile?: (report: FileReport) => void;
+}
+
+/** Runs the selected files of a suite, and reports on stdout. SIGINT and SIGTERM abort the running files. */
+export async function runTests(root: string, suite: Suite, run: TestRun): Promise<TestOutcome> {
+  const { patterns, shard, shuffle, alone, projects, passedEarlier = [] } = run;
   const isWanted = (file: string): boolean => projects?.some((project) => file.startsWith(`${project}/`)) ?? true;
-  const phases = planTests(root, patterns, availableParallelism(), suite, shard).map((phase) => ({
-    ...phase,
-    files: phase.files.filter(isWanted),
-  }));
-  if (phases.every((phase) => phase.files.length === 0)) {
-    const named = patterns.map((pattern) => `"${pattern}"`).join(' or ');
+  const planned = planTests(root, patterns, availableParallelism(), suite, shard);
+  const selected = new Set(planned.flatMap(({ files }) => files.filter(isWanted)));
+  if (selected.size === 0) {
+    const named = patterns.map((pattern) => `"${pattern}"`).join(' or ') || 'this selection';
     return { counts: NO_TESTS, files: [], problem: `No test file matches ${named}.` };
   }
+  const earlier = passedEarlier.filter(({ file }) => selected.has(file));
+  if (earlier.length > 0)
+    log(`${earlier.length} of ${selected.size} files have already passed on this commit, and do not run again.`);
+  for (const { file } of earlier) selected.delete(file);
+  const phases = planned.map((phase) => ({
+    ...phase,
+    shares: alone === true ? undefined : phase.shares,
+    files: shuffleFiles(phase.files, shuffle).filter((file) => selected.has(file)),
+  }));
   await prepareTestEnvironment();
   const tools = ensureHostTools(process.env['PATH'] ?? '', log);
   if (tools.kind === 'missing') {
     if (patterns.length === 0) return { counts: NO_TESTS, files: [], problem: tools.message };
     log(tools.message);
   }
-  const files = phases.flatMap((phase) => phase.files);
-  precompile(root, files);
-  return report(root, phases);
+  precompile(root, [...selected]);
+  return report(root, phases, { ...run, passedEarlier: earlier });
 }
 
-async function report(root: string, phases: readonly TestPhase[]): Promise<TestOutcome> {
+function shuffleFiles(files: readonly string[], seed: string | undefined): readonly string[] {
+  const rank = (file: string): string => hash('sha256', `${seed} ${file}`);
+  return seed === undefined ? files : files.toSorted((a, b) => (rank(a) < rank(b) ? -1 : 1));
+}
+
+async function report(root: string, phases: readonly TestPhase[], run: TestRun): Promise<TestOutcome> {
   const interrupted = new AbortController();
   const onSignal = (signal: NodeJS.Signals): void => interrupted.abort(new Error(`Interrupted by ${signal}.`));
   // The handlers are never removed, so that a repeated signal cannot kill the process before it prints the summary.
   process.on('SIGINT', onSignal).on('SIGTERM', onSignal);
-  const files: FileReport[] = [];
+  const files: FileReport[] = [...(run.passedEarlier ?? [])];
   const counts = () => files.reduce((sum, file) => addCounts(sum, file.counts), NO_TESTS);
   const startedAt = performance.now();
   const events = async function* () {
-    const onFile = (file: FileReport): void => void files.push(file);
+    const onFile = (file: FileReport): void => {
+      files.push(file);
+      run.onFile?.(file);
+    };
     yield* runPhases(phases, { root, testTimeoutMs: TEST_TIMEOUT_MS, signal: interrupted.signal, onFile });
     yield* closingEvents(counts(), performance.now() - startedAt);
   };

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
-import { NO_TESTS, type FileReport } from './run-files.ts';
+import { NO_TESTS, type FileReport } from './file-report.ts';
 import { failOnUnlistedSkips, isSuccess, summaryLines } from './summary.ts';
 
 const PASSED: FileReport = {

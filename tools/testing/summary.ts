@@ -1,5 +1,5 @@
 import { unlistedSkips } from './allowed-skips.ts';
-import type { FileReport, TestCounts } from './run-files.ts';
+import type { FileReport, TestCounts } from './file-report.ts';
 
 /** Result of a test run. */
 export interface TestOutcome {
@@ -44,6 +44,10 @@ export function summaryLines(outcome: TestOutcome, failedChecks?: readonly strin
     lines.push('Failed tests, shown in full above:');
     for (const { file, name, reason } of failures)
       lines.push(`  ${[file, name, reason].filter((part) => part !== undefined).join(': ')}`);
+  }
+  for (const { file, failures: own, ranAfter = [] } of inOrder) {
+    if (own.length > 0 && ranAfter.length > 0)
+      lines.push(`If ${file} passes alone, suspect the files that ran before it in its process: ${ranAfter.join(' ')}`);
   }
   if (outcome.problem !== undefined) lines.push(outcome.problem);
   if (failedChecks !== undefined) {

@@ -1,10 +1,13 @@
-import { globSync } from 'node:fs';
+import { globSync, statSync } from 'node:fs';
+import { join } from 'node:path';
 
-/** A group of test files in sorted order, of which `concurrency` run at a time. */
+/** A group of test files, which run in `concurrency` processes at a time. */
 export interface TestPhase {
   readonly name: string;
   readonly files: readonly string[];
   readonly concurrency: number;
+  /** What the files may share. Without it, each file runs alone. */
+  readonly shares?: 'processes' | 'deployments' | undefined;
   /** A file that runs longer than this is assumed to hang or to have leaked a handle. */
   readonly fileDeadlineMs: number;
 }
@@ -18,14 +21,14 @@ export interface Shard {
   readonly count: number;
 }
 
-export const WHOLE_SUITE: Shard = { index: 1, count: 1 };
+const WHOLE_SUITE: Shard = { index: 1, count: 1 };
 
 const UNIT = ['libs/*/*/src/**/*.test.ts', 'apps/!(e2e)/src/**/*.test.ts', 'tools/**/*.test.ts'];
 /** End-to-end tests start whole systems. */
 const END_TO_END = ['apps/e2e/**/*.test.ts', 'libs/features/*/e2e/**/*.test.ts'];
 
 /** A file's name alone selects its tier: `x.test.ts`, `x.long.test.ts` or `x.extended.test.ts`. */
-function tierOf(file: string): 'standard' | 'long' | 'extended' {
+export function tierOf(file: string): 'standard' | 'long' | 'extended' {
   if (file.endsWith('.extended.test.ts')) return 'extended';
   return file.endsWith('.long.test.ts') ? 'long' : 'standard';
 }
@@ -62,7 +65,20 @@ export function planTests(
   // On a new machine, some long tests first install their counterpart.
   const fileDeadlineMs = includesLong ? 600_000 : 300_000;
   return [
-    { name: 'unit', files: select(UNIT), concurrency: cores + 2, fileDeadlineMs },
-    { name: 'end to end', files: select(END_TO_END), concurrency, fileDeadlineMs: 2 * fileDeadlineMs },
+    { name: 'unit', files: select(UNIT), concurrency: cores + 2, shares: 'processes', fileDeadlineMs },
+    {
+      name: 'end to end',
+      files: slowestFirst(root, select(END_TO_END)),
+      concurrency,
+      shares: 'deployments',
+      fileDeadlineMs: 2 * fileDeadlineMs,
+    },
   ];
+}
+
+/** Puts long tests first and small files last, so that no core is idle while the last file finishes. */
+function slowestFirst(root: string, files: readonly string[]): readonly string[] {
+  const { long = [], standard = [] } = Object.groupBy(files, tierOf);
+  const sizeOf = (file: string): number => statSync(join(root, file)).size;
+  return [...long, ...standard.toSorted((a, b) => sizeOf(b) - sizeOf(a))];
 }

@@ -11,8 +11,10 @@ import { after, before, describe, test } from 'node:test';
 import { eventually } from '@xylem/testkit/eventually';
 import { z } from 'zod';
 import { CLOSED_PORT, startPostgres } from '@xylem/harness';
-import { RunningDemo, programOutput, runToCompletion } from '@xylem/e2e-kit/running-demo';
+import { programOutput, runToCompletion } from '@xylem/e2e-kit/running-demo';
 import { serveSite, writeSite } from '@xylem/e2e-kit/static-site';
+import type { RunningDemo } from '@xylem/e2e-kit/running-demo';
+import { SHARED_DEMO } from '@xylem/e2e-kit/shared/demo';
 
 const NOBODY = 65_534;
 /** The agents offer port 81 of `web`, but nothing listens on it until a test does. */
@@ -37,11 +39,11 @@ function closedPort(component: string): number {
 }
 
 before(async () => {
-  demo = await RunningDemo.start();
+  demo = await SHARED_DEMO.acquire();
 });
 after(async () => {
   for (const child of children) child.kill();
-  await demo.stop();
+  await SHARED_DEMO.release();
 });
 
 describe('through xylem proxy', { timeout: 180_000 }, () => {
@@ -197,6 +199,8 @@ describe('through xylem forward', { timeout: 180_000 }, () => {
     const page = ['curl', '-sS', 'http://{host}:{port}/'];
     const forward = [...only, 'forward', 'web.tokyo:80', '--', ...page];
     assert.match(await programOutput(demo.deployment.xylem, forward), /leaf cluster tokyo/);
+    await demo.deployment.startProxy('p1');
+    await demo.waitForClaims();
   });
 
   test('xylem top lists an open connection until xylem kill terminates it', async () => {

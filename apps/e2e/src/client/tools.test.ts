@@ -13,7 +13,9 @@ import { fileURLToPath } from 'node:url';
 import { EVENT } from '@xylem/service';
 import { z } from 'zod';
 import { formatConnectRequest, openConnect, CLOSED_PORT, DOMAIN, LEAVES } from '@xylem/harness';
-import { RunningDemo, programOutput, runToCompletion } from '@xylem/e2e-kit/running-demo';
+import { programOutput, runToCompletion } from '@xylem/e2e-kit/running-demo';
+import type { RunningDemo } from '@xylem/e2e-kit/running-demo';
+import { SHARED_DEMO } from '@xylem/e2e-kit/shared/demo';
 
 const DEADLINE_MS = 20_000;
 const FILE_BYTES = 100_000_000;
@@ -24,10 +26,10 @@ const iperfReport = z.object({ end: z.object({ sum_received: z.object({ bytes: z
 let demo: RunningDemo;
 
 before(async () => {
-  demo = await RunningDemo.start();
+  demo = await SHARED_DEMO.acquire();
 });
 
-after(() => demo.stop());
+after(() => SHARED_DEMO.release());
 
 async function sha256(file: string): Promise<string> {
   const hash = createHash('sha256');

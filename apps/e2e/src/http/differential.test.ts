@@ -7,17 +7,17 @@ import { connect, createServer } from 'node:net';
 import type { AddressInfo, Socket } from 'node:net';
 import { after, before, describe, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
-import { childEnvironment, ECHO_PORT, Rig, xylemCommand } from '@xylem/harness';
+import { childEnvironment, ECHO_PORT, xylemCommand } from '@xylem/harness';
 import { eventually } from '@xylem/testkit/eventually';
+import type { Rig, Service } from '@xylem/harness';
+import { ECHO_APP, SHARED_ROOT_CLUSTER } from '@xylem/e2e-kit/shared/root-cluster';
 import { EXCHANGES, okResponse } from './exchanges.ts';
 import type { ScriptedExchange } from './exchanges.ts';
 import { parseMessage } from './messages.ts';
 import type { ParsedMessage } from './messages.ts';
 
 const DEADLINE_MS = 20_000;
-const APP = 'echo.apps.example';
 const NODE = `echo.berlin:${ECHO_PORT}`;
-const POLICY = `apps: { ${APP}: '${NODE}' }\nrules: [{ name: all, allow: [everyone], leaves: ['*'], nodes: ['*'] }]\n`;
 const PATHS = ['an app', 'xylem proxy'] as const;
 type Path = 'direct' | (typeof PATHS)[number];
 
@@ -39,6 +39,7 @@ class Peer {
 }
 
 let rig: Rig;
+let agent: Service;
 let localProxy: ChildProcess;
 const ports: Record<Path, number> = { direct: 0, 'an app': 0, 'xylem proxy': 0 };
 /** The server's end of every connection. */
@@ -51,7 +52,8 @@ function sendRequest(
 ): Peer {
   for (const peer of accepted) peer.received = '';
   const client = new Peer(connect(ports[path], '127.0.0.1'));
-  const own = path === 'an app' ? `Host: ${APP}\r\nProxy-Authorization: Bearer ${rig.accessToken}` : `Host: ${NODE}`;
+  const own =
+    path === 'an app' ? `Host: ${ECHO_APP}\r\nProxy-Authorization: Bearer ${rig.accessToken}` : `Host: ${NODE}`;
   const start = path === 'xylem proxy' ? line.replace(/ \*?/, ` http://${NODE}`) : line;
   client.send(`${start} HTTP/${version ?? '1.1'}\r\n${own}\r\n${headers}\r\n${body}`);
   return client;
@@ -113,11 +115,11 @@ before(
   async () => {
     await once(server.listen(0, '127.0.0.1'), 'listening');
     ports.direct = (server.address() as AddressInfo).port;
-    rig = await Rig.create({ policy: POLICY });
-    await rig.startRegistry();
-    const root = (await rig.startProxy('p1')).addresses.public;
+    const cluster = await SHARED_ROOT_CLUSTER.acquire();
+    rig = cluster.rig;
+    const root = cluster.proxy.addresses.public;
     ports['an app'] = Number(root.split(':')[1]);
-    await rig.startAgent('berlin', 'a1', { root, echo: `127.0.0.1:${ports.direct}` });
+    agent = await rig.startAgent('berlin', 'a1', { root, echo: `127.0.0.1:${ports.direct}` });
     const isServed = (): boolean => accepted.length > 0;
     while (!isServed()) {
       const client = sendRequest('an app', {});
@@ -137,7 +139,8 @@ after(async () => {
   localProxy.kill();
   for (const { socket } of accepted) socket.destroy();
   server.close();
-  await rig.close();
+  await agent.stop(0);
+  await SHARED_ROOT_CLUSTER.release();
 });
 
 for (const path of PATHS) {

@@ -7,8 +7,9 @@ import { EVENT } from '@xylem/service';
 import { startEtcd } from '@xylem/testkit';
 import { stringify } from 'yaml';
 import { childEnvironment, serviceCommand, DOMAIN, REPOSITORY, Service } from '@xylem/harness';
-import { RunningDemo, runToCompletion } from '@xylem/e2e-kit/running-demo';
-import type { ProgramResult } from '@xylem/e2e-kit/running-demo';
+import { runToCompletion } from '@xylem/e2e-kit/running-demo';
+import type { ProgramResult, RunningDemo } from '@xylem/e2e-kit/running-demo';
+import { SHARED_DEMO } from '@xylem/e2e-kit/shared/demo';
 
 const DEADLINE_MS = 20_000;
 const BUF = join(REPOSITORY, 'node_modules', '.bin', 'buf');
@@ -17,12 +18,12 @@ const started: Service[] = [];
 let demo: RunningDemo;
 
 before(async () => {
-  demo = await RunningDemo.start();
+  demo = await SHARED_DEMO.acquire();
 });
 
 after(async () => {
   await Promise.all(started.map((service) => service.stop(2_000)));
-  await demo.stop();
+  await SHARED_DEMO.release();
 });
 
 describe('buf curl', () => {

@@ -7,12 +7,13 @@ import type { AddressInfo, Socket } from 'node:net';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
-import { BALANCER_SOURCE_IP, ECHO_PORT, REPOSITORY, Rig } from '@xylem/harness';
-import type { ProxyInstance } from '@xylem/harness';
+import { BALANCER_SOURCE_IP, ECHO_PORT, REPOSITORY } from '@xylem/harness';
+import type { ProxyInstance, Rig, Service } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
 import { programPath } from '@xylem/testkit';
 import { eventually } from '@xylem/testkit/eventually';
 import { parse } from 'yaml';
+import { SHARED_ROOT_CLUSTER } from '@xylem/e2e-kit/shared/root-cluster';
 
 const read = (path: string): string => readFileSync(join(REPOSITORY, path), 'utf8');
 const SHIPPED = {
@@ -27,22 +28,22 @@ const PIECE = Buffer.alloc(100_000, 'x');
 
 /** A node that greets and half-closes, and then reads the upload. */
 const node = createServer({ allowHalfOpen: true }, (socket) => socket.on('error', () => undefined).end('hello'));
+const started: Service[] = [];
 let rig: Rig;
 let proxy: ProxyInstance;
 let publishedPort: number;
 
 before(async () => {
   await once(node.listen(0, '127.0.0.1'), 'listening');
-  rig = await Rig.create();
-  await rig.startRegistry();
-  proxy = await rig.startProxy('p1');
+  ({ rig, proxy } = await SHARED_ROOT_CLUSTER.acquire());
   const echo = `127.0.0.1:${(node.address() as AddressInfo).port}`;
-  await rig.startAgent('berlin', 'a1', { root: proxy.addresses.public, echo });
-  await rig.recorder.until('the claim', () => rig.recorder.events(EVENT.claimRecorded, 'berlin/a1')[0], 20_000);
-  publishedPort = await rig.publish(`echo.berlin:${ECHO_PORT}`);
+  started.push(await rig.startAgent('tokyo', 'a1', { root: proxy.addresses.public, echo }));
+  await rig.recorder.until('the claim', () => rig.recorder.events(EVENT.claimRecorded, 'tokyo/a1')[0], 20_000);
+  publishedPort = await rig.publish(`echo.tokyo:${ECHO_PORT}`);
 });
 after(async () => {
-  await rig.close();
+  await Promise.all(started.map((service) => service.stop(0)));
+  await SHARED_ROOT_CLUSTER.release();
   node.close();
 });
 
@@ -63,7 +64,7 @@ async function startShipped(config: string): Promise<number> {
   const port = Number(address.split(':')[1]);
   const file = join(rig.directory, `haproxy-${port}.cfg`);
   writeFileSync(file, local);
-  rig.run(`haproxy-${port}`, programPath('haproxy', 'haproxy'), ['-db', '-f', file]);
+  started.push(rig.run(`haproxy-${port}`, programPath('haproxy', 'haproxy'), ['-db', '-f', file]));
   const greet = async (): Promise<string> =>
     (
       await connect(port, '127.0.0.1')

@@ -46,10 +46,15 @@ export class RunningDemo {
     const deployment = await Deployment.prepare({ directory, preferDefaults: false, tools });
     deployment.onLine = recorder.record;
     await deployment.start();
-    const poller = new StatusPoller(deployment.user, deployment.balancerAddress, DOMAIN);
+    const demo = new RunningDemo(directory, recorder, deployment);
+    await demo.waitForClaims();
+    return demo;
+  }
+
+  async waitForClaims(): Promise<void> {
+    const poller = new StatusPoller(this.deployment.user, this.deployment.balancerAddress, DOMAIN);
     const { reached } = await poller.until(allClaimed(INITIAL_PROXIES, LEAVES), MESH_DEADLINE_MS);
     assert.ok(reached, 'every root proxy is claimed');
-    return new RunningDemo(directory, recorder, deployment);
   }
 
   async stop(): Promise<void> {

@@ -1,0 +1,72 @@
+/**
+ * `batch-process.ts <fixture module or ''> <file>...` runs test files in turn, each as a suite with the file's name. It
+ * stops after a file that fails or leaves something behind, and run-files.ts gives the remaining files a new process.
+ */
+import { describe, mock, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { pathToFileURL } from 'node:url';
+
+import { SharedFixture } from '@xylem/e2e-kit/shared-fixture';
+
+import { findChangedState, readProcessState, type ProcessState } from './process-state.ts';
+
+/** How long a file's sockets and timers get to close. A longer wait would cost more than a new process. */
+const SETTLE_MS = 1_500;
+
+/** Resolves with whether the process is fit for another file. */
+async function runFile(file: string): Promise<boolean> {
+  const resources = process.getActiveResourcesInfo();
+  let state: ProcessState = new Map();
+  let suite: { readonly passed: boolean } | undefined;
+  await describe(file, async (context) => {
+    suite = context;
+    // The first suite makes node:test add listeners of its own.
+    state = readProcessState();
+    // The runner must have heard of this file before the file can crash the process.
+    await flushOutput();
+    await import(pathToFileURL(file).href);
+  });
+  mock.reset();
+  if (suite?.passed !== true) return false;
+  const open = await waitForResources(resources);
+  const changed = findChangedState(state);
+  if (open.length > 0) console.log(`${file} ends its batch, because it still has open: ${open.join(', ')}`);
+  if (changed.length > 0) {
+    await test(file, () => {
+      const remedy = 'Restore it, or give the file a process of its own with the line: // @test-alone: <reason>';
+      throw new Error(`The file leaves the state of its process changed: ${changed.join(', ')}. ${remedy}`);
+    });
+  }
+  // node:test sets the exit code when an error is thrown after its test has ended.
+  return open.length === 0 && changed.length === 0 && process.exitCode === undefined;
+}
+
+async function flushOutput(): Promise<void> {
+  await sleep(1);
+  await new Promise((resolve) => process.stdout.write('', resolve));
+}
+
+/** Returns the handles, requests and timers that remain in addition to `expected`. */
+async function waitForResources(expected: readonly string[]): Promise<readonly string[]> {
+  const deadline = performance.now() + SETTLE_MS;
+  for (;;) {
+    await sleep(5);
+    const open = process.getActiveResourcesInfo();
+    for (const kind of expected) if (open.includes(kind)) open.splice(open.indexOf(kind), 1);
+    if (open.length === 0 || performance.now() > deadline) return open;
+  }
+}
+
+const [fixtureModule = '', ...files] = process.argv.splice(2);
+const exported: readonly unknown[] = fixtureModule === '' ? [] : Object.values((await import(fixtureModule)) as object);
+const fixture = exported.find((value) => value instanceof SharedFixture);
+await fixture?.acquire();
+// Node.js opens these streams on first use, which must not count against a file.
+for (const stream of [process.stdout, process.stderr]) stream.write('');
+await sleep(5);
+// A file that exits with status 0 has not run its remaining tests.
+const failEarlyExit = (): void => void (process.exitCode ||= 1);
+process.on('exit', failEarlyExit);
+for (const file of files) if (!(await runFile(file))) break;
+process.off('exit', failEarlyExit);
+await fixture?.release();
