@@ -1,3 +1,4 @@
+// @test-alone: it sets up tracing for its process.
 import assert from 'node:assert/strict';
 import { createServer } from 'node:http';
 import { test } from 'node:test';

@@ -1,3 +1,4 @@
+// @test-alone: a command chooses the transport of the whole process.
 import assert from 'node:assert/strict';
 import { homedir } from 'node:os';
 import { join } from 'node:path';

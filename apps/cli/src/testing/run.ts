@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import type { Readable, Writable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
+import { setClientTransport } from '@xylem/net';
 import { describeFailure } from '../commands/base-program.ts';
 import { createProgram } from '../commands/program.ts';
 import { loadFeatures } from '../features.ts';
@@ -64,5 +65,8 @@ export async function runCommand(args: readonly string[]): Promise<CliResult> {
   } catch (error) {
     const { status, text: reason } = describeFailure(error);
     return { status, out, err: err + reason };
+  } finally {
+    // A command chooses the transport of the whole process, which later test files share.
+    setClientTransport(undefined);
   }
 }

@@ -1,3 +1,4 @@
+// @test-alone: it measures the memory or the descriptors of its process.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import type { Socket } from 'node:net';

@@ -1,3 +1,4 @@
+// @test-alone: all connections of a process share its buffers, memory budget and timers.
 import assert from 'node:assert/strict';
 import { mock, test } from 'node:test';
 import { MAX_POOLED_BYTES, PooledBuffer, bufferPoolStats } from './buffer-pool.ts';

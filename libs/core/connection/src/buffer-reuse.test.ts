@@ -1,4 +1,5 @@
 /** These tests overwrite the pool's free buffers while data is in flight, so a buffer released too early corrupts it. */
+// @test-alone: all connections of a process share its buffers, memory budget and timers.
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';

@@ -1,3 +1,4 @@
+// @test-alone: all connections of a process share its buffers, memory budget and timers.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { duplexPair } from 'node:stream';

@@ -1,3 +1,4 @@
+// @test-alone: all connections of a process share its buffers, memory budget and timers.
 import assert from 'node:assert/strict';
 import { duplexPair } from 'node:stream';
 import type { Duplex } from 'node:stream';

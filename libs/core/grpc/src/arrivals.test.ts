@@ -1,3 +1,4 @@
+// @test-alone: it mocks a timer that the whole process shares.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ArrivalWatch } from './arrivals.ts';

@@ -1,3 +1,4 @@
+// @test-alone: it measures the memory or the descriptors of its process.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';

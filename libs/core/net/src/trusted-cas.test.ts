@@ -1,3 +1,4 @@
+// @test-alone: it changes the CAs that its process trusts.
 import assert from 'node:assert/strict';
 import { execFile, execFileSync } from 'node:child_process';
 import { once } from 'node:events';

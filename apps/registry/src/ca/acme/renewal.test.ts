@@ -1,3 +1,4 @@
+// @test-alone: it changes environment variables.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { X509Certificate, generateKeyPairSync } from 'node:crypto';

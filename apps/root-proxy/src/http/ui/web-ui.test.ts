@@ -1,3 +1,4 @@
+// @test-alone: it measures the memory or the descriptors of its process.
 import assert from 'node:assert/strict';
 import { generateKeyPairSync, sign } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';

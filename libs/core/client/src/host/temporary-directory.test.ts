@@ -1,3 +1,4 @@
+// @test-alone: it changes environment variables.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { findTemporaryDirectory } from './temporary-directory.ts';

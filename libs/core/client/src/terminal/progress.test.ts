@@ -1,3 +1,4 @@
+// @test-alone: a process has one progress line, which other files may turn off.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { describe, it } from 'node:test';

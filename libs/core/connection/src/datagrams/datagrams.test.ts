@@ -1,3 +1,4 @@
+// @test-alone: it measures the memory or the descriptors of its process.
 import assert from 'node:assert/strict';
 import { createSocket, Socket } from 'node:dgram';
 import { once } from 'node:events';

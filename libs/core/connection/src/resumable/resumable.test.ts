@@ -1,3 +1,4 @@
+// @test-alone: all connections of a process share its buffers, memory budget and timers.
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { PRODUCTION_COMPONENTS, runResumeModel } from '../testing/resume-model.ts';

@@ -1,4 +1,5 @@
 /** Runs the scheduler and the agent's table against each other, over lanes in memory and in virtual time. */
+// @test-alone: all connections of a process share its buffers, memory budget and timers.
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { duplexPair } from 'node:stream';

@@ -1,3 +1,4 @@
+// @test-alone: it sets up tracing for its process.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
