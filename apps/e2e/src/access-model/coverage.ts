@@ -161,7 +161,7 @@ export const AUDIT_EVENTS: Readonly<Record<AuditEntry['kind'], Coverage>> = {
   'identity.joined': ['readmitTokyo', 'lateReturn'],
   'identity.refused': OUTCOME,
   'identity.renewed': ['renewTokyo', 'lateRenewal'],
-  'identity.rivals': { unmodelled: 'needs a copied key; attacks-identity.test.ts checks it' },
+  'identity.rivals': { unmodelled: 'needs a copied key; attacks-identity.long.test.ts checks it' },
   'identity.locked': OUTCOME,
   'identity.revoked': ['revokeUser', 'revokeTokyo'],
   'identity.cut': OUTCOME,

@@ -1,4 +1,4 @@
-/** Tests machines that are away during a CA rotation. apps/registry/src/rotation-absence.test.ts is the quick version. */
+/** Tests machines that are away during a CA rotation. The registry's test of the same name is the quick version. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { EchoConnection, xylemCommand } from '@xylem/harness';

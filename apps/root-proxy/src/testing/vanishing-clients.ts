@@ -1,5 +1,5 @@
 /**
- * Run by client-timeout.test.ts in a network namespace of its own. Connects clients from an extra loopback address, drops
+ * Run by client-timeout.long.test.ts in its own network namespace. Connects clients from an extra loopback address, drops
  * all packets from that address, and prints how each connection ended at the node.
  */
 import { execFileSync } from 'node:child_process';
