@@ -67,10 +67,6 @@ process.stdin.pause();
 // A test may wait on handles that do not keep the process alive. node:test allows for that only during the first file.
 const keepAlive = setInterval(() => undefined, 60_000);
 await sleep(5);
-// A file that exits with status 0 has not run its remaining tests.
-const failEarlyExit = (): void => void (process.exitCode ||= 1);
-process.on('exit', failEarlyExit);
 for (const file of files) if (!(await runFile(file))) break;
-process.off('exit', failEarlyExit);
 await fixture?.release();
 clearInterval(keepAlive);

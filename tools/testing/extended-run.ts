@@ -3,7 +3,12 @@ import { existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'nod
 
 import { unlistedSkips } from './allowed-skips.ts';
 import type { FileReport } from './file-report.ts';
-import { findCleanCommit, progressFileOf, recordExtendedTestsPassed } from './passed-commits.ts';
+import {
+  findCleanCommit,
+  forgetExtendedTestsPassed,
+  progressFileOf,
+  recordExtendedTestsPassed,
+} from './passed-commits.ts';
 import { runTests } from './run-tests.ts';
 import { failOnUnlistedSkips, type TestOutcome } from './summary.ts';
 import type { TestArguments } from './test-arguments.ts';
@@ -14,9 +19,11 @@ export async function runExtendedTests(root: string, args: TestArguments): Promi
   const commit = findCleanCommit(root);
   const isWhole = args.patterns.length === 0;
   if (commit === undefined) console.log('The working tree has uncommitted changes, so no result is remembered.');
+  const progress = commit !== undefined && isWhole ? readProgress(progressFileOf(root, commit)) : [];
   const outcome = await runTests(root, 'extended', {
     ...args,
-    passedEarlier: commit !== undefined && isWhole ? readProgress(progressFileOf(root, commit)) : [],
+    // This run may have what a skipped test needed.
+    passedEarlier: progress.filter(({ skips }) => skips.length === 0),
     onFile: (report) => {
       if (commit !== undefined && commit === findCleanCommit(root)) remember(root, commit, report);
     },
@@ -29,6 +36,7 @@ function remember(root: string, commit: string, report: FileReport): void {
   const path = progressFileOf(root, commit);
   const passed = readProgress(path).filter(({ file }) => file !== report.file);
   if (report.failures.length === 0 && unlistedSkips(report.skips).length === 0) passed.push(report);
+  if (report.counts.failed > 0) forgetExtendedTestsPassed(root, commit);
   const all = planTests(root, [], 1, 'extended').flatMap(({ files }) => files);
   if (all.every((name) => passed.some(({ file }) => file === name))) {
     recordExtendedTestsPassed(root, commit);

@@ -20,6 +20,10 @@ export function recordExtendedTestsPassed(root: string, commit: string): void {
   git(root, 'update-ref', `${PREFIX}${commit}`, commit);
 }
 
+export function forgetExtendedTestsPassed(root: string, commit: string): void {
+  git(root, 'update-ref', '-d', `${PREFIX}${commit}`);
+}
+
 /** Throws unless this clone or its origin has the record for the commit that is checked out. */
 export function assertExtendedTestsPassed(root: string): void {
   const commit = git(root, 'rev-parse', 'HEAD');

@@ -76,25 +76,27 @@ async function runBatch(
   const waiting = [...files];
   const startNext = (): FileProgress => ({ file: waiting.shift() ?? '', startedAt: performance.now(), events: [] });
   let current = startNext();
-  const finish = (isLost: boolean): void => {
+  const finish = (problem?: string): void => {
     const { file, startedAt } = current;
     const events = isAlone ? current.events : current.events.flatMap((event) => unwrapEvent(file, event));
     const report = buildReport(file, events, performance.now() - startedAt);
-    deliver({ ...(isLost ? markLost(report) : report), ranAfter: files.slice(0, files.indexOf(file)) }, events);
+    deliver({ ...ensureFailure(report, problem), ranAfter: files.slice(0, files.indexOf(file)) }, events);
   };
   const { root: cwd, testTimeoutMs: timeout } = options;
   const program = isAlone
     ? { files: [join(cwd, current.file)] }
     : { files: [BATCH_PROGRAM], argv: [fixture, ...files] };
-  const collect = async (): Promise<boolean> => {
+  const collect = async (): Promise<string | undefined> => {
     const stream = run({ ...program, cwd, execArgv: NODE_OPTIONS, concurrency: false, timeout, signal });
     let pending = 0;
+    let hasFinished = false;
     for await (const event of stream as AsyncIterable<TestEvent>) {
       if (event.type === 'test:enqueue' && event.data.name === waiting[0] && event.data.nesting === 0) {
-        finish(false);
+        finish();
         current = startNext();
         timer.refresh();
       }
+      hasFinished ||= event.type === 'test:summary' && event.data.file !== undefined;
       if (!isRunSummary(event)) current.events.push(event);
       if (event.type !== 'test:enqueue' && event.type !== 'test:complete') continue;
       // The runner also reports the process itself as a test, with its path as the name.
@@ -104,11 +106,11 @@ async function runBatch(
       const problem = 'All tests finished, but the process did not exit; a handle was left open.';
       if (pending === 0) exitTimer = abortAfter(deadlineMs * EXIT_GRACE_FRACTION, problem);
     }
-    return true;
+    return hasFinished ? undefined : 'The process exited before its tests had finished, or declared none.';
   };
   try {
-    const hasExited = await Promise.race([collect(), waitForAbortGrace(signal)]);
-    finish(hasExited !== true);
+    const lost = waitForAbortGrace(signal).then(() => 'The test process did not exit after it was aborted.');
+    finish(await Promise.race([collect(), lost]));
     return waiting.splice(0);
   } finally {
     clearTimeout(timer);
@@ -130,10 +132,11 @@ function unwrapEvent(file: string, event: TestEvent): readonly TestEvent[] {
   ];
 }
 
-function markLost(report: FileReport): FileReport {
-  const lost = { file: report.file, name: undefined, reason: 'The test process did not exit after it was aborted.' };
+/** Fails a file whose process had a problem, unless the file has failed already. */
+function ensureFailure(report: FileReport, problem: string | undefined): FileReport {
+  if (problem === undefined || report.failures.length > 0) return report;
   const counts = addCounts(report.counts, { ...NO_TESTS, tests: 1, failed: 1 });
-  return { ...report, counts, failures: [...report.failures, lost] };
+  return { ...report, counts, failures: [{ file: report.file, name: undefined, reason: problem }] };
 }
 
 /** Resolves if an aborted process has not exited by the end of the grace period. */

@@ -187,7 +187,8 @@ test('a file that breaks its batch is named, and the later files still run', (t)
     suite: ["describe('s', () => assert.fail('cannot declare'));", /cannot declare/],
     late: ["test('t', () => void setTimeout(() => assert.fail(), 50));", /test failed/],
     crash: ['process.exit(3);', /test failed/],
-    exit: ["test('t', () => process.exit(0));", /test failed/],
+    exit: ["test('t', () => process.exit(0));", /exited before its tests had finished/],
+    alone: ["// @test-alone: it exits\ntest('t', () => process.exit(0));", /exited before its tests had finished/],
     nested: [
       `describe('s', () => { ${PASSES} test('t', () => new Promise(() => setTimeout(process.exit, 200, 3))); });`,
       /test failed/,
@@ -248,4 +249,6 @@ test('the extended tests continue after an interruption, and count for a release
   assert.throws(() => assertExtendedTestsPassed(root), /have not passed/);
   assert.equal(runWith({}), 'ac');
   assertExtendedTestsPassed(root);
+  assert.equal(runWith({ a: 'fail' }, ['tools/a']), 'a');
+  assert.throws(() => assertExtendedTestsPassed(root), /have not passed/);
 });
