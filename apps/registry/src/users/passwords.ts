@@ -92,7 +92,7 @@ export class PasswordHasher {
     const key = createHmac('sha256', this.#digestKey).update(JSON.stringify(input)).digest('base64');
     const hashing = this.#unclaimed.get(key) ?? start();
     const waitMs = (remainingRequestMs() ?? BUSY_RETRY_MS) - RESERVE_MS;
-    // A late request gets no result, because it would make its change after the user was told that it had failed.
+    // A request that has missed its deadline must not make its change. Only the enrolment API has such a deadline.
     const result = waitMs > 0 ? await waitFor('password hashing', withDeadline(hashing, waitMs)) : undefined;
     if (result !== undefined) return result;
     if (!this.#unclaimed.has(key)) {

@@ -347,11 +347,11 @@ async function readChangedPassword(
   return password === true ? promptNewPassword(name, 'use --password-file', terminal) : undefined;
 }
 
-/** Applies an edit and returns the output of `xylem users set`. */
 function chooseDeadline({ deadlineMs, passwordDeadlineMs = deadlineMs }: Registry, password: string): number {
   return password === '' ? deadlineMs : passwordDeadlineMs;
 }
 
+/** Applies an edit and returns the output of `xylem users set`. */
 async function updateUser(registry: Registry, request: admin.UpdateUserRequest, json: boolean): Promise<string> {
   const { name } = request;
   const deadlineMs = chooseDeadline(registry, request.password);

@@ -187,7 +187,8 @@ export async function tryEachAddress<T>(
     } catch (error) {
       if (!(error instanceof EnrolmentError && isBusyResponse(error.body)) || performance.now() > deadline) throw error;
     }
-    await sleep(busyPauseMs(Math.random()));
+    // All addresses may lead to one registry, which counts every attempt against the user's rate limit.
+    await sleep(Math.min(addresses.length * busyPauseMs(Math.random()), BUSY_RETRY_MS / 2));
   }
 }
 
