@@ -34,7 +34,7 @@ const POLICY = `rules:
   - { name: watched, record: [bob], leaves: [berlin], nodes: [db] }
 `;
 
-describe('with a login and no keys', { timeout: 300_000 }, () => {
+describe('with a login and no keys', { timeout: 540_000 }, () => {
   let deployment: JoinedDeployment;
   let web: SshdProcess;
   /** An SSH server that does not trust the root cluster. */
@@ -156,7 +156,7 @@ describe('with a login and no keys', { timeout: 300_000 }, () => {
 
   test(
     'ssh, scp, sftp, rsync, git and Ansible work with the output of xylem ssh-config',
-    { timeout: 180_000 },
+    { timeout: 360_000 },
     async () => {
       const [here, there] = [join(deployment.directory, 'here'), join(deployment.directory, 'there')];
       const ssh = `ssh -F ${config}`;

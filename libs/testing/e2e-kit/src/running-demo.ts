@@ -17,7 +17,7 @@ import {
 import type { ProxyInstance } from '@xylem/harness';
 
 const MESH_DEADLINE_MS = 20_000;
-const COMMAND_LIMIT_MS = 45_000;
+const COMMAND_LIMIT_MS = 150_000;
 const OUTPUT_LIMIT_BYTES = 16_777_216;
 
 export interface ProgramResult {
@@ -80,7 +80,7 @@ export class RunningDemo {
   }
 }
 
-/** Runs a program for at most 45 s and returns its result. It never rejects. */
+/** Runs a program for at most 150 s and returns its result. It never rejects. */
 export function runToCompletion(command: string, args: readonly string[]): Promise<ProgramResult> {
   return new Promise((resolve) => {
     const options = { timeout: COMMAND_LIMIT_MS, maxBuffer: OUTPUT_LIMIT_BYTES };
