@@ -1,5 +1,4 @@
 import { execFile } from 'node:child_process';
-import { randomInt } from 'node:crypto';
 import { chownSync, existsSync, lstatSync, mkdirSync, readdirSync, realpathSync, statSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { basename, join } from 'node:path';
@@ -19,8 +18,13 @@ const run = promisify(execFile);
  */
 const SPARE_PORTS = { first: 10_000, last: 19_999 } as const;
 const SPARE_PORT_ATTEMPTS = 50;
-/** Nothing listens on a chosen port until the service starts, so a probe would find it free again. */
-const chosenPorts = new Set<number>();
+/** At least the number of ports that one command chooses, and coprime with the size of the range. */
+const SPARE_PORTS_PER_PROCESS = 7;
+/**
+ * Nothing listens on a chosen port until the service starts, so a probe would find it free again. A process therefore
+ * never tries a port twice, and commands that run at the same time start in different parts of the range.
+ */
+let nextSpare = process.pid * SPARE_PORTS_PER_PROCESS;
 
 /** Returns the text that `editConfig` would edit. Throws a CommandError if a service could not read the file. */
 export function readConfigText(file: string): string {
@@ -80,11 +84,10 @@ export function createServiceDirectory(directory: string): void {
 
 /** Returns a loopback address with the preferred port, or with a free port if that one is in use. */
 export async function loopbackAddress(preferred: number): Promise<string> {
-  const spare = Array.from({ length: SPARE_PORT_ATTEMPTS }, () => randomInt(SPARE_PORTS.first, SPARE_PORTS.last + 1));
-  for (const port of [preferred, ...spare.filter((candidate) => !chosenPorts.has(candidate))]) {
-    if ((await listenOnce('127.0.0.1', port)).code !== undefined) continue;
-    chosenPorts.add(port);
-    return `127.0.0.1:${port}`;
+  const rangeSize = SPARE_PORTS.last - SPARE_PORTS.first + 1;
+  for (let attempt = 0; attempt <= SPARE_PORT_ATTEMPTS; attempt += 1) {
+    const port = attempt === 0 ? preferred : SPARE_PORTS.first + (nextSpare++ % rangeSize);
+    if ((await listenOnce('127.0.0.1', port)).code === undefined) return `127.0.0.1:${port}`;
   }
   const tried = `port ${preferred}, nor on others from ${SPARE_PORTS.first} to ${SPARE_PORTS.last}`;
   throw new CommandError(
