@@ -51,6 +51,7 @@ export interface RunningRegistry extends RunningService {
 }
 
 const CLOSE_LIMIT_MS = 1_000;
+const LOAD_LIMIT_MS = 4_000;
 
 /** Starts one registry replica. The CA is loaded from the store, so this rejects if the store is down for a minute. */
 export async function start(settings: RegistrySettings, overrides: RegistryOverrides = {}): Promise<RunningRegistry> {
@@ -69,6 +70,8 @@ export async function start(settings: RegistrySettings, overrides: RegistryOverr
     access.start();
     closers.push(scanClaimsAfterRestore(store));
     await context.maintenance.start(store);
+    // A rollback shows only once the records are loaded.
+    await access.activePolicy.waitUntilLoaded(LOAD_LIMIT_MS);
     const ports = await listen(services, servers, closers);
     observer.attach(replica, inventory);
     telemetry.log.info(EVENT.serviceStarted, { ...ports, store: context.backend.name });

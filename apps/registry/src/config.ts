@@ -133,6 +133,12 @@ const keys = z.strictObject({
     .describe(
       "directory for the administrator's credentials; default: store.dataDir, or /var/lib/xylem/<id> with etcd",
     ),
+  stopAfterRollback: z
+    .boolean()
+    .optional()
+    .describe(
+      'refuse logins and changes after any rollback of the store until it is accepted; default: only if etcd repeats revisions',
+    ),
   authority: z
     .strictObject({
       dir: z

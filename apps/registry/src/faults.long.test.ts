@@ -306,7 +306,7 @@ test(
 );
 
 test(
-  'an etcd restored without the required flags is rejected with an error that names them',
+  'an etcd whose revision went back is rejected with an error that names the remedy',
   { timeout: 60_000 },
   async (t) => {
     const etcd = await startEtcd();
@@ -326,7 +326,7 @@ test(
     await cp(backup, etcd.dataDir, { recursive: true });
     await etcd.restart();
     void proxy.acquire('tokyo', 'a1', 'n2').catch(() => undefined);
-    const remedy = /restored from an older backup: .*--bump-revision 1000000000 --mark-compacted/;
+    const remedy = /(restored from an older backup|rolled back).*xylem restore --accept-rollback/;
     assert.match((await proxy.next('refused')).detail, remedy);
     assert.match((await (await fixture.proxy(t, registry, 'p2', 'two')).next('refused')).detail, remedy);
     assert.match(registry.status().why, remedy);

@@ -34,9 +34,11 @@ import { openLogins } from './login/logins.ts';
 import { WorkloadLoginService } from './login/workload-logins.ts';
 import { RootProxyApiCalls } from './membership/api-calls.ts';
 import { MembershipSigner, startReattesting } from './membership/attestor.ts';
+import { ChangeConfirmations } from './membership/confirmations.ts';
 import { RegistryInventory, describeKnownAgent } from './membership/inventory.ts';
 import type { ReplicaObserver } from './membership/observer.ts';
 import { startReplica } from './membership/replica.ts';
+import { RollbackDetector } from './membership/rollback-detector.ts';
 import { SecurityBroadcaster } from './membership/security-broadcaster.ts';
 import type { SecurityPolicyFields } from './membership/security-broadcaster.ts';
 import { AppPinStore } from './publish/app-pins.ts';
@@ -80,7 +82,11 @@ export async function openServices(
 ): Promise<OpenedServices> {
   const { settings, telemetry, audit, backend, closers } = context;
   const { domain } = settings;
-  const store = openRegistryStore(backend, (detail) => telemetry.log.info(EVENT.watchRestarted, { detail }));
+  const store = openRegistryStore(
+    backend,
+    (detail) => telemetry.log.info(EVENT.watchRestarted, { detail }),
+    settings.id,
+  );
   closers.push(() => store.close());
   const external = openExternalCa(settings, telemetry);
   closers.push(() => external?.tls.close());
@@ -178,16 +184,6 @@ async function openFeatures(
     longestTtlMs: Math.max(authority.certificateTtlMs, authority.userTtlMs),
   });
   const appPins = new AppPinStore(shared);
-  const broadcaster = new SecurityBroadcaster({
-    mirror,
-    policy: () => encodePolicy(access, appPins),
-    labels: () => activePolicy.rules.policy.siteLabels,
-    rules: () => activePolicy.rules.policy.rules,
-    isDeactivated: (identity) => callers.isDeactivated(identity),
-    browserKeys,
-  });
-  activePolicy.onChange(() => broadcaster.refresh());
-  caService.onChange(() => broadcaster.refresh());
   const grants = new GrantIssuer({
     signer,
     verifier,
@@ -200,10 +196,11 @@ async function openFeatures(
     ready: (waitMs) => activePolicy.waitUntilLoaded(waitMs),
     onProblem: (detail) => telemetry.log.error(EVENT.statementFailed, { detail }),
   });
-  const own = { standings, logins, fleet, identities, appPins, broadcaster, grants };
+  const own = { standings, logins, fleet, identities, appPins, grants };
   return {
     ...shared,
     ...own,
+    ...openUpdates(context, core, appPins, browserKeys),
     pin: () => formatCaPin(keyring.rootPem),
     rotation: new CaRotation({ ...shared, identities, describeAgent: describeKnownAgent }),
     apiCalls: new RootProxyApiCalls(),
@@ -215,6 +212,35 @@ async function openFeatures(
     }),
     workloadLogins: new WorkloadLoginService({ ...shared, userTtlMs: authority.userTtlMs }),
   };
+}
+
+/** Creates what sends changes to root proxies, and what checks that they take effect. */
+function openUpdates(
+  { settings, telemetry, closers }: Context,
+  { store, caService, replica, access, callers }: CoreServices,
+  appPins: AppPinStore,
+  browserKeys: BrowserKeys,
+): Pick<RegistryServices, 'broadcaster' | 'confirmations' | 'rollbacks'> {
+  const { activePolicy } = access;
+  const rollbacks = new RollbackDetector({ settings, telemetry, store, keyring: caService.keyring, replica });
+  const broadcaster = new SecurityBroadcaster({
+    mirror: store.mirror,
+    policy: () => encodePolicy(access, appPins),
+    labels: () => activePolicy.rules.policy.siteLabels,
+    rules: () => activePolicy.rules.policy.rules,
+    isDeactivated: (identity) => callers.isDeactivated(identity),
+    browserKeys,
+    signCheckpoint: () => rollbacks.signCheckpoint(),
+  });
+  activePolicy.onChange(() => broadcaster.refresh());
+  caService.onChange(() => broadcaster.refresh());
+  const flush = (): bigint => {
+    activePolicy.flush();
+    return broadcaster.flush();
+  };
+  const confirmations = new ChangeConfirmations({ store, replica, metrics: telemetry.metrics, flush });
+  closers.push(() => confirmations.close());
+  return { broadcaster, confirmations, rollbacks };
 }
 
 function startAcme(

@@ -52,6 +52,8 @@ export class RegistryUpdateHandler implements SessionHost {
   readonly #left = Promise.withResolvers<boolean>();
   #expiryTimer: NodeJS.Timeout | undefined;
   #trust: string | undefined;
+  /** The newest update of policy, revocations or labels. Each hello reports it, so that a rollback is noticed. */
+  #applied: Pick<wire.Security, 'revision' | 'checkpoint'> = { revision: 0n };
   readonly #leafPolicyChanges = new LeafPolicyTracker();
   readonly #labelUpdates = new LabelUpdateAssembler();
 
@@ -96,8 +98,12 @@ export class RegistryUpdateHandler implements SessionHost {
     const { calls, recorder } = this.#deps;
     const onError = (where: string, cause: unknown): void =>
       recorder.fault('public', { kind: 'handler', where, cause });
-    const detail = await session.run(hello, (message) => {
+    const { revision, checkpoint } = this.#applied;
+    const newestRevision = revision > hello.newestRevision ? revision : hello.newestRevision;
+    const detail = await session.run({ ...hello, newestRevision, checkpoint }, (message) => {
       if (message.kind?.$case === 'apiCall') void answerApiCall(message.kind.value, session, calls, onError);
+      // Updates are applied as they arrive, so all earlier ones are in force.
+      else if (message.kind?.$case === 'confirm') session.confirm(message.kind.value);
       else this.#received(number, session.registry, message);
     });
     if (detail === undefined) return;
@@ -107,6 +113,10 @@ export class RegistryUpdateHandler implements SessionHost {
 
   #received(session: number, registry: string, { kind }: wire.SessionResponse): void {
     const { runner, recorder, enrolment } = this.#deps;
+    if (kind?.$case === 'security' || kind?.$case === 'labels') {
+      const { revision, checkpoint = this.#applied.checkpoint } = kind.value;
+      if (revision >= this.#applied.revision) this.#applied = { revision, checkpoint };
+    }
     if (kind?.$case === 'security') return this.#securityChanged(session, kind.value);
     if (kind?.$case === 'labels') return this.#labelsChanged(session, kind.value);
     if (kind?.$case === 'welcome') enrolment.welcomed(registry, kind.value.enrolPort);

@@ -1,3 +1,4 @@
+import { reportUnconfirmedChange } from '@xylem/base';
 import { apiRequest } from './session.ts';
 
 /** The part of a generated unary method definition that the web UI needs. */
@@ -12,7 +13,7 @@ export async function call<Request, Response>(method: Method<Request, Response>,
   // `fetch` needs a body with its own ArrayBuffer.
   const body = new Uint8Array(method.requestSerialize(request));
   const response = await apiRequest('POST', `/rpc${method.path}`, body);
-  return decode(method, await response.arrayBuffer());
+  return reportUnconfirmedChange(decode(method, await response.arrayBuffer()));
 }
 
 /** Decodes a response. The generated code accepts any Uint8Array, although its type requires a Buffer. */

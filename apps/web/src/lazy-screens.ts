@@ -23,3 +23,4 @@ export { GroupsScreen } from './people/group-pages.tsx';
 export { OverviewScreen } from './overview/screen.tsx';
 export { PublishedScreen } from './published/screen.tsx';
 export { UserScreen } from './people/user-page.tsx';
+export { showUnconfirmedChange } from './ui/unconfirmed.tsx';

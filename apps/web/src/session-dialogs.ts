@@ -1,4 +1,6 @@
-/** Connects the session to the dialogs that ask for a second factor or a fresh sign-in, which are loaded on demand. */
+/** Connects the session to the dialogs that any request can open, which are loaded on demand. */
+import { onUnconfirmedChange } from '@xylem/base';
 import { setSessionDialogs } from './session.ts';
 
 setSessionDialogs(() => import('./lazy-screens.ts'));
+onUnconfirmedChange((warning) => void import('./lazy-screens.ts').then((lazy) => lazy.showUnconfirmedChange(warning)));

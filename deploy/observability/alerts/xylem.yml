@@ -57,6 +57,19 @@ groups:
         annotations:
           summary: The store of registry {{ $labels.instance }} rejects writes ({{ $labels.cause }}). Logins, renewals and revocations fail.
 
+      - alert: XylemStoreRolledBack
+        expr: xylem_store_rolled_back == 1
+        labels: { severity: critical }
+        annotations:
+          summary: The store of registry {{ $labels.instance }} was rolled back. Access that was withdrawn may be back.
+
+      - alert: XylemChangeUnconfirmed
+        expr: max by (proxy) (xylem_change_unconfirmed) == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: Root proxy {{ $labels.proxy }} has not confirmed a change. It may still allow access that was withdrawn.
+
       - alert: XylemAuditUnwritable
         expr: xylem_audit_writable == 0
         for: 1m

@@ -1,6 +1,6 @@
 /** What all commands do about their login, before they start and after they end. */
 import type { Command } from 'commander';
-import { errorMessage } from '@xylem/base';
+import { errorMessage, escapeUnprintable, onUnconfirmedChange } from '@xylem/base';
 import { connectToBackground, sendControlRequest } from '@xylem/client/background/control';
 import {
   currentProfile,
@@ -10,6 +10,7 @@ import {
   selectLogin,
 } from '@xylem/client/profiles/profiles';
 import { CommandError } from '@xylem/client/terminal/exit';
+import { clearProgress } from '@xylem/client/terminal/progress';
 import { warnOnce } from '@xylem/client/terminal/warn-once';
 import type { CliFeature } from '@xylem/client/feature';
 import { connectionFlags } from '@xylem/client/options/common';
@@ -25,6 +26,10 @@ export function addLoginHooks(
   features: readonly CliFeature[],
   note: (text: string) => void,
 ): (message: string) => string {
+  onUnconfirmedChange((warning) => {
+    clearProgress();
+    warnOnce(escapeUnprintable(warning));
+  });
   let running: Command | undefined;
   program.hook('preAction', async (_, command) => {
     running = command;

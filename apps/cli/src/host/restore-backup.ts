@@ -1,4 +1,4 @@
-import { createReadStream, existsSync, readFileSync } from 'node:fs';
+import { createReadStream, existsSync, readFileSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { errorMessage } from '@xylem/base';
 import {
@@ -9,6 +9,9 @@ import {
   prepareBackup,
   restoreBackup,
   readBackupRootCertificate,
+  readRolledBackStore,
+  RestoreRefusedError,
+  saveRolledBackStore,
 } from '@xylem/registry/backup';
 import type { Backup, PreparedBackup } from '@xylem/registry/backup';
 import { getRegistryDataDir, loadRegistryConfig } from '@xylem/registry/config';
@@ -37,7 +40,7 @@ interface Restored {
 const MAX_FILE_BYTES = 2 * 1024 ** 3;
 
 /** Verifies the whole backup before it changes anything. Rejects with a one-line error. */
-export async function runRestore(file: string, flags: RestoreFlags, terminal: Terminal): Promise<void> {
+export async function runRestore(file: string | undefined, flags: RestoreFlags, terminal: Terminal): Promise<void> {
   if (flags.dir !== undefined && flags.config !== undefined) {
     throw new CommandError(
       STATUS.usage,
@@ -46,31 +49,86 @@ export async function runRestore(file: string, flags: RestoreFlags, terminal: Te
   }
   if (flags.replay === false && flags.auditLog !== undefined)
     throw new CommandError(STATUS.usage, '--audit-log and --no-replay cannot be used together; remove one');
-  const name = file === '-' ? 'standard input' : resolve(file);
-  try {
-    const backup = await readBackup(file, name, flags, terminal);
-    readBackupRootCertificate(backup, name);
-    const logs = flags.replay === false ? [] : [...listOwnAuditFiles(backup, flags), ...(flags.auditLog ?? [])];
-    const prepared = await prepareBackup(backup, await findAuditLogs(logs), readPolicyFile(flags.policy));
-    const report = formatRestoreReport(prepared, flags.check === true, (input) =>
-      formatRepeatedRestore(file, flags, input),
+  if (file !== undefined && (flags.acceptRollback === true || flags.snapshotTime !== undefined))
+    throw new CommandError(
+      STATUS.usage,
+      '--accept-rollback and --snapshot-time take no backup file; remove them or the file',
     );
-    if (flags.check === true)
-      return terminal.out([`${name}: valid ${describeBackup(backup)}`, ...report, ''].join('\n'));
-    const { savedTo, notes } = await (flags.config === undefined
-      ? toServer(prepared, name, flags, formatRepeatedRestore(file, flags))
-      : toRegistry(prepared, name, flags.config, flags));
-    const lines = [
-      `restored the ${describeBackup(backup)}`,
-      ...(savedTo === undefined ? [] : [`the previous records were saved to ${savedTo}`]),
-      ...report,
-      ...notes,
-    ];
+  try {
+    const lines = await (file === undefined ? acceptRollback(flags) : restoreFile(file, flags, terminal));
     terminal.out(`${lines.join('\n')}\n`);
   } catch (error) {
     const isUsage = error instanceof BackupError || error instanceof AuditError;
     throw isUsage ? new CommandError(STATUS.usage, error.message, { cause: error }) : error;
   }
+}
+
+async function restoreFile(file: string, flags: RestoreFlags, terminal: Terminal): Promise<readonly string[]> {
+  const name = describeFile(file);
+  const backup = await readBackup(file, name, flags, terminal);
+  const prepared = await prepare(backup, name, flags);
+  if (flags.check === true) return [`${name}: valid ${describeBackup(backup)}`, ...formatReport(prepared, file, flags)];
+  return [`restored the ${describeBackup(backup)}`, ...(await write(prepared, file, flags))];
+}
+
+async function acceptRollback(flags: RestoreFlags): Promise<readonly string[]> {
+  const options = { force: flags.force === true, snapshotAtMs: parseSnapshotTime(flags.snapshotTime) };
+  const config = flags.config ?? serverFiles(serverDirectory(flags)).registry;
+  if (flags.config === undefined && !existsSync(config))
+    throw new CommandError(
+      STATUS.usage,
+      `${config} does not exist; specify the server's directory with --dir, or the registry's configuration with --config`,
+    );
+  const settings = registrySettings(config, flags.config === undefined ? {} : serviceEnvironment());
+  const backup = await readRolledBackStore(settings, options);
+  const prepared = await prepare(backup, 'the store', flags);
+  const state = `its state of ${new Date(backup.createdAtMs).toISOString()}`;
+  if (flags.check === true)
+    return [`the store was rolled back to ${state}`, ...formatReport(prepared, undefined, flags)];
+  const file = await saveRolledBackStore(settings, backup);
+  const lines = await write(prepared, file, { ...flags, force: true }).catch((error: unknown) => {
+    if (error instanceof RestoreRefusedError) rmSync(file);
+    throw error;
+  });
+  return [
+    `accepted the rollback of the store to ${state}`,
+    `an unencrypted backup of that state is in ${file}`,
+    ...lines,
+  ];
+}
+
+function parseSnapshotTime(text: string | undefined): number | undefined {
+  if (text === undefined) return undefined;
+  const atMs = /^\d{4}-\d\d-\d\dT.*(?:Z|[+-]\d\d:\d\d)$/.test(text) ? Date.parse(text) : Number.NaN;
+  if (atMs <= Date.now()) return atMs;
+  const remedy = 'use a past time with a time zone, such as 2026-12-25T03:15:00Z';
+  throw new CommandError(STATUS.usage, `invalid --snapshot-time ${JSON.stringify(text)}; ${remedy}`);
+}
+
+function describeFile(file: string): string {
+  return file === '-' ? 'standard input' : resolve(file);
+}
+
+async function prepare(backup: Backup, name: string, flags: RestoreFlags): Promise<PreparedBackup> {
+  readBackupRootCertificate(backup, name);
+  const logs = flags.replay === false ? [] : [...listOwnAuditFiles(backup, flags), ...(flags.auditLog ?? [])];
+  return prepareBackup(backup, await findAuditLogs(logs), readPolicyFile(flags.policy));
+}
+
+function formatReport(prepared: PreparedBackup, file: string | undefined, flags: RestoreFlags): readonly string[] {
+  return formatRestoreReport(prepared, flags.check === true, (input) => formatRepeatedRestore(file, flags, input));
+}
+
+/** Writes the store, and returns the lines that report it. */
+async function write(prepared: PreparedBackup, file: string, flags: RestoreFlags): Promise<readonly string[]> {
+  const { savedTo, notes } = await (flags.config === undefined
+    ? toServer(prepared, describeFile(file), flags, formatRepeatedRestore(file, flags))
+    : toRegistry(prepared, describeFile(file), flags.config, flags));
+  return [
+    ...(savedTo === undefined ? [] : [`the previous records were saved to ${savedTo}`]),
+    ...formatReport(prepared, file, flags),
+    ...notes,
+  ];
 }
 
 /** Returns the audit files of the restored registry that exist on this machine. */

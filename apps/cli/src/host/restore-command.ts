@@ -11,21 +11,28 @@ export interface RestoreFlags {
   readonly auditLog?: readonly string[];
   readonly replay?: boolean;
   readonly policy?: string;
+  readonly acceptRollback?: boolean;
+  readonly snapshotTime?: string;
 }
 
 /**
  * Returns the shell command that repeats a restore. It keeps every argument, because a restore that lacks one of the
  * audit logs brings back what that log withdrew. Paths are absolute, so that it works in any directory.
  *
+ * @param file Undefined for a rolled-back store that has not been saved to a file.
  * @param input What to add or replace. The command has a placeholder for it.
  */
-export function formatRepeatedRestore(file: string, flags: RestoreFlags, input?: RestoreInput): string {
+export function formatRepeatedRestore(file: string | undefined, flags: RestoreFlags, input?: RestoreInput): string {
   const absolute = (path: string): string => (path === '-' ? path : resolve(path));
   const option = (name: string, path: string | undefined): string[] =>
     path === undefined ? [] : [name, absolute(path)];
+  const source = input === 'backup' ? ['BACKUP'] : file === undefined ? [] : [absolute(file)];
   const words: Record<keyof RestoreFlags, readonly string[]> = {
     check: flags.check === true ? ['--check'] : [],
     force: flags.force === true || flags.check !== true ? ['--force'] : [],
+    acceptRollback: source.length === 0 ? ['--accept-rollback'] : [],
+    snapshotTime:
+      source.length === 0 && flags.snapshotTime !== undefined ? ['--snapshot-time', flags.snapshotTime] : [],
     dir: option('--dir', flags.dir),
     config: option('--config', flags.config),
     passphraseFile: option('--passphrase-file', flags.passphraseFile),
@@ -36,5 +43,5 @@ export function formatRepeatedRestore(file: string, flags: RestoreFlags, input?:
     ],
     policy: input === 'policy' ? ['--policy', 'FILE'] : option('--policy', flags.policy),
   };
-  return formatXylemCommand('restore', ...Object.values(words).flat(), input === 'backup' ? 'BACKUP' : absolute(file));
+  return formatXylemCommand('restore', ...Object.values(words).flat(), ...source);
 }

@@ -128,6 +128,7 @@ export const ADMIN_METHODS: Readonly<
   listLabels: READS,
   updateLabels: ['label'],
   getAuthority: READS,
+  getHealth: READS,
   rotateAuthority: ['rotateCa'],
   distrustAuthority: ['distrustCa'],
   backup: ['backUp'],

@@ -137,6 +137,12 @@ test('each alert fires when its condition occurs', async () => {
     waitForAlert('XylemSiteWithoutAgent', 'leaf', 'tokyo'),
     waitForAlert('XylemRootProxyLost', 'severity', 'critical'),
   ]);
+  const revocation = JSON.stringify({ identity: 'user/gone', beforeMs: Date.now(), reason: '' });
+  await etcdctl(etcd.endpoint, ['put', '/xylem/authority/v1/revocations/user/gone'], revocation);
+  const rollback = JSON.stringify({ isFromRootProxy: false, stopsServing: false });
+  await etcdctl(etcd.endpoint, ['put', '/xylem/authority/v1/rollback'], rollback);
+  await waitForAlert('XylemStoreRolledBack', 'instance', targets[0]);
+  await waitForAlert('XylemChangeUnconfirmed', 'proxy', 'p2');
   await raiseNoSpaceAlarm(etcd);
   await waitForAlert('XylemStoreUnwritable', 'cause', 'quota');
   etcd.stop();

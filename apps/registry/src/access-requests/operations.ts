@@ -58,6 +58,7 @@ export const ACCESS_REQUEST_OPERATIONS: readonly Operation[] = [
     route: 'POST /v1/requests/{id}/decide',
     caller: 'user',
     viaRootProxy: 'never',
+    mayRemoveAccess: true,
     handle: ({ action, id, comment }, context) => {
       if (action === 'approve' || action === 'deny' || action === 'revoke')
         return runForOne({ action, id, comment }, context);

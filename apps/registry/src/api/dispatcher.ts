@@ -167,6 +167,10 @@ export class Dispatcher implements Relay {
     return this.answer({ method, path, address, origin: undefined, isReadableByRootProxy, body: read });
   }
 
+  async confirmChanges(): Promise<object> {
+    return { unconfirmed: await this.#services.confirmations.wait() };
+  }
+
   servesEnrolment(path: string): boolean {
     return this.#findEnrolment(path).length > 0;
   }
@@ -192,18 +196,30 @@ export class Dispatcher implements Relay {
     const operation = routes.find((each) => (each.method ?? 'POST') === method);
     if (operation === undefined) throw new RegistryRequestError('unknown', 'method not allowed', '', { status: 405 });
     const input = method === 'POST' ? await body(operation.maxBodyBytes) : undefined;
-    const work = async (): Promise<object> => {
-      const { viaRootProxy, login, run } = await operation.prepare(input, { ...this.#services, ...from });
+    // Anyone can call these routes, so the details are only in the registry's log and in `xylem doctor`.
+    if (this.#services.rollbacks.refusal !== undefined)
+      throw new RegistryRequestError(
+        'unavailable',
+        'the store was rolled back',
+        'ask an administrator to run xylem doctor',
+      );
+    const work = async (): Promise<{ response: object; mustConfirm: boolean }> => {
+      const { viaRootProxy, mustConfirm, login, run } = await operation.prepare(input, { ...this.#services, ...from });
       // A root proxy may hold an access token, whoever connects. It cannot sign with the key of a command line login.
       const tokenIssuedAtMs = login?.token === undefined ? undefined : login.issuedAtMs;
       if (from.isReadableByRootProxy || tokenIssuedAtMs !== undefined)
         checkRootProxyAccess(operation, viaRootProxy, tokenIssuedAtMs);
-      return run();
+      return { response: await run(), mustConfirm };
     };
     // The handler keeps running after a timeout, so a client that retries with the same key receives its result.
-    return withExplainedDeadline(work, operation.timeoutMs ?? RESPONSE_TIMEOUT_MS, (problem) => {
-      throw new RegistryRequestError('unavailable', problem, 'try again');
-    });
+    const { response, mustConfirm } = await withExplainedDeadline(
+      work,
+      operation.timeoutMs ?? RESPONSE_TIMEOUT_MS,
+      (problem) => {
+        throw new RegistryRequestError('unavailable', problem, 'try again');
+      },
+    );
+    return mustConfirm ? { ...response, ...(await this.confirmChanges()) } : response;
   }
 
   #describeFailure(where: string, cause: unknown): EnrolmentResponse & { readonly code: string } {
@@ -231,7 +247,16 @@ export class Dispatcher implements Relay {
 
   #authorize(operation: Exclude<Operation, { kind: 'enrolment' }>, peer: StreamPeer): CallContext {
     const address = readIpAddress(peer.address);
-    return { ...this.#services, ...this.#authorizer.authorize(operation, peer), peer, address, relay: this };
+    const caller = this.#authorizer.authorize(operation, peer);
+    const { refusal } = this.#services.rollbacks;
+    if (refusal !== undefined && !this.#isAllowedAfterRollback(operation, peer))
+      throw new RegistryRequestError('unavailable', refusal);
+    return { ...this.#services, ...caller, peer, address, relay: this };
+  }
+
+  /** The local administrator may still read. The streams are a backup, and a session, which the replica refuses. */
+  #isAllowedAfterRollback({ kind, caller }: Operation, peer: StreamPeer): boolean {
+    return kind === 'stream' || (caller === 'auditor' && this.#authorizer.hasRole(peer, 'local-admin'));
   }
 
   findUnary(path: string): UnaryOperation<RegistryServices> {

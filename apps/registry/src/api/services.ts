@@ -25,6 +25,8 @@ import type { AppPinStore } from '../publish/app-pins.ts';
 import type { ResourceReconciler } from '../resources/reconciler.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import type { CallerChecker } from '../users/callers.ts';
+import type { ChangeConfirmations } from '../membership/confirmations.ts';
+import type { RollbackDetector } from '../membership/rollback-detector.ts';
 
 /** Everything that the handler of an operation may use. `open-services.ts` creates it. */
 export interface RegistryServices {
@@ -49,6 +51,8 @@ export interface RegistryServices {
   readonly inventory: RegistryInventory;
   readonly apiCalls: RootProxyApiCalls;
   readonly broadcaster: SecurityBroadcaster;
+  readonly confirmations: ChangeConfirmations;
+  readonly rollbacks: RollbackDetector;
   readonly access: AccessServices;
   readonly accessReports: AccessReports;
   readonly callers: CallerChecker;

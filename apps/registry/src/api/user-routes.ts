@@ -24,6 +24,7 @@ import {
   signedBody,
 } from '@xylem/operations/request-body';
 import * as z from 'zod';
+import { parseJson } from '@xylem/base';
 import { runAccessCommand } from '../access-requests/operations.ts';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
 import { endLogin } from '../login/operations.ts';
@@ -37,6 +38,7 @@ const commandBody = z.union([
   z.strictObject({ accessToken: accessTokenField, command: accessCommandSchema }),
   signedBody(z.string()),
 ]);
+const revocation = z.object({ action: z.literal('revoke') });
 const accountBody = z.strictObject({ accessToken: accessTokenField, ...accountRequestSchema.shape });
 /** `end` is the `issuedAtMs` of the login to revoke. */
 const loginsBody = z.strictObject({ accessToken: accessTokenField, end: z.int().optional() });
@@ -53,6 +55,8 @@ export const USER_ROUTES: readonly Operation[] = [
         viaRootProxy: 'recent-login',
       },
       proof: identifyRequester,
+      mayRemoveAccess: (body) =>
+        revocation.safeParse('command' in body ? body.command : parseJson(body.request)).success,
       handle: (body, context, { user }) => {
         const command =
           'command' in body ? body.command : parseBody(accessCommandSchema, parseRequestJson(body.request));
@@ -67,6 +71,7 @@ export const USER_ROUTES: readonly Operation[] = [
       caller: 'user',
       viaRootProxy: 'any-login',
       proof: authenticateToken,
+      mayRemoveAccess: ({ change }) => change !== undefined,
       handle: (body, context, { token }) => answerAccountRequest(body, context, token),
     },
   ),
@@ -76,6 +81,7 @@ export const USER_ROUTES: readonly Operation[] = [
       caller: 'user',
       viaRootProxy: 'any-login',
       proof: authenticateToken,
+      mayRemoveAccess: ({ end }) => end !== undefined,
       handle: async ({ end }, { logins, address }, { user, issuedAtMs }) => {
         if (end !== undefined) await endLogin(logins, user, end, address);
         return { current: issuedAtMs, logins: await logins.listLogins(user) };
@@ -88,6 +94,8 @@ export const USER_ROUTES: readonly Operation[] = [
       caller: 'user',
       viaRootProxy: 'never',
       proof: authenticateSignature,
+      // An empty request only lists the publications.
+      mayRemoveAccess: ({ request }) => request !== '{}',
       handle: ({ request }, { access }, { user, issuedAtMs }) =>
         access.publications.answer(user, issuedAtMs, parseBody(publishRequestSchema, parseRequestJson(request))),
     },

@@ -9,3 +9,4 @@ export type { PreparedBackup, RestoreReport } from './replay/replay.ts';
 export { xylem as formatXylemCommand } from './replay/restored-store.ts';
 export type { RestoreInput } from './replay/restored-store.ts';
 export { restoreBackup, readBackupRootCertificate } from './restore.ts';
+export { readRolledBackStore, saveRolledBackStore } from './rollback.ts';

@@ -36,6 +36,7 @@ export const CA_OPERATIONS: readonly Operation[] = [
     route: 'POST /v1/identities/revoke',
     caller: 'admin',
     viaRootProxy: 'recent-login',
+    mayRemoveAccess: true,
     handle: async ({ identity, reason, unlist }, { identities, access, actor }) => {
       // Revoke first, so that a stolen login cannot add again what is withdrawn.
       await identities.revoke(identity, reason, actor, unlist);
@@ -89,6 +90,7 @@ export const CA_OPERATIONS: readonly Operation[] = [
     route: 'POST /v1/ca/distrust',
     caller: 'local-admin',
     viaRootProxy: 'never',
+    mayRemoveAccess: true,
     needsBuiltInCa: true,
     handle: async ({ fingerprint, force }, { rotation, actor }) => {
       const { trust, leftBehind } = await rotation.distrust(fingerprint, force, actor);

@@ -51,6 +51,7 @@ export const FLEET_OPERATIONS: readonly Operation[] = [
     route: 'POST /v1/devices/{id}/decide',
     caller: 'admin',
     viaRootProxy: 'recent-login',
+    mayRemoveAccess: true,
     needsBuiltInCa: true,
     // A compromised root proxy must not be able to admit more root proxies.
     except: {

@@ -25,6 +25,7 @@ export const LABEL_OPERATIONS: readonly Operation[] = [
     route: 'PATCH /v1/labels/{leaf}',
     caller: 'admin',
     viaRootProxy: 'recent-login',
+    mayRemoveAccess: true,
     handle: async ({ leaf, node, set, remove }, { store, labels, access: { activePolicy }, actor }) => {
       const change = rejectInvalidLabels(() => ({ node, set: parseLabels(set), remove: remove.map(parseLabelKey) }));
       const { site, isChanged } = await labels.update(leaf, change, actor);

@@ -2,7 +2,7 @@
 import { randomInt } from 'node:crypto';
 import { DELEGATIONS_PATH, delegationRequestSchema } from '@xylem/api';
 import type { DelegationCreation } from '@xylem/api';
-import { escapeUnprintable, formatTarget } from '@xylem/base';
+import { escapeUnprintable, formatTarget, parseJson } from '@xylem/base';
 import type { DelegatedTarget, Delegation } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { enrolmentOperation } from '@xylem/operations/operation';
@@ -50,6 +50,7 @@ export const DELEGATIONS: Operation = enrolmentOperation(
     viaRootProxy: 'never',
     needsBuiltInCa: true,
     proof: authenticateSignature,
+    mayRemoveAccess: ({ request }) => delegationRequestSchema.safeParse(parseJson(request)).data?.revoke !== undefined,
     handle: async ({ request }, context, login) => {
       const { create, revoke } = parseBody(delegationRequestSchema, parseRequestJson(request));
       const stored = await openRecords(context).list(`${login.user}/`);

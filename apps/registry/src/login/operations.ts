@@ -143,7 +143,7 @@ export const LOGIN_OPERATIONS: readonly Operation[] = [
   // A login that is no longer valid may log out too.
   enrolmentOperation(
     { path: LOGOUT_PATH, body: logoutBody },
-    { caller: 'anyone', viaRootProxy: 'any-login', handle: logOut },
+    { caller: 'anyone', viaRootProxy: 'any-login', mayRemoveAccess: () => true, handle: logOut },
   ),
   operation(UserService.listLogins, {
     route: 'GET /v1/me/logins',
@@ -164,6 +164,7 @@ export const LOGIN_OPERATIONS: readonly Operation[] = [
     route: 'DELETE /v1/me/logins/{issuedAtMs}',
     caller: 'user',
     viaRootProxy: 'never',
+    mayRemoveAccess: true,
     foundIf: 'ended',
     needsBuiltInCa: true,
     handle: async ({ issuedAtMs }, { logins, callerName, address }) => ({

@@ -1,7 +1,9 @@
 import { searchAudit } from '@xylem/audit';
 import { operation } from '@xylem/operations/operation';
 import { RegistryService } from '@xylem/wire/registry';
-import type { Operation } from '../api/services.ts';
+import type { access } from '@xylem/wire/access';
+import { AdminService } from '@xylem/wire/admin';
+import type { Operation, RegistryServices } from '../api/services.ts';
 import { KIB, MAX_MESSAGE_BYTES, MIB } from '../api/request-limits.ts';
 
 const MAX_REPORTED = 500;
@@ -30,14 +32,20 @@ export const ROOT_PROXY_OPERATIONS: readonly Operation[] = [
   operation(RegistryService.describe, {
     caller: 'root-proxy',
     viaRootProxy: 'never',
-    handle: (_request, { settings, store, inventory, maintenance, webCertificate }) => ({
+    handle: (_request, { settings, store, inventory, webCertificate, ...services }) => ({
       registry: settings.id,
       clockMs: BigInt(Date.now()),
       storeSilentMs: BigInt(Math.ceil(store.mirror.behindMs)),
       agents: [...inventory.list()],
-      problems: maintenance.problems(),
+      problems: listProblems(services),
       webCertificate: webCertificate(),
     }),
+  }),
+  operation(AdminService.getHealth, {
+    route: 'GET /v1/health',
+    caller: 'auditor',
+    viaRootProxy: 'any-login',
+    handle: (_request, services) => ({ registry: services.settings.id, problems: listProblems(services) }),
   }),
   operation(RegistryService.searchAudit, {
     caller: 'root-proxy',
@@ -72,3 +80,11 @@ export const ROOT_PROXY_OPERATIONS: readonly Operation[] = [
     },
   }),
 ];
+
+function listProblems({
+  maintenance,
+  rollbacks,
+  confirmations,
+}: Pick<RegistryServices, 'maintenance' | 'rollbacks' | 'confirmations'>): access.HealthProblem[] {
+  return [...rollbacks.problems(), ...confirmations.problems(), ...maintenance.problems()];
+}

@@ -42,6 +42,7 @@ export interface SecurityBroadcasterOptions {
   /** Whether an identity is a user who is disabled or was removed. */
   readonly isDeactivated: (identity: string) => boolean;
   readonly browserKeys: Pick<BrowserKeys, 'proxyKeys'>;
+  readonly signCheckpoint: () => string | undefined;
 }
 
 /**
@@ -55,6 +56,9 @@ export class SecurityBroadcaster {
   #last: wire.Security | undefined;
   #labels: Readonly<Record<LabelForm, SiteLabelMap | undefined>> = { all: undefined, basic: undefined };
   #rules: readonly Rule[] = [];
+  #changedAt = 0n;
+  #checkedAt = 0n;
+  #checkpoint: string | undefined;
 
   constructor(options: SecurityBroadcasterOptions) {
     this.#options = options;
@@ -87,6 +91,12 @@ export class SecurityBroadcaster {
     if (this.#last !== undefined) this.#changed();
   }
 
+  /** Sends any change that the mirror is still holding back, and returns the revision of the last one that was sent. */
+  flush(): bigint {
+    if (this.#checkedAt !== this.#options.mirror.revision) this.refresh();
+    return this.#changedAt;
+  }
+
   close(): void {
     this.#stop();
     this.#listeners.clear();
@@ -95,17 +105,26 @@ export class SecurityBroadcaster {
   #changed(): void {
     const next = this.#read();
     const last = this.#last;
+    this.#checkedAt = next.revision;
     this.#updateLabels(last === undefined);
     // Most store changes are joins and renewals, which do not affect this message.
     if (last !== undefined && sameContent(last, next)) return;
-    this.#last = next;
-    for (const listener of [...this.#listeners.keys()]) listener({ kind: { $case: 'security', value: next } });
+    this.#markChange();
+    const value = { ...next, checkpoint: this.#checkpoint };
+    this.#last = value;
+    for (const listener of [...this.#listeners.keys()]) listener({ kind: { $case: 'security', value } });
+  }
+
+  #markChange(): void {
+    this.#changedAt = this.#options.mirror.revision;
+    this.#checkpoint = this.#options.signCheckpoint();
   }
 
   #updateLabels(isFirst: boolean): void {
     const [before, all, rules] = [this.#labels, this.#options.labels(), this.#options.rules()];
     if (all !== before.all || rules !== this.#rules) this.#labels = { all, basic: selectBasicLabels(all, rules) };
     this.#rules = rules;
+    if (all !== before.all) this.#markChange();
     for (const form of ['all', 'basic'] as const) {
       if (!isFirst && this.#labels[form] === before[form]) continue;
       const listeners = [...this.#listeners].flatMap(([listener, wanted]) => (wanted === form ? listener : []));
@@ -115,7 +134,8 @@ export class SecurityBroadcaster {
 
   #sendLabels(form: LabelForm, before: SiteLabelMap | undefined, listeners: readonly Listener[]): void {
     for (const value of buildLabelUpdates(before, this.#labels[form], this.#options.mirror.revision))
-      for (const listener of listeners) listener({ kind: { $case: 'labels', value } });
+      for (const listener of listeners)
+        listener({ kind: { $case: 'labels', value: { ...value, checkpoint: this.#checkpoint } } });
   }
 
   #read(): wire.Security {

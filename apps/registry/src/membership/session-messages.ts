@@ -29,6 +29,7 @@ export function requestFromWire({ kind }: registry.SessionRequest): SessionReque
       return { type: 'drain' };
     case 'leave':
       return { type: 'leave' };
+    case 'confirmed':
     case undefined:
       return undefined;
   }

@@ -9,6 +9,7 @@ import { ATTRIBUTE, SPAN } from '@xylem/service';
 import type { SpanHandle } from '@xylem/service';
 import { isFormat1Certificate } from '@xylem/pki';
 import type { Operation, RegistryServices } from '../api/services.ts';
+import type { ConfirmingSession } from './confirmations.ts';
 import { readIpAddress } from './peer-address.ts';
 import { replyToWire, requestFromWire } from './session-messages.ts';
 
@@ -38,11 +39,16 @@ async function serveSession(stream: SessionStream, caller: SessionIdentity, serv
   const session = replica.open({ identity, address: stream.peer.address, since: new Date().toISOString() }, port);
   try {
     for await (const message of stream) {
+      if (message.kind?.$case === 'confirmed') port.confirmed(message.kind.value);
       const request = requestFromWire(message);
       // Ignore unknown messages, which newer root proxies may send.
       if (request === undefined) continue;
       if (message.kind?.$case === 'acquire') port.recording(message.kind.value);
-      if (message.kind?.$case === 'hello') port.hello = message.kind.value;
+      if (message.kind?.$case === 'hello' && port.hello === undefined) {
+        port.hello = message.kind.value;
+        const { checkpoint } = port.hello;
+        if (checkpoint !== undefined && identity.kind === 'proxy') await services.rollbacks.checkRootProxy(checkpoint);
+      }
       replica.received(session, request);
     }
   } finally {
@@ -59,6 +65,7 @@ class StreamPort implements SessionTransport {
   readonly #deps: RegistryServices;
   readonly #onFlowing: () => void;
   #stalled = false;
+  #confirming: ConfirmingSession | undefined;
   #unsubscribe: (() => void) | undefined;
   /** Spans of pending claim requests, by request number. */
   readonly #spans = new Map<number, SpanHandle>();
@@ -84,6 +91,8 @@ class StreamPort implements SessionTransport {
     if (message.type === 'welcomed') {
       this.#unsubscribe ??= this.#subscribe();
     }
+    if (message.type === 'left' && this.#confirming !== undefined)
+      this.#deps.confirmations.detach(this.#confirming, true);
     if (!flowing && !this.#stalled) {
       this.#stalled = true;
       void this.#stream.drained().then(() => {
@@ -92,6 +101,10 @@ class StreamPort implements SessionTransport {
       });
     }
     return flowing;
+  }
+
+  confirmed({ revision }: registry.Confirmation): void {
+    if (this.#confirming !== undefined) this.#deps.confirmations.answered(this.#confirming, revision);
   }
 
   #answered(message: Extract<SessionReply, { readonly request: number }>): void {
@@ -103,10 +116,14 @@ class StreamPort implements SessionTransport {
   }
 
   #subscribe(): () => void {
-    const { broadcaster, apiCalls } = this.#deps;
+    const { broadcaster, apiCalls, confirmations } = this.#deps;
     const send = (message: registry.SessionResponse): void => void this.#stream.send(message);
     const unsubscribe = broadcaster.subscribe(send, this.hello?.capabilities?.names ?? []);
-    if (this.#identity.kind !== 'proxy' || this.hello?.answersApiCalls !== true) return unsubscribe;
+    if (this.#identity.kind !== 'proxy') return unsubscribe;
+    const ask = (revision: bigint): void => send({ kind: { $case: 'confirm', value: { revision } } });
+    this.#confirming = { proxy: this.#identity.proxy, ask: this.hello?.confirmsChanges === true ? ask : undefined };
+    confirmations.attach(this.#confirming);
+    if (this.hello?.answersApiCalls !== true) return unsubscribe;
     const detach = apiCalls.attach({
       proxy: this.#identity.proxy,
       address: readIpAddress(this.#stream.peer.address),
@@ -125,6 +142,7 @@ class StreamPort implements SessionTransport {
 
   ended(): void {
     this.#unsubscribe?.();
+    if (this.#confirming !== undefined) this.#deps.confirmations.detach(this.#confirming, false);
     for (const span of this.#spans.values()) span.end();
     this.#spans.clear();
   }

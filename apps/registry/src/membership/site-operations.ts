@@ -34,6 +34,7 @@ export const SITE_OPERATIONS: readonly Operation[] = [
     route: 'DELETE /v1/sites/{leaf}',
     caller: 'admin',
     viaRootProxy: 'recent-login',
+    mayRemoveAccess: true,
     handle: removeSite,
   }),
 ];

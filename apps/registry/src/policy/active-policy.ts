@@ -424,6 +424,13 @@ export class ActivePolicy {
     }, REFRESH_INTERVAL_MS);
   }
 
+  /** Applies the changes that are waiting for the next refresh. */
+  flush(): void {
+    if (!this.#refreshPending) return;
+    this.#refreshPending = false;
+    this.refresh();
+  }
+
   /** Brings the rules up to date with the mirror at once. */
   refresh(): void {
     // A mixture of old and new records could allow what neither allows, so a large apply takes effect when it is whole.

@@ -31,6 +31,7 @@ export const POLICY_OPERATIONS: readonly Operation[] = [
     problemsIn: 'problems',
     caller: 'admin',
     viaRootProxy: 'recent-login',
+    mayRemoveAccess: ({ checkOnly }) => !checkOnly,
     // Parsing a policy blocks the event loop for up to 250 ms.
     rateLimit: { perSecond: 1, burst: 60 },
     // Fits the largest policy with JSON escapes.

@@ -23,6 +23,7 @@ export const PUBLISH_OPERATIONS: readonly Operation[] = [
     route: 'POST /v1/publications',
     caller: 'user',
     viaRootProxy: 'never',
+    mayRemoveAccess: true,
     creates: true,
     handle: async ({ at, to }, { access, callerName, issuedAtMs }) => {
       const answer = await access.publications.answer(
@@ -37,6 +38,7 @@ export const PUBLISH_OPERATIONS: readonly Operation[] = [
     route: 'DELETE /v1/publications/{at}',
     caller: 'user',
     viaRootProxy: 'never',
+    mayRemoveAccess: true,
     handle: async ({ at }, { access, callerName, issuedAtMs }) => {
       await access.publications.answer(callerName, issuedAtMs, parseBody(publishRequestSchema, { remove: at }));
       return {};
@@ -46,6 +48,7 @@ export const PUBLISH_OPERATIONS: readonly Operation[] = [
     route: 'POST /v1/publications/{at}/keys',
     caller: 'user',
     viaRootProxy: 'never',
+    mayRemoveAccess: true,
     creates: true,
     handle: async ({ at, to, name, ttlSeconds }, { access, callerName, issuedAtMs }) => {
       const request = parseBody(publishRequestSchema, { at, to, key: { name, ttlSeconds } });
@@ -57,6 +60,7 @@ export const PUBLISH_OPERATIONS: readonly Operation[] = [
     route: 'DELETE /v1/publications/{at}/keys/{name}',
     caller: 'user',
     viaRootProxy: 'never',
+    mayRemoveAccess: true,
     handle: async ({ at, name }, { access, callerName, issuedAtMs }) => {
       await access.publications.answer(
         callerName,

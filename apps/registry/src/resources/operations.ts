@@ -42,6 +42,7 @@ export const RESOURCE_OPERATIONS: readonly Operation[] = [
     problemsIn: 'plan.problems',
     caller: 'admin',
     viaRootProxy: 'never',
+    mayRemoveAccess: true,
     rateLimit,
     ...FILE_LIMITS,
     handle: ({ desired = NOTHING, expectedRevision }, context) =>

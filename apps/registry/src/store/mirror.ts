@@ -24,13 +24,15 @@ export class StoreMirror {
   readonly #listeners = new Set<() => void>();
   readonly #keyListeners = new Set<KeyListener>();
   readonly #bulkListeners = new Set<() => void>();
-  #values = new Map<string, string>();
+  #values = new Map<string, KeyValue>();
   /**
    * Cached results of `under`, by prefix. Most changes are renewals, which do not invalidate the results for other
    * prefixes.
    */
   readonly #sorted = new Map<string, readonly string[]>();
   #revision = 0n;
+  /** The revision of this process's last write to the mirrored records. */
+  #written = 0n;
   #watch = 0;
   #failures = 0;
   #retry: NodeJS.Timeout | undefined;
@@ -59,7 +61,22 @@ export class StoreMirror {
     return this.#revision;
   }
 
+  /** Returns a function that tells whether this copy has caught up with the writes that this process has made so far. */
+  trackOwnWrites(): () => boolean {
+    const written = this.#written;
+    return () => this.#lostAt === undefined && this.#revision >= written;
+  }
+
+  wrote(revision: bigint): void {
+    if (revision > this.#written) this.#written = revision;
+  }
+
   get(key: string): string | undefined {
+    return this.#values.get(key)?.value;
+  }
+
+  /** Like `get`, with the record's revisions. */
+  entry(key: string): KeyValue | undefined {
     return this.#values.get(key);
   }
 
@@ -70,7 +87,7 @@ export class StoreMirror {
     const sorted = [...this.#values.entries()]
       .filter(([key]) => key.startsWith(prefix))
       .sort(([a], [b]) => (a < b ? -1 : 1))
-      .map(([, value]) => value);
+      .map(([, { value }]) => value);
     this.#sorted.set(prefix, sorted);
     return sorted;
   }
@@ -136,7 +153,7 @@ export class StoreMirror {
     try {
       const { kvs, revision } = await this.#deps.list();
       if (this.#closed) return;
-      this.#values = new Map(kvs.map(({ key, value }) => [key, value]));
+      this.#values = new Map(kvs.map((kv) => [kv.key, kv]));
       this.#sorted.clear();
       this.#revision = revision;
       this.#lostAt = undefined;
@@ -165,7 +182,7 @@ export class StoreMirror {
   }
 
   #apply(events: readonly StoreEvent[], revision: bigint): void {
-    for (const event of events) this.#change(entryOf(event).key, event.type === 'put' ? event.kv.value : undefined);
+    for (const event of events) this.#change(entryOf(event).key, event.type === 'put' ? event.kv : undefined);
     this.#revision = revision;
     if (events.length === 0) return;
     this.#notifyOfKeys(events.map((event) => entryOf(event).key));
@@ -177,7 +194,7 @@ export class StoreMirror {
     return this.#throttleKey !== undefined && this.#values.has(this.#throttleKey);
   }
 
-  #change(key: string, value: string | undefined): void {
+  #change(key: string, value: KeyValue | undefined): void {
     if (value === undefined) this.#values.delete(key);
     else this.#values.set(key, value);
     for (const prefix of this.#sorted.keys()) if (key.startsWith(prefix)) this.#sorted.delete(prefix);

@@ -1,8 +1,10 @@
+import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { AUTHORITY_PREFIX, AUTHORITY_PREFIX_END, endOfPrefix } from '@xylem/pki';
 import type { TransactionPlan, TransactionStep, VersionedRecord } from '@xylem/pki';
 import type { KeyValue, StoreOperation, StoreResult, TxnStep } from '@xylem/store/types';
 import type { RecordStore, StoreClient } from '@xylem/store';
+import { STAMPS_PREFIX } from './checkpoints.ts';
 import { StoreMirror } from './mirror.ts';
 import { waitFor } from './waits.ts';
 
@@ -61,16 +63,24 @@ const RETRY_MS = 100;
 const PAGE_SIZE = 1_000;
 const MS_PER_SECOND = 1_000;
 
-export function openRegistryStore(store: RecordStore, onWatchLost: (detail: string) => void): RegistryStore {
-  return new Store(store, onWatchLost);
+/** @param registry The name in the stamps of this process. Without it, transactions are not stamped. */
+export function openRegistryStore(
+  store: RecordStore,
+  onWatchLost: (detail: string) => void,
+  registry?: string,
+): RegistryStore {
+  return new Store(store, onWatchLost, registry);
 }
 
 class Store implements RegistryStore {
   readonly mirror: StoreMirror;
   readonly #store: StoreClient;
+  readonly #registry: string | undefined;
+  #stampKey: string | undefined;
   #closed = false;
 
-  constructor(store: RecordStore, onWatchLost: (detail: string) => void) {
+  constructor(store: RecordStore, onWatchLost: (detail: string) => void, registry: string | undefined) {
+    this.#registry = registry;
     this.#store = store.connect({
       watched: { start: AUTHORITY_PREFIX, end: AUTHORITY_PREFIX_END },
       now: () => performance.now(),
@@ -79,7 +89,10 @@ class Store implements RegistryStore {
     this.mirror = new StoreMirror({
       list: () => this.#listRange(AUTHORITY_PREFIX, AUTHORITY_PREFIX_END),
       openWatch: (watch, revision) => this.#store.openWatch(watch, revision),
-      onLost: onWatchLost,
+      onLost: (detail) => {
+        this.#stampKey = undefined;
+        onWatchLost(detail);
+      },
     });
   }
 
@@ -112,9 +125,18 @@ class Store implements RegistryStore {
     }));
     const deadline = performance.now() + BUDGET_MS;
     for (;;) {
-      const outcome = await this.#attempt({ type: 'txn', compares, success, failure: [] });
-      if (outcome.status === 'done') return outcome.result.type === 'txn' && outcome.result.succeeded;
-      if (outcome.status === 'unknown') return this.#wasApplied(success);
+      const stamps = this.#stamp(success);
+      const outcome = await this.#attempt({ type: 'txn', compares, success: [...success, ...stamps], failure: [] });
+      if (outcome.status === 'done') {
+        const succeeded = outcome.result.type === 'txn' && outcome.result.succeeded;
+        if (succeeded && stamps.length > 0) this.mirror.wrote(outcome.header.revision);
+        return succeeded;
+      }
+      if (outcome.status === 'unknown') {
+        const wasApplied = await this.#wasApplied(success);
+        for (const { key } of wasApplied ? stamps : []) this.mirror.wrote((await this.#get(key))?.modRevision ?? 0n);
+        return wasApplied;
+      }
       // An expired lease has deleted its record, so the comparisons would have failed too.
       if (outcome.cause === 'lease-not-found') return false;
       if (outcome.cause !== 'unavailable' || !this.#mayRetry(deadline)) throw new StoreDownError(outcome.detail);
@@ -140,6 +162,14 @@ class Store implements RegistryStore {
       if (found?.value !== (step.type === 'put' ? step.value : undefined)) return false;
     }
     return true;
+  }
+
+  /** Returns the step that stamps a transaction, if it changes mirrored records. See checkpoints.ts. */
+  #stamp(steps: readonly TxnStep[]): readonly TxnStep[] {
+    const registry = this.#registry;
+    if (registry === undefined || !steps.some(({ key }) => key.startsWith(AUTHORITY_PREFIX))) return [];
+    this.#stampKey ??= `${STAMPS_PREFIX}${randomUUID()}`;
+    return [{ type: 'put', key: this.#stampKey, value: JSON.stringify({ registry, atMs: Date.now() }), lease: 0n }];
   }
 
   async #step(step: TransactionStep): Promise<TxnStep> {

@@ -87,6 +87,7 @@ export const ACCOUNT_OPERATIONS: readonly Operation[] = [
     route: 'PUT /v1/me/password',
     caller: 'user',
     viaRootProxy: 'never',
+    mayRemoveAccess: true,
     needsBuiltInCa: true,
     handle: async (request, context) => {
       await changeForCaller(context, { action: 'set-password', password: request.password }, request.currentPassword);
@@ -106,6 +107,7 @@ export const ACCOUNT_OPERATIONS: readonly Operation[] = [
     route: 'DELETE /v1/me/ssh-keys/{fingerprint}',
     caller: 'user',
     viaRootProxy: 'never',
+    mayRemoveAccess: true,
     needsBuiltInCa: true,
     handle: async ({ fingerprint }, context) =>
       accountToWire(context, await changeForCaller(context, { action: 'remove-ssh-key', fingerprint }, '')),

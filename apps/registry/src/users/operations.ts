@@ -27,6 +27,7 @@ export const USER_OPERATIONS: readonly Operation[] = [
     route: 'POST /v1/users',
     caller: 'admin',
     viaRootProxy: 'recent-login',
+    mayRemoveAccess: true,
     maxBodyBytes: MAX_USER_BYTES,
     handle: async (request, { access, root, pin, actor }) => {
       const { password, replace, keepGroups, sshKeys, logins } = request;
@@ -44,6 +45,7 @@ export const USER_OPERATIONS: readonly Operation[] = [
     route: 'PATCH /v1/users/{name}',
     caller: 'admin',
     viaRootProxy: 'recent-login',
+    mayRemoveAccess: true,
     maxBodyBytes: MAX_USER_BYTES,
     handle: async (request, { store, access, actor }) => {
       const record = await access.users.edit(editFromWire(request), actor);
@@ -78,6 +80,7 @@ export const USER_OPERATIONS: readonly Operation[] = [
     route: 'DELETE /v1/users/{name}',
     caller: 'admin',
     viaRootProxy: 'recent-login',
+    mayRemoveAccess: true,
     foundIf: 'removed',
     handle: async (request, { access: { users, activePolicy }, actor }) => {
       const name = normalizeName(request.name);
@@ -101,6 +104,7 @@ export const USER_OPERATIONS: readonly Operation[] = [
     route: 'POST /v1/users/{name}/reset-mfa',
     caller: 'admin',
     viaRootProxy: 'recent-login',
+    mayRemoveAccess: true,
     handle: async ({ name }, { access, actor }) => {
       await access.factors.reset(normalizeName(name), actor);
       return {};
@@ -126,6 +130,7 @@ export const USER_OPERATIONS: readonly Operation[] = [
     route: 'POST /v1/users/{name}/reset',
     caller: 'admin',
     viaRootProxy: 'recent-login',
+    mayRemoveAccess: true,
     handle: async ({ name, ttlSeconds }, context) => ({
       link: linkToWire(
         await context.access.invitations.reset(normalizeName(name), ttlSeconds, context.actor),

@@ -43,6 +43,7 @@ export const WORKLOAD_OPERATIONS: readonly Operation[] = [
     route: 'DELETE /v1/service-accounts/{name}',
     caller: 'admin',
     viaRootProxy: 'never',
+    mayRemoveAccess: true,
     foundIf: 'removed',
     needsBuiltInCa: true,
     handle: async (request, { access, actor }) => {
@@ -74,6 +75,7 @@ export const WORKLOAD_OPERATIONS: readonly Operation[] = [
     route: 'POST /v1/api-keys/{id}/rotate',
     caller: 'admin',
     viaRootProxy: 'never',
+    mayRemoveAccess: true,
     needsBuiltInCa: true,
     handle: async (request, context) => {
       const rotated = await context.access.serviceAccounts.rotateKey(request.id, request, context.actor);
@@ -95,6 +97,7 @@ export const WORKLOAD_OPERATIONS: readonly Operation[] = [
     route: 'DELETE /v1/api-keys/{id}',
     caller: 'admin',
     viaRootProxy: 'never',
+    mayRemoveAccess: true,
     foundIf: 'revoked',
     needsBuiltInCa: true,
     handle: async ({ id }, { access, actor }) => ({ revoked: await access.serviceAccounts.revokeKey(id, actor) }),

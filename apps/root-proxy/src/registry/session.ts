@@ -97,6 +97,10 @@ export class RegistrySession implements ProxySession {
     }
   }
 
+  confirm(confirmation: wire.Confirmation): void {
+    this.#sendNow({ $case: 'confirmed', value: confirmation });
+  }
+
   #sendNow(kind: NonNullable<wire.SessionRequest['kind']>): void {
     this.#sendClaims();
     this.#stream?.send({ kind });
@@ -158,7 +162,10 @@ export class RegistrySession implements ProxySession {
   }
 
   /** Connects and reads until the session ends. Resolves to the reason, or to undefined after `close`. */
-  async run(hello: RegistryHello, received: (message: wire.SessionResponse) => void): Promise<string | undefined> {
+  async run(
+    hello: RegistryHello & Pick<wire.ProxyHello, 'checkpoint'>,
+    received: (message: wire.SessionResponse) => void,
+  ): Promise<string | undefined> {
     try {
       await this.#channel.connect();
     } catch (error) {
@@ -171,7 +178,7 @@ export class RegistrySession implements ProxySession {
       RegistryService.session,
     );
     this.#stream = stream;
-    const offers = { capabilities: { names: [...CAPABILITIES] }, answersApiCalls: true };
+    const offers = { capabilities: { names: [...CAPABILITIES] }, answersApiCalls: true, confirmsChanges: true };
     stream.send({ kind: { $case: 'hello', value: { ...hello, ...offers } } });
     for await (const message of stream) {
       this.#heardAt = now();

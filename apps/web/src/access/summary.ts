@@ -1,4 +1,5 @@
 import { effect, signal } from '@preact/signals';
+import { reportUnconfirmedChange } from '@xylem/base';
 import { apiRequest, session } from '../session.ts';
 
 /** A node on which an approval would give the user more. */
@@ -30,7 +31,9 @@ export const accessSummary = signal(EMPTY);
 
 /** Sends a command of the registry's access request API. Rejects with a RequestFailedError. */
 export async function postAccessCommand<Result>(command: object): Promise<Result> {
-  return (await apiRequest('POST', '/api/access-requests', JSON.stringify({ command }))).json() as Promise<Result>;
+  return (await apiRequest('POST', '/api/access-requests', JSON.stringify({ command })))
+    .json()
+    .then(reportUnconfirmedChange) as Promise<Result>;
 }
 
 /**

@@ -1,3 +1,4 @@
+import { reportUnconfirmedChange } from '@xylem/base';
 import { Query } from '../ui/query.tsx';
 import { apiRequest, RequestFailedError } from '../session.ts';
 import type { FactorChallenge } from '../mfa/api.ts';
@@ -29,7 +30,9 @@ const BAD_REQUEST = 400;
 export const ownAccount = new Query(fetchOwnAccount);
 
 export async function postAccountRequest(body: object, path = '/api/account'): Promise<OwnAccount> {
-  return (await apiRequest('POST', path, JSON.stringify(body))).json() as Promise<OwnAccount>;
+  return (await apiRequest('POST', path, JSON.stringify(body)))
+    .json()
+    .then(reportUnconfirmedChange) as Promise<OwnAccount>;
 }
 
 export async function fetchOwnAccount(): Promise<OwnAccount> {

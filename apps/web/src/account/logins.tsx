@@ -1,3 +1,4 @@
+import { reportUnconfirmedChange } from '@xylem/base';
 import { Query, QueryResult } from '../ui/query.tsx';
 import { apiRequest } from '../session.ts';
 import { ConfirmButton } from '../ui/confirm.tsx';
@@ -20,7 +21,9 @@ interface Logins {
 export const ownLogins = new Query(() => change({}));
 
 async function change(wanted: object): Promise<Logins> {
-  return (await apiRequest('POST', '/api/logins', JSON.stringify(wanted))).json() as Promise<Logins>;
+  return (await apiRequest('POST', '/api/logins', JSON.stringify(wanted)))
+    .json()
+    .then(reportUnconfirmedChange) as Promise<Logins>;
 }
 
 /** Lists the user's active logins, from browsers and from the CLI. */

@@ -79,3 +79,4 @@ export { MAX_TIMER_MS, roundDown, truncateToSeconds } from './time.ts';
 export type { Clock, Instant, Random } from './time.ts';
 export { upgradeRequiredMessage } from './compat/format-1.ts';
 export type { RateLimits } from './quotas.ts';
+export { onUnconfirmedChange, reportUnconfirmedChange } from './unconfirmed.ts';

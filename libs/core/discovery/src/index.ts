@@ -82,3 +82,4 @@ export { derivePlacement, rankProxies } from './shared/placement.ts';
 export { PingRunner } from './shared/pings.ts';
 export type { PingHost } from './shared/pings.ts';
 export { routeByServerName, parseProxyServerName, serverNameFor } from './shared/steering.ts';
+export { ROLLBACK_REMEDY } from './registry/reactor.ts';

@@ -57,8 +57,10 @@ export interface Call {
   readonly relay: Relay;
 }
 
-/** Runs the operations that a root proxy forwards. */
+/** Runs the operations that a root proxy forwards, and asks root proxies for confirmations. */
 export interface Relay {
+  /** Waits briefly until the root proxies enforce every stored change. Returns the fields to add to the response. */
+  confirmChanges(): Promise<object>;
   administer(call: { accessToken: string; method: string; request: Buffer }, proxy: StreamPeer): Promise<Buffer>;
   forward(path: string, body: string, address: string, isReadableByRootProxy: boolean): Promise<EnrolmentResponse>;
 }
@@ -75,6 +77,8 @@ interface UnaryDeclaration<Request, Response, Services>
   extends Permission<Role, Request>, Partial<Pick<JsonRoute, 'route' | 'creates' | 'problemsIn' | 'maxValues'>> {
   /** A field of the response. If it is false, the JSON API answers 404. */
   readonly foundIf?: keyof Response & string;
+  /** Holds the response until the root proxies enforce the change, and lists the others in its field `unconfirmed`. */
+  readonly mayRemoveAccess?: 'unconfirmed' extends keyof Response ? true | ((request: Request) => boolean) : never;
   /** Raises the limit on the size of a request, in protobuf as in JSON. */
   readonly maxBodyBytes?: number;
   /** Replaces the usual limit per caller. */
@@ -100,7 +104,7 @@ export interface UnaryOperation<Services> extends Permission<Role, never>, Parti
 /** Declares a unary gRPC method. With a `route`, it is part of the public JSON API too. */
 export function operation<Request, Response, Services>(
   method: MethodDefinition<Request, Response>,
-  { handle, ...declared }: NoInfer<UnaryDeclaration<Request, Response, Services>>,
+  { handle, mayRemoveAccess, ...declared }: NoInfer<UnaryDeclaration<Request, Response, Services>>,
 ): Operation<Services> {
   const { maxBodyBytes = DEFAULT_BODY_BYTES.unary, maxValues = MAX_REQUEST_VALUES } = declared;
   const prepare: UnaryOperation<Services>['prepare'] = (bytes) => {
@@ -108,7 +112,11 @@ export function operation<Request, Response, Services>(
     const request = decodeRequest(method, bytes, maxValues);
     return {
       viaRootProxy: findRootProxyAccess(declared, request),
-      run: async (context) => method.responseSerialize(await handle(request, context)),
+      async run(context) {
+        const response = await handle(request, context);
+        const mustConfirm = typeof mayRemoveAccess === 'function' ? mayRemoveAccess(request) : mayRemoveAccess === true;
+        return method.responseSerialize({ ...response, ...(mustConfirm && (await context.relay.confirmChanges())) });
+      },
     };
   };
   return { ...declared, kind: 'unary', path: method.path, maxBodyBytes, maxValues, prepare };
@@ -198,8 +206,10 @@ interface EnrolmentContract<Body> {
 }
 
 /** `anyone` means that the request needs no login. Its handler checks the token, password or link that it contains. */
-type EnrolmentDeclaration<Body, Login, Context> = Permission<'anyone' | 'user' | 'agent' | 'user-or-agent', Body> &
-  (
+type EnrolmentDeclaration<Body, Login, Context> = Permission<'anyone' | 'user' | 'agent' | 'user-or-agent', Body> & {
+  /** As for a unary method. */
+  readonly mayRemoveAccess?: (body: Body) => boolean;
+} & (
     | {
         readonly caller: 'anyone';
         readonly handle: (body: Body, context: Context) => object | Promise<object>;
@@ -220,7 +230,9 @@ export interface EnrolmentOperation<Services>
   readonly prepare: (
     body: unknown,
     context: EnrolmentCall & Services,
-  ) => Promise<PreparedCall<() => object | Promise<object>> & { readonly login?: ProvenLogin }>;
+  ) => Promise<
+    PreparedCall<() => object | Promise<object>> & { readonly login?: ProvenLogin; readonly mustConfirm: boolean }
+  >;
 }
 
 /**
@@ -234,9 +246,10 @@ export function enrolmentOperation<Body, Login extends ProvenLogin, Services>(
   const prepare: EnrolmentOperation<Services>['prepare'] = async (input, context) => {
     const body = parseBody(schema, input);
     const viaRootProxy = findRootProxyAccess(declared, body);
-    if (declared.caller === 'anyone') return { viaRootProxy, run: () => declared.handle(body, context) };
+    const mustConfirm = declared.mayRemoveAccess?.(body) === true;
+    if (declared.caller === 'anyone') return { viaRootProxy, mustConfirm, run: () => declared.handle(body, context) };
     const login = await declared.proof(body, context);
-    return { viaRootProxy, login, run: () => declared.handle(body, context, login) };
+    return { viaRootProxy, mustConfirm, login, run: () => declared.handle(body, context, login) };
   };
   return { maxBodyBytes: DEFAULT_BODY_BYTES.enrolment, ...declared, ...contract, kind: 'enrolment', prepare };
 }

@@ -8,7 +8,7 @@ import type { AddressInfo, Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { fakeClockWrapper, freeAddress, startEtcd } from '@xylem/testkit';
+import { etcdctl, fakeClockWrapper, freeAddress, startEtcd } from '@xylem/testkit';
 import type { EtcdProcess } from '@xylem/testkit';
 import { stringify } from 'yaml';
 import {
@@ -260,6 +260,15 @@ export class JoinedDeployment {
     return { status: child.exitCode, out, err };
   }
 
+  /** Replaces etcd's data with a file of `etcdctl snapshot save`, as the etcd manual describes. */
+  async restoreStore(snapshot: string): Promise<void> {
+    const { endpoint, dataDir } = this.#etcd;
+    await this.#etcd.kill();
+    rmSync(dataDir, { recursive: true });
+    await etcdctl(endpoint, ['snapshot', 'restore', snapshot, '--data-dir', dataDir]);
+    await this.#etcd.restart();
+  }
+
   /** Kills etcd and leaves the services running. */
   async killStore(): Promise<void> {
     await this.#etcd.kill();
@@ -326,6 +335,12 @@ export class JoinedDeployment {
     const base = join(this.directory, name.replace('/', '-'));
     const audit = this.#options.isAudited === true ? { file: `${base}.audit` } : {};
     writeFileSync(`${base}.yaml`, stringify({ domain: DOMAIN, audit, ...config }), { mode: 0o600 });
+    return this.startFromFile(name, app, env);
+  }
+
+  /** Starts a service from the file `<name>.yaml` in `directory`, without waiting for it to become ready. */
+  startFromFile(name: string, app: string, env: NodeJS.ProcessEnv = {}): Service {
+    const base = join(this.directory, name.replace('/', '-'));
     const [command, ...args] = serviceCommand(app, `${base}.yaml`, this.program);
     const spec = {
       name,

@@ -55,7 +55,7 @@ export async function setPolicy({ channel, deadlineMs }: Registry, options: SetP
   const expected = options.expected ?? (named === undefined ? undefined : Number(named));
   const expectedVersion = expected === undefined ? await fetchActiveVersion({ channel, deadlineMs }) : BigInt(expected);
   const request = { yaml, expectedVersion, checkOnly: options.checkOnly };
-  const { version, warnings, problems } = await channel.unary(AdminService.setPolicy, request, deadlineMs);
+  const { version, warnings, problems, unconfirmed } = await channel.unary(AdminService.setPolicy, request, deadlineMs);
   const listed = (lines: readonly string[], prefix: string): string =>
     lines.map((line) => `${prefix}${escapeUnprintable(line)}\n`).join('');
   if (problems.length > 0) {
@@ -66,7 +66,7 @@ export async function setPolicy({ channel, deadlineMs }: Registry, options: SetP
   }
   if (options.checkOnly) return `${listed(warnings, 'warning: ')}the policy is valid\n`;
   const headerNotice = header === '' || options.file === undefined ? '' : renewHeader(options.file, version);
-  return `${listed(warnings, 'warning: ')}version ${version} of the policy is now active${headerNotice}\n`;
+  return `${listed(warnings, 'warning: ')}version ${version} of the policy is ${unconfirmed === undefined ? 'now active' : 'stored'}${headerNotice}\n`;
 }
 
 /**

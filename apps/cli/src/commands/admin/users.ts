@@ -192,9 +192,9 @@ async function requireUser(registry: Registry, name: string): Promise<admin.User
 
 /** Removes a user and returns the confirmation message. */
 async function removeUser({ channel, deadlineMs }: Registry, name: string): Promise<string> {
-  const { removed, warnings } = await channel.unary(AdminService.removeUser, { name }, deadlineMs);
+  const { removed, warnings, unconfirmed } = await channel.unary(AdminService.removeUser, { name }, deadlineMs);
   if (!removed) throw new CommandError(STATUS.noHost, `user ${name} not found; see: xylem users ls`);
-  return `user ${name} removed; their connections have been closed and their logins revoked\n${formatAccountLockNotice([name])}${warningLines(warnings)}`;
+  return `user ${name} removed; ${describeRevocation(unconfirmed === undefined)}\n${formatAccountLockNotice([name])}${warningLines(warnings)}`;
 }
 
 /** Disables or enables a user and returns the confirmation message. */
@@ -202,10 +202,16 @@ async function setUserDisabled(registry: Registry, name: string, disabled: boole
   const { channel, deadlineMs } = registry;
   await requireUser(registry, name);
   const request = { name, groups: [], keepGroups: true, password: '', disabled, replace: true };
-  await channel.unary(AdminService.putUser, request, deadlineMs);
+  const { unconfirmed } = await channel.unary(AdminService.putUser, request, deadlineMs);
   return disabled
-    ? `user ${name} disabled; their connections have been closed and their logins revoked\n${formatAccountLockNotice([name])}`
+    ? `user ${name} disabled; ${describeRevocation(unconfirmed === undefined)}\n${formatAccountLockNotice([name])}`
     : `user ${name} may log in again\n`;
+}
+
+function describeRevocation(isConfirmed: boolean): string {
+  return isConfirmed
+    ? 'their connections have been closed and their logins revoked'
+    : 'their logins are revoked, but some connections may still be open';
 }
 
 interface AddUserFlags {

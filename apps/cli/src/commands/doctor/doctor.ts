@@ -1,5 +1,6 @@
 import { X509Certificate } from 'node:crypto';
 import { basename, dirname } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 import { escapeUnprintable, errorMessage } from '@xylem/base';
 import { StatusError, GrpcChannel } from '@xylem/grpc';
 import { clientTransport, ConnectError, WebSocketConnectError } from '@xylem/net';
@@ -302,6 +303,8 @@ export function addDoctorCommand(program: Command, terminal: Terminal, features:
     .action(async ({ json }: JsonFlag, self: Command) => {
       const findings: Finding[] = [];
       await runChecks(self, features, (finding) => {
+        // On a server, both the registry and the root proxy report the registry's problems.
+        if (finding.state !== 'ok' && findings.some((each) => isDeepStrictEqual(each, finding))) return;
         findings.push(finding);
         if (json !== true) terminal.out(formatFinding(finding));
       });

@@ -8,6 +8,7 @@ import { isUnimplemented } from '@xylem/client/cluster/status-error';
 import type { Finding } from '@xylem/client/terminal/finding';
 import { fetchDevices, fetchIdentities } from '../../admin/admin-lists.ts';
 import { checkWebCertificate } from './web-certificate.ts';
+import { describeRegistryProblems } from './writes.ts';
 
 /**
  * Fraction of a certificate's lifetime after which renewal is overdue. Services normally renew at the halfway point.
@@ -24,6 +25,13 @@ export async function diagnoseRegistry(
   now: number,
   found: (finding: Finding) => void,
 ): Promise<void> {
+  const health = await registry.channel
+    .unary(AdminService.getHealth, {}, registry.deadlineMs)
+    .catch((error: unknown) => {
+      if (isUnimplemented(error)) return undefined;
+      throw error;
+    });
+  if (health !== undefined) describeRegistryProblems(health).forEach(found);
   if (await hasExternalCa(registry)) {
     found({ state: 'ok', what: 'authority', text: 'certificates come from an external CA' });
   } else {

@@ -10,13 +10,7 @@ const CONSEQUENCE = 'logins, joins, renewals and revocations fail until this is 
  * backups, for a shortage of file descriptors, and for revocations that a database has not confirmed.
  */
 export function findWriteFailures({ control, proxies }: access.GetStatusResponse): readonly Finding[] {
-  const registry = `registry ${escapeUnprintable(control?.registry ?? '')}`;
-  const ofRegistry = (control?.problems ?? []).map(({ component, detail }): Finding => {
-    const text = `${registry}: ${escapeUnprintable(detail)}`;
-    if (component === 'backup' || component === 'descriptors') return { state: 'warn', what: component, text };
-    if (component === 'storage') return { state: 'fail', what: 'storage', text };
-    return { state: 'fail', what: escapeUnprintable(component), text: `${text}; ${CONSEQUENCE}` };
-  });
+  const ofRegistry = control === undefined ? [] : describeRegistryProblems(control);
   const ofProxies = proxies.flatMap(({ proxy, problems }) =>
     problems.map(({ component, detail }): Finding => {
       return {
@@ -34,4 +28,16 @@ export function findWriteFailures({ control, proxies }: access.GetStatusResponse
     ),
   }));
   return [...ofRegistry, ...ofProxies, ...ofDatabases];
+}
+
+export function describeRegistryProblems({
+  registry,
+  problems,
+}: Pick<access.ControlPlane, 'registry' | 'problems'>): readonly Finding[] {
+  return problems.map(({ component, detail }): Finding => {
+    const text = escapeUnprintable(`registry ${registry}: ${detail}`);
+    if (['backup', 'descriptors', 'confirmation'].includes(component)) return { state: 'warn', what: component, text };
+    if (['storage', 'rollback'].includes(component)) return { state: 'fail', what: component, text };
+    return { state: 'fail', what: escapeUnprintable(component), text: `${text}; ${CONSEQUENCE}` };
+  });
 }

@@ -8,7 +8,7 @@ export function addRestoreCommand(program: Command, terminal: Terminal): void {
   program
     .command('restore')
     .description('restore a backup while xylem server or the registries are stopped')
-    .argument('<file>', 'file written by xylem backup, or - for standard input')
+    .argument('[file]', 'file written by xylem backup, or - for standard input')
     .option(
       '--dir <directory>',
       'data directory of xylem server (default: /var/lib/xylem/server or ~/.local/state/xylem/server)',
@@ -24,7 +24,11 @@ export function addRestoreCommand(program: Command, terminal: Terminal): void {
     .option('--policy <file>', "restore with this policy instead of the backup's")
     .option('--force', 'overwrite an existing deployment, saving a copy of its records first')
     .option('--check', 'verify the backup and show what a restore would withdraw, without restoring it')
-    .action(async (file: string, _: unknown, self: Command) => {
+    .option('--accept-rollback', 'instead of a backup, continue from a store that was restored from a snapshot')
+    .option('--snapshot-time <time>', 'with --accept-rollback, when the snapshot was taken (default: its last write)')
+    .action(async (file: string | undefined, _: unknown, self: Command) => {
+      if (file === undefined && self.getOptionValue('acceptRollback') !== true)
+        self.error("error: missing required argument 'file'", { code: 'commander.missingArgument' });
       const { runRestore } = await import('../../host/restore-backup.ts');
       await runRestore(file, self.optsWithGlobals<RestoreFlags>(), terminal);
     });

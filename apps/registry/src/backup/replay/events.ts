@@ -4,6 +4,8 @@ import { readAuditLog } from '@xylem/audit';
 import type { AuditKind, AuditLogFiles, AuditLogSummary, LocatedAuditLine } from '@xylem/audit';
 import { CLOCK_TOLERANCE_MS } from '@xylem/pki/statements';
 import * as z from 'zod';
+import { findRollback } from '../../store/checkpoints.ts';
+import type { RollbackRecord } from '../../store/checkpoints.ts';
 import type { Backup } from '../archive.ts';
 
 /**
@@ -199,17 +201,34 @@ export async function readHistory(files: readonly AuditLogFiles[], backup: Backu
     else logs.push(log);
   }
   const { events, failed } = changes.finish();
-  const gaps = [...logs.flatMap((log) => log.gaps), ...findLogGaps(selectEvents({ events }, 'log'), backup)];
+  const gaps = [...logs.flatMap((log) => log.gaps), ...findLogGaps({ events, logs }, backup)];
   const isRecent = ({ atMs }: LocatedAuditLine): boolean => atMs >= backup.createdAtMs;
   return { logs, ignoredLogs, events, failed: failed.filter(isRecent), unknown, gaps: logs.length === 0 ? [] : gaps };
 }
 
-function findLogGaps(events: readonly ReplayEvent<'log'>[], { registry, revision }: Backup): readonly string[] {
+function findLogGaps(history: Pick<History, 'events' | 'logs'>, { registry, revision, records }: Backup): readonly string[] {
+  const events = selectEvents(history, 'log');
   const dropped = events
     .filter(({ kind }) => kind === 'log.dropped')
     .map((event) => `${event.position}: the registry dropped ${readInteger(event, 'lines') ?? 'some'} events`);
+  const rollback = findRollback(records);
+  if (rollback !== undefined) return [...dropped, ...findRollbackGaps(history, rollback)];
   if (events.some((event) => readText(event, 'revision') === String(revision))) return dropped;
   return [...dropped, `no log records this backup, so the log of registry ${registry} is missing or incomplete`];
+}
+
+/** No log records a snapshot, so the logs are compared with a write that the store is known to have lost. */
+function findRollbackGaps(
+  { events, logs }: Pick<History, 'events' | 'logs'>,
+  { sinceMs, lost, isFromRootProxy }: RollbackRecord,
+): readonly string[] {
+  if (sinceMs === undefined) return ['the store was rolled back to an unknown time before this backup was taken'];
+  if (lost === undefined) return [];
+  const isLogged = isFromRootProxy
+    ? events.some(({ instance, atMs }) => instance === lost.registry && atMs > sinceMs && atMs <= lost.atMs)
+    : logs.some(({ instances }) => instances.includes(lost.registry));
+  const change = `the change that registry ${lost.registry} stored at ${new Date(lost.atMs).toISOString()}`;
+  return isLogged ? [] : [`no log covers ${change}, so the log of that registry is missing or incomplete`];
 }
 
 /** Pairs each failure with the event that announced the change, and drops copies and superseded renewals. */

@@ -8,6 +8,7 @@ import type { AuditLogFiles, AuditLogSummary } from '@xylem/audit';
 import { MAX_CREDENTIAL_LIFETIME_MS, TRUST_KEY, decodeTrust } from '@xylem/pki';
 import { RECENT_RESTORE_KEY } from '../../membership/unknown-agents.ts';
 import { APPLY_PROGRESS_KEY } from '../../resources/resource-records.ts';
+import { ROLLBACK_KEY, findRollback } from '../../store/checkpoints.ts';
 import { BackupError } from '../archive.ts';
 import type { Backup } from '../archive.ts';
 import { replayDeployment } from './deployment.ts';
@@ -50,10 +51,11 @@ export interface PreparedBackup extends Backup {
 
 /** Changes nothing but its result. Rejects with a BackupError. */
 export async function prepareBackup(
-  backup: Backup,
+  given: Backup,
   logs: readonly AuditLogFiles[],
   policyFile?: PolicyFile,
 ): Promise<PreparedBackup> {
+  const backup = dateFromRollback(given);
   const history = await readHistory(logs, backup);
   const nowMs = Date.now();
   const store = new RestoredStore(backup, nowMs);
@@ -75,12 +77,22 @@ export async function prepareBackup(
   invalidateSingleUseSecrets(store);
   cancelUnfinishedApply(store);
   reportUncertainty(store, history);
+  store.delete(ROLLBACK_KEY);
   store.put(RECENT_RESTORE_KEY, String(nowMs), MAX_CREDENTIAL_LIFETIME_MS);
 
   const { undecided, lost } = store;
   const { ignoredLogs, gaps } = history;
   const report = { logs: history.logs, ignoredLogs, gaps, withdrawn: [...store.withdrawn].sort(), undecided, lost };
   return { ...backup, records: store.records, report };
+}
+
+/** A backup of a rolled-back store lacks everything since the snapshot, whenever the backup itself was taken. */
+function dateFromRollback(backup: Backup): Backup {
+  const rollback = findRollback(backup.records);
+  if (rollback?.sinceMs === undefined) return backup;
+  const lostAt = BigInt(rollback.lost?.revision ?? 0);
+  // The event of the last write can have the same millisecond as the write.
+  return { ...backup, createdAtMs: rollback.sinceMs + 1, revision: lostAt > backup.revision ? lostAt : backup.revision };
 }
 
 /** Finishing the run could grant again what has been withdrawn since. */

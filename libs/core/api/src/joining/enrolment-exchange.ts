@@ -1,7 +1,7 @@
 import { request } from 'node:http';
 import type { IncomingMessage } from 'node:http';
 import type { TLSSocket } from 'node:tls';
-import { parseJson } from '@xylem/base';
+import { parseJson, reportUnconfirmedChange } from '@xylem/base';
 import { readBody, withDeadline } from '@xylem/net';
 import * as z from 'zod';
 import { EnrolmentError } from './enrolment-error.ts';
@@ -138,7 +138,7 @@ export function parseEnrolmentResponse<Answer>(
 ): Answer {
   const json = parseJson(text);
   if (status === 200) {
-    const answer = shape.safeParse(json);
+    const answer = shape.safeParse(reportUnconfirmedChange(json));
     if (answer.success) return answer.data;
     throw new EnrolmentError('the response is not a valid registry response', { stage: 'http' });
   }

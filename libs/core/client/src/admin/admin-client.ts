@@ -1,4 +1,4 @@
-import { BUSY_RETRY_MS } from '@xylem/base';
+import { BUSY_RETRY_MS, reportUnconfirmedChange } from '@xylem/base';
 import { StatusError, GrpcChannel } from '@xylem/grpc';
 import { clientTransport, ConnectError } from '@xylem/net';
 import { MAX_ANSWER_BYTES } from '@xylem/wire';
@@ -29,6 +29,14 @@ const DEFAULT_TIMEOUT_MS = 10_000;
 const PERMISSION_DENIED = 7;
 const UNIMPLEMENTED = 12;
 
+class RegistryChannel extends GrpcChannel {
+  override async unary<Request, Response>(
+    ...call: Parameters<typeof GrpcChannel.prototype.unary<Request, Response>>
+  ): Promise<Response> {
+    return reportUnconfirmedChange(await super.unary(...call));
+  }
+}
+
 /** Connects to a registry as an administrator, calls `run`, and closes the connection. Rejects with a CommandError. */
 export async function withRegistry<T>(
   flags: AdminFlags,
@@ -39,7 +47,7 @@ export async function withRegistry<T>(
   const passwordDeadlineMs = flags.timeoutMs === undefined ? deadlineMs + BUSY_RETRY_MS : deadlineMs;
   const route = openAdminRoute(flags);
   const { address, proxy, tls, serverName } = route;
-  const channel = new GrpcChannel({
+  const channel = new RegistryChannel({
     address,
     proxy,
     transport: route.isThroughRootProxy ? clientTransport() : undefined,

@@ -153,22 +153,26 @@ export class Reactor {
     // etcd answers lease requests from the member's own state, whose revision may lag.
     if (outcome.status !== 'done' || outcome.result.type.startsWith('lease')) return outcome;
     const { revision } = outcome.header;
-    const isFirst = this.#wentBack === '';
-    if (isFirst && revision < (wrote(request, outcome.result) ? sentAt + 1n : sentAt))
-      this.#wentBack = formatRollbackError(this.config.storeName, sentAt, revision);
+    if (revision < (wrote(request, outcome.result) ? sentAt + 1n : sentAt))
+      this.rolledBack(formatRollbackError(this.config.storeName, sentAt, revision));
     this.saw(revision);
-    if (this.#wentBack === '') return outcome;
-    if (isFirst) this.onRollback();
-    return { status: 'unknown', detail: this.#wentBack };
+    return this.#wentBack === '' ? outcome : { status: 'unknown', detail: this.#wentBack };
+  }
+
+  /** Stops trusting the store. Only the first call has an effect. */
+  rolledBack(detail: string): void {
+    if (this.#wentBack !== '') return;
+    this.#wentBack = detail;
+    this.onRollback();
   }
 }
 
+export const ROLLBACK_REMEDY =
+  'stop the registries and run: xylem restore --accept-rollback (with --config FILE for a standalone registry)';
+
 /** Formats the error message, with its remedy, for a store that was restored from an older backup. */
 export function formatRollbackError(storeName: string, seen: bigint, present: bigint): string {
-  return (
-    `the store at ${storeName} was restored from an older backup: its revision dropped from ${seen} to ${present}; ` +
-    'restore it again with --bump-revision 1000000000 --mark-compacted, then restart the registries'
-  );
+  return `the store at ${storeName} was restored from an older backup: its revision dropped from ${seen} to ${present}; ${ROLLBACK_REMEDY}`;
 }
 
 /** Builds a transaction that runs `success` if `compares` hold, and otherwise reads the keys in `failure`. */

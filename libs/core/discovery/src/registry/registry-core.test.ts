@@ -146,7 +146,7 @@ test('stops serving after a store rollback and reports the remedy', () => {
   const { detail } = session.only('refused');
   assert.match(
     detail,
-    /store was restored from an older backup: its revision dropped from \d+ to 2; .*--bump-revision \d+ --mark/,
+    /store was restored from an older backup: its revision dropped from \d+ to 2; .*xylem restore --accept-rollback/,
   );
   assert.deepEqual(session.all('claimRecorded'), []);
   bench.store.revision = 1_000n;

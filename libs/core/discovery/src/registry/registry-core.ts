@@ -97,6 +97,11 @@ export class RegistryCore {
     return this.#view.claimsOf(leaf as LeafId);
   }
 
+  /** Why the replica has stopped serving after a rollback of the store, or an empty string. */
+  get rollbackError(): string {
+    return this.#reactor.rollbackError;
+  }
+
   status(): RegistryStatus {
     return {
       ...this.readiness(),
@@ -137,6 +142,8 @@ export class RegistryCore {
         return this.#cursor.lost(event.watch, event.detail);
       case 'attestationDue':
         return this.#feed.repeat();
+      case 'storeRolledBack':
+        return this.#reactor.rolledBack(event.detail);
       case 'shutdownRequested':
         return this.#shutDown();
       case 'timeout':

@@ -97,6 +97,14 @@ export class RegistryRunner {
     this.feed({ type: 'attestationDue' });
   }
 
+  get rollbackError(): string {
+    return this.#core.rollbackError;
+  }
+
+  members(): readonly Member[] {
+    return this.#core.members();
+  }
+
   status(): RegistryStatus {
     return this.#core.status();
   }

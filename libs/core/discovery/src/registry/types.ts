@@ -77,6 +77,8 @@ export type RegistryEvent =
   | StoreNotification
   /** The member list must be signed again. Every up-to-date session receives an empty delta with the new statement. */
   | { readonly type: 'attestationDue' }
+  /** The host has found that the store lost writes. The replica stops serving. */
+  | { readonly type: 'storeRolledBack'; readonly detail: string }
   /** The process is shutting down, so sessions must move to other replicas. */
   | { readonly type: 'shutdownRequested' }
   | { readonly type: 'timeout' };

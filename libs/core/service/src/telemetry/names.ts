@@ -328,6 +328,17 @@ export const METRIC = {
     ['cause'],
   ),
   storeWritable: metric('gauge', 'xylem.store.writable', 'Whether the store accepts writes (1) or rejects them (0).'),
+  storeRolledBack: metric(
+    'gauge',
+    'xylem.store.rolled_back',
+    'Set to 1 from the detection of a rollback of the store until an administrator accepts it.',
+  ),
+  changeUnconfirmed: metric(
+    'gauge',
+    'xylem.change.unconfirmed',
+    'Set to 1 for each root proxy that has not confirmed the latest change of access.',
+    ['proxy'],
+  ),
   storeProblem: metric(
     'gauge',
     'xylem.store.problem',
@@ -702,7 +713,7 @@ export const EVENT = {
   backupFailed: 'backup.failed',
   /** The registry restarted a watch on the store. */
   watchRestarted: 'watch.restarted',
-  /** The store's revision decreased, as happens when it is restored from a backup. */
+  /** The store has lost writes, as happens when it is restored from a snapshot. */
   storeWentBack: 'store.went_back',
   /** Spans were dropped because they could not be exported to the collector. */
   spansDropped: 'telemetry.spans_dropped',

@@ -223,9 +223,17 @@ export interface ControlPlane {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
-/** A write failure that a service reports. */
+/** A change is stored, but some root proxies may not enforce it yet. */
+export interface UnconfirmedChange {
+  rootProxies: string[];
+  /** One line for people, with each root proxy's name and what is known about it. */
+  warning: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** A lasting problem that a service reports. */
 export interface HealthProblem {
-  /** The failing component: `store`, `audit`, `backup`, `storage` or `descriptors`. */
+  /** The failing component: `store`, `audit`, `backup`, `storage`, `descriptors`, `rollback` or `confirmation`. */
   component: string;
   /** One line with the cause and the remedy. */
   detail: string;
@@ -2543,6 +2551,89 @@ export const ControlPlane: MessageFns<ControlPlane> = {
       ? WebCertificateStatus.fromPartial(object.webCertificate)
       : undefined;
     message.reason = object.reason ?? "";
+    return message;
+  },
+};
+
+function createBaseUnconfirmedChange(): UnconfirmedChange {
+  return { rootProxies: [], warning: "", _unknownFields: {} };
+}
+
+export const UnconfirmedChange: MessageFns<UnconfirmedChange> = {
+  encode(message: UnconfirmedChange, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.rootProxies) {
+      writer.uint32(10).string(v!);
+    }
+    if (message.warning !== "") {
+      writer.uint32(18).string(message.warning);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): UnconfirmedChange {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseUnconfirmedChange();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.rootProxies.push(reader.string());
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.warning = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<UnconfirmedChange>, I>>(base?: I): UnconfirmedChange {
+    return UnconfirmedChange.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<UnconfirmedChange>, I>>(object: I): UnconfirmedChange {
+    const message = createBaseUnconfirmedChange();
+    message.rootProxies = object.rootProxies?.map((e) => e) || [];
+    message.warning = object.warning ?? "";
     return message;
   },
 };

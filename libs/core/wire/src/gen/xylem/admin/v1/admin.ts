@@ -7,7 +7,13 @@
 /* eslint-disable */
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import type { handleBidiStreamingCall, handleUnaryCall, UntypedServiceImplementation } from "@grpc/grpc-js";
-import { KnownAgent, SiteLabels, WebCertificateStatus } from "../../access/v1/access.ts";
+import {
+  HealthProblem,
+  KnownAgent,
+  SiteLabels,
+  UnconfirmedChange,
+  WebCertificateStatus,
+} from "../../access/v1/access.ts";
 import { LabelList } from "../../tunnel/v1/tunnel.ts";
 
 export const protobufPackage = "xylem.admin.v1";
@@ -227,7 +233,11 @@ export interface DecideDeviceRequest {
 }
 
 export interface DecideDeviceResponse {
-  device?: Device | undefined;
+  device?:
+    | Device
+    | undefined;
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -304,6 +314,8 @@ export interface UpdateUserResponse {
     | undefined;
   /** One-line warnings for the administrator. */
   warnings: string[];
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -341,11 +353,17 @@ export interface ResetUserMfaRequest {
 }
 
 export interface ResetUserMfaResponse {
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface ResetUserResponse {
-  link?: InvitationLink | undefined;
+  link?:
+    | InvitationLink
+    | undefined;
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -389,7 +407,11 @@ export interface PutUserResponse {
   /** One-line warnings for the administrator, for example that the policy already names the new user. */
   warnings: string[];
   /** The logins that the registry stored. */
-  logins?: UserLogins | undefined;
+  logins?:
+    | UserLogins
+    | undefined;
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -473,6 +495,8 @@ export interface RemoveUserResponse {
   removed: boolean;
   /** One-line warnings for the administrator, for example that the policy still names the user. */
   warnings: string[];
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -506,6 +530,8 @@ export interface SetPolicyResponse {
   warnings: string[];
   /** Validation errors with their positions. A policy with errors is not applied. */
   problems: string[];
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -738,6 +764,8 @@ export interface RevokeRequest {
 }
 
 export interface RevokeResponse {
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -822,6 +850,8 @@ export interface RemoveSiteResponse {
   published: string[];
   /** Whether the leaf cluster or its nodes had labels. They are deleted with the leaf cluster, but not with an agent. */
   hasLabels: boolean;
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -857,6 +887,8 @@ export interface UpdateLabelsResponse {
   changed: boolean;
   /** One-line warnings for the administrator, for example that no agent has joined the leaf cluster. */
   warnings: string[];
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -940,6 +972,8 @@ export interface DistrustAuthorityResponse {
   phase: string;
   /** The services that were left behind, because the request was forced. */
   leftBehind: LaggingService[];
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -950,6 +984,17 @@ export interface BackupRequest {
 export interface BackupResponse {
   /** The next part of the unencrypted backup file. */
   chunk: Buffer;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface GetHealthRequest {
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface GetHealthResponse {
+  /** The name of the registry that answered. */
+  registry: string;
+  problems: HealthProblem[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2436,13 +2481,16 @@ export const DecideDeviceRequest: MessageFns<DecideDeviceRequest> = {
 };
 
 function createBaseDecideDeviceResponse(): DecideDeviceResponse {
-  return { device: undefined, _unknownFields: {} };
+  return { device: undefined, unconfirmed: undefined, _unknownFields: {} };
 }
 
 export const DecideDeviceResponse: MessageFns<DecideDeviceResponse> = {
   encode(message: DecideDeviceResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.device !== undefined) {
       Device.encode(message.device, writer.uint32(10).fork()).join();
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2476,6 +2524,14 @@ export const DecideDeviceResponse: MessageFns<DecideDeviceResponse> = {
             message.device = Device.decode(reader, reader.uint32());
             continue;
           }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2503,6 +2559,9 @@ export const DecideDeviceResponse: MessageFns<DecideDeviceResponse> = {
     const message = createBaseDecideDeviceResponse();
     message.device = (object.device !== undefined && object.device !== null)
       ? Device.fromPartial(object.device)
+      : undefined;
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
       : undefined;
     return message;
   },
@@ -3177,7 +3236,7 @@ export const UpdateUserRequest: MessageFns<UpdateUserRequest> = {
 };
 
 function createBaseUpdateUserResponse(): UpdateUserResponse {
-  return { user: undefined, warnings: [], _unknownFields: {} };
+  return { user: undefined, warnings: [], unconfirmed: undefined, _unknownFields: {} };
 }
 
 export const UpdateUserResponse: MessageFns<UpdateUserResponse> = {
@@ -3187,6 +3246,9 @@ export const UpdateUserResponse: MessageFns<UpdateUserResponse> = {
     }
     for (const v of message.warnings) {
       writer.uint32(18).string(v!);
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3228,6 +3290,14 @@ export const UpdateUserResponse: MessageFns<UpdateUserResponse> = {
             message.warnings.push(reader.string());
             continue;
           }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3255,6 +3325,9 @@ export const UpdateUserResponse: MessageFns<UpdateUserResponse> = {
     const message = createBaseUpdateUserResponse();
     message.user = (object.user !== undefined && object.user !== null) ? User.fromPartial(object.user) : undefined;
     message.warnings = object.warnings?.map((e) => e) || [];
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
     return message;
   },
 };
@@ -3665,11 +3738,14 @@ export const ResetUserMfaRequest: MessageFns<ResetUserMfaRequest> = {
 };
 
 function createBaseResetUserMfaResponse(): ResetUserMfaResponse {
-  return { _unknownFields: {} };
+  return { unconfirmed: undefined, _unknownFields: {} };
 }
 
 export const ResetUserMfaResponse: MessageFns<ResetUserMfaResponse> = {
   encode(message: ResetUserMfaResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -3694,6 +3770,14 @@ export const ResetUserMfaResponse: MessageFns<ResetUserMfaResponse> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3717,20 +3801,26 @@ export const ResetUserMfaResponse: MessageFns<ResetUserMfaResponse> = {
   create<I extends Exact<DeepPartial<ResetUserMfaResponse>, I>>(base?: I): ResetUserMfaResponse {
     return ResetUserMfaResponse.fromPartial(base ?? ({} as any));
   },
-  fromPartial<I extends Exact<DeepPartial<ResetUserMfaResponse>, I>>(_: I): ResetUserMfaResponse {
+  fromPartial<I extends Exact<DeepPartial<ResetUserMfaResponse>, I>>(object: I): ResetUserMfaResponse {
     const message = createBaseResetUserMfaResponse();
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
     return message;
   },
 };
 
 function createBaseResetUserResponse(): ResetUserResponse {
-  return { link: undefined, _unknownFields: {} };
+  return { link: undefined, unconfirmed: undefined, _unknownFields: {} };
 }
 
 export const ResetUserResponse: MessageFns<ResetUserResponse> = {
   encode(message: ResetUserResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.link !== undefined) {
       InvitationLink.encode(message.link, writer.uint32(10).fork()).join();
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3764,6 +3854,14 @@ export const ResetUserResponse: MessageFns<ResetUserResponse> = {
             message.link = InvitationLink.decode(reader, reader.uint32());
             continue;
           }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3791,6 +3889,9 @@ export const ResetUserResponse: MessageFns<ResetUserResponse> = {
     const message = createBaseResetUserResponse();
     message.link = (object.link !== undefined && object.link !== null)
       ? InvitationLink.fromPartial(object.link)
+      : undefined;
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
       : undefined;
     return message;
   },
@@ -4146,7 +4247,7 @@ export const SshKeys: MessageFns<SshKeys> = {
 };
 
 function createBasePutUserResponse(): PutUserResponse {
-  return { pin: "", root: "", warnings: [], logins: undefined, _unknownFields: {} };
+  return { pin: "", root: "", warnings: [], logins: undefined, unconfirmed: undefined, _unknownFields: {} };
 }
 
 export const PutUserResponse: MessageFns<PutUserResponse> = {
@@ -4162,6 +4263,9 @@ export const PutUserResponse: MessageFns<PutUserResponse> = {
     }
     if (message.logins !== undefined) {
       UserLogins.encode(message.logins, writer.uint32(34).fork()).join();
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4219,6 +4323,14 @@ export const PutUserResponse: MessageFns<PutUserResponse> = {
             message.logins = UserLogins.decode(reader, reader.uint32());
             continue;
           }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4249,6 +4361,9 @@ export const PutUserResponse: MessageFns<PutUserResponse> = {
     message.warnings = object.warnings?.map((e) => e) || [];
     message.logins = (object.logins !== undefined && object.logins !== null)
       ? UserLogins.fromPartial(object.logins)
+      : undefined;
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
       : undefined;
     return message;
   },
@@ -5027,7 +5142,7 @@ export const RemoveUserRequest: MessageFns<RemoveUserRequest> = {
 };
 
 function createBaseRemoveUserResponse(): RemoveUserResponse {
-  return { removed: false, warnings: [], _unknownFields: {} };
+  return { removed: false, warnings: [], unconfirmed: undefined, _unknownFields: {} };
 }
 
 export const RemoveUserResponse: MessageFns<RemoveUserResponse> = {
@@ -5037,6 +5152,9 @@ export const RemoveUserResponse: MessageFns<RemoveUserResponse> = {
     }
     for (const v of message.warnings) {
       writer.uint32(18).string(v!);
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -5078,6 +5196,14 @@ export const RemoveUserResponse: MessageFns<RemoveUserResponse> = {
             message.warnings.push(reader.string());
             continue;
           }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5105,6 +5231,9 @@ export const RemoveUserResponse: MessageFns<RemoveUserResponse> = {
     const message = createBaseRemoveUserResponse();
     message.removed = object.removed ?? false;
     message.warnings = object.warnings?.map((e) => e) || [];
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
     return message;
   },
 };
@@ -5397,7 +5526,7 @@ export const SetPolicyRequest: MessageFns<SetPolicyRequest> = {
 };
 
 function createBaseSetPolicyResponse(): SetPolicyResponse {
-  return { version: 0n, warnings: [], problems: [], _unknownFields: {} };
+  return { version: 0n, warnings: [], problems: [], unconfirmed: undefined, _unknownFields: {} };
 }
 
 export const SetPolicyResponse: MessageFns<SetPolicyResponse> = {
@@ -5413,6 +5542,9 @@ export const SetPolicyResponse: MessageFns<SetPolicyResponse> = {
     }
     for (const v of message.problems) {
       writer.uint32(26).string(v!);
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -5462,6 +5594,14 @@ export const SetPolicyResponse: MessageFns<SetPolicyResponse> = {
             message.problems.push(reader.string());
             continue;
           }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5490,6 +5630,9 @@ export const SetPolicyResponse: MessageFns<SetPolicyResponse> = {
     message.version = (object.version !== undefined && object.version !== null) ? BigInt(object.version) : 0n;
     message.warnings = object.warnings?.map((e) => e) || [];
     message.problems = object.problems?.map((e) => e) || [];
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
     return message;
   },
 };
@@ -7631,11 +7774,14 @@ export const RevokeRequest: MessageFns<RevokeRequest> = {
 };
 
 function createBaseRevokeResponse(): RevokeResponse {
-  return { _unknownFields: {} };
+  return { unconfirmed: undefined, _unknownFields: {} };
 }
 
 export const RevokeResponse: MessageFns<RevokeResponse> = {
   encode(message: RevokeResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -7660,6 +7806,14 @@ export const RevokeResponse: MessageFns<RevokeResponse> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -7683,8 +7837,11 @@ export const RevokeResponse: MessageFns<RevokeResponse> = {
   create<I extends Exact<DeepPartial<RevokeResponse>, I>>(base?: I): RevokeResponse {
     return RevokeResponse.fromPartial(base ?? ({} as any));
   },
-  fromPartial<I extends Exact<DeepPartial<RevokeResponse>, I>>(_: I): RevokeResponse {
+  fromPartial<I extends Exact<DeepPartial<RevokeResponse>, I>>(object: I): RevokeResponse {
     const message = createBaseRevokeResponse();
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
     return message;
   },
 };
@@ -8413,6 +8570,7 @@ function createBaseRemoveSiteResponse(): RemoveSiteResponse {
     apps: [],
     published: [],
     hasLabels: false,
+    unconfirmed: undefined,
     _unknownFields: {},
   };
 }
@@ -8439,6 +8597,9 @@ export const RemoveSiteResponse: MessageFns<RemoveSiteResponse> = {
     }
     if (message.hasLabels !== false) {
       writer.uint32(56).bool(message.hasLabels);
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -8520,6 +8681,14 @@ export const RemoveSiteResponse: MessageFns<RemoveSiteResponse> = {
             message.hasLabels = reader.bool();
             continue;
           }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8552,6 +8721,9 @@ export const RemoveSiteResponse: MessageFns<RemoveSiteResponse> = {
     message.apps = object.apps?.map((e) => e) || [];
     message.published = object.published?.map((e) => e) || [];
     message.hasLabels = object.hasLabels ?? false;
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
     return message;
   },
 };
@@ -8830,7 +9002,7 @@ export const UpdateLabelsRequest: MessageFns<UpdateLabelsRequest> = {
 };
 
 function createBaseUpdateLabelsResponse(): UpdateLabelsResponse {
-  return { site: undefined, changed: false, warnings: [], _unknownFields: {} };
+  return { site: undefined, changed: false, warnings: [], unconfirmed: undefined, _unknownFields: {} };
 }
 
 export const UpdateLabelsResponse: MessageFns<UpdateLabelsResponse> = {
@@ -8843,6 +9015,9 @@ export const UpdateLabelsResponse: MessageFns<UpdateLabelsResponse> = {
     }
     for (const v of message.warnings) {
       writer.uint32(26).string(v!);
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -8892,6 +9067,14 @@ export const UpdateLabelsResponse: MessageFns<UpdateLabelsResponse> = {
             message.warnings.push(reader.string());
             continue;
           }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8922,6 +9105,9 @@ export const UpdateLabelsResponse: MessageFns<UpdateLabelsResponse> = {
       : undefined;
     message.changed = object.changed ?? false;
     message.warnings = object.warnings?.map((e) => e) || [];
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
     return message;
   },
 };
@@ -9654,7 +9840,7 @@ export const DistrustAuthorityRequest: MessageFns<DistrustAuthorityRequest> = {
 };
 
 function createBaseDistrustAuthorityResponse(): DistrustAuthorityResponse {
-  return { phase: "", leftBehind: [], _unknownFields: {} };
+  return { phase: "", leftBehind: [], unconfirmed: undefined, _unknownFields: {} };
 }
 
 export const DistrustAuthorityResponse: MessageFns<DistrustAuthorityResponse> = {
@@ -9664,6 +9850,9 @@ export const DistrustAuthorityResponse: MessageFns<DistrustAuthorityResponse> = 
     }
     for (const v of message.leftBehind) {
       LaggingService.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -9705,6 +9894,14 @@ export const DistrustAuthorityResponse: MessageFns<DistrustAuthorityResponse> = 
             message.leftBehind.push(LaggingService.decode(reader, reader.uint32()));
             continue;
           }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9732,6 +9929,9 @@ export const DistrustAuthorityResponse: MessageFns<DistrustAuthorityResponse> = 
     const message = createBaseDistrustAuthorityResponse();
     message.phase = object.phase ?? "";
     message.leftBehind = object.leftBehind?.map((e) => LaggingService.fromPartial(e)) || [];
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
     return message;
   },
 };
@@ -9862,6 +10062,148 @@ export const BackupResponse: MessageFns<BackupResponse> = {
   fromPartial<I extends Exact<DeepPartial<BackupResponse>, I>>(object: I): BackupResponse {
     const message = createBaseBackupResponse();
     message.chunk = object.chunk ?? Buffer.alloc(0);
+    return message;
+  },
+};
+
+function createBaseGetHealthRequest(): GetHealthRequest {
+  return { _unknownFields: {} };
+}
+
+export const GetHealthRequest: MessageFns<GetHealthRequest> = {
+  encode(message: GetHealthRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetHealthRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetHealthRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<GetHealthRequest>, I>>(base?: I): GetHealthRequest {
+    return GetHealthRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<GetHealthRequest>, I>>(_: I): GetHealthRequest {
+    const message = createBaseGetHealthRequest();
+    return message;
+  },
+};
+
+function createBaseGetHealthResponse(): GetHealthResponse {
+  return { registry: "", problems: [], _unknownFields: {} };
+}
+
+export const GetHealthResponse: MessageFns<GetHealthResponse> = {
+  encode(message: GetHealthResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.registry !== "") {
+      writer.uint32(10).string(message.registry);
+    }
+    for (const v of message.problems) {
+      HealthProblem.encode(v!, writer.uint32(18).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetHealthResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetHealthResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.registry = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.problems.push(HealthProblem.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<GetHealthResponse>, I>>(base?: I): GetHealthResponse {
+    return GetHealthResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<GetHealthResponse>, I>>(object: I): GetHealthResponse {
+    const message = createBaseGetHealthResponse();
+    message.registry = object.registry ?? "";
+    message.problems = object.problems?.map((e) => HealthProblem.fromPartial(e)) || [];
     return message;
   },
 };
@@ -10177,6 +10519,16 @@ export const AdminServiceService = {
       Buffer.from(GetAuthorityResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): GetAuthorityResponse => GetAuthorityResponse.decode(value),
   },
+  /** Returns the lasting problems that this registry knows of, such as a rolled-back store. */
+  getHealth: {
+    path: "/xylem.admin.v1.AdminService/GetHealth" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: GetHealthRequest): Buffer => Buffer.from(GetHealthRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): GetHealthRequest => GetHealthRequest.decode(value),
+    responseSerialize: (value: GetHealthResponse): Buffer => Buffer.from(GetHealthResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): GetHealthResponse => GetHealthResponse.decode(value),
+  },
   /** Moves a CA rotation one step forward or back. */
   rotateAuthority: {
     path: "/xylem.admin.v1.AdminService/RotateAuthority" as const,
@@ -10289,6 +10641,8 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
   updateLabels: handleUnaryCall<UpdateLabelsRequest, UpdateLabelsResponse>;
   /** Describes the CA and the state of its rotation. */
   getAuthority: handleUnaryCall<GetAuthorityRequest, GetAuthorityResponse>;
+  /** Returns the lasting problems that this registry knows of, such as a rolled-back store. */
+  getHealth: handleUnaryCall<GetHealthRequest, GetHealthResponse>;
   /** Moves a CA rotation one step forward or back. */
   rotateAuthority: handleUnaryCall<RotateAuthorityRequest, RotateAuthorityResponse>;
   /**

@@ -7,6 +7,7 @@
 /* eslint-disable */
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import type { handleUnaryCall, UntypedServiceImplementation } from "@grpc/grpc-js";
+import { UnconfirmedChange } from "../../access/v1/access.ts";
 
 export const protobufPackage = "xylem.admin.v1";
 
@@ -83,6 +84,8 @@ export interface ApplyResourcesResponse {
   finished: boolean;
   /** Changes that were left out because another command removed or created the resource meanwhile, one line each. */
   skipped: string[];
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -792,7 +795,7 @@ export const ApplyResourcesRequest: MessageFns<ApplyResourcesRequest> = {
 };
 
 function createBaseApplyResourcesResponse(): ApplyResourcesResponse {
-  return { plan: undefined, accepted: false, finished: false, skipped: [], _unknownFields: {} };
+  return { plan: undefined, accepted: false, finished: false, skipped: [], unconfirmed: undefined, _unknownFields: {} };
 }
 
 export const ApplyResourcesResponse: MessageFns<ApplyResourcesResponse> = {
@@ -808,6 +811,9 @@ export const ApplyResourcesResponse: MessageFns<ApplyResourcesResponse> = {
     }
     for (const v of message.skipped) {
       writer.uint32(34).string(v!);
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -865,6 +871,14 @@ export const ApplyResourcesResponse: MessageFns<ApplyResourcesResponse> = {
             message.skipped.push(reader.string());
             continue;
           }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -896,6 +910,9 @@ export const ApplyResourcesResponse: MessageFns<ApplyResourcesResponse> = {
     message.accepted = object.accepted ?? false;
     message.finished = object.finished ?? false;
     message.skipped = object.skipped?.map((e) => e) || [];
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
     return message;
   },
 };

@@ -7,6 +7,7 @@
 /* eslint-disable */
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import type { handleUnaryCall, UntypedServiceImplementation } from "@grpc/grpc-js";
+import { UnconfirmedChange } from "../../access/v1/access.ts";
 import { GetRecordingTrustRequest, GetRecordingTrustResponse } from "../../recording/v1/recording.ts";
 
 export const protobufPackage = "xylem.admin.v1";
@@ -57,6 +58,8 @@ export interface ChangePasswordRequest {
 }
 
 export interface ChangePasswordResponse {
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -78,7 +81,11 @@ export interface RemoveSshKeyRequest {
 }
 
 export interface RemoveSshKeyResponse {
-  account?: Account | undefined;
+  account?:
+    | Account
+    | undefined;
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -116,6 +123,8 @@ export interface EndLoginRequest {
 
 export interface EndLoginResponse {
   ended: boolean;
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -250,7 +259,11 @@ export interface DecideAccessRequestRequest {
 }
 
 export interface DecideAccessRequestResponse {
-  request?: AccessRequest | undefined;
+  request?:
+    | AccessRequest
+    | undefined;
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -330,6 +343,8 @@ export interface PublishResponse {
     | undefined;
   /** The public host name of the deployment. Empty if it is not configured. */
   root: string;
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -339,6 +354,8 @@ export interface UnpublishRequest {
 }
 
 export interface UnpublishResponse {
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -358,6 +375,8 @@ export interface CreatePublicationKeyResponse {
     | undefined;
   /** The key. It cannot be shown again. */
   secret: string;
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -368,6 +387,8 @@ export interface RevokePublicationKeyRequest {
 }
 
 export interface RevokePublicationKeyResponse {
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -886,11 +907,14 @@ export const ChangePasswordRequest: MessageFns<ChangePasswordRequest> = {
 };
 
 function createBaseChangePasswordResponse(): ChangePasswordResponse {
-  return { _unknownFields: {} };
+  return { unconfirmed: undefined, _unknownFields: {} };
 }
 
 export const ChangePasswordResponse: MessageFns<ChangePasswordResponse> = {
   encode(message: ChangePasswordResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -915,6 +939,14 @@ export const ChangePasswordResponse: MessageFns<ChangePasswordResponse> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -938,8 +970,11 @@ export const ChangePasswordResponse: MessageFns<ChangePasswordResponse> = {
   create<I extends Exact<DeepPartial<ChangePasswordResponse>, I>>(base?: I): ChangePasswordResponse {
     return ChangePasswordResponse.fromPartial(base ?? ({} as any));
   },
-  fromPartial<I extends Exact<DeepPartial<ChangePasswordResponse>, I>>(_: I): ChangePasswordResponse {
+  fromPartial<I extends Exact<DeepPartial<ChangePasswordResponse>, I>>(object: I): ChangePasswordResponse {
     const message = createBaseChangePasswordResponse();
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
     return message;
   },
 };
@@ -1172,13 +1207,16 @@ export const RemoveSshKeyRequest: MessageFns<RemoveSshKeyRequest> = {
 };
 
 function createBaseRemoveSshKeyResponse(): RemoveSshKeyResponse {
-  return { account: undefined, _unknownFields: {} };
+  return { account: undefined, unconfirmed: undefined, _unknownFields: {} };
 }
 
 export const RemoveSshKeyResponse: MessageFns<RemoveSshKeyResponse> = {
   encode(message: RemoveSshKeyResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.account !== undefined) {
       Account.encode(message.account, writer.uint32(10).fork()).join();
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1212,6 +1250,14 @@ export const RemoveSshKeyResponse: MessageFns<RemoveSshKeyResponse> = {
             message.account = Account.decode(reader, reader.uint32());
             continue;
           }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1239,6 +1285,9 @@ export const RemoveSshKeyResponse: MessageFns<RemoveSshKeyResponse> = {
     const message = createBaseRemoveSshKeyResponse();
     message.account = (object.account !== undefined && object.account !== null)
       ? Account.fromPartial(object.account)
+      : undefined;
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
       : undefined;
     return message;
   },
@@ -1616,13 +1665,16 @@ export const EndLoginRequest: MessageFns<EndLoginRequest> = {
 };
 
 function createBaseEndLoginResponse(): EndLoginResponse {
-  return { ended: false, _unknownFields: {} };
+  return { ended: false, unconfirmed: undefined, _unknownFields: {} };
 }
 
 export const EndLoginResponse: MessageFns<EndLoginResponse> = {
   encode(message: EndLoginResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.ended !== false) {
       writer.uint32(8).bool(message.ended);
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1656,6 +1708,14 @@ export const EndLoginResponse: MessageFns<EndLoginResponse> = {
             message.ended = reader.bool();
             continue;
           }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1682,6 +1742,9 @@ export const EndLoginResponse: MessageFns<EndLoginResponse> = {
   fromPartial<I extends Exact<DeepPartial<EndLoginResponse>, I>>(object: I): EndLoginResponse {
     const message = createBaseEndLoginResponse();
     message.ended = object.ended ?? false;
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
     return message;
   },
 };
@@ -2985,13 +3048,16 @@ export const DecideAccessRequestRequest: MessageFns<DecideAccessRequestRequest> 
 };
 
 function createBaseDecideAccessRequestResponse(): DecideAccessRequestResponse {
-  return { request: undefined, _unknownFields: {} };
+  return { request: undefined, unconfirmed: undefined, _unknownFields: {} };
 }
 
 export const DecideAccessRequestResponse: MessageFns<DecideAccessRequestResponse> = {
   encode(message: DecideAccessRequestResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.request !== undefined) {
       AccessRequest.encode(message.request, writer.uint32(10).fork()).join();
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3025,6 +3091,14 @@ export const DecideAccessRequestResponse: MessageFns<DecideAccessRequestResponse
             message.request = AccessRequest.decode(reader, reader.uint32());
             continue;
           }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3052,6 +3126,9 @@ export const DecideAccessRequestResponse: MessageFns<DecideAccessRequestResponse
     const message = createBaseDecideAccessRequestResponse();
     message.request = (object.request !== undefined && object.request !== null)
       ? AccessRequest.fromPartial(object.request)
+      : undefined;
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
       : undefined;
     return message;
   },
@@ -3806,7 +3883,7 @@ export const PublishRequest: MessageFns<PublishRequest> = {
 };
 
 function createBasePublishResponse(): PublishResponse {
-  return { publication: undefined, root: "", _unknownFields: {} };
+  return { publication: undefined, root: "", unconfirmed: undefined, _unknownFields: {} };
 }
 
 export const PublishResponse: MessageFns<PublishResponse> = {
@@ -3816,6 +3893,9 @@ export const PublishResponse: MessageFns<PublishResponse> = {
     }
     if (message.root !== "") {
       writer.uint32(18).string(message.root);
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3857,6 +3937,14 @@ export const PublishResponse: MessageFns<PublishResponse> = {
             message.root = reader.string();
             continue;
           }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3886,6 +3974,9 @@ export const PublishResponse: MessageFns<PublishResponse> = {
       ? Publication.fromPartial(object.publication)
       : undefined;
     message.root = object.root ?? "";
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
     return message;
   },
 };
@@ -3962,11 +4053,14 @@ export const UnpublishRequest: MessageFns<UnpublishRequest> = {
 };
 
 function createBaseUnpublishResponse(): UnpublishResponse {
-  return { _unknownFields: {} };
+  return { unconfirmed: undefined, _unknownFields: {} };
 }
 
 export const UnpublishResponse: MessageFns<UnpublishResponse> = {
   encode(message: UnpublishResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -3991,6 +4085,14 @@ export const UnpublishResponse: MessageFns<UnpublishResponse> = {
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4014,8 +4116,11 @@ export const UnpublishResponse: MessageFns<UnpublishResponse> = {
   create<I extends Exact<DeepPartial<UnpublishResponse>, I>>(base?: I): UnpublishResponse {
     return UnpublishResponse.fromPartial(base ?? ({} as any));
   },
-  fromPartial<I extends Exact<DeepPartial<UnpublishResponse>, I>>(_: I): UnpublishResponse {
+  fromPartial<I extends Exact<DeepPartial<UnpublishResponse>, I>>(object: I): UnpublishResponse {
     const message = createBaseUnpublishResponse();
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
     return message;
   },
 };
@@ -4128,7 +4233,7 @@ export const CreatePublicationKeyRequest: MessageFns<CreatePublicationKeyRequest
 };
 
 function createBaseCreatePublicationKeyResponse(): CreatePublicationKeyResponse {
-  return { publication: undefined, secret: "", _unknownFields: {} };
+  return { publication: undefined, secret: "", unconfirmed: undefined, _unknownFields: {} };
 }
 
 export const CreatePublicationKeyResponse: MessageFns<CreatePublicationKeyResponse> = {
@@ -4138,6 +4243,9 @@ export const CreatePublicationKeyResponse: MessageFns<CreatePublicationKeyRespon
     }
     if (message.secret !== "") {
       writer.uint32(18).string(message.secret);
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4179,6 +4287,14 @@ export const CreatePublicationKeyResponse: MessageFns<CreatePublicationKeyRespon
             message.secret = reader.string();
             continue;
           }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4208,6 +4324,9 @@ export const CreatePublicationKeyResponse: MessageFns<CreatePublicationKeyRespon
       ? Publication.fromPartial(object.publication)
       : undefined;
     message.secret = object.secret ?? "";
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
     return message;
   },
 };
@@ -4296,11 +4415,14 @@ export const RevokePublicationKeyRequest: MessageFns<RevokePublicationKeyRequest
 };
 
 function createBaseRevokePublicationKeyResponse(): RevokePublicationKeyResponse {
-  return { _unknownFields: {} };
+  return { unconfirmed: undefined, _unknownFields: {} };
 }
 
 export const RevokePublicationKeyResponse: MessageFns<RevokePublicationKeyResponse> = {
   encode(message: RevokePublicationKeyResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
+    }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
         const tag = parseInt(key, 10);
@@ -4325,6 +4447,14 @@ export const RevokePublicationKeyResponse: MessageFns<RevokePublicationKeyRespon
       while (reader.pos < end) {
         const tag = reader.uint32();
         switch (tag >>> 3) {
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4348,8 +4478,11 @@ export const RevokePublicationKeyResponse: MessageFns<RevokePublicationKeyRespon
   create<I extends Exact<DeepPartial<RevokePublicationKeyResponse>, I>>(base?: I): RevokePublicationKeyResponse {
     return RevokePublicationKeyResponse.fromPartial(base ?? ({} as any));
   },
-  fromPartial<I extends Exact<DeepPartial<RevokePublicationKeyResponse>, I>>(_: I): RevokePublicationKeyResponse {
+  fromPartial<I extends Exact<DeepPartial<RevokePublicationKeyResponse>, I>>(object: I): RevokePublicationKeyResponse {
     const message = createBaseRevokePublicationKeyResponse();
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
     return message;
   },
 };

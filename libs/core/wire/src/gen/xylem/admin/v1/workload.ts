@@ -7,6 +7,7 @@
 /* eslint-disable */
 import { BinaryReader, BinaryWriter } from "@bufbuild/protobuf/wire";
 import type { handleUnaryCall, UntypedServiceImplementation } from "@grpc/grpc-js";
+import { UnconfirmedChange } from "../../access/v1/access.ts";
 
 export const protobufPackage = "xylem.admin.v1";
 
@@ -65,6 +66,8 @@ export interface RemoveServiceAccountRequest {
 export interface RemoveServiceAccountResponse {
   removed: boolean;
   warnings: string[];
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -108,7 +111,11 @@ export interface RotateApiKeyRequest {
 
 export interface RotateApiKeyResponse {
   added?: AddApiKeyResponse | undefined;
-  previous?: ApiKey | undefined;
+  previous?:
+    | ApiKey
+    | undefined;
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -139,6 +146,8 @@ export interface RevokeApiKeyRequest {
 
 export interface RevokeApiKeyResponse {
   revoked: boolean;
+  /** Absent if every root proxy enforces the change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -805,7 +814,7 @@ export const RemoveServiceAccountRequest: MessageFns<RemoveServiceAccountRequest
 };
 
 function createBaseRemoveServiceAccountResponse(): RemoveServiceAccountResponse {
-  return { removed: false, warnings: [], _unknownFields: {} };
+  return { removed: false, warnings: [], unconfirmed: undefined, _unknownFields: {} };
 }
 
 export const RemoveServiceAccountResponse: MessageFns<RemoveServiceAccountResponse> = {
@@ -815,6 +824,9 @@ export const RemoveServiceAccountResponse: MessageFns<RemoveServiceAccountRespon
     }
     for (const v of message.warnings) {
       writer.uint32(18).string(v!);
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -856,6 +868,14 @@ export const RemoveServiceAccountResponse: MessageFns<RemoveServiceAccountRespon
             message.warnings.push(reader.string());
             continue;
           }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -883,6 +903,9 @@ export const RemoveServiceAccountResponse: MessageFns<RemoveServiceAccountRespon
     const message = createBaseRemoveServiceAccountResponse();
     message.removed = object.removed ?? false;
     message.warnings = object.warnings?.map((e) => e) || [];
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
     return message;
   },
 };
@@ -1309,7 +1332,7 @@ export const RotateApiKeyRequest: MessageFns<RotateApiKeyRequest> = {
 };
 
 function createBaseRotateApiKeyResponse(): RotateApiKeyResponse {
-  return { added: undefined, previous: undefined, _unknownFields: {} };
+  return { added: undefined, previous: undefined, unconfirmed: undefined, _unknownFields: {} };
 }
 
 export const RotateApiKeyResponse: MessageFns<RotateApiKeyResponse> = {
@@ -1319,6 +1342,9 @@ export const RotateApiKeyResponse: MessageFns<RotateApiKeyResponse> = {
     }
     if (message.previous !== undefined) {
       ApiKey.encode(message.previous, writer.uint32(18).fork()).join();
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1360,6 +1386,14 @@ export const RotateApiKeyResponse: MessageFns<RotateApiKeyResponse> = {
             message.previous = ApiKey.decode(reader, reader.uint32());
             continue;
           }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1390,6 +1424,9 @@ export const RotateApiKeyResponse: MessageFns<RotateApiKeyResponse> = {
       : undefined;
     message.previous = (object.previous !== undefined && object.previous !== null)
       ? ApiKey.fromPartial(object.previous)
+      : undefined;
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
       : undefined;
     return message;
   },
@@ -1645,13 +1682,16 @@ export const RevokeApiKeyRequest: MessageFns<RevokeApiKeyRequest> = {
 };
 
 function createBaseRevokeApiKeyResponse(): RevokeApiKeyResponse {
-  return { revoked: false, _unknownFields: {} };
+  return { revoked: false, unconfirmed: undefined, _unknownFields: {} };
 }
 
 export const RevokeApiKeyResponse: MessageFns<RevokeApiKeyResponse> = {
   encode(message: RevokeApiKeyResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.revoked !== false) {
       writer.uint32(8).bool(message.revoked);
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1685,6 +1725,14 @@ export const RevokeApiKeyResponse: MessageFns<RevokeApiKeyResponse> = {
             message.revoked = reader.bool();
             continue;
           }
+          case 90: {
+            if (tag !== 722) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1711,6 +1759,9 @@ export const RevokeApiKeyResponse: MessageFns<RevokeApiKeyResponse> = {
   fromPartial<I extends Exact<DeepPartial<RevokeApiKeyResponse>, I>>(object: I): RevokeApiKeyResponse {
     const message = createBaseRevokeApiKeyResponse();
     message.revoked = object.revoked ?? false;
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
     return message;
   },
 };

@@ -95,6 +95,9 @@ export interface SessionRequest {
     | //
     /** Removes the member and its claims immediately. The registry responds with `left` and closes the stream. */
     { $case: "leave"; value: Leave }
+    | //
+    /** Answers `confirm`, once the root proxy enforces every earlier message of this session. */
+    { $case: "confirmed"; value: Confirmation }
     | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
@@ -124,7 +127,16 @@ export interface SessionResponse {
     | //
     /** Sent only if the hello had `answers_api_calls`. */
     { $case: "apiCall"; value: ApiCall }
+    | //
+    /** Asks the root proxy to return this message. Sent only if the hello had `confirms_changes`. */
+    { $case: "confirm"; value: Confirmation }
     | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface Confirmation {
+  /** The session has carried every change up to this store revision. */
+  revision: bigint;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -159,7 +171,15 @@ export interface ProxyHello {
     | boolean
     | undefined;
   /** The root proxy answers `api_call`. */
-  answersApiCalls?: boolean | undefined;
+  answersApiCalls?:
+    | boolean
+    | undefined;
+  /** The root proxy answers `confirm`. */
+  confirmsChanges?:
+    | boolean
+    | undefined;
+  /** The `checkpoint` of the newest update that this instance has applied. */
+  checkpoint?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -359,6 +379,8 @@ export interface Security {
   approvedRequests: ApprovedRequest[];
   /** The answers to pending ACME http-01 challenges. Each is the challenge's token, a dot and the account's thumbprint. */
   acmeKeyAuthorizations: string[];
+  /** Opaque proof of the store's latest write. A registry that gets it back can tell whether the store was rolled back. */
+  checkpoint?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -385,6 +407,8 @@ export interface LabelUpdate {
   more: boolean;
   /** The registry cannot read its label records, so label rules must fail closed. */
   unreadable: boolean;
+  /** See the same field of Security. */
+  checkpoint?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -768,6 +792,9 @@ export const SessionRequest: MessageFns<SessionRequest> = {
       case "leave":
         Leave.encode(message.kind.value, writer.uint32(50).fork()).join();
         break;
+      case "confirmed":
+        Confirmation.encode(message.kind.value, writer.uint32(66).fork()).join();
+        break;
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -841,6 +868,14 @@ export const SessionRequest: MessageFns<SessionRequest> = {
             message.kind = { $case: "leave", value: Leave.decode(reader, reader.uint32()) };
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.kind = { $case: "confirmed", value: Confirmation.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -903,6 +938,12 @@ export const SessionRequest: MessageFns<SessionRequest> = {
         }
         break;
       }
+      case "confirmed": {
+        if (object.kind?.value !== undefined && object.kind?.value !== null) {
+          message.kind = { $case: "confirmed", value: Confirmation.fromPartial(object.kind.value) };
+        }
+        break;
+      }
     }
     return message;
   },
@@ -953,6 +994,9 @@ export const SessionResponse: MessageFns<SessionResponse> = {
         break;
       case "apiCall":
         ApiCall.encode(message.kind.value, writer.uint32(170).fork()).join();
+        break;
+      case "confirm":
+        Confirmation.encode(message.kind.value, writer.uint32(178).fork()).join();
         break;
     }
     if (message._unknownFields !== undefined) {
@@ -1083,6 +1127,14 @@ export const SessionResponse: MessageFns<SessionResponse> = {
             message.kind = { $case: "apiCall", value: ApiCall.decode(reader, reader.uint32()) };
             continue;
           }
+          case 22: {
+            if (tag !== 178) {
+              break;
+            }
+
+            message.kind = { $case: "confirm", value: Confirmation.decode(reader, reader.uint32()) };
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1187,7 +1239,87 @@ export const SessionResponse: MessageFns<SessionResponse> = {
         }
         break;
       }
+      case "confirm": {
+        if (object.kind?.value !== undefined && object.kind?.value !== null) {
+          message.kind = { $case: "confirm", value: Confirmation.fromPartial(object.kind.value) };
+        }
+        break;
+      }
     }
+    return message;
+  },
+};
+
+function createBaseConfirmation(): Confirmation {
+  return { revision: 0n, _unknownFields: {} };
+}
+
+export const Confirmation: MessageFns<Confirmation> = {
+  encode(message: Confirmation, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.revision !== 0n) {
+      if (BigInt.asUintN(64, message.revision) !== message.revision) {
+        throw new globalThis.Error("value provided for field message.revision of type uint64 too large");
+      }
+      writer.uint32(8).uint64(message.revision);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Confirmation {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseConfirmation();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.revision = reader.uint64() as bigint;
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<Confirmation>, I>>(base?: I): Confirmation {
+    return Confirmation.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<Confirmation>, I>>(object: I): Confirmation {
+    const message = createBaseConfirmation();
+    message.revision = (object.revision !== undefined && object.revision !== null) ? BigInt(object.revision) : 0n;
     return message;
   },
 };
@@ -1207,6 +1339,8 @@ function createBaseProxyHello(): ProxyHello {
     zone: undefined,
     locatesSites: undefined,
     answersApiCalls: undefined,
+    confirmsChanges: undefined,
+    checkpoint: undefined,
     _unknownFields: {},
   };
 }
@@ -1257,6 +1391,12 @@ export const ProxyHello: MessageFns<ProxyHello> = {
     }
     if (message.answersApiCalls !== undefined) {
       writer.uint32(128).bool(message.answersApiCalls);
+    }
+    if (message.confirmsChanges !== undefined) {
+      writer.uint32(136).bool(message.confirmsChanges);
+    }
+    if (message.checkpoint !== undefined) {
+      writer.uint32(146).string(message.checkpoint);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1386,6 +1526,22 @@ export const ProxyHello: MessageFns<ProxyHello> = {
             message.answersApiCalls = reader.bool();
             continue;
           }
+          case 17: {
+            if (tag !== 136) {
+              break;
+            }
+
+            message.confirmsChanges = reader.bool();
+            continue;
+          }
+          case 18: {
+            if (tag !== 146) {
+              break;
+            }
+
+            message.checkpoint = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1430,6 +1586,8 @@ export const ProxyHello: MessageFns<ProxyHello> = {
     message.zone = object.zone ?? undefined;
     message.locatesSites = object.locatesSites ?? undefined;
     message.answersApiCalls = object.answersApiCalls ?? undefined;
+    message.confirmsChanges = object.confirmsChanges ?? undefined;
+    message.checkpoint = object.checkpoint ?? undefined;
     return message;
   },
 };
@@ -3243,6 +3401,7 @@ function createBaseSecurity(): Security {
     distrustedRoots: undefined,
     approvedRequests: [],
     acmeKeyAuthorizations: [],
+    checkpoint: undefined,
     _unknownFields: {},
   };
 }
@@ -3317,6 +3476,9 @@ export const Security: MessageFns<Security> = {
     }
     for (const v of message.acmeKeyAuthorizations) {
       writer.uint32(410).string(v!);
+    }
+    if (message.checkpoint !== undefined) {
+      writer.uint32(418).string(message.checkpoint);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3502,6 +3664,14 @@ export const Security: MessageFns<Security> = {
             message.acmeKeyAuthorizations.push(reader.string());
             continue;
           }
+          case 52: {
+            if (tag !== 418) {
+              break;
+            }
+
+            message.checkpoint = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3555,6 +3725,7 @@ export const Security: MessageFns<Security> = {
     message.distrustedRoots = object.distrustedRoots ?? undefined;
     message.approvedRequests = object.approvedRequests?.map((e) => ApprovedRequest.fromPartial(e)) || [];
     message.acmeKeyAuthorizations = object.acmeKeyAuthorizations?.map((e) => e) || [];
+    message.checkpoint = object.checkpoint ?? undefined;
     return message;
   },
 };
@@ -3679,7 +3850,15 @@ export const ApprovedRequest: MessageFns<ApprovedRequest> = {
 };
 
 function createBaseLabelUpdate(): LabelUpdate {
-  return { revision: 0n, sites: [], replace: false, more: false, unreadable: false, _unknownFields: {} };
+  return {
+    revision: 0n,
+    sites: [],
+    replace: false,
+    more: false,
+    unreadable: false,
+    checkpoint: undefined,
+    _unknownFields: {},
+  };
 }
 
 export const LabelUpdate: MessageFns<LabelUpdate> = {
@@ -3701,6 +3880,9 @@ export const LabelUpdate: MessageFns<LabelUpdate> = {
     }
     if (message.unreadable !== false) {
       writer.uint32(40).bool(message.unreadable);
+    }
+    if (message.checkpoint !== undefined) {
+      writer.uint32(50).string(message.checkpoint);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3766,6 +3948,14 @@ export const LabelUpdate: MessageFns<LabelUpdate> = {
             message.unreadable = reader.bool();
             continue;
           }
+          case 6: {
+            if (tag !== 50) {
+              break;
+            }
+
+            message.checkpoint = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3796,6 +3986,7 @@ export const LabelUpdate: MessageFns<LabelUpdate> = {
     message.replace = object.replace ?? false;
     message.more = object.more ?? false;
     message.unreadable = object.unreadable ?? false;
+    message.checkpoint = object.checkpoint ?? undefined;
     return message;
   },
 };

@@ -1,0 +1,70 @@
+/** Accepting a rollback is a restore whose backup is the rolled-back store itself. */
+import { mkdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { errorMessage } from '@xylem/base';
+import { openEmbeddedStore, openEtcdStore, readSnapshot } from '@xylem/store';
+import type { RecordStore } from '@xylem/store';
+import { getRegistryDataDir } from '../config.ts';
+import type { RegistrySettings } from '../config.ts';
+import { ROLLBACK_KEY, findLastWrite, findRollback } from '../store/checkpoints.ts';
+import { loadEtcdOptions } from '../store/open-store.ts';
+import { BackupError, encodeBackup } from './archive.ts';
+import type { Backup } from './archive.ts';
+import { backupFileName, writeBackupFile } from './file.ts';
+import { buildBackup } from './take.ts';
+
+export interface RollbackOptions {
+  /** Proceed although no registry has recorded a rollback. */
+  readonly force: boolean;
+  /** When the restored snapshot was taken, if the administrator has said so. */
+  readonly snapshotAtMs: number | undefined;
+}
+
+/** Reads a store that no registry is using, as a backup that has a rollback record. Rejects with a BackupError. */
+export async function readRolledBackStore(
+  settings: RegistrySettings,
+  { force, snapshotAtMs }: RollbackOptions,
+): Promise<Backup> {
+  const backup = await readStore(settings);
+  const recorded = findRollback(backup.records);
+  if (recorded === undefined && !force && snapshotAtMs === undefined)
+    throw new BackupError(
+      'no registry has recorded a rollback in this store; if you restored it from a snapshot and have started no registry since, ' +
+        'add --force; otherwise give the time of the snapshot with --snapshot-time',
+    );
+  const sinceMs = snapshotAtMs ?? (recorded === undefined ? findLastWrite(backup.records) : recorded.sinceMs);
+  if (sinceMs === undefined)
+    throw new BackupError(
+      'the snapshot is from a release that did not record the time of its writes; give its time with --snapshot-time',
+    );
+  const value = JSON.stringify({ isFromRootProxy: false, stopsServing: false, ...recorded, sinceMs });
+  const records = [...backup.records.filter(({ key }) => key !== ROLLBACK_KEY), { key: ROLLBACK_KEY, value }];
+  return { ...backup, records, createdAtMs: sinceMs };
+}
+
+/** Writes the file from which the restore can be repeated, and returns its path. */
+export async function saveRolledBackStore(settings: RegistrySettings, backup: Backup): Promise<string> {
+  const directory = getRegistryDataDir(settings);
+  const path = join(directory, `rolled-back-${backupFileName(settings.id, backup.createdAtMs, false)}`);
+  mkdirSync(directory, { recursive: true, mode: 0o700 });
+  await writeBackupFile(path, await encodeBackup(backup));
+  return path;
+}
+
+async function readStore(settings: RegistrySettings): Promise<Backup> {
+  const { store: config } = settings;
+  let store: RecordStore | undefined;
+  try {
+    store = config.kind === 'embedded' ? openEmbeddedStore(config) : openEtcdStore(await loadEtcdOptions(config));
+    return buildBackup(settings, await readSnapshot(store), store.name);
+  } catch (error) {
+    const saved = join(getRegistryDataDir(settings), 'rolled-back-*.backup');
+    const remedy =
+      config.kind === 'embedded'
+        ? 'xylem server or the registry must be stopped'
+        : `if --accept-rollback was interrupted, replace that option with --force and the newest ${saved}`;
+    throw new BackupError(`${errorMessage(error)}; ${remedy}`, { cause: error });
+  } finally {
+    store?.close();
+  }
+}

@@ -1,0 +1,231 @@
+/**
+ * Tracks which root proxies enforce the stored changes.
+ *
+ * A registry asks the root proxies of its own sessions directly. To reach the others, it writes the request key; every
+ * registry then asks its root proxies and stores their answers. Those records also outlast a root proxy's membership,
+ * because one that is cut off from the registries keeps serving users with the policy that it has.
+ */
+import { randomUUID } from 'node:crypto';
+import { EventEmitter, once } from 'node:events';
+import { parseJson } from '@xylem/base';
+import type { RegistryRunner } from '@xylem/discovery';
+import { AUTHORITY_PREFIX, decodeRevocation, revocationKey } from '@xylem/pki';
+import { METRIC } from '@xylem/service';
+import type { Metrics } from '@xylem/service';
+import type { access } from '@xylem/wire/access';
+import * as z from 'zod';
+import type { RegistryStore } from '../store/registry-store.ts';
+import { planDeletion } from '../store/transaction.ts';
+
+export interface ChangeConfirmationsDeps {
+  readonly store: RegistryStore;
+  readonly replica: Pick<RegistryRunner, 'members' | 'rollbackError'>;
+  readonly metrics: Metrics;
+  /** Sends what root proxies have yet to receive, and returns the revision of the last change that concerns them. */
+  readonly flush: () => bigint;
+}
+
+/** A root proxy's session with this registry. */
+export interface ConfirmingSession {
+  readonly proxy: string;
+  /** Sends a `confirm` message. Undefined if the root proxy's release does not answer it. */
+  readonly ask: ((revision: bigint) => void) | undefined;
+}
+
+const RECORDS_PREFIX = `${AUTHORITY_PREFIX}confirmations/`;
+const REQUEST_KEY = `${AUTHORITY_PREFIX}confirmation-request`;
+const CONFIRMATION_DEADLINE_MS = 2_000;
+const CHECK_INTERVAL_MS = 10_000;
+/** By then a root proxy without a registry has stopped accepting connections, and its default certificate has expired. */
+const FORGET_AFTER_MS = 3_600_000;
+const REFRESH_MS = 600_000;
+
+const CAUSES = {
+  silent: 'has not answered',
+  lost: 'has no connection to a registry',
+  older: 'it or its registry is too old to confirm changes',
+} as const;
+
+type Laggard = { readonly proxy: string; readonly cause: keyof typeof CAUSES };
+
+/** `revision` is absent if the root proxy cannot confirm. */
+const record = z.object({ proxy: z.string(), atMs: z.int(), revision: z.string().regex(/^\d+$/).optional() });
+
+export class ChangeConfirmations {
+  readonly #deps: ChangeConfirmationsDeps;
+  /** `saveFrom` is set while an answer from that revision on must be stored. */
+  readonly #sessions = new Map<ConfirmingSession, { asked: bigint; saveFrom?: bigint | undefined }>();
+  /** The highest revision that each root proxy has confirmed to this registry. */
+  readonly #confirmed = new Map<string, bigint>();
+  readonly #progress = new EventEmitter().setMaxListeners(0);
+  readonly #timer = setInterval(() => void this.#check(), CHECK_INTERVAL_MS).unref();
+  #requested = 0n;
+  #overdue: { readonly revision: bigint; readonly proxies: readonly string[] } = { revision: 0n, proxies: [] };
+
+  constructor(deps: ChangeConfirmationsDeps) {
+    this.#deps = deps;
+    deps.store.mirror.onKeysChanged((keys) =>
+      // The mirror's other listeners run first, and send the changes.
+      queueMicrotask(() => {
+        if (keys?.includes(REQUEST_KEY) ?? true) this.#askAndSave([...this.#sessions.keys()]);
+        this.#progress.emit('progress');
+      }),
+    );
+    deps.metrics.observe(METRIC.changeUnconfirmed, () =>
+      this.#listOverdue().map(({ proxy }) => ({ labels: { proxy }, value: 1 })),
+    );
+  }
+
+  attach(session: ConfirmingSession): void {
+    this.#sessions.set(session, { asked: 0n });
+    this.#askAndSave([session]);
+  }
+
+  /** @param hasLeft Whether the root proxy has shut down, and so has nothing left to enforce. */
+  detach(session: ConfirmingSession, hasLeft: boolean): void {
+    if (this.#sessions.delete(session) && hasLeft) this.#forget(session.proxy);
+  }
+
+  answered(session: ConfirmingSession, revision: bigint): void {
+    const state = this.#sessions.get(session);
+    if (state === undefined || revision > state.asked) return;
+    this.#confirmed.set(session.proxy, revision);
+    this.#progress.emit('progress');
+    if (state.saveFrom === undefined || revision < state.saveFrom) return;
+    state.saveFrom = undefined;
+    this.#save(session.proxy, revision);
+  }
+
+  /** Waits until every root proxy enforces what this registry has stored, or describes those that may not. */
+  async wait(): Promise<access.UnconfirmedChange | undefined> {
+    const laggards = await this.#collect();
+    if (laggards.length === 0) return undefined;
+    const warning = `the change is stored, but these root proxies may not enforce it yet: ${describe(laggards)}; see: xylem doctor`;
+    return { rootProxies: laggards.map(({ proxy }) => proxy), warning };
+  }
+
+  problems(): access.HealthProblem[] {
+    return this.#listOverdue().map(({ proxy, cause }) => ({
+      component: 'confirmation',
+      detail:
+        `root proxy ${proxy} ${CAUSES[cause]}, so it may still allow access that was withdrawn; ` +
+        `restart or reconnect it, or if it is gone for good, run: xylem identities revoke proxy/${proxy}`,
+    }));
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
+    this.#sessions.clear();
+  }
+
+  async #collect(): Promise<readonly Laggard[]> {
+    if (this.#listLaggards(undefined).length === 0) return [];
+    const { store, flush } = this.#deps;
+    const deadline = AbortSignal.timeout(CONFIRMATION_DEADLINE_MS);
+    if (!(await this.#until(store.mirror.trackOwnWrites(), deadline))) return this.#listLaggards(undefined);
+    const revision = flush();
+    for (const [session, { asked }] of this.#sessions) if (asked < revision) this.#ask(session);
+    const listAwaited = (): readonly Laggard[] =>
+      this.#listLaggards(revision).filter(({ cause }) => cause === 'silent');
+    if (this.#requested < revision && listAwaited().some(({ proxy }) => this.#findSession(proxy) === undefined)) {
+      this.#requested = revision;
+      this.#put(REQUEST_KEY, randomUUID());
+    }
+    await this.#until(() => listAwaited().length === 0, deadline);
+    const laggards = this.#listLaggards(revision);
+    if (revision >= this.#overdue.revision) this.#overdue = { revision, proxies: laggards.map(({ proxy }) => proxy) };
+    return laggards;
+  }
+
+  async #until(holds: () => boolean, signal: AbortSignal): Promise<boolean> {
+    while (!holds() && !signal.aborted) await once(this.#progress, 'progress', { signal }).catch(() => undefined);
+    return holds();
+  }
+
+  /** Returns the root proxies that have not confirmed the revision, or all of them if it is undefined. */
+  #listLaggards(revision: bigint | undefined): readonly Laggard[] {
+    const records = this.#readRecords();
+    const members = new Set<string>(this.#deps.replica.members().map((member) => member.record.id));
+    return [...new Set([...members, ...records.keys()])].sort().flatMap((proxy): Laggard | [] => {
+      const [stored, session] = [records.get(proxy), this.#findSession(proxy)];
+      const confirmed = [this.#confirmed.get(proxy) ?? 0n, BigInt(stored?.revision ?? 0)];
+      if (revision !== undefined && confirmed.some((each) => each >= revision)) return [];
+      if (session === undefined && stored !== undefined && this.#isRevoked(stored)) return [];
+      if (!members.has(proxy)) return { proxy, cause: 'lost' };
+      return {
+        proxy,
+        cause: (session === undefined ? stored?.revision : session.ask) === undefined ? 'older' : 'silent',
+      };
+    });
+  }
+
+  #listOverdue(): readonly Laggard[] {
+    const { revision, proxies } = this.#overdue;
+    return this.#listLaggards(revision).filter(({ proxy, cause }) => proxies.includes(proxy) && cause !== 'older');
+  }
+
+  #isRevoked({ proxy, atMs }: z.output<typeof record>): boolean {
+    const text = this.#deps.store.mirror.get(revocationKey(`proxy/${proxy}`));
+    return (decodeRevocation(text ?? '')?.beforeMs ?? 0) >= atMs;
+  }
+
+  #findSession(name: string): ConfirmingSession | undefined {
+    return [...this.#sessions.keys()].findLast(({ proxy }) => proxy === name);
+  }
+
+  #readRecords(): ReadonlyMap<string, z.output<typeof record>> {
+    const texts = this.#deps.store.mirror.under(RECORDS_PREFIX);
+    const records = texts.flatMap((text) => record.safeParse(parseJson(text)).data ?? []);
+    return new Map(records.map((each) => [each.proxy, each]));
+  }
+
+  /** Covers the changes that no command waits for, such as those of SCIM, and repeats the writes that have failed. */
+  async #check(): Promise<void> {
+    const { replica, store } = this.#deps;
+    if (replica.rollbackError !== '' || store.mirror.behindMs > 0) return;
+    const records = this.#readRecords();
+    const ageOf = (proxy: string): number => Date.now() - (records.get(proxy)?.atMs ?? 0);
+    for (const proxy of records.keys())
+      if (ageOf(proxy) > FORGET_AFTER_MS && this.#findSession(proxy) === undefined) this.#forget(proxy);
+    this.#askAndSave([...this.#sessions.keys()].filter(({ proxy }) => ageOf(proxy) > REFRESH_MS));
+    this.#requested = 0n;
+    await this.#collect();
+  }
+
+  #askAndSave(sessions: readonly ConfirmingSession[]): void {
+    const { store, flush } = this.#deps;
+    if (sessions.length === 0 || store.mirror.revision === 0n) return;
+    flush();
+    for (const session of sessions) {
+      this.#sessions.set(session, { asked: 0n, saveFrom: store.mirror.revision });
+      this.#ask(session);
+      if (session.ask === undefined) this.#save(session.proxy, undefined);
+    }
+  }
+
+  /** Call `flush` first. */
+  #ask(session: ConfirmingSession): void {
+    const asked = this.#deps.store.mirror.revision;
+    this.#sessions.set(session, { ...this.#sessions.get(session), asked });
+    session.ask?.(asked);
+  }
+
+  #save(proxy: string, revision: bigint | undefined): void {
+    this.#put(RECORDS_PREFIX + proxy, JSON.stringify({ proxy, atMs: Date.now(), revision: revision?.toString() }));
+  }
+
+  #put(key: string, value: string): void {
+    void this.#deps.store
+      .commit({ compares: [], steps: [{ type: 'put', key, value, lease: 0n }] })
+      .catch(() => undefined);
+  }
+
+  #forget(proxy: string): void {
+    this.#confirmed.delete(proxy);
+    void this.#deps.store.commit(planDeletion(RECORDS_PREFIX + proxy)).catch(() => undefined);
+  }
+}
+
+function describe(laggards: readonly Laggard[]): string {
+  return laggards.map(({ proxy, cause }) => `${proxy} (${CAUSES[cause]})`).join(', ');
+}

@@ -1,0 +1,54 @@
+import assert from 'node:assert/strict';
+import { cpSync } from 'node:fs';
+import { test } from 'node:test';
+import { eventually } from '@xylem/testkit/eventually';
+import { AdminService, admin } from '@xylem/wire/admin';
+import { KEPT_STAMPS, STAMPS_PREFIX, isLost } from '../store/checkpoints.ts';
+import { openRegistryStore } from '../store/registry-store.ts';
+import { adminChannel } from '../testing/enrolment.ts';
+import { STORES, createTempDir, startRegistryWithCa } from '../testing/world.ts';
+import { RollbackDetector } from './rollback-detector.ts';
+
+test('an old copy of the embedded store keeps serving, with an alarm that outlasts restarts', async (t) => {
+  const [dataDir, current, copy] = [await createTempDir(t), await createTempDir(t), await createTempDir(t)];
+  const addUser = async (storeDir: string, name: string) => {
+    const registry = await startRegistryWithCa(t, 'r1', { kind: 'embedded', dataDir: storeDir }, { dataDir });
+    const channel = adminChannel(t, registry, dataDir);
+    await channel.unary(AdminService.putUser, admin.PutUserRequest.fromPartial({ name }), 20_000);
+    const { problems } = await channel.unary(AdminService.getHealth, {}, 20_000);
+    await registry.kill();
+    return problems.filter(({ component }) => component === 'rollback').map(({ detail }) => detail);
+  };
+  assert.deepEqual(await addUser(current, 'ada'), []);
+  cpSync(current, copy, { recursive: true });
+  assert.deepEqual(await addUser(current, 'bob'), []);
+  const alarm = await addUser(copy, 'eve');
+  assert.match(alarm.join(), /rolled back to its state of .*may be back/);
+  assert.deepEqual(await addUser(copy, 'joe'), alarm);
+});
+
+test('a root proxy cannot invent a rollback', async (t) => {
+  const store = openRegistryStore(await STORES[0].open(t), () => undefined, 'r1');
+  t.after(() => store.close());
+  const detector = new RollbackDetector({
+    store,
+    settings: { dataDir: await createTempDir(t), store: { kind: 'embedded' } },
+    telemetry: { metrics: { observe: () => undefined }, log: { error: () => undefined } },
+    keyring: { secrets: [Buffer.alloc(32)] },
+    replica: { rollbackError: '' },
+  } as never);
+  store.mirror.start();
+  await store.commit({ compares: [], steps: [{ type: 'delete', key: `${STAMPS_PREFIX}none` }] });
+  const signed = await eventually('a checkpoint', () => detector.signCheckpoint());
+  for (const text of [signed, signed.replace('"revision":"', '"revision":"9'), '', 'a b'])
+    await detector.checkRootProxy(text);
+  assert.deepEqual(detector.problems(), []);
+});
+
+test('a stamp that was deleted for its age, or by a restore, is not a lost write', () => {
+  const seen = { registry: 'r1', atMs: 0, key: 'old', revision: '10' };
+  const newer = Array.from({ length: KEPT_STAMPS }, (_, index) => ({ key: `${index}`, modRevision: 11n }) as never);
+  assert.equal(isLost(seen, newer, 1n), false);
+  assert.equal(isLost(seen, newer.slice(1), 1n), true);
+  assert.equal(isLost(seen, [], 11n), false);
+});

@@ -1,0 +1,187 @@
+import { createHmac, timingSafeEqual } from 'node:crypto';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { ROLLBACK_REMEDY } from '@xylem/discovery';
+import type { RegistryRunner } from '@xylem/discovery';
+import { TRUST_KEY, deriveSecret } from '@xylem/pki';
+import { EVENT, METRIC } from '@xylem/service';
+import type { Telemetry } from '@xylem/service';
+import type { KeyValue } from '@xylem/store/types';
+import type { access } from '@xylem/wire/access';
+import type { Keyring } from '../ca/keyring.ts';
+import { getRegistryDataDir } from '../config.ts';
+import type { RegistrySettings } from '../config.ts';
+import {
+  KEPT_STAMPS,
+  ROLLBACK_KEY,
+  STAMPS_PREFIX,
+  decodeCheckpoint,
+  decodeRollback,
+  findLastWrite,
+  isLost,
+  toCheckpoint,
+} from '../store/checkpoints.ts';
+import type { Checkpoint, RollbackRecord } from '../store/checkpoints.ts';
+import { StoreDownError } from '../store/registry-store.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
+import { planWrite, retryOnConflict } from '../store/transaction.ts';
+
+export interface RollbackDetectorDeps {
+  readonly settings: RegistrySettings;
+  readonly telemetry: Telemetry;
+  readonly store: RegistryStore;
+  readonly keyring: Pick<Keyring, 'secrets'>;
+  readonly replica: Pick<RegistryRunner, 'feed' | 'rollbackError'>;
+}
+
+/** An etcd whose revision is this far above a lost write was restored with `--bump-revision`. */
+const MIN_BUMP = 1_000_000n;
+/** The file is overwritten in place, so that writing it needs no free space and never leaves it empty. */
+const FILE_BYTES = 512;
+
+/**
+ * Detects that the store has lost writes, from the last checkpoint in this registry's data directory and from those
+ * that root proxies present. It records the rollback in the store, for the other registries and for `xylem restore`.
+ *
+ * If revisions can repeat, root proxies and agents would ignore new changes, so the registry stops serving. Otherwise
+ * it raises an alarm, because withdrawn access may be back.
+ */
+export class RollbackDetector {
+  readonly #deps: RollbackDetectorDeps;
+  readonly #file: string;
+  #latest: Checkpoint | undefined;
+  #rollback: RollbackRecord | undefined;
+  /** Until the store has the record, `#latest` is the only evidence and must stay as it is. */
+  #isUnsaved = false;
+
+  constructor(deps: RollbackDetectorDeps) {
+    this.#deps = deps;
+    this.#file = join(getRegistryDataDir(deps.settings), 'store-checkpoint');
+    try {
+      this.#latest = decodeCheckpoint(readFileSync(this.#file, 'utf8'));
+    } catch {
+      // A new registry has no checkpoint.
+    }
+    deps.store.mirror.onKeysChanged((keys) => this.#changed(keys));
+    deps.telemetry.metrics.observe(METRIC.storeRolledBack, () => this.problems().length);
+  }
+
+  /** Why this registry refuses requests, with the remedy, or undefined if it serves them. */
+  get refusal(): string | undefined {
+    return this.#deps.replica.rollbackError || undefined;
+  }
+
+  problems(): access.HealthProblem[] {
+    const detail = this.refusal ?? (this.#rollback && describeRollback(this.#rollback));
+    return detail === undefined ? [] : [{ component: 'rollback', detail }];
+  }
+
+  /** Returns the latest checkpoint for root proxies. It is authenticated, or a root proxy could stop the registries. */
+  signCheckpoint(): string | undefined {
+    const text = this.#latest && JSON.stringify(this.#latest);
+    return text && `${authenticate(this.#deps.keyring.secrets[0], text).toString('base64url')} ${text}`;
+  }
+
+  /** Compares a root proxy's checkpoint with the store. Rejects with a StoreDownError. */
+  async checkRootProxy(signed: string): Promise<void> {
+    const { keyring, store } = this.#deps;
+    const [code = '', text = ''] = signed.split(' ', 2);
+    const given = Buffer.from(code, 'base64url');
+    const isAuthentic = keyring.secrets
+      .map((secret) => authenticate(secret, text))
+      .some((expected) => expected.length === given.length && timingSafeEqual(expected, given));
+    const seen = isAuthentic ? decodeCheckpoint(text) : undefined;
+    if (seen === undefined || this.refusal !== undefined) return;
+    if (store.mirror.revision === 0n) throw new StoreDownError('its records have not been loaded yet');
+    if (!isLost(seen, this.#listStamps([seen.key]), this.#epoch)) return;
+    // The mirror may lag behind the registry that the root proxy comes from.
+    const stamps: KeyValue[] = [];
+    for await (const stamp of store.scan(STAMPS_PREFIX, '')) stamps.push(stamp);
+    if (isLost(seen, stamps, this.#epoch)) this.#detected(seen, stamps, true);
+  }
+
+  /** A restore or a migration creates every record again, at a revision above all earlier ones. */
+  get #epoch(): bigint {
+    return this.#deps.store.mirror.entry(TRUST_KEY)?.createRevision ?? 0n;
+  }
+
+  /** Returns the stamps among the keys, newest first. */
+  #listStamps(keys: Iterable<string>): readonly KeyValue[] {
+    return [...keys]
+      .flatMap((key) => (key.startsWith(STAMPS_PREFIX) ? (this.#deps.store.mirror.entry(key) ?? []) : []))
+      .sort((a, b) => Number(b.modRevision - a.modRevision));
+  }
+
+  #changed(keys: readonly string[] | undefined): void {
+    const { mirror } = this.#deps.store;
+    // `xylem restore` may be rewriting the store, and this registry must be restarted afterwards.
+    if (this.#rollback?.stopsServing === true) return;
+    const stored = (keys?.includes(ROLLBACK_KEY) ?? true) ? decodeRollback(mirror.get(ROLLBACK_KEY) ?? '') : undefined;
+    if (stored !== undefined) this.#adopt(stored);
+    const stamps = this.#listStamps(keys ?? mirror.keys());
+    if (keys === undefined && this.#latest !== undefined && isLost(this.#latest, stamps, this.#epoch))
+      this.#detected(this.#latest, stamps, false);
+    if (this.#isUnsaved || this.refusal !== undefined) return;
+    if (keys === undefined) this.#deleteStamps(stamps.slice(KEPT_STAMPS).slice(-KEPT_STAMPS));
+    if (stamps[0] !== undefined) this.#remember(toCheckpoint(stamps[0]));
+  }
+
+  #remember(latest: Checkpoint | undefined): void {
+    if (latest === undefined) return;
+    this.#latest = latest;
+    const flag = existsSync(this.#file) ? 'r+' : 'w';
+    try {
+      writeFileSync(this.#file, JSON.stringify(latest).padEnd(FILE_BYTES), { flag, mode: 0o600 });
+    } catch {
+      // An older checkpoint stays valid, and the root proxies have theirs.
+    }
+  }
+
+  #deleteStamps(stamps: readonly KeyValue[]): void {
+    if (stamps.length === 0) return;
+    const steps = stamps.map(({ key }) => ({ type: 'delete', key }) as const);
+    // The next start tries again.
+    void this.#deps.store.commit({ compares: stamps, steps }).catch(() => undefined);
+  }
+
+  #detected(lost: Checkpoint, stamps: readonly KeyValue[], isFromRootProxy: boolean): void {
+    const { settings, store } = this.#deps;
+    // The embedded store raises its revision at every start.
+    const repeatsRevisions = settings.store.kind === 'etcd' && store.mirror.revision < BigInt(lost.revision) + MIN_BUMP;
+    const stopsServing = repeatsRevisions || settings.stopAfterRollback === true;
+    const rollback = { sinceMs: findLastWrite(stamps, lost.atMs), lost, isFromRootProxy, stopsServing };
+    this.#isUnsaved = true;
+    this.#adopt(rollback);
+    // After a failure, the next start detects the rollback again.
+    void this.#save(rollback).catch(() => undefined);
+  }
+
+  /** An earlier record keeps its time, because its withdrawals have not been replayed either. */
+  async #save(rollback: RollbackRecord): Promise<void> {
+    const { store } = this.#deps;
+    await retryOnConflict(async () => {
+      const read = await store.read(ROLLBACK_KEY, decodeRollback);
+      const stopsServing = rollback.stopsServing || read.record?.stopsServing === true;
+      return (await store.commit(planWrite(read, { ...(read.record ?? rollback), stopsServing }))) || undefined;
+    });
+    this.#isUnsaved = false;
+  }
+
+  #adopt(rollback: RollbackRecord): void {
+    const { replica, telemetry } = this.#deps;
+    const detail = describeRollback(rollback);
+    if (rollback.stopsServing) replica.feed({ type: 'storeRolledBack', detail });
+    else if (this.#rollback === undefined) telemetry.log.error(EVENT.storeWentBack, { detail });
+    if (this.#rollback === undefined || rollback.stopsServing) this.#rollback = rollback;
+  }
+}
+
+function authenticate(secret: Buffer, text: string): Buffer {
+  return createHmac('sha256', deriveSecret(secret, 'xylem-checkpoints')).update(text).digest();
+}
+
+function describeRollback({ sinceMs, stopsServing }: RollbackRecord): string {
+  const state = sinceMs === undefined ? 'an earlier state' : `its state of ${new Date(sinceMs).toISOString()}`;
+  const effect = stopsServing ? 'logins and changes are refused' : 'access that was withdrawn since then may be back';
+  return `the store was rolled back to ${state}, so ${effect}; ${ROLLBACK_REMEDY}`;
+}

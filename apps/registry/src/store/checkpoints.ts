@@ -1,0 +1,76 @@
+/**
+ * Every transaction that changes a record also writes a stamp. Whoever remembers a stamp and its revision can later
+ * tell whether the store has lost that write, even if the store's revision has since moved past it.
+ *
+ * A registry takes a new stamp key whenever it loads the store, so no write after a rollback can restore a lost stamp.
+ */
+import { parseJson } from '@xylem/base';
+import { AUTHORITY_PREFIX } from '@xylem/pki';
+import type { KeyValue } from '@xylem/store/types';
+import * as z from 'zod';
+
+export const STAMPS_PREFIX = `${AUTHORITY_PREFIX}stamps/`;
+/** Exists from the detection of a rollback until an administrator accepts it. */
+export const ROLLBACK_KEY = `${AUTHORITY_PREFIX}rollback`;
+/** Older stamps are deleted. */
+export const KEPT_STAMPS = 32;
+
+const revision = z.string().regex(/^\d+$/);
+const stamp = z.object({ registry: z.string(), atMs: z.int() });
+const checkpoint = stamp.extend({ key: z.string(), revision });
+const rollback = z.object({
+  /** The time of the last write that the store still has. Absent if an earlier release made it. */
+  sinceMs: z.int().optional(),
+  /** A write that is gone. Absent if an administrator declared the rollback. */
+  lost: checkpoint.optional(),
+  /** Only a root proxy knew of that write, so the registry's own disk may have been rolled back too. */
+  isFromRootProxy: z.boolean(),
+  stopsServing: z.boolean(),
+});
+
+/** A stamp as of one revision. */
+export type Checkpoint = z.output<typeof checkpoint>;
+export type RollbackRecord = z.output<typeof rollback>;
+
+export function decodeCheckpoint(text: string): Checkpoint | undefined {
+  return checkpoint.safeParse(parseJson(text)).data;
+}
+
+export function decodeRollback(text: string): RollbackRecord | undefined {
+  return rollback.safeParse(parseJson(text)).data;
+}
+
+export function toCheckpoint({ key, value, modRevision }: KeyValue): Checkpoint | undefined {
+  const { data } = stamp.safeParse(parseJson(value));
+  return data && { ...data, key, revision: String(modRevision) };
+}
+
+/**
+ * Reports whether a store with these stamps has lost the checkpoint's write.
+ *
+ * @param epoch The revision at which a restore or a migration last rewrote the whole store.
+ */
+export function isLost(seen: Checkpoint, stamps: readonly KeyValue[], epoch: bigint): boolean {
+  const seenAt = BigInt(seen.revision);
+  if (seenAt < epoch) return false;
+  const stored = stamps.find(({ key }) => key === seen.key);
+  if (stored !== undefined) return stored.modRevision < seenAt;
+  const wasDeleted = stamps.filter(({ modRevision }) => modRevision > seenAt).length >= KEPT_STAMPS;
+  return !wasDeleted;
+}
+
+/** Returns the time of the last write before `beforeMs`, or undefined if the records have no such stamp. */
+export function findLastWrite(
+  records: readonly Pick<KeyValue, 'key' | 'value'>[],
+  beforeMs: number = Infinity,
+): number | undefined {
+  const times = records
+    .filter(({ key }) => key.startsWith(STAMPS_PREFIX))
+    .flatMap(({ value }) => stamp.safeParse(parseJson(value)).data?.atMs ?? [])
+    .filter((atMs) => atMs < beforeMs);
+  return times.length === 0 ? undefined : Math.max(...times);
+}
+
+export function findRollback(records: readonly Pick<KeyValue, 'key' | 'value'>[]): RollbackRecord | undefined {
+  return decodeRollback(records.find(({ key }) => key === ROLLBACK_KEY)?.value ?? '');
+}

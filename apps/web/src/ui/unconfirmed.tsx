@@ -1,0 +1,18 @@
+import { showDialog } from './show-dialog.tsx';
+
+let isShown = false;
+
+/** Warns that root proxies have not confirmed a change. A bulk change shows one dialog. */
+export async function showUnconfirmedChange(warning: string): Promise<void> {
+  if (isShown) return;
+  isShown = true;
+  await showDialog<void>('Not confirmed everywhere', (done) => (
+    <>
+      <p role="alert">{`${warning.charAt(0).toUpperCase()}${warning.slice(1)}`}</p>
+      <button type="button" onClick={() => done()}>
+        OK
+      </button>
+    </>
+  ));
+  isShown = false;
+}

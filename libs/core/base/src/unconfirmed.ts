@@ -1,0 +1,14 @@
+let listener: ((warning: string) => void) | undefined;
+
+/** Sets how this program tells its user that root proxies have not confirmed a change. */
+export function onUnconfirmedChange(show: (warning: string) => void): void {
+  listener = show;
+}
+
+/** Passes on the warning in a registry's response, if it has one, and returns the response. */
+export function reportUnconfirmedChange<Response>(response: Response): Response {
+  const warning = (response as { readonly unconfirmed?: { readonly warning?: unknown } } | undefined)?.unconfirmed
+    ?.warning;
+  if (typeof warning === 'string') listener?.(warning);
+  return response;
+}
