@@ -14,6 +14,7 @@ import {
 } from '../scim/records.ts';
 import { RecordError } from '../store/registry-store.ts';
 import type { RecordDecoder } from '../store/registry-store.ts';
+import { KEYED_HOSTS_PREFIX, decodeKeyedHosts, listKeyedHosts } from '../users/keyed-hosts.ts';
 import { decodeUser, extractSshKey } from '../users/user-record.ts';
 import type { UserRecord } from '../users/user-record.ts';
 import { decodeUserState, userStateKey } from '../users/user-state-record.ts';
@@ -43,6 +44,8 @@ export interface Deployment {
   readonly users: ReadonlyMap<string, UserRecord>;
   /** The user names of the people whom SCIM has deactivated or deleted, whether or not such users exist. */
   readonly inactiveNames: ReadonlySet<string>;
+  /** The hosts that needed a key when they were last published. */
+  readonly keyedHosts: ReadonlySet<string>;
   /** The owner records of resources that another command has removed. */
   readonly orphans: readonly OwnerRecord[];
   /** A digest of the resources and their owners. Logins and passwords do not change it. */
@@ -68,8 +71,12 @@ export async function readDeployment(snapshot: StoreSnapshot): Promise<Deploymen
   for (const { yaml } of list(POLICY_KEY, decodePolicyRecord)) add({ kind: 'Policy', name: 'policy', text: yaml });
   const users = new Map<string, UserRecord>();
   const publications = [];
+  const keyedHosts = new Set(list(KEYED_HOSTS_PREFIX, decodeKeyedHosts).flat());
   for (const [key, text] of snapshot.entries(USERS_PREFIX)) {
-    const { record = failAt(key), state } = viewStoredUser(snapshot, decodeUser(text));
+    const stored = decodeUser(text);
+    // A revocation hides publications that are still stored.
+    for (const host of listKeyedHosts(stored)) keyedHosts.add(host);
+    const { record = failAt(key), state } = viewStoredUser(snapshot, stored);
     users.set(record.name, record);
     add(describeUser(record), state?.id, isImplicitUser(record));
     if (!record.disabled) publications.push(...record.published.map((one) => ({ ...one, record, id: state?.id })));
@@ -89,7 +96,7 @@ export async function readDeployment(snapshot: StoreSnapshot): Promise<Deploymen
     list(SCIM_USERS_PREFIX, decodeScimUser),
     list(SCIM_DELETED_USERS_PREFIX, decodeDeletedUser),
   );
-  return { resources: sorted, users, inactiveNames, orphans, revision: computeRevision(sorted) };
+  return { resources: sorted, users, inactiveNames, keyedHosts, orphans, revision: computeRevision(sorted) };
 }
 
 /**

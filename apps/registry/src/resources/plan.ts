@@ -216,11 +216,11 @@ class Planner {
   #keepExistingKeys(wanted: PublicationResource, before: Resource | undefined): PublicationResource {
     const { name, user, to } = wanted;
     const earlier = before?.kind === 'Publication' ? before : undefined;
-    const names = wanted.keys ?? earlier?.keys;
+    const names = wanted.keys ?? (earlier === undefined && this.#deployment.keyedHosts.has(name) ? [] : earlier?.keys);
     if (names === undefined) return wanted;
     if (wanted.keys === undefined)
       this.warnings.push(
-        `${name} needs a key, but these files would recreate it without; add keys: [${names.join(', ')}]`,
+        `${name} still needs a key, although these files list none; add keys: [${names.join(', ')}], or to open it to anyone, run as ${user}: xylem publish rm ${name}; xylem publish ${name}:${to}`,
       );
     const keys =
       (earlier?.user === user && earlier.to === to && earlier.keys?.filter((key) => names.includes(key))) || [];

@@ -4,6 +4,7 @@ import { PUBLICATION_KEY_PREFIX, hashPublicationKey } from '@xylem/api';
 import type { NewPublicationKey } from '@xylem/api';
 import { formatTarget, isName, parsePort } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
+import * as z from 'zod';
 import { MAX_PUBLISHED } from './user-record.ts';
 import type { PublicationRecord } from './user-record.ts';
 
@@ -77,17 +78,21 @@ function addKeys(earlier: PublicationRecord, { at, keys, ...target }: Publicatio
   );
 }
 
-/** Returns the details of an audit event. `keysOnly` tells a restore that the publication itself stays. */
+/** The `change` of the event `user.published`. */
+export const keyChange = z.object({ revokedKeys: z.array(z.string()) });
+
+/** Describes a change for the audit log. `keysOnly` tells a restore that the publication itself stays. */
 export function describeKeyChange(
   before: PublicationRecord | undefined,
   after: PublicationRecord | undefined,
-): Readonly<Record<string, string | boolean>> {
-  const subtract = (all: readonly PublicationKey[] = [], some: readonly PublicationKey[] = []): string =>
-    all.flatMap(({ name, hash }) => (some.some((key) => key.hash === hash) ? [] : name)).join(' ');
+): { readonly details: Readonly<Record<string, string | boolean>>; readonly change: z.output<typeof keyChange> } {
+  const subtract = (all: readonly PublicationKey[] = [], some: readonly PublicationKey[] = []): string[] =>
+    all.flatMap(({ name, hash }) => (some.some((key) => key.hash === hash) ? [] : name));
+  const revokedKeys = subtract(before?.keys, after?.keys);
   const details = {
-    addedKeys: subtract(after?.keys, before?.keys),
-    revokedKeys: subtract(before?.keys, after?.keys),
+    addedKeys: subtract(after?.keys, before?.keys).join(' '),
+    revokedKeys: revokedKeys.join(' '),
     keysOnly: before?.keys !== undefined && before.sinceMs === after?.sinceMs,
   };
-  return Object.fromEntries(Object.entries(details).filter(([, value]) => value));
+  return { details: Object.fromEntries(Object.entries(details).filter(([, value]) => value)), change: { revokedKeys } };
 }

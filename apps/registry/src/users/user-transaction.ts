@@ -12,6 +12,7 @@ import {
 import type { TransactionPlan, TransactionStep } from '@xylem/pki';
 import { decodeFactors, factorKey, pendingPasskeyKey } from '../mfa/factor-record.ts';
 import type { FactorRecord } from '../mfa/factor-record.ts';
+import { decodeKeyedHosts, keyedHostsKey, planKeyedHosts } from './keyed-hosts.ts';
 import { sshKeyLoginKey } from './last-login.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { decodeUser, encodeUser } from './user-record.ts';
@@ -60,6 +61,8 @@ export async function beginUserTransaction(
     store.read(revocationKey(identity), decodeRevocation),
   ]);
   const stored = { user: reads[0].record, state: reads[1].record, revocation: reads[2].record };
+  // It changes only together with the user's record, so that record's comparison covers it.
+  const keyed = await store.read(keyedHostsKey(name), decodeKeyedHosts);
   const before = viewUser(stored, now());
   const plan: UserTransaction['plan'] = (record, request) => {
     const nowMs = now();
@@ -73,6 +76,7 @@ export async function beginUserTransaction(
     const leftovers = listLeftovers(name, stored, after, decodeFactors(store.mirror.get(factorKey(name)) ?? ''));
     const steps = [
       ...planRecords(name, stored, after),
+      ...planKeyedHosts(keyed.key, keyed.record ?? [], stored.user, after.record),
       ...leftovers.map((key) => ({ type: 'delete', key }) as const),
       ...(revocation ? [putRevocation(revocation, nowMs)] : []),
     ];

@@ -278,8 +278,9 @@ export class UserStore {
       const record = requireValidUser(read, issuedAtMs);
       const published = change(record.published);
       const [before, after] = [record.published, published].map((all) => all.find(({ at }) => at === subject));
-      const details = { published: published.map(({ at }) => at).join(' '), ...describeKeyChange(before, after) };
-      const entry = { kind: 'user.published', actor, subject, details } as const;
+      const keys = describeKeyChange(before, after);
+      const details = { published: published.map(({ at }) => at).join(' '), ...keys.details };
+      const entry = { kind: 'user.published', actor, subject, details, change: keys.change } as const;
       return { record: { ...record, published }, steps: [], entry };
     });
   }

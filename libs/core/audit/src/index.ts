@@ -21,3 +21,4 @@ export { verifyAudit } from './verify.ts';
 export type { AuditReport } from './verify.ts';
 export { chainLine } from './chain.ts';
 export { MAX_LABELS_CHARACTERS } from './line.ts';
+export { isTruncatedText } from './line.ts';

@@ -55,6 +55,11 @@ export function truncateText(text: string): string {
   return text.length > MAX_TEXT_CHARACTERS ? `${text.slice(0, MAX_TEXT_CHARACTERS)}...` : text;
 }
 
+/** Whether `truncateText` has shortened a value. */
+export function isTruncatedText(text: string): boolean {
+  return text.length === MAX_TEXT_CHARACTERS + '...'.length && text.endsWith('...');
+}
+
 /** Serializes to JSON in printable ASCII, so that untrusted names cannot inject terminal escape sequences. */
 function asciiJson(value: unknown): string {
   return JSON.stringify(value).replace(

@@ -8,7 +8,6 @@ import {
   markCompromised,
   retireRoot,
 } from '../../ca/retired-roots.ts';
-import { readInteger, readText } from './events.ts';
 import type { ReplayEvent } from './events.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';
@@ -23,7 +22,7 @@ export function replayDeployment(store: RestoredStore, events: readonly Deployme
       case 'app.pinned':
         if (store.includes(event)) break;
         store.undecided.push({
-          text: `the app ${event.subject} will trust the next certificate that it sees; give it "pin: ${readText(event, 'fingerprint')}" in the policy`,
+          text: `the app ${event.subject} will trust the next certificate that it sees; give it "pin: ${event.values.fingerprint}" in the policy`,
           command: xylem('policy', 'set', 'FILE'),
         });
         break;
@@ -31,7 +30,7 @@ export function replayDeployment(store: RestoredStore, events: readonly Deployme
         replayDistrust(store, event, restored);
         break;
       case 'authority.rotated': {
-        const isReached = (readInteger(event, 'generation') ?? 0) <= restored.generation;
+        const isReached = (event.values.generation ?? 0) <= restored.generation;
         if (isReached && (restored !== trust || store.includes(event))) break;
         store.undecided.push({
           text: `the CA rotation went from ${event.subject} at ${event.time}, and the backup has the old CA; restore a newer backup, or rotate again`,

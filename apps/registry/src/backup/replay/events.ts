@@ -7,6 +7,8 @@ import * as z from 'zod';
 import { findRollback } from '../../store/checkpoints.ts';
 import type { RollbackRecord } from '../../store/checkpoints.ts';
 import type { Backup } from '../archive.ts';
+import { toLoggedChange } from './logged-change.ts';
+import type { LoggedChange } from './logged-change.ts';
 
 /**
  * The parts of the replay that handle each kind. A new kind does not compile until it is listed. An empty list means
@@ -134,7 +136,7 @@ type Topic =
   | 'log';
 
 /** An event of one of the kinds that belong to a topic. */
-export interface ReplayEvent<Of extends Topic = Topic> extends LocatedAuditLine {
+export interface ReplayEvent<Of extends Topic = Topic> extends LoggedChange {
   readonly kind: { [Kind in AuditKind]: Of extends (typeof TOPICS)[Kind][number] ? Kind : never }[AuditKind];
 }
 
@@ -144,11 +146,11 @@ export interface History {
   /** The paths of the logs that belong to other services. */
   readonly ignoredLogs: readonly string[];
   /** The changes that succeeded, oldest first. The backup may already include those that are older than it. */
-  readonly events: readonly LocatedAuditLine[];
+  readonly events: readonly LoggedChange[];
   /** Changes that were reported as failed and not repeated. The store may have applied them. */
-  readonly failed: readonly LocatedAuditLine[];
+  readonly failed: readonly LoggedChange[];
   /** Events of kinds that this release does not know. */
-  readonly unknown: readonly LocatedAuditLine[];
+  readonly unknown: readonly LoggedChange[];
   /** Reasons why events may be missing, one line each. */
   readonly gaps: readonly string[];
 }
@@ -164,19 +166,8 @@ export function selectEvents<Of extends Topic>(
   return events.filter((event): event is ReplayEvent<Of> => TOPICS_BY_KIND.get(event.kind)?.includes(topic) === true);
 }
 
-/** Returns a detail that is text, or undefined if the event lacks it. */
-export function readText({ details }: LocatedAuditLine, key: string): string | undefined {
-  const value = details[key];
-  return typeof value === 'string' ? value : undefined;
-}
-
-export function readInteger({ details }: LocatedAuditLine, key: string): number | undefined {
-  const value = details[key];
-  return typeof value === 'number' && Number.isSafeInteger(value) ? value : undefined;
-}
-
 /** Returns the labels that the event's site or node has afterwards, if the event changed them. */
-export function readChangedLabels({ change }: LocatedAuditLine): readonly string[] | undefined {
+export function readChangedLabels({ change }: Pick<LoggedChange, 'change'>): readonly string[] | undefined {
   return labelChange.safeParse(change).data?.labels;
 }
 
@@ -186,12 +177,12 @@ export function readChangedLabels({ change }: LocatedAuditLine): readonly string
  */
 export async function readHistory(files: readonly AuditLogFiles[], backup: Backup): Promise<History> {
   const changes = new ChangeList();
-  const unknown: LocatedAuditLine[] = [];
+  const unknown: LoggedChange[] = [];
   const logs: AuditLogSummary[] = [];
   const ignoredLogs: string[] = [];
   const onEvent = (event: LocatedAuditLine): void => {
     const topics = TOPICS_BY_KIND.get(event.kind);
-    if (topics === undefined) unknown.push(event);
+    if (topics === undefined) unknown.push(toLoggedChange(event));
     else if (topics.length > 0) changes.add(event);
   };
   const sinceMs = backup.createdAtMs - CLOCK_TOLERANCE_MS;
@@ -202,18 +193,21 @@ export async function readHistory(files: readonly AuditLogFiles[], backup: Backu
   }
   const { events, failed } = changes.finish();
   const gaps = [...logs.flatMap((log) => log.gaps), ...findLogGaps({ events, logs }, backup)];
-  const isRecent = ({ atMs }: LocatedAuditLine): boolean => atMs >= backup.createdAtMs;
+  const isRecent = ({ atMs }: LoggedChange): boolean => atMs >= backup.createdAtMs;
   return { logs, ignoredLogs, events, failed: failed.filter(isRecent), unknown, gaps: logs.length === 0 ? [] : gaps };
 }
 
-function findLogGaps(history: Pick<History, 'events' | 'logs'>, { registry, revision, records }: Backup): readonly string[] {
+function findLogGaps(
+  history: Pick<History, 'events' | 'logs'>,
+  { registry, revision, records }: Backup,
+): readonly string[] {
   const events = selectEvents(history, 'log');
   const dropped = events
     .filter(({ kind }) => kind === 'log.dropped')
-    .map((event) => `${event.position}: the registry dropped ${readInteger(event, 'lines') ?? 'some'} events`);
+    .map((event) => `${event.position}: the registry dropped ${event.values.lines ?? 'some'} events`);
   const rollback = findRollback(records);
   if (rollback !== undefined) return [...dropped, ...findRollbackGaps(history, rollback)];
-  if (events.some((event) => readText(event, 'revision') === String(revision))) return dropped;
+  if (events.some((event) => event.values.revision === String(revision))) return dropped;
   return [...dropped, `no log records this backup, so the log of registry ${registry} is missing or incomplete`];
 }
 
@@ -240,7 +234,8 @@ class ChangeList {
     const { kind, outcome, subject, atMs } = event;
     if (kind === 'identity.renewed' && outcome === 'done' && readChangedLabels(event) === undefined) {
       // An ID token can be replayed until it expires, so each one counts.
-      const id = `${subject} ${(readInteger(event, 'idTokenUntilMs') ?? 0) > Date.now() && readText(event, 'idToken')}`;
+      const { idToken, idTokenUntilMs = 0 } = toLoggedChange(event).values;
+      const id = `${subject} ${idTokenUntilMs > Date.now() && idToken}`;
       if (atMs >= (this.#done.get(id)?.atMs ?? 0)) this.#done.set(id, event);
       return;
     }
@@ -269,7 +264,10 @@ class ChangeList {
     const unrepeated = failures.filter(
       ({ failure, same }) => !same.some((each) => each.atMs >= failure.atMs && !cancelled.has(each)),
     );
-    return { events: done.filter((each) => !cancelled.has(each)), failed: unrepeated.map(({ failure }) => failure) };
+    return {
+      events: done.filter((each) => !cancelled.has(each)).map(toLoggedChange),
+      failed: unrepeated.map(({ failure }) => toLoggedChange(failure)),
+    };
   }
 }
 

@@ -8,7 +8,6 @@ import {
   fleetOwnerKey,
   fleetTokenFingerprint,
 } from '../../fleet/records.ts';
-import { readText } from './events.ts';
 import type { ReplayEvent } from './events.ts';
 import { parseAgent } from './machines.ts';
 import { xylem } from './restored-store.ts';
@@ -19,7 +18,7 @@ export function replayFleet(store: RestoredStore, events: readonly ReplayEvent<'
   /** The token of each device that the backup does not have, by device ID. */
   const newDevices = new Map<string, string | undefined>();
   for (const event of events) {
-    const id = event.kind === 'identity.joined' ? readText(event, 'device') : event.subject;
+    const id = event.kind === 'identity.joined' ? event.values.device : event.subject;
     if (id === undefined) continue;
     const device = store.get(fleetDeviceKey(id), decodeFleetDevice);
     switch (event.kind) {
@@ -34,7 +33,7 @@ export function replayFleet(store: RestoredStore, events: readonly ReplayEvent<'
       case 'device.requested':
       case 'identity.joined': {
         const name = parseAgent(event.subject);
-        if (device === undefined) newDevices.set(id, readText(event, 'token'));
+        if (device === undefined) newDevices.set(id, event.values.token);
         else if (name !== undefined && device.state !== 'joined') {
           // Its approval is spent. Otherwise, the device could join again under another name after a revocation.
           store.put(fleetDeviceKey(id), JSON.stringify({ ...device, ...name, state: 'joined' }));

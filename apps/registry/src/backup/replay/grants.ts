@@ -8,13 +8,16 @@ import {
   isStoredAsOpen,
 } from '../../access-requests/access-request-record.ts';
 import { formatRequestScope } from '../../access-requests/request-view.ts';
+import { decodeKeyedHosts, encodeKeyedHosts, keyedHostsKey, listKeyedHosts } from '../../users/keyed-hosts.ts';
+import { keyChange } from '../../users/publication-keys.ts';
 import { decodeUser, encodeUser } from '../../users/user-record.ts';
-import { readText } from './events.ts';
 import type { ReplayEvent } from './events.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';
 
 type GrantEvent = ReplayEvent<'grants'>;
+
+const EVERY_KEY = '*';
 
 export function replayGrants(store: RestoredStore, events: readonly GrantEvent[]): void {
   /** The last change of each public port or host name, of each key, and of all publications of a user. */
@@ -22,9 +25,10 @@ export function replayGrants(store: RestoredStore, events: readonly GrantEvent[]
   for (const event of events) {
     switch (event.kind) {
       case 'user.published':
-        if (event.details['keysOnly'] !== true) changes.set(event.subject, event);
-        for (const name of readText(event, 'revokedKeys')?.split(' ') ?? [])
-          changes.set(`${event.subject} ${name}`, event);
+        if (event.values.keysOnly !== true) changes.set(event.subject, event);
+        for (const name of listRevokedKeys(store, event)) changes.set(`${event.subject} ${name}`, event);
+        if (event.textLists.addedKeys !== undefined)
+          rememberKeyedHosts(store, event.actor.slice('user/'.length), [event.subject]);
         break;
       case 'access.denied':
       case 'access.revoked':
@@ -33,6 +37,7 @@ export function replayGrants(store: RestoredStore, events: readonly GrantEvent[]
   }
   // Publishing at the same place again may have changed the target, which the event does not show.
   for (const user of store.list(USERS_PREFIX, decodeUser).values()) {
+    rememberKeyedHosts(store, user.name, listKeyedHosts(user));
     const ended: string[] = [];
     const stays = (what: string, sinceMs: number, ...subjects: string[]): boolean => {
       const hasEnded = subjects
@@ -45,15 +50,32 @@ export function replayGrants(store: RestoredStore, events: readonly GrantEvent[]
       .filter(({ at, sinceMs }) => stays(`the publication at ${at}`, sinceMs, at, `user/${user.name}`))
       .map(({ keys, ...one }) => ({
         ...one,
-        keys: keys?.filter(({ name, sinceMs }) => stays(`the key ${name} of ${one.at}`, sinceMs, `${one.at} ${name}`)),
+        keys: keys?.filter(({ name, sinceMs }) =>
+          stays(`the key ${name} of ${one.at}`, sinceMs, `${one.at} ${name}`, `${one.at} ${EVERY_KEY}`),
+        ),
       }));
     if (ended.length > 0) store.put(userKey(user.name), encodeUser({ ...user, published }));
     for (const what of ended) store.withdrawn.add(`user/${user.name}: removed ${what}`);
   }
 }
 
+/** Release 0.5 logged the names only as text. If that was cut, any key of the host may have been among them. */
+function listRevokedKeys(store: RestoredStore, event: GrantEvent): readonly string[] {
+  const exact = keyChange.safeParse(event.change).data?.revokedKeys;
+  const { items = [], mayBeCut = false } = event.textLists.revokedKeys ?? {};
+  if (exact !== undefined || !mayBeCut || event.values.keysOnly !== true) return exact ?? items;
+  store.cannotReplay(event, 'lists only some of the revoked keys, so all earlier keys of the host were removed');
+  return [EVERY_KEY];
+}
+
+/** The restore may remove these publications, and `xylem apply` must not bring them back without a key. */
+function rememberKeyedHosts(store: RestoredStore, user: string, hosts: readonly string[]): void {
+  const key = keyedHostsKey(user);
+  if (hosts.length > 0) store.put(key, encodeKeyedHosts([...(store.get(key, decodeKeyedHosts) ?? []), ...hosts]));
+}
+
 function closeRequest(store: RestoredStore, event: GrantEvent): void {
-  const id = readText(event, 'request');
+  const id = event.values.request;
   if (id === undefined) return store.cannotReplay(event, 'does not name a request');
   const key = `${ACCESS_REQUESTS_PREFIX}${id}`;
   const request = store.get(key, decodeAccessRequest);

@@ -1,16 +1,15 @@
 /** Follows the groups of one user: those that administrators assign, and those from single sign-on. */
 import { isDeepStrictEqual } from 'node:util';
-import type { LocatedAuditLine } from '@xylem/audit';
 import { formatGroupList } from '@xylem/base';
 import type { Policy } from '@xylem/policy';
 import type { SignOnChange } from '../../users/user-change.ts';
 import type { UserRecord } from '../../users/user-record.ts';
 import { MAX_GROUPS } from '../../users/users.ts';
-import { readText } from './events.ts';
 import { isListed, proveMembership } from './legacy-lists.ts';
 import { getGroupEffect, listRestrictingGroups } from './policy-effect.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';
+import type { LoggedChange } from './logged-change.ts';
 
 interface RestoredGroups extends Pick<UserRecord, 'groups' | 'external'> {
   /** False if the log leaves a membership open that matters. The report then says so. */
@@ -41,11 +40,11 @@ export class GroupReplay {
   }
 
   /** Applies an event of an earlier release. If its text seems to name a group that only restricts, that counts. */
-  assignFromText(event: LocatedAuditLine): void {
+  assignFromText(event: LoggedChange): void {
     const candidates = new Set([...this.#saved.groups, ...listRestrictingGroups(this.#policy)]);
     const { true: latest = [], undefined: unproven = [] } = Object.groupBy(candidates, (group) => {
       const had = this.#unproven.includes(group) ? undefined : this.#latest.includes(group);
-      const isLikely = had === true || isListed(readText(event, 'groups') ?? '', group);
+      const isLikely = had === true || isListed(event.textLists.groups, group);
       const isAssumed = isLikely && getGroupEffect(this.#policy, group) === 'restricts';
       return String(proveMembership(event, 'groups', group, had) ?? (isAssumed || undefined));
     });

@@ -20,8 +20,9 @@ import {
   labelsKey,
 } from '../../labels/label-record.ts';
 import { WORKLOAD_RULES_PREFIX, decodeWorkloadRule } from '../../workloads/workload-records.ts';
-import { readChangedLabels, readText } from './events.ts';
+import { readChangedLabels } from './events.ts';
 import type { ReplayEvent } from './events.ts';
+import type { TextList } from './logged-change.ts';
 import { parseAgent } from './machines.ts';
 import { getLabelEffect, nameUsersRestrictedBy } from './policy-effect.ts';
 import { xylem } from './restored-store.ts';
@@ -44,14 +45,13 @@ export function replayLabels(store: RestoredStore, events: readonly LabelEvent[]
 
 /** Earlier releases did not log the labels of a join with an ID token, so this takes them from its workload rule. */
 function addRuleLabels(store: RestoredStore, events: readonly LabelEvent[]): readonly LabelEvent[] {
-  const logged = new Map<string, string | undefined>();
+  const logged = new Map<string, TextList | undefined>();
   return events.map((event) => {
-    if (event.kind === 'workload-rule.put') logged.set(event.subject, readText(event, 'labels'));
-    const rule = event.change === undefined ? readText(event, 'rule') : undefined;
+    if (event.kind === 'workload-rule.put') logged.set(event.subject, event.textLists.labels);
+    const rule = event.change === undefined ? event.values.rule : undefined;
     if (rule === undefined) return event;
-    const labels =
-      logged.get(rule) ?? store.getSaved(`${WORKLOAD_RULES_PREFIX}${rule}`, decodeWorkloadRule)?.labels.join(',');
-    return { ...event, details: { ...event.details, labels: labels ?? '' } };
+    const items = store.getSaved(`${WORKLOAD_RULES_PREFIX}${rule}`, decodeWorkloadRule)?.labels ?? [];
+    return { ...event, textLists: { ...event.textLists, labels: logged.get(rule) ?? { items, mayBeCut: false } } };
   });
 }
 
@@ -98,7 +98,7 @@ class SiteReplay {
   }
 
   #apply(event: LabelEvent): void {
-    if (event.details['isSiteRemoved'] === true || readText(event, 'reason') === SITE_REMOVAL_REASON) {
+    if (event.values.isSiteRemoved === true || event.reason === SITE_REMOVAL_REASON) {
       if (!this.#store.includes(event)) for (const node of this.#latest.keys()) this.#latest.set(node, NO_LABELS);
     }
     const changed = readChangedLabels(event);
@@ -112,8 +112,8 @@ class SiteReplay {
     const before = this.#latest.get(node) ?? NO_LABELS;
     const labels = changed === undefined ? this.#readFromText(event, before) : parseLabels(changed);
     this.#set(node, labels);
-    if (node !== '' || event.details['isSiteRemoved'] === true) return;
-    for (const key of Object.keys({ ...before, ...parseList(readText(event, 'before') ?? '') }))
+    if (node !== '' || event.values.isSiteRemoved === true) return;
+    for (const key of Object.keys({ ...before, ...parseLabels(event.textLists.before?.items ?? []) }))
       if (getLabel(labels, key) === undefined && !this.#store.includes(event)) this.#removals.set(key, event.atMs);
   }
 
@@ -126,9 +126,9 @@ class SiteReplay {
 
   /** The event lists the token's labels. A key that was removed came back only if the token was newer than that. */
   #joinAtEarlierRelease(event: LabelEvent): void {
-    const text = readText(event, 'labels') ?? '';
-    if (isTruncated(text)) this.#cannotReplay(event, 'lists only some labels');
-    const added = Object.entries(parseList(text)).filter(
+    const { items = [], mayBeCut = false } = event.textLists.labels ?? {};
+    if (mayBeCut) this.#cannotReplay(event, 'lists only some labels');
+    const added = Object.entries(parseLabels(items)).filter(
       ([key, value]) =>
         !this.#removals.has(key) || ['restricts', 'both'].includes(getLabelEffect(this.#policy, key, value)),
     );
@@ -141,17 +141,16 @@ class SiteReplay {
 
   /** Returns the labels after an event of an earlier release, whose list may have been too long for the log. */
   #readFromText(event: LabelEvent, before: Labels): Labels {
-    const after = readText(event, 'after');
+    const { after, set, removed } = event.textLists;
     if (after === undefined) throw new LabelError('invalid event');
-    const visible = parseList(after);
-    if (!isTruncated(after)) return visible;
-    const [set, removed] = [readText(event, 'set'), readText(event, 'removed')];
-    if (set === undefined || removed === undefined || isTruncated(set) || isTruncated(removed)) {
+    const visible = parseLabels(after.items);
+    if (!after.mayBeCut) return visible;
+    if (set === undefined || removed === undefined || set.mayBeCut || removed.mayBeCut) {
       this.#cannotReplay(event, 'lists only some labels, so the others were removed');
       return visible;
     }
-    const kept = Object.entries(before).filter(([key]) => !removed.split(',').includes(key));
-    return { ...Object.fromEntries(kept), ...parseList(set) };
+    const kept = Object.entries(before).filter(([key]) => !removed.items.includes(key));
+    return { ...Object.fromEntries(kept), ...parseLabels(set.items) };
   }
 
   /** Sets a label only if it does nothing but restrict, and removes it unless that is all it does. */
@@ -194,15 +193,4 @@ class SiteReplay {
       leaveUndecided(`but ${error.message}`);
     }
   }
-}
-
-/** Whether the log cut a detail after 256 characters. It keeps `labels` whole since release 0.4. */
-function isTruncated(text: string): boolean {
-  return text.length === 259 && text.endsWith('...');
-}
-
-/** Parses a list of labels from an event. If the log shortened it, the incomplete last label is left out. */
-function parseList(text: string): Labels {
-  const pairs = text === '' ? [] : text.split(',');
-  return parseLabels(isTruncated(text) ? pairs.slice(0, -1) : pairs);
 }

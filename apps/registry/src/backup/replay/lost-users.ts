@@ -1,9 +1,9 @@
 /** Describes the command that adds a user again whom the backup does not have. */
 import type { Policy } from '@xylem/policy';
 import { userChange } from '../../users/user-change.ts';
-import { readText } from './events.ts';
 import type { ReplayEvent } from './events.ts';
-import { MAX_LIST_CHARACTERS, isUnambiguous } from './legacy-lists.ts';
+import { isUnambiguous } from './legacy-lists.ts';
+import type { TextList } from './logged-change.ts';
 import { listNamedGroups } from './policy-effect.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoreItem } from './restored-store.ts';
@@ -18,13 +18,14 @@ export function describeLostUser(
     .slice(events.findLastIndex(({ kind }) => kind === 'user.removed') + 1)
     .filter(({ kind }) => kind === 'user.put' || kind === 'user.invited');
   const [created, last] = [changes[0], changes.at(-1)];
-  if (created === undefined || last === undefined || last.details['disabled'] === true) return undefined;
+  if (created === undefined || last === undefined || last.values.disabled === true) return undefined;
   const state = userChange.safeParse(last.change).data;
-  const latest = (key: string): string => changes.flatMap((event) => readText(event, key) ?? []).at(-1) ?? '';
+  const latest = (key: 'groups' | 'logins'): TextList | undefined =>
+    changes.flatMap(({ textLists }) => textLists[key] ?? []).at(-1);
   const flags = (flag: string, names: readonly string[]): string[] => names.flatMap((each) => [flag, each]);
   const groups = flags('--group', state?.groups ?? splitList(latest('groups'), listNamedGroups(policy)));
   const command =
-    created.details['serviceAccount'] === true
+    created.values.serviceAccount === true
       ? xylem('service-accounts', 'add', name, ...groups)
       : xylem(
           'users',
@@ -34,18 +35,17 @@ export function describeLostUser(
           ...flags('--login', state?.logins ?? splitList(latest('logins'), [])),
         );
   if (state !== undefined) return { text: `user/${name} was added`, command };
-  const cut = ['groups', 'logins'].filter((key) => latest(key).length >= MAX_LIST_CHARACTERS);
+  const cut = (['groups', 'logins'] as const).filter((key) => latest(key)?.mayBeCut);
   const note = cut.length === 0 ? '' : `; the log does not list all of their ${cut.join(' and ')}, so add the others`;
   const doubt = isUnambiguous(last, 'groups') ? '' : '; check the groups, because a comma may be a part of a name';
   return { text: `user/${name} was added${note}${doubt}`, command };
 }
 
 /** Splits a logged list at its commas, except those inside a `known` name. A name that may be cut short is left out. */
-function splitList(text: string, known: readonly string[]): readonly string[] {
+function splitList(list: TextList | undefined, known: readonly string[]): readonly string[] {
   const names: string[] = [];
   const longestFirst = known.toSorted((a, b) => b.length - a.length);
-  const end = text === '' || text.length >= MAX_LIST_CHARACTERS ? '' : ',';
-  for (let rest = `${text}${end}`; rest.includes(',');) {
+  for (let rest = (list?.items ?? []).map((item) => `${item},`).join(''); rest.includes(',');) {
     const name = longestFirst.find((each) => rest.startsWith(`${each},`)) ?? rest.slice(0, rest.indexOf(','));
     names.push(name);
     rest = rest.slice(name.length + 1);

@@ -14,7 +14,6 @@ import type { IdentityRecord, TrustRecord } from '@xylem/pki';
 import * as z from 'zod';
 import { formatWorkloadOwner } from '../../ca/workload-owner.ts';
 import { ASSUMED_CERTIFICATE_TTL_MS } from '../../membership/unknown-agents.ts';
-import { readInteger, readText } from './events.ts';
 import type { ReplayEvent } from './events.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';
@@ -59,7 +58,7 @@ function replayMachine(store: RestoredStore, identity: string, all: readonly Mac
   for (const event of events) {
     if (event.kind !== 'identity.revoked') record = applyIssuance(record, event);
     else {
-      const reason = readText(event, 'reason') ?? '';
+      const reason = event.reason;
       record = { ...record, revoked: { atMs: event.atMs, reason } };
       store.revoke({ identity, beforeMs: event.atMs, reason });
       store.withdrawn.add(`${identity}: revoked`);
@@ -89,11 +88,11 @@ export function markKeysUnverified(store: RestoredStore): void {
 /** Records the logged key, so that the holder of an earlier one cannot renew. Any newer certificate can. */
 function applyIssuance(record: IdentityRecord, event: MachineEvent): IdentityRecord {
   const lifetimeMs = record.issuedAtMs === 0 ? ASSUMED_CERTIFICATE_TTL_MS : record.notAfterMs - record.issuedAtMs;
-  const notAfterMs = readInteger(event, 'notAfterMs') ?? event.atMs + lifetimeMs;
-  const [issuer, subject] = [readText(event, 'issuer'), readText(event, 'sub')];
+  const notAfterMs = event.values.notAfterMs ?? event.atMs + lifetimeMs;
+  const [issuer, subject] = [event.values.issuer, event.values.sub];
   const owner = issuer === undefined || subject === undefined ? undefined : formatWorkloadOwner(issuer, subject);
-  const key = keyChange.safeParse(event.change).data?.key ?? owner ?? readText(event, 'keyFingerprint');
-  const previousKey = readText(event, 'previousKeyFingerprint');
+  const key = keyChange.safeParse(event.change).data?.key ?? owner ?? event.values.keyFingerprint;
+  const previousKey = event.values.previousKeyFingerprint;
   // Earlier releases do not log the key of a renewal.
   const unverified = key === undefined && { isKeyUnverified: true as const };
   if (event.kind === 'identity.renewed' && record.generation > 0 && previousKey === undefined)
@@ -104,12 +103,12 @@ function applyIssuance(record: IdentityRecord, event: MachineEvent): IdentityRec
   return {
     ...kept,
     ...unverified,
-    ...(event.details['followsHandovers'] === true && { followsHandovers: true as const }),
-    root: readText(event, 'root') ?? record.root,
-    generation: readInteger(event, 'generation') ?? record.generation + 1,
+    ...(event.values.followsHandovers === true && { followsHandovers: true as const }),
+    root: event.values.root ?? record.root,
+    generation: event.values.generation ?? record.generation + 1,
     key: key ?? '',
     previousKey: previousKey ?? '',
-    issuedAtMs: readInteger(event, 'issuedAtMs') ?? Math.max(record.issuedAtMs, earliestMs),
+    issuedAtMs: event.values.issuedAtMs ?? Math.max(record.issuedAtMs, earliestMs),
     notAfterMs,
     revoked: event.kind === 'identity.joined' ? undefined : record.revoked,
   };

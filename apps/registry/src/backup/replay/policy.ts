@@ -18,7 +18,6 @@ import { MAX_HISTORY, decodePolicyRecord, encodePolicyRecord, policyTextKey } fr
 import { getUserGroups } from '../../users/user-record.ts';
 import type { UserRecord } from '../../users/user-record.ts';
 import { BackupError } from '../archive.ts';
-import { readInteger, readText } from './events.ts';
 import type { ReplayEvent } from './events.ts';
 import { listAllGroups, nameUsers } from './policy-effect.ts';
 import { xylem } from './restored-store.ts';
@@ -49,14 +48,14 @@ export class PolicyReplay {
     this.#replacement = replacement;
     const last = events.at(-1);
     const savedVersion = store.get(POLICY_KEY, decodePolicyRecord)?.version ?? 0;
-    const lastVersion = last === undefined ? 0 : (readInteger(last, 'version') ?? Infinity);
+    const lastVersion = last === undefined ? 0 : (last.values.version ?? Infinity);
     if (replacement !== undefined) replacePolicy(store, replacement, Number.isFinite(lastVersion) ? lastVersion : 0);
     const yaml = store.get(POLICY_KEY, decodePolicyRecord)?.yaml ?? '';
     const restored = parse(yaml);
     // The log has no values of request headers, so the policies are compared without them.
     this.#restored = restored === undefined ? NO_POLICY : (parse(redactPolicyText(yaml)) ?? restored);
     if (last === undefined || (lastVersion <= savedVersion && store.includes(last))) return;
-    const sha256 = readText(last, 'sha256');
+    const sha256 = last.values.sha256;
     if (sha256 === undefined ? replacement !== undefined : sha256 === createHash('sha256').update(yaml).digest('hex'))
       return;
     const logged = policyChange.safeParse(last.change).data;
@@ -87,7 +86,7 @@ export class PolicyReplay {
   report(): void {
     const [store, last, latest] = [this.#store, this.#missed, this.#latest];
     if (last === undefined) return;
-    const change = `policy version ${readInteger(last, 'version')}, which ${last.actor} set at ${last.time}`;
+    const change = `policy version ${last.values.version}, which ${last.actor} set at ${last.time}`;
     const problem =
       this.#replacement === undefined
         ? `the backup's policy is older than ${change}, and may allow more`

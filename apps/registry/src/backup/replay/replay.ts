@@ -92,7 +92,11 @@ function dateFromRollback(backup: Backup): Backup {
   if (rollback?.sinceMs === undefined) return backup;
   const lostAt = BigInt(rollback.lost?.revision ?? 0);
   // The event of the last write can have the same millisecond as the write.
-  return { ...backup, createdAtMs: rollback.sinceMs + 1, revision: lostAt > backup.revision ? lostAt : backup.revision };
+  return {
+    ...backup,
+    createdAtMs: rollback.sinceMs + 1,
+    revision: lostAt > backup.revision ? lostAt : backup.revision,
+  };
 }
 
 /** Finishing the run could grant again what has been withdrawn since. */
@@ -102,11 +106,14 @@ function cancelUnfinishedApply(store: RestoredStore): void {
   store.undecided.push({ text, command: xylem('apply', 'FILES') });
 }
 
-function reportUncertainty(store: RestoredStore, { logs, ignoredLogs, gaps, failed, unknown }: History): void {
-  for (const event of [...failed, ...unknown]) {
-    const cause = failed.includes(event)
-      ? 'was reported as failed, but may have been stored'
-      : 'is unknown to this release';
+function reportUncertainty(store: RestoredStore, { logs, ignoredLogs, gaps, events, failed, unknown }: History): void {
+  const cut = events.filter((event) => event.isCut && !store.includes(event));
+  const uncertain = [
+    ...failed.map((event) => ({ event, cause: 'was reported as failed, but may have been stored' })),
+    ...unknown.map((event) => ({ event, cause: 'is unknown to this release' })),
+    ...cut.map((event) => ({ event, cause: 'has a value that the log shortened' })),
+  ];
+  for (const { event, cause } of uncertain) {
     const concernsAll = event.kind === 'policy.set' || event.kind === 'labels.changed';
     store.cannotReplay(event, cause, concernsAll ? nameUsers(store, () => true) : '');
     endLoginsOfSubject(store, event.subject);

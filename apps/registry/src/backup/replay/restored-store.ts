@@ -1,10 +1,10 @@
 import { quoteShellWord } from '@xylem/base';
 import type { SnapshotRecord } from '@xylem/store';
-import type { LocatedAuditLine } from '@xylem/audit';
 import { decodeRevocation, putRevocation, revocationKey } from '@xylem/pki';
 import type { RevocationRecord } from '@xylem/pki';
 import type { RecordDecoder } from '../../store/registry-store.ts';
 import type { Backup } from '../archive.ts';
+import type { LoggedChange } from './logged-change.ts';
 
 /** Something that the operator should know, and the command that deals with it. */
 export interface RestoreItem {
@@ -94,7 +94,7 @@ export class RestoredStore {
    * @param changedAtMs When the affected record last changed, according to the backup. A record takes its time just
    *   before the event is written.
    */
-  includes({ atMs }: LocatedAuditLine, changedAtMs: number = Infinity): boolean {
+  includes({ atMs }: LoggedChange, changedAtMs: number = Infinity): boolean {
     return atMs < this.backupAtMs && changedAtMs >= atMs - 1_000;
   }
 
@@ -103,7 +103,7 @@ export class RestoredStore {
    *
    * @param users The result of `nameUsers`.
    */
-  cannotReplay({ position, kind, subject, time }: LocatedAuditLine, cause: string, users = ''): void {
+  cannotReplay({ position, kind, subject, time }: LoggedChange, cause: string, users = ''): void {
     const text = `${position}: ${kind} of ${subject} at ${time} ${cause}; repeat the change if it took access away${users}`;
     this.undecided.push({ text, command: xylem('audit', '--since', time, '--search', subject) });
   }

@@ -2,7 +2,6 @@
 import { decodeIdentity, identityKey } from '@xylem/pki';
 import { RETURNS_PREFIX, RETURN_TTL_MS, decodeReturn, listValidRequests, returnKey } from '../../ca/return-records.ts';
 import type { ReturnRecord, ReturnRequest } from '../../ca/return-records.ts';
-import { readInteger, readText } from './events.ts';
 import type { ReplayEvent } from './events.ts';
 import type { RestoredStore } from './restored-store.ts';
 
@@ -43,14 +42,14 @@ export function replayReturns(store: RestoredStore, events: readonly ReplayEvent
 
 /** Returns undefined for an approval, for the removal of a request, and for a device with a fleet token. */
 function readDenial(event: ReplayEvent<'returns'>): Denial | undefined {
-  const [identity, key] = [readText(event, 'identity'), readText(event, 'keyFingerprint')];
-  if (event.kind !== 'device.denied' || event.details['removed'] === true) return undefined;
+  const [identity, key] = [event.values.identity, event.values.keyFingerprint];
+  if (event.kind !== 'device.denied' || event.values.removed === true) return undefined;
   if (identity === undefined || key === undefined) return undefined;
-  const requestedAtMs = readInteger(event, 'requestedAtMs') ?? event.atMs;
+  const requestedAtMs = event.values.requestedAtMs ?? event.atMs;
   const times = { requestedAtMs, expiresAtMs: event.atMs + RETURN_TTL_MS };
   return {
     identity,
-    renewedAtMs: requestedAtMs - (readInteger(event, 'awayMs') ?? 0),
-    request: { id: event.subject, key, state: 'denied', address: readText(event, 'address') ?? '', ...times },
+    renewedAtMs: requestedAtMs - (event.values.awayMs ?? 0),
+    request: { id: event.subject, key, state: 'denied', address: event.values.address ?? '', ...times },
   };
 }

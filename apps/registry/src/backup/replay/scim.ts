@@ -19,7 +19,6 @@ import {
 } from '../../scim/records.ts';
 import type { ScimGroupRecord, ScimUserRecord } from '../../scim/records.ts';
 import { decodeUserState, userStateKey } from '../../users/user-state-record.ts';
-import { readText } from './events.ts';
 import type { ReplayEvent } from './events.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';
@@ -33,7 +32,7 @@ export function replayScim(store: RestoredStore, events: readonly ScimEvent[]): 
   const addedTokens = new Set<string>();
   const changedGroups = new Set<string>();
   for (const event of events) {
-    const id = readText(event, 'id') ?? '';
+    const id = event.values.id ?? '';
     if (event.kind === 'scim-token.added') addedTokens.add(event.subject);
     else if (event.kind === 'scim-token.removed') {
       addedTokens.delete(event.subject);
@@ -41,7 +40,7 @@ export function replayScim(store: RestoredStore, events: readonly ScimEvent[]): 
     } else if (!SCIM_ID.test(id)) store.cannotReplay(event, 'has no ID');
     else if (event.kind === 'scim.user') replayUser(store, id, event);
     else if (replayGroup(store, id, event)) changedGroups.add(id);
-    if (readText(event, 'action') === 'deleted') changedGroups.delete(id);
+    if (event.values.action === 'deleted') changedGroups.delete(id);
   }
   for (const name of addedTokens)
     if (store.get(`${SCIM_TOKENS_PREFIX}${name}`, String) === undefined)
@@ -64,12 +63,12 @@ function replayUser(store: RestoredStore, id: string, event: ScimEvent): void {
   const key = `${SCIM_USERS_PREFIX}${id}`;
   const saved = store.get(key, decodeScimUser);
   if (store.includes(event, saved?.changedAtMs ?? 0)) return;
-  const email = readText(event, 'email');
+  const { email } = event.values;
   const attributes = {
     ...saved?.attributes,
     userName: event.subject,
-    externalId: readText(event, 'externalId') || undefined,
-    active: event.details['active'] === true,
+    externalId: event.values.externalId || undefined,
+    active: event.values.active === true,
     emails: email ? [{ value: email, type: 'work', primary: true }] : undefined,
   };
   const current = listCandidateNames({ attributes });
@@ -86,7 +85,7 @@ function replayUser(store: RestoredStore, id: string, event: ScimEvent): void {
     formerUsers,
   };
   write(store, 'User', key, saved?.attributes.userName, event, record);
-  if (readText(event, 'action') !== 'deleted') return;
+  if (event.values.action !== 'deleted') return;
   const names = new Set([...current, ...formerUsers.map(({ name }) => name)]);
   store.put(deletedUserKey(event.subject), JSON.stringify({ names: [...names] }));
 }
@@ -96,7 +95,7 @@ function replayGroup(store: RestoredStore, id: string, event: ScimEvent): boolea
   const key = `${SCIM_GROUPS_PREFIX}${id}`;
   const saved = store.get(key, decodeScimGroup);
   if (store.includes(event, saved?.changedAtMs ?? 0)) return false;
-  const externalId = readText(event, 'externalId') || undefined;
+  const externalId = event.values.externalId || undefined;
   const change = memberChange.safeParse(event.change).data;
   const ids = new Set([...(change?.added ?? []), ...(saved?.attributes.members ?? []).map(({ value }) => value)]);
   for (const removed of change?.removed ?? []) ids.delete(removed);
@@ -105,7 +104,7 @@ function replayGroup(store: RestoredStore, id: string, event: ScimEvent): boolea
   const times = { createdAtMs: saved?.createdAtMs ?? event.atMs, changedAtMs: event.atMs };
   const record = { id, ...times, attributes, formerNames: listFormerNames(saved, attributes) };
   write(store, 'Group', key, saved?.attributes.displayName, event, record);
-  return change === undefined && event.details['members'] !== 0;
+  return change === undefined && event.values.members !== 0;
 }
 
 /** Stores or deletes a resource together with the record of its name. */
@@ -122,7 +121,7 @@ function write(
     if (store.get(savedKey, String) === record.id) store.delete(savedKey);
     store.delete(`${savedKey}/${record.id}`);
   }
-  if (readText(event, 'action') === 'deleted') return void store.delete(key);
+  if (event.values.action === 'deleted') return void store.delete(key);
   store.put(key, JSON.stringify(record));
   const nameKey = scimNameKey(type, event.subject);
   const isShared = type === 'Group' && store.get(nameKey, String) !== undefined;

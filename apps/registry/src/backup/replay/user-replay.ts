@@ -12,11 +12,10 @@ import { signOnChange, userChange } from '../../users/user-change.ts';
 import { UNUSABLE_HASH, encodeUser, extractSshKey, hasUsablePassword } from '../../users/user-record.ts';
 import type { UserRecord } from '../../users/user-record.ts';
 import { DISABLING_REASON } from '../../users/user-state-record.ts';
-import { UNLISTED, abbreviatePasskey, abbreviateSshKey } from '../../users/user-withdrawals.ts';
-import { readInteger, readText } from './events.ts';
+import { abbreviatePasskey, abbreviateSshKey } from '../../users/user-withdrawals.ts';
 import type { ReplayEvent } from './events.ts';
 import { GroupReplay } from './group-replay.ts';
-import { hasWithdrawals, isListed, proveMembership } from './legacy-lists.ts';
+import { hasWithdrawals, mayBeListed, proveMembership } from './legacy-lists.ts';
 import { choosePasswordRecovery, describeRecovery } from './recovery.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';
@@ -64,7 +63,7 @@ export class UserReplay {
     // A change that ran during the backup can seem included. Its state is safe to apply twice.
     if (!isIncluded || event.atMs >= this.#changedAtMs) this.#applyState(event, isIncluded);
     if (isIncluded) return;
-    if (event.details['endsLogins'] === true) this.endLogins(event.atMs);
+    if (event.values.endsLogins === true) this.endLogins(event.atMs);
     switch (event.kind) {
       case 'user.put':
       case 'user.invited':
@@ -155,7 +154,7 @@ export class UserReplay {
   }
 
   #logIn(event: UserChange): void {
-    const isSignOn = (readText(event, 'by') ?? 'single sign-on') === 'single sign-on';
+    const isSignOn = (event.values.by ?? 'single sign-on') === 'single sign-on';
     if (!isSignOn || this.#store.includes(event)) return;
     this.#groups.lapse(event.atMs);
     // A user with a password cannot use single sign-on.
@@ -169,7 +168,7 @@ export class UserReplay {
     if (event.kind === 'user.groups-withdrawn') return;
     [user.disabled, user.sshKeys, user.passkeys, user.published, this.#passkeyCount] = [true, [], [], [], 0];
     const isSavedBlock = this.#saved.disabled && user.changedBy === SCIM_BLOCK;
-    if (!isSavedBlock || event.details['isLasting'] === true) user.changedBy = SCIM_LASTING_BLOCK;
+    if (!isSavedBlock || event.values.isLasting === true) user.changedBy = SCIM_LASTING_BLOCK;
   }
 
   /** Keeps SCIM and the files from lifting a block that has since become an administrator's. */
@@ -182,7 +181,7 @@ export class UserReplay {
   #put(event: UserChange): void {
     const user = this.#user;
     this.#takeOverBlock();
-    const { disabled, password } = event.details;
+    const { disabled, password } = event.values;
     if (typeof disabled === 'boolean') user.disabled = disabled;
     if (disabled === true) user.published = [];
     if (disabled === true || (password === 'set' && user.password !== undefined)) this.endLogins(event.atMs);
@@ -190,13 +189,13 @@ export class UserReplay {
       this.#dropPassword();
       this.#dropSelfAddedCredentials();
     }
-    const count = readInteger(event, 'sshKeys') ?? Infinity;
+    const count = event.values.sshKeys ?? Infinity;
     if (hasWithdrawals(event) || count < user.sshKeys.length) this.#dropSshKeys(event);
     else this.#mayHaveOtherKeys ||= count !== Infinity;
   }
 
   #changeCredentials(event: UserChange): void {
-    const action = readText(event, 'action');
+    const { action } = event.values;
     const isIncluded = this.#store.includes(event, this.#savedFactors?.totp?.addedAtMs ?? 0);
     if (action === 'set-password') {
       this.#dropPassword();
@@ -218,17 +217,19 @@ export class UserReplay {
 
   #changePasskeys(event: UserChange): void {
     const user = this.#user;
-    const count = readInteger(event, 'passkeys') ?? 0;
+    const count = event.values.passkeys ?? 0;
     // An earlier release logged only the number, which does not tell which passkey was removed.
     const isSmaller = count < this.#passkeyCount;
-    const removed = hasWithdrawals(event) ? (readText(event, 'removedPasskeys') ?? '') : isSmaller ? UNLISTED : '';
-    user.passkeys = user.passkeys.filter((each) => removed !== UNLISTED && !isListed(removed, abbreviatePasskey(each)));
+    const kept = userChange.safeParse(event.change).data?.passkeys;
+    const isKept = (id: string): boolean =>
+      kept?.includes(id) ?? !(hasWithdrawals(event) ? mayBeListed(event.textLists.removedPasskeys, id) : isSmaller);
+    user.passkeys = user.passkeys.filter((each) => isKept(abbreviatePasskey(each)));
     this.#passkeyCount = count;
   }
 
   #spendCode(event: UserChange): void {
     const factors = this.#factors;
-    const method = readText(event, 'method');
+    const { method } = event.values;
     if (factors === undefined || this.#store.includes(event)) return;
     if (method === 'recovery-code') this.#factors = { ...factors, recoveryCodes: [] };
     if (method !== 'totp' || factors.totp === undefined) return;
@@ -255,16 +256,16 @@ export class UserReplay {
 
   /** Removes the keys that the event names, or all of them if it does not say which. */
   #dropSshKeys(event: UserChange): void {
-    const removed = hasWithdrawals(event) ? readText(event, 'removedSshKeys') : UNLISTED;
+    const removed = hasWithdrawals(event) ? event.textLists.removedSshKeys : { items: [], mayBeCut: true };
     if (removed === undefined) return;
     const user = this.#user;
     const kept = userChange.safeParse(event.change).data?.sshKeys;
-    if (kept === undefined && removed === UNLISTED && user.sshKeys.length > 0)
+    if (kept === undefined && removed.mayBeCut && user.sshKeys.length > 0)
       this.#lose(
         'lost an SSH key, and the log does not say which',
         xylem('users', 'set', user.name, '--add-ssh-key', 'FILE'),
       );
-    const isKept = (key: string): boolean => kept?.includes(key) ?? (removed !== UNLISTED && !isListed(removed, key));
+    const isKept = (key: string): boolean => kept?.includes(key) ?? !mayBeListed(removed, key);
     user.sshKeys = user.sshKeys.filter((line) => isKept(abbreviateSshKey(line)));
     this.endLogins(event.atMs);
   }

@@ -12,7 +12,6 @@ import {
   decodeApiKey,
   decodeWorkloadRule,
 } from '../../workloads/workload-records.ts';
-import { readInteger } from './events.ts';
 import type { ReplayEvent } from './events.ts';
 import { describeLostUser } from './lost-users.ts';
 import { RestoredStore, xylem } from './restored-store.ts';
@@ -58,11 +57,8 @@ function replayUser(store: RestoredStore, name: string, events: readonly UserEve
  */
 function keepRestrictions(store: RestoredStore, name: string, all: readonly UserEvent[], policy: Policy): boolean {
   const events = all.slice(all.findLastIndex(({ kind }) => kind === 'user.removed') + 1);
-  const hasPassword = ({ kind, details }: UserEvent): boolean =>
-    kind === 'user.invited' ||
-    kind === 'user.reset' ||
-    details['password'] === 'set' ||
-    details['serviceAccount'] === true;
+  const hasPassword = ({ kind, values }: UserEvent): boolean =>
+    kind === 'user.invited' || kind === 'user.reset' || values.password === 'set' || values.serviceAccount === true;
   const changes = events.filter((event) => !store.includes(event));
   // A sign-on brings its own groups again, so only the changes of an administrator or of SCIM count.
   const isChanged = changes.some(({ kind }) => kind === 'user.put' || kind === 'user.deactivated');
@@ -83,8 +79,7 @@ function keepRestrictions(store: RestoredStore, name: string, all: readonly User
 /** Leaves a trace of a user who came and left after the backup, so that machines still lock their Unix accounts. */
 function keepDeparture(store: RestoredStore, name: string, events: readonly UserEvent[]): void {
   const last = events.findLast(({ kind }) => PRESENCE_KINDS.includes(kind));
-  const hasLeft =
-    last?.kind === 'user.removed' || last?.kind === 'user.deactivated' || last?.details['disabled'] === true;
+  const hasLeft = last?.kind === 'user.removed' || last?.kind === 'user.deactivated' || last?.values.disabled === true;
   if (hasLeft && store.get(userStateKey(name), decodeUserState) === undefined)
     store.put(userStateKey(name), JSON.stringify(createRemovedState(name, store.nowMs)));
 }
@@ -106,13 +101,13 @@ function isChange(event: UserEvent): event is UserChange {
 
 /** Returns false if the event does not identify the login. */
 function endLogin(store: RestoredStore, event: UserEvent): boolean {
-  const [issuedAtMs, notAfterMs] = [readInteger(event, 'issuedAtMs'), readInteger(event, 'notAfterMs')];
+  const { issuedAtMs, notAfterMs } = event.values;
   if (issuedAtMs === undefined || notAfterMs === undefined) return false;
-  const delegation = event.details['delegation'];
+  const { delegation } = event.values;
   const identity =
     delegation === undefined
       ? loginRevocationName(event.subject, issuedAtMs)
-      : delegationRevocationName(event.subject.slice('user/'.length), String(delegation));
+      : delegationRevocationName(event.subject.slice('user/'.length), delegation);
   if (store.revoke({ identity, beforeMs: issuedAtMs + 1, reason: 'logged out' }, notAfterMs))
     store.withdrawn.add(`${event.subject}: reapplied logouts`);
   return true;

@@ -7,7 +7,6 @@ import {
   decodeApiKey,
   decodeWorkloadRule,
 } from '../../workloads/workload-records.ts';
-import { readInteger, readText } from './events.ts';
 import type { ReplayEvent } from './events.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';
@@ -18,7 +17,7 @@ export function replayWorkloads(store: RestoredStore, events: readonly WorkloadE
   const rules = new Map<string, WorkloadEvent>();
   const addedKeys = new Map<string, string>();
   for (const event of events) {
-    const id = readText(event, 'key') ?? '';
+    const id = event.values.key ?? '';
     switch (event.kind) {
       case 'workload-rule.put':
         rules.set(event.subject, event);
@@ -70,9 +69,9 @@ function compareRule(store: RestoredStore, event: WorkloadEvent): void {
 }
 
 function expireReplacedKey(store: RestoredStore, event: WorkloadEvent): void {
-  const key = `${API_KEYS_PREFIX}${readText(event, 'replaces')}`;
+  const key = `${API_KEYS_PREFIX}${event.values.replaces}`;
   const record = store.get(key, decodeApiKey);
-  const expiresAtMs = readInteger(event, 'replacedExpiresAtMs') ?? event.atMs;
+  const expiresAtMs = event.values.replacedExpiresAtMs ?? event.atMs;
   if (record === undefined || record.expiresAtMs <= expiresAtMs) return;
   store.put(key, JSON.stringify({ ...record, expiresAtMs }));
   store.withdrawn.add(`API key ${record.id}: was rotated, and is valid until ${new Date(expiresAtMs).toISOString()}`);
@@ -80,7 +79,7 @@ function expireReplacedKey(store: RestoredStore, event: WorkloadEvent): void {
 
 /** Binds an unexpired ID token to the key that last presented it, as the registry did. */
 function spendIdToken(store: RestoredStore, event: WorkloadEvent): void {
-  const [hash, ttlMs] = [readText(event, 'idToken'), (readInteger(event, 'idTokenUntilMs') ?? 0) - store.nowMs];
+  const [hash, ttlMs] = [event.values.idToken, (event.values.idTokenUntilMs ?? 0) - store.nowMs];
   if (hash === undefined || ttlMs <= 0) return;
-  store.put(`${USED_ID_TOKENS_PREFIX}${hash}`, readText(event, 'keyFingerprint') ?? 'unknown', ttlMs);
+  store.put(`${USED_ID_TOKENS_PREFIX}${hash}`, event.values.keyFingerprint ?? 'unknown', ttlMs);
 }

@@ -1,0 +1,39 @@
+/**
+ * Remembers the hosts of a user that needed a key when their publication ended. Files from before the first key do not
+ * mention keys, so `xylem apply` would otherwise publish such a host again for anyone.
+ */
+import { escapeUserName } from '@xylem/base';
+import { AUTHORITY_PREFIX } from '@xylem/pki';
+import type { TransactionStep } from '@xylem/pki';
+import * as z from 'zod';
+import { jsonDecoder } from '../store/collection.ts';
+import type { UserRecord } from './user-record.ts';
+
+export const KEYED_HOSTS_PREFIX = `${AUTHORITY_PREFIX}keyed-hosts/`;
+const MAX_REMEMBERED_HOSTS = 256;
+
+export const decodeKeyedHosts = jsonDecoder(z.array(z.string()));
+
+export function encodeKeyedHosts(hosts: readonly string[]): string {
+  return JSON.stringify([...new Set(hosts)].slice(-MAX_REMEMBERED_HOSTS));
+}
+
+export function keyedHostsKey(user: string): string {
+  return `${KEYED_HOSTS_PREFIX}${escapeUserName(user)}`;
+}
+
+export function listKeyedHosts(user: UserRecord | undefined): readonly string[] {
+  return user?.published.flatMap(({ at, keys }) => (keys === undefined ? [] : at)) ?? [];
+}
+
+/** Adds the hosts that a change of the user ends, and forgets those that are published again. */
+export function planKeyedHosts(
+  key: string,
+  remembered: readonly string[],
+  before: UserRecord | undefined,
+  after: UserRecord | undefined,
+): readonly TransactionStep[] {
+  const isEnded = (host: string): boolean => after?.published.some(({ at }) => at === host) !== true;
+  const value = encodeKeyedHosts([...remembered, ...listKeyedHosts(before)].filter(isEnded));
+  return value === encodeKeyedHosts(remembered) ? [] : [{ type: 'put', key, value, lease: 0n }];
+}
