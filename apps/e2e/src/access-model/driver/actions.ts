@@ -1,5 +1,5 @@
 /** Performs each action on the deployment. An action uses the CLI where the CLI has a part in its meaning. */
-import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import {
@@ -21,7 +21,7 @@ import type { Labelled, State } from '../oracle/state.ts';
 import { NAMING, WITHOUT_FACTOR, WITH_FACTOR } from '../oracle/steps.ts';
 import type { Action, Actions } from '../oracle/steps.ts';
 import { keysOf } from '../oracle/world.ts';
-import { applyChange } from './apply.ts';
+import { applyChange, applyHost } from './apply.ts';
 import { distrustCa, finishRotation, rotateCa } from './ca.ts';
 import { refused } from './channel.ts';
 import type { Observation } from './channel.ts';
@@ -252,6 +252,8 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
   },
   unpublish: ({ people, places }, { login, place, key }) =>
     sendPublishRequest(people.session(login).directory, { remove: places[place], key }),
+  revokeKeys: (deployment, { except }, state) => applyHost(deployment, state, [except]),
+  applyOldFiles: (deployment, _, state) => applyHost(deployment, state),
   apply: applyChange,
   async renewTokyo(deployment) {
     await deployment.stopAgent('tokyo');
@@ -275,18 +277,23 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
     const since = isBrief ? performance.now() : registry.readyAt;
     return sleep(Math.max(0, since + BRIEF_MS + LAPSE_MARGIN_MS - performance.now()));
   },
-  backUp(deployment) {
+  async backUp(deployment, { isSnapshot }) {
     rmSync(join(deployment.directory, 'model.backup'), { force: true });
-    return administer(deployment, 'backup', join(deployment.directory, 'model.backup'));
+    if (!isSnapshot) return administer(deployment, 'backup', join(deployment.directory, 'model.backup'));
+    await deployment.registry.takeSnapshot();
+    return deployment.startRegistry(false);
   },
   async restore(deployment, action, state) {
     const { registry, programs, people, directory } = deployment;
     const { noReplay, withPolicy } = action;
     await registry.stop();
-    const flags = ['--config', registry.configFile, '--force', ...(noReplay ? ['--no-replay'] : [])];
+    const backup = join(directory, 'model.backup');
+    if (!existsSync(backup)) await registry.rollBack();
+    const source = existsSync(backup) ? ['--force', backup] : ['--accept-rollback'];
+    const flags = ['--config', registry.configFile, ...(noReplay ? ['--no-replay'] : [])];
     writeFileSync(join(directory, 'policy.yaml'), formatPolicy(state.policy, deployment));
     if (withPolicy) flags.push('--policy', join(directory, 'policy.yaml'));
-    const { stdout, stderr } = await programs.run('restore', ...flags, join(directory, 'model.backup'));
+    const { stdout, stderr } = await programs.run('restore', ...flags, ...source);
     people.discardRecoveryCodes();
     await deployment.startRegistry(false);
     if (noReplay)

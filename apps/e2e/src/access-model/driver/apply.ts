@@ -44,6 +44,19 @@ export async function applyChange(
   await apply(deployment, edited, change.do === 'label' ? 1 : 0);
 }
 
+/** Applies a file that declares nothing but the published host. */
+export async function applyHost(
+  { registry, places, nodes }: ModelDeployment,
+  { lastHost: { user, target } = assert.fail('no host was published') }: State,
+  keys?: readonly string[],
+): Promise<void> {
+  const host = { kind: 'Publication', name: places['published-host'], user, to: nodes.locate(target).text, keys };
+  const desired = { files: [{ path: 'host.json', text: JSON.stringify([host]) }] };
+  const request = resources.ApplyResourcesRequest.fromPartial({ desired });
+  const { plan, finished } = await registry.call(ResourceService.applyResources, request);
+  assert.ok(finished, JSON.stringify(plan?.problems));
+}
+
 async function apply(...args: Parameters<typeof tryApply>): Promise<void> {
   const { plan, finished } = await tryApply(...args);
   if (!finished) throw new Error(`the files were not applied: ${JSON.stringify(plan?.problems)}`);

@@ -1,5 +1,6 @@
 /** A registry with the embedded store, which can be restarted with other settings, and its administrator's client. */
-import { readFileSync, writeFileSync } from 'node:fs';
+import assert from 'node:assert/strict';
+import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { GrpcChannel } from '@xylem/grpc';
 import { DOMAIN, Service, serviceCommand, waitReady } from '@xylem/harness';
@@ -10,6 +11,7 @@ import { joinByToken } from '@xylem/api';
 import type { JoinIdentity } from '@xylem/api';
 import { AdminService, admin } from '@xylem/wire/admin';
 import { stringify } from 'yaml';
+import { eventually } from '@xylem/testkit/eventually';
 import { DEADLINE_MS } from './channel.ts';
 import { LOOPBACK } from './nodes.ts';
 
@@ -113,6 +115,26 @@ export class Registry {
     const config = { id: 'r1', listen, enrol: { listen: enrol }, ops: { listen: ops }, store, ...keys };
     await launch(this.#home, this.#running, { name: 'registry', app: 'registry', config, wrapper });
     this.readyAt = performance.now();
+  }
+
+  /** Stops the registry, and copies the files of its store. */
+  async takeSnapshot(): Promise<void> {
+    await this.stop();
+    for (const file of this.#storeFiles) copyFileSync(file, `${file}.snapshot`);
+  }
+
+  /** Puts the snapshot back, and checks that a registry then refuses changes. The registry must be stopped, and stays so. */
+  async rollBack(): Promise<void> {
+    for (const file of this.#storeFiles) copyFileSync(`${file}.snapshot`, file);
+    // It never becomes ready.
+    const started = this.start({ stopAfterRollback: true }).catch(() => undefined);
+    await eventually('the registry answers', () => this.call(AdminService.getHealth, {}), { retryErrors: true });
+    await assert.rejects(this.call(AdminService.removeUser, { name: 'nobody' }), /xylem restore --accept-rollback/);
+    await Promise.all([this.stop(), started]);
+  }
+
+  get #storeFiles(): readonly string[] {
+    return ['store.db', 'store.db-wal'].map((name) => join(this.#home.directory, 'registry', name));
   }
 
   stop(): Promise<void> {

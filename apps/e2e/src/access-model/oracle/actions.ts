@@ -326,7 +326,21 @@ const LOGIN_EFFECTS = {
     apply(state, { login, place, target, key }) {
       const keys = key !== undefined && { keys: [...(state.published.get(place)?.keys ?? []), key] };
       state.published.set(place, { user: userNameOf(login), target, ...keys });
+      if (place === 'published-host') state.lastHost = state.published.get(place);
     },
+  },
+  revokeKeys: withdrawal({
+    succeeds: ({ published }, { except }) => when(published.get('published-host')?.keys?.includes(except) === true),
+    apply: ({ published }, { except }) => void Object.assign(published.get('published-host') ?? {}, { keys: [except] }),
+  }),
+  applyOldFiles: {
+    succeeds: ({ published, lastHost, users }) =>
+      when(
+        !published.has('published-host') &&
+          lastHost?.keys !== undefined &&
+          users.get(lastHost.user)?.isDisabled === false,
+      ),
+    apply: ({ published, lastHost }) => void (lastHost && published.set('published-host', { ...lastHost, keys: [] })),
   },
   unpublish: withdrawal({
     succeeds(state, { login, place, key }) {

@@ -221,6 +221,8 @@ export interface State {
   readonly logins: Map<string, Login>;
   readonly requests: Map<string, AccessRequest>;
   readonly published: Map<Place, Publication>;
+  /** The published host as a user last published it, even if that has ended. */
+  lastHost?: Publication | undefined;
   readonly connections: Map<string, Connection>;
   labels: Record<Labelled, Labels>;
   /** The hosts that their agent does not offer now. */
@@ -254,6 +256,7 @@ export function createState(): State {
     logins: new Map(),
     requests: new Map(),
     published: new Map(),
+    lastHost: undefined,
     connections: new Map(),
     labels: { berlin: {}, tokyo: { env: 'prod' }, web: {}, db: {} },
     withdrawn: new Set(),

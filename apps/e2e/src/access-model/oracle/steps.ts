@@ -84,6 +84,10 @@ export interface Actions {
   publish: OfLogin & { readonly place: Place; readonly target: Target; readonly key?: string };
   /** With `key`, revokes only that key. */
   unpublish: OfLogin & { readonly place: Place; readonly key?: string };
+  /** Revokes every key of the published host but one, in one run of `xylem apply`. */
+  revokeKeys: { readonly except: string };
+  /** Applies files from before the first key of a host whose publication has since ended. */
+  applyOldFiles: object;
   /** Makes a change with `xylem apply`, and `--prune` or complete files. It must have the effect of its own command. */
   apply: { readonly change: Action<(typeof FILE_ACTIONS)[number]>; readonly isComplete?: boolean };
   /** Makes tokyo's agent present a new ID token, as it does whenever a renewal is due. */
@@ -104,7 +108,8 @@ export interface Actions {
   handOverAgent: object;
   /** Waits until everything that the registry issued with brief lifetimes has expired. */
   lapse: object;
-  backUp: object;
+  /** A snapshot is a copy of the store's files. Its restore is a rollback, which must be refused and then accepted. */
+  backUp: { readonly isSnapshot?: true };
   /** Restores the backup, and replays the audit log unless told not to. `withPolicy` passes the latest policy. */
   restore: { readonly noReplay?: true; readonly withPolicy?: true };
   /** The client closes a connection. */

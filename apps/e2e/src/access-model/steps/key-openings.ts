@@ -7,6 +7,8 @@ const add = (key: string): Step => ({ do: 'publish', ...HOST, target: 'web:http'
 const visit = (key: string): Step => open('published-host', key, 'web:http');
 const stay = (key: string, keep = key): Step => open('published-host', key, 'web:http', { keep });
 const KEYS = ['hook', 'phone', 'link', 'spare'];
+/** Together these names are longer than a detail of an audit event. */
+const MANY_KEYS = Array.from({ length: 14 }, (_, index) => `customer-webhook-key-${index + 10}`);
 
 export const KEY_OPENINGS = {
   'publication-keys': [
@@ -18,12 +20,14 @@ export const KEY_OPENINGS = {
     visit(''),
     visit('wrong'),
     { do: 'unpublish', ...HOST, key: 'hook' },
-    { do: 'backUp' },
+    ...MANY_KEYS.map(add),
+    { do: 'backUp', isSnapshot: true },
     { do: 'apply', change: { do: 'unpublish', ...HOST, key: 'phone' } },
     { do: 'unpublish', ...HOST, key: 'link' },
+    { do: 'revokeKeys', except: 'spare' },
     ...KEYS.map(visit),
     { do: 'restore' },
-    ...['', ...KEYS].map(visit),
+    ...['', ...KEYS, ...MANY_KEYS].map(visit),
     stay('spare', 'by-rule'),
     policy([]),
     visit('spare'),
@@ -35,5 +39,7 @@ export const KEY_OPENINGS = {
     { do: 'disableUser', user: 'alice' },
     { do: 'enableUser', user: 'alice' },
     visit('hook'),
+    { do: 'applyOldFiles' },
+    visit(''),
   ],
 } satisfies Record<string, readonly Step[]>;

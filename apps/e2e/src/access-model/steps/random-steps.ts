@@ -198,7 +198,9 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
   restartAgent: [0.3, none],
   handOverAgent: [0.5, none],
   lapse: [({ state }) => (state.isBrief ? 0 : 6), none],
-  backUp: [(source) => 0.5 + slow(2.5)(source), none],
+  backUp: [(source) => 0.5 + slow(2.5)(source), ({ index }) => (index % 2 === 0 ? { isSnapshot: true } : {})],
+  revokeKeys: [slow(2), ({ random }) => ({ except: random.pick(KEYS) })],
+  applyOldFiles: [slow(2), none],
   restore: [10, ({ random }) => random.pick([{}, {}, { withPolicy: true }, { withPolicy: true }, { noReplay: true }])],
   close: [
     ({ state }) => (state.connections.size < MAX_CONNECTIONS ? 0 : 25),
