@@ -71,9 +71,11 @@ test('a user who gives no password is refused with the reason', async () => {
 
 test('a user is told when the registry cannot check the key, but not its internal error', async (t) => {
   const failure = new StatusError(Status.UNAVAILABLE, 'cannot write the audit file /secret/path');
-  const unary = t.mock.method(RegistryChannel.prototype, 'unary');
-  // The first call fetches the gateway's host key.
-  unary.mock.mockImplementationOnce(() => Promise.reject(failure), 1);
+  const unary = Reflect.get(RegistryChannel.prototype, 'unary');
+  // The root proxy also calls the registry in the background.
+  t.mock.method(RegistryChannel.prototype, 'unary', function (method, ...rest) {
+    return method.path.endsWith('/LogInBySsh') ? Promise.reject(failure) : unary.call(this, method, ...rest);
+  });
   const { status, err } = await runScript(
     `ssh -o LogLevel=INFO -o BatchMode=yes ${deployment.destination('web')} true`,
   );
