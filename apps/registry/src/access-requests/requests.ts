@@ -143,9 +143,16 @@ export class AccessRequestService {
   /** Revoking approved access also revokes the request that it extends, and every other extension of that request. */
   async decide(action: RequestAction, id: string, user: string, comment: string): Promise<AccessRequestView> {
     const text = readRequestText(comment, 'comment');
+    let isRevoking = false;
     return retryOnConflict(async () => {
       const read = await this.#readVisible(id, user);
+      // The periodic sweep revokes an extension too, as soon as this call has revoked its original.
+      if (isRevoking && read.record.status === 'revoked') {
+        await this.#deps.activePolicy.waitForRequest(read.record);
+        return this.#describe(read.record, user);
+      }
       const next = { ...this.#applyAction(action, read.record, user), comment: text };
+      isRevoking = action === 'revoke';
       // The others go first, so that the command can be repeated if it fails halfway.
       if (action === 'revoke' && read.record.status !== 'pending') await this.#revokeRelated(next, user, text);
       return (await this.#write(read, next, user)) ? this.#describe(next, user) : undefined;
