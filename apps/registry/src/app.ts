@@ -60,11 +60,11 @@ export async function start(settings: RegistrySettings, overrides: RegistryOverr
   const closers: Closer[] = [];
   try {
     const context = await openContext({ settings, telemetry, closers, sharedStore: overrides.store });
-    const { services, tls, revoked, acme } = await openServices(context, observer, overrides);
+    const { services, tls, acme } = await openServices(context, observer, overrides);
     const { store, caService, replica, inventory, access } = services;
     const servers = openServers(services, tls, async (name) => acme?.challengeFor(name));
     closers.push(() => servers.close());
-    revoked.attach(servers);
+    services.revoked.attach(servers);
     await services.resources.finishInterruptedRun();
     store.mirror.start();
     access.start();

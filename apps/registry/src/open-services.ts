@@ -66,13 +66,12 @@ export interface ServiceOverrides {
 export interface OpenedServices {
   readonly services: RegistryServices;
   readonly tls: TlsSource;
-  readonly revoked: RegistryRevocationChecker;
   readonly acme: AcmeManager | undefined;
 }
 
 type CoreServices = Pick<
   RegistryServices,
-  'store' | 'caService' | 'signer' | 'verifier' | 'replica' | 'access' | 'callers' | 'inventory'
+  'store' | 'caService' | 'signer' | 'verifier' | 'replica' | 'access' | 'revoked' | 'callers' | 'inventory'
 >;
 
 export async function openServices(
@@ -116,7 +115,7 @@ export async function openServices(
     hasExternalCa: external !== undefined,
   });
   const verifier = new StatementVerifier({ domain, trust: () => tls.current().ca });
-  const core = { store, caService, signer, verifier, replica, access, callers, inventory };
+  const core = { store, caService, signer, verifier, replica, access, revoked, callers, inventory };
   const features = await openFeatures(context, core);
   const acme = startAcme(context, core);
   const resources = openResources(context, core);
@@ -130,7 +129,6 @@ export async function openServices(
   return {
     services: { ...features, resources, accessReports, webCertificate: () => acme && encodeAcmeStatus(acme) },
     tls,
-    revoked,
     acme,
   };
 }
@@ -230,14 +228,12 @@ function openUpdates(
     rules: () => activePolicy.rules.policy.rules,
     isDeactivated: (identity) => callers.isDeactivated(identity),
     browserKeys,
+    flushPolicy: () => activePolicy.flush(),
     signCheckpoint: () => rollbacks.signCheckpoint(),
   });
   activePolicy.onChange(() => broadcaster.refresh());
   caService.onChange(() => broadcaster.refresh());
-  const flush = (): bigint => {
-    activePolicy.flush();
-    return broadcaster.flush();
-  };
+  const flush = (): bigint => broadcaster.flush();
   const confirmations = new ChangeConfirmations({ store, replica, metrics: telemetry.metrics, flush });
   closers.push(() => confirmations.close());
   return { broadcaster, confirmations, rollbacks };

@@ -47,6 +47,9 @@ async function administer(
   const verifier = { accessToken: async () => Promise.resolve(token) };
   const services = {
     settings: {},
+    rollbacks: {},
+    revoked: { keepConnected: (_, response) => response },
+    confirmations: { wait: () => undefined },
     domain: DOMAIN,
     verifier,
     access: { activePolicy, policies },
@@ -97,6 +100,9 @@ test('A39: the web UI can create join tokens only for agents', async () => {
 test("an auditor's large bodies do not block an administrator's diff", async () => {
   const services = {
     settings: {},
+    rollbacks: {},
+    revoked: { keepConnected: (_, response) => response },
+    confirmations: { wait: () => undefined },
     domain: DOMAIN,
     access: { activePolicy: { isAdmin: (name: string) => name === 'root' } },
   };

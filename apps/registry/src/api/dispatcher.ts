@@ -167,8 +167,9 @@ export class Dispatcher implements Relay {
     return this.answer({ method, path, address, origin: undefined, isReadableByRootProxy, body: read });
   }
 
-  async confirmChanges(): Promise<object> {
-    return { unconfirmed: await this.#services.confirmations.wait() };
+  async confirmChanges(caller: StreamPeer): Promise<object> {
+    const { revoked, confirmations } = this.#services;
+    return { unconfirmed: await revoked.keepConnected(caller, confirmations.wait()) };
   }
 
   servesEnrolment(path: string): boolean {
@@ -219,7 +220,7 @@ export class Dispatcher implements Relay {
         throw new RegistryRequestError('unavailable', problem, 'try again');
       },
     );
-    return mustConfirm ? { ...response, ...(await this.confirmChanges()) } : response;
+    return mustConfirm ? { ...response, unconfirmed: await this.#services.confirmations.wait() } : response;
   }
 
   #describeFailure(where: string, cause: unknown): EnrolmentResponse & { readonly code: string } {

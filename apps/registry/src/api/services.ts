@@ -8,6 +8,7 @@ import type { AccessReports } from '../access-report/reports.ts';
 import type { AccessServices } from '../access/open-access.ts';
 import type { CaService } from '../ca/ca-service.ts';
 import type { IdentityStore } from '../ca/identities.ts';
+import type { RegistryRevocationChecker } from '../ca/revocation-checker.ts';
 import type { CaRotation } from '../ca/rotation.ts';
 import type { RegistrySettings } from '../config.ts';
 import type { FleetServices } from '../fleet/open-fleet.ts';
@@ -55,6 +56,7 @@ export interface RegistryServices {
   readonly rollbacks: RollbackDetector;
   readonly access: AccessServices;
   readonly accessReports: AccessReports;
+  readonly revoked: RegistryRevocationChecker;
   readonly callers: CallerChecker;
   readonly labels: LabelStore;
   readonly resources: ResourceReconciler;

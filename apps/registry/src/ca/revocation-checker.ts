@@ -26,6 +26,15 @@ export interface RegistryRevocationCheckerDeps {
 
 type RevocableServers = Readonly<Record<'grpc' | 'admin', Pick<GrpcServer, 'terminate'>>>;
 
+interface AwaitedCall {
+  readonly address: string;
+  /** Set if the caller's connection must be closed after the response. */
+  terminate?: () => void;
+}
+
+/** Time for a response to leave before its connection is closed. */
+const RESPONSE_GRACE_MS = 500;
+
 /** Tracks revocations and distrusted roots, disconnects their clients immediately, and rejects their later requests. */
 export class RegistryRevocationChecker {
   readonly #revocations = new RevocationSet();
@@ -36,6 +45,7 @@ export class RegistryRevocationChecker {
   /** A local version counter. Store revisions are unsuitable, because they go backwards after a restore. */
   #lists = 0n;
   #servers: RevocableServers | undefined;
+  readonly #awaited = new Set<AwaitedCall>();
 
   constructor(deps: RegistryRevocationCheckerDeps) {
     this.#deps = deps;
@@ -64,11 +74,30 @@ export class RegistryRevocationChecker {
     return record === undefined ? undefined : 'its certificate was revoked';
   }
 
+  /** Keeps a caller who has just revoked their own credential connected until the response. New calls are refused. */
+  async keepConnected<Result>({ address }: StreamPeer, response: Promise<Result>): Promise<Result> {
+    const call: AwaitedCall = { address };
+    this.#awaited.add(call);
+    return response.finally(() => {
+      this.#awaited.delete(call);
+      if (call.terminate !== undefined) setTimeout(call.terminate, RESPONSE_GRACE_MS).unref();
+    });
+  }
+
+  #terminate(server: RevocableServers['grpc'], matches: (peer: StreamPeer) => boolean, detail: string): number {
+    return server.terminate((peer) => {
+      if (!matches(peer)) return false;
+      const call = [...this.#awaited].find(({ address }) => address === peer.address);
+      if (call !== undefined) call.terminate = () => void server.terminate(matches, detail);
+      return call === undefined;
+    }, detail);
+  }
+
   #changed(): void {
     this.#lists += 1n;
     const records = this.#deps.mirror.under(REVOCATIONS_PREFIX).flatMap((text) => decodeRevocation(text) ?? []);
-    if (this.#revocations.replace(this.#lists, records).length > 0) {
-      this.#servers?.grpc.terminate((peer) => this.#isRevoked(peer), 'revoked');
+    if (this.#revocations.replace(this.#lists, records).length > 0 && this.#servers !== undefined) {
+      this.#terminate(this.#servers.grpc, (peer) => this.#isRevoked(peer), 'revoked');
     }
     const bundle = readDistrustedRoots(this.#deps.mirror);
     if (bundle === this.#distrustedBundle) return;
@@ -83,7 +112,7 @@ export class RegistryRevocationChecker {
     const isIssued = (peer: StreamPeer): boolean => this.#roots.findIssuer(peer.certificate) === root;
     let sessions = 0;
     for (const server of this.#servers === undefined ? [] : [this.#servers.grpc, this.#servers.admin])
-      sessions += server.terminate(isIssued, formatDistrustMessage(root));
+      sessions += this.#terminate(server, isIssued, formatDistrustMessage(root));
     if (sessions === 0) return;
     const details = { reason: DISTRUSTED_CODE, sessions };
     audit.record({ kind: 'identity.cut', actor: `registry/${registry}`, subject: root, outcome: 'done', details });

@@ -14,6 +14,7 @@ import { METRIC } from '@xylem/service';
 import type { Metrics } from '@xylem/service';
 import type { access } from '@xylem/wire/access';
 import * as z from 'zod';
+import { APPLY_PROGRESS_KEY } from '../resources/resource-records.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { planDeletion } from '../store/transaction.ts';
 
@@ -41,7 +42,7 @@ const FORGET_AFTER_MS = 3_600_000;
 const REFRESH_MS = 600_000;
 
 const CAUSES = {
-  silent: 'has not answered',
+  silent: 'has not confirmed the latest change',
   lost: 'has no connection to a registry',
   older: 'it or its registry is too old to confirm changes',
 } as const;
@@ -122,7 +123,10 @@ export class ChangeConfirmations {
     if (this.#listLaggards(undefined).length === 0) return [];
     const { store, flush } = this.#deps;
     const deadline = AbortSignal.timeout(CONFIRMATION_DEADLINE_MS);
-    if (!(await this.#until(store.mirror.trackOwnWrites(), deadline))) return this.#listLaggards(undefined);
+    const hasOwnWrites = store.mirror.trackOwnWrites();
+    // Registries hold changes of the policy back until a large apply is complete.
+    const isCurrent = (): boolean => hasOwnWrites() && store.mirror.get(APPLY_PROGRESS_KEY) === undefined;
+    if (!(await this.#until(isCurrent, deadline))) return this.#listLaggards(undefined);
     const revision = flush();
     for (const [session, { asked }] of this.#sessions) if (asked < revision) this.#ask(session);
     const listAwaited = (): readonly Laggard[] =>

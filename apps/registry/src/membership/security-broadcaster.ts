@@ -42,6 +42,8 @@ export interface SecurityBroadcasterOptions {
   /** Whether an identity is a user who is disabled or was removed. */
   readonly isDeactivated: (identity: string) => boolean;
   readonly browserKeys: Pick<BrowserKeys, 'proxyKeys'>;
+  /** Brings `policy`, `labels` and `rules` up to date with the mirror. Returns false if they already were. */
+  readonly flushPolicy: () => boolean;
   readonly signCheckpoint: () => string | undefined;
 }
 
@@ -93,6 +95,7 @@ export class SecurityBroadcaster {
 
   /** Sends any change that the mirror is still holding back, and returns the revision of the last one that was sent. */
   flush(): bigint {
+    this.#options.flushPolicy();
     if (this.#checkedAt !== this.#options.mirror.revision) this.refresh();
     return this.#changedAt;
   }
@@ -109,6 +112,8 @@ export class SecurityBroadcaster {
     this.#updateLabels(last === undefined);
     // Most store changes are joins and renewals, which do not affect this message.
     if (last !== undefined && sameContent(last, next)) return;
+    // A message must not be older than its revision, or a root proxy would prefer it to a newer one of another registry.
+    if (this.#options.flushPolicy()) return this.#changed();
     this.#markChange();
     const value = { ...next, checkpoint: this.#checkpoint };
     this.#last = value;

@@ -424,11 +424,12 @@ export class ActivePolicy {
     }, REFRESH_INTERVAL_MS);
   }
 
-  /** Applies the changes that are waiting for the next refresh. */
-  flush(): void {
-    if (!this.#refreshPending) return;
+  /** Applies the changes that are waiting for the next refresh, and returns whether there were any. */
+  flush(): boolean {
+    if (!this.#refreshPending) return false;
     this.#refreshPending = false;
     this.refresh();
+    return true;
   }
 
   /** Brings the rules up to date with the mirror at once. */

@@ -26,6 +26,9 @@ async function serve(t: TestContext) {
   ];
   const services = {
     settings: {},
+    rollbacks: {},
+    revoked: { keepConnected: (_, response) => response },
+    confirmations: { wait: () => undefined },
     domain: 'xylem.internal',
     access: { activePolicy: { isAdmin: () => state.isAdmin } },
     callers: { refusal: () => state.refusal, issuerRefusal: () => undefined, isDeactivated: () => false },

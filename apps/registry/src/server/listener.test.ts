@@ -29,7 +29,7 @@ async function listen(t: TestContext, change: Partial<DispatcherHooks> = {}): Pr
     { path: '/v1/join', body: z.unknown() },
     { caller: 'anyone', viaRootProxy: 'never', handle },
   );
-  const dispatcher = new Dispatcher([join], { settings: {} } as never, {
+  const dispatcher = new Dispatcher([join], { settings: {}, rollbacks: {} } as never, {
     onError,
     onAnswer: () => undefined,
     ...change,

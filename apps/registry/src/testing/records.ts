@@ -1,13 +1,16 @@
 import assert from 'node:assert/strict';
 import type { RecordStore } from '@xylem/store';
+import { STAMPS_PREFIX } from '../store/checkpoints.ts';
 import { openRegistryStore } from '../store/registry-store.ts';
 
-/** Returns every durable record in the store, by key. */
+/** Returns every durable record in the store, by key, except the stamps, which every write changes. */
 export async function readAllRecords(store: RecordStore): Promise<Map<string, string>> {
   const records = openRegistryStore(store, () => undefined);
   try {
     const all = await records.list('/xylem/authority/', (text) => text);
-    return new Map(all.map(({ key, record = '' }) => [key, record]));
+    return new Map(
+      all.filter(({ key }) => !key.startsWith(STAMPS_PREFIX)).map(({ key, record = '' }) => [key, record]),
+    );
   } finally {
     records.close();
   }

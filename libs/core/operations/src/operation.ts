@@ -60,7 +60,7 @@ export interface Call {
 /** Runs the operations that a root proxy forwards, and asks root proxies for confirmations. */
 export interface Relay {
   /** Waits briefly until the root proxies enforce every stored change. Returns the fields to add to the response. */
-  confirmChanges(): Promise<object>;
+  confirmChanges(caller: StreamPeer): Promise<object>;
   administer(call: { accessToken: string; method: string; request: Buffer }, proxy: StreamPeer): Promise<Buffer>;
   forward(path: string, body: string, address: string, isReadableByRootProxy: boolean): Promise<EnrolmentResponse>;
 }
@@ -115,7 +115,10 @@ export function operation<Request, Response, Services>(
       async run(context) {
         const response = await handle(request, context);
         const mustConfirm = typeof mayRemoveAccess === 'function' ? mayRemoveAccess(request) : mayRemoveAccess === true;
-        return method.responseSerialize({ ...response, ...(mustConfirm && (await context.relay.confirmChanges())) });
+        return method.responseSerialize({
+          ...response,
+          ...(mustConfirm && (await context.relay.confirmChanges(context.peer))),
+        });
       },
     };
   };
