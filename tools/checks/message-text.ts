@@ -8,6 +8,7 @@ import { isProductCode } from './workspace.ts';
 const TEXT_MATCHERS: ReadonlyMap<string, string> = new Map([
   ['libs/core/client/src/compat/legacy-reasons.ts', 'earlier releases'],
   ['libs/core/client/src/compat/publish-request.ts', 'earlier releases'],
+  ['apps/registry/src/backup/replay/labels.ts', 'earlier releases'],
   ['apps/registry/src/backup/replay/user-replay.ts', 'earlier releases'],
   ['apps/registry/src/compat/legacy-reasons.ts', 'earlier releases'],
   ['apps/registry/src/users/user-state-record.ts', 'earlier releases'],

@@ -23,6 +23,7 @@ import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { withDirectoryOwnership } from '@xylem/client/host/service-directory';
 import { promptSecret, canPromptSecret, readSecretInput } from '@xylem/client/terminal/prompt';
 import type { Terminal } from '@xylem/client/terminal/terminal';
+import * as z from 'zod';
 import { serverFiles } from './server/files.ts';
 import { restoreServerFiles } from './server/restore-files.ts';
 import { describeBackup } from './create-backup.ts';
@@ -72,6 +73,8 @@ async function restoreFile(file: string, flags: RestoreFlags, terminal: Terminal
 }
 
 async function acceptRollback(flags: RestoreFlags): Promise<readonly string[]> {
+  if (flags.passphraseFile !== undefined)
+    throw new CommandError(STATUS.usage, '--accept-rollback reads no backup file; remove --passphrase-file');
   const options = { force: flags.force === true, snapshotAtMs: parseSnapshotTime(flags.snapshotTime) };
   const config = flags.config ?? serverFiles(serverDirectory(flags)).registry;
   if (flags.config === undefined && !existsSync(config))
@@ -82,9 +85,9 @@ async function acceptRollback(flags: RestoreFlags): Promise<readonly string[]> {
   const settings = registrySettings(config, flags.config === undefined ? {} : serviceEnvironment());
   const backup = await readRolledBackStore(settings, options);
   const prepared = await prepare(backup, 'the store', flags);
-  const state = `its state of ${new Date(backup.createdAtMs).toISOString()}`;
+  const state = `its state of ${new Date(prepared.createdAtMs).toISOString()}`;
   if (flags.check === true)
-    return [`the store was rolled back to ${state}`, ...formatReport(prepared, undefined, flags)];
+    return [`the store would be treated as rolled back to ${state}`, ...formatReport(prepared, undefined, flags)];
   const file = await saveRolledBackStore(settings, backup);
   const lines = await write(prepared, file, { ...flags, force: true }).catch((error: unknown) => {
     if (error instanceof RestoreRefusedError) rmSync(file);
@@ -99,7 +102,7 @@ async function acceptRollback(flags: RestoreFlags): Promise<readonly string[]> {
 
 function parseSnapshotTime(text: string | undefined): number | undefined {
   if (text === undefined) return undefined;
-  const atMs = /^\d{4}-\d\d-\d\dT.*(?:Z|[+-]\d\d:\d\d)$/.test(text) ? Date.parse(text) : Number.NaN;
+  const atMs = z.iso.datetime({ offset: true }).safeParse(text).success ? Date.parse(text) : Number.NaN;
   if (atMs <= Date.now()) return atMs;
   const remedy = 'use a past time with a time zone, such as 2026-12-25T03:15:00Z';
   throw new CommandError(STATUS.usage, `invalid --snapshot-time ${JSON.stringify(text)}; ${remedy}`);

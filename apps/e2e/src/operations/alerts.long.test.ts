@@ -139,7 +139,7 @@ test('each alert fires when its condition occurs', async () => {
   ]);
   const revocation = JSON.stringify({ identity: 'user/gone', beforeMs: Date.now(), reason: '' });
   await etcdctl(etcd.endpoint, ['put', '/xylem/authority/v1/revocations/user/gone'], revocation);
-  const rollback = JSON.stringify({ isFromRootProxy: false, stopsServing: false });
+  const rollback = JSON.stringify({ isFromRootProxy: false, repeatsRevisions: false, detectedAtMs: Date.now() });
   await etcdctl(etcd.endpoint, ['put', '/xylem/authority/v1/rollback'], rollback);
   await waitForAlert('XylemStoreRolledBack', 'instance', targets[0]);
   await waitForAlert('XylemChangeUnconfirmed', 'proxy', 'p2');

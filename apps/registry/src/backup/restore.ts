@@ -7,6 +7,7 @@ import { activeRoot, decodeTrust, TRUST_KEY } from '@xylem/pki';
 import { markHistoryInterrupted } from '../access-report/history-records.ts';
 import { getRegistryDataDir } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
+import { readCheckpointFile } from '../store/checkpoints.ts';
 import { loadEtcdOptions } from '../store/open-store.ts';
 import { BackupError, encodeBackup } from './archive.ts';
 import type { Backup } from './archive.ts';
@@ -51,12 +52,15 @@ export async function restoreBackup(
 ): Promise<string | undefined> {
   readBackupRootCertificate(given, file);
   const backup = 'report' in given ? given : await prepareBackup(given, []);
+  const seen = readCheckpointFile('directory' in target ? target.directory : getRegistryDataDir(target));
   const request = {
     records: [
       ...backup.records.filter(({ key }) => key !== RESTORE_NOTICE_KEY).map(markHistoryInterrupted),
       restoreNotice(backup, file, actor),
     ],
-    minRevision: revisionAfterRestore(backup.revision, backup.createdAtMs, Date.now()),
+    minRevision: backup.reached
+      .map(({ revision, atMs }) => revisionAfterRestore(BigInt(revision), atMs, Date.now()))
+      .reduce((a, b) => (a > b ? a : b), BigInt(seen?.revision ?? 0)),
     force,
   };
   if ('directory' in target) return restoreEmbeddedStore(target.directory, request);

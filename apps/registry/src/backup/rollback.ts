@@ -6,15 +6,17 @@ import { openEmbeddedStore, openEtcdStore, readSnapshot } from '@xylem/store';
 import type { RecordStore } from '@xylem/store';
 import { getRegistryDataDir } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
-import { ROLLBACK_KEY, findLastWrite, findRollback } from '../store/checkpoints.ts';
+import { ROLLBACK_KEY, findLastWrite, findRollback, readCheckpointFile } from '../store/checkpoints.ts';
+import type { RollbackRecord } from '../store/checkpoints.ts';
 import { loadEtcdOptions } from '../store/open-store.ts';
 import { BackupError, encodeBackup } from './archive.ts';
 import type { Backup } from './archive.ts';
 import { backupFileName, writeBackupFile } from './file.ts';
+import { RESTORE_NOTICE_KEY } from './restore-notice.ts';
 import { buildBackup } from './take.ts';
 
 export interface RollbackOptions {
-  /** Proceed although no registry has recorded a rollback. */
+  /** Proceed although nothing shows a rollback. */
   readonly force: boolean;
   /** When the restored snapshot was taken, if the administrator has said so. */
   readonly snapshotAtMs: number | undefined;
@@ -27,19 +29,27 @@ export async function readRolledBackStore(
 ): Promise<Backup> {
   const backup = await readStore(settings);
   const recorded = findRollback(backup.records);
-  if (recorded === undefined && !force && snapshotAtMs === undefined)
+  const lastWriteMs = recorded === undefined ? findLastWrite(backup.records) : recorded.sinceMs;
+  const seen = readCheckpointFile(getRegistryDataDir(settings));
+  // A restore that no registry has run on yet is older than the checkpoint too.
+  const isRestored = backup.records.some(({ key }) => key === RESTORE_NOTICE_KEY);
+  const lost = !isRestored && (seen?.atMs ?? 0) > (lastWriteMs ?? 0) ? seen : undefined;
+  if (recorded === undefined && lost === undefined && !force && snapshotAtMs === undefined)
     throw new BackupError(
       'no registry has recorded a rollback in this store; if you restored it from a snapshot and have started no registry since, ' +
         'add --force; otherwise give the time of the snapshot with --snapshot-time',
     );
-  const sinceMs = snapshotAtMs ?? (recorded === undefined ? findLastWrite(backup.records) : recorded.sinceMs);
-  if (sinceMs === undefined)
+  // A time that is too late would skip withdrawals.
+  const sinceMs = Math.min(snapshotAtMs ?? Infinity, lastWriteMs ?? Infinity);
+  if (sinceMs === Infinity)
     throw new BackupError(
       'the snapshot is from a release that did not record the time of its writes; give its time with --snapshot-time',
     );
-  const value = JSON.stringify({ isFromRootProxy: false, stopsServing: false, ...recorded, sinceMs });
+  const declared = { lost, isFromRootProxy: false, repeatsRevisions: false, detectedAtMs: Date.now() };
+  const value = JSON.stringify({ ...(recorded ?? declared), sinceMs } satisfies RollbackRecord);
   const records = [...backup.records.filter(({ key }) => key !== ROLLBACK_KEY), { key: ROLLBACK_KEY, value }];
-  return { ...backup, records, createdAtMs: sinceMs };
+  // The configuration files stay as they are.
+  return { ...backup, records, server: undefined };
 }
 
 /** Writes the file from which the restore can be repeated, and returns its path. */
@@ -59,11 +69,8 @@ async function readStore(settings: RegistrySettings): Promise<Backup> {
     return buildBackup(settings, await readSnapshot(store), store.name);
   } catch (error) {
     const saved = join(getRegistryDataDir(settings), 'rolled-back-*.backup');
-    const remedy =
-      config.kind === 'embedded'
-        ? 'xylem server or the registry must be stopped'
-        : `if --accept-rollback was interrupted, replace that option with --force and the newest ${saved}`;
-    throw new BackupError(`${errorMessage(error)}; ${remedy}`, { cause: error });
+    const remedy = `; if --accept-rollback was interrupted, replace that option with --force and the newest ${saved}`;
+    throw new BackupError(errorMessage(error) + (config.kind === 'etcd' ? remedy : ''), { cause: error });
   } finally {
     store?.close();
   }

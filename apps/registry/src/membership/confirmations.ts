@@ -43,19 +43,20 @@ const REFRESH_MS = 600_000;
 
 const CAUSES = {
   silent: 'has not confirmed the latest change',
+  unsent: 'gets it once the store responds and any large xylem apply has finished',
   lost: 'has no connection to a registry',
-  older: 'it or its registry is too old to confirm changes',
+  unsupported: 'cannot confirm changes until it and its registry are upgraded',
 } as const;
 
-type Laggard = { readonly proxy: string; readonly cause: keyof typeof CAUSES };
+type UnconfirmedProxy = { readonly proxy: string; readonly cause: keyof typeof CAUSES };
 
 /** `revision` is absent if the root proxy cannot confirm. */
 const record = z.object({ proxy: z.string(), atMs: z.int(), revision: z.string().regex(/^\d+$/).optional() });
 
 export class ChangeConfirmations {
   readonly #deps: ChangeConfirmationsDeps;
-  /** `saveFrom` is set while an answer from that revision on must be stored. */
-  readonly #sessions = new Map<ConfirmingSession, { asked: bigint; saveFrom?: bigint | undefined }>();
+  /** `revisionToSave` is set while an answer from that revision on must be stored. */
+  readonly #sessions = new Map<ConfirmingSession, { asked: bigint; revisionToSave?: bigint | undefined }>();
   /** The highest revision that each root proxy has confirmed to this registry. */
   readonly #confirmed = new Map<string, bigint>();
   readonly #progress = new EventEmitter().setMaxListeners(0);
@@ -92,17 +93,17 @@ export class ChangeConfirmations {
     if (state === undefined || revision > state.asked) return;
     this.#confirmed.set(session.proxy, revision);
     this.#progress.emit('progress');
-    if (state.saveFrom === undefined || revision < state.saveFrom) return;
-    state.saveFrom = undefined;
+    if (state.revisionToSave === undefined || revision < state.revisionToSave) return;
+    state.revisionToSave = undefined;
     this.#save(session.proxy, revision);
   }
 
   /** Waits until every root proxy enforces what this registry has stored, or describes those that may not. */
   async wait(): Promise<access.UnconfirmedChange | undefined> {
-    const laggards = await this.#collect();
-    if (laggards.length === 0) return undefined;
-    const warning = `the change is stored, but these root proxies may not enforce it yet: ${describe(laggards)}; see: xylem doctor`;
-    return { rootProxies: laggards.map(({ proxy }) => proxy), warning };
+    const unconfirmed = await this.#collect();
+    if (unconfirmed.length === 0) return undefined;
+    const warning = `the change is stored, but these root proxies may not enforce it yet: ${describe(unconfirmed)}`;
+    return { rootProxies: unconfirmed.map(({ proxy }) => proxy), warning };
   }
 
   problems(): access.HealthProblem[] {
@@ -119,26 +120,28 @@ export class ChangeConfirmations {
     this.#sessions.clear();
   }
 
-  async #collect(): Promise<readonly Laggard[]> {
-    if (this.#listLaggards(undefined).length === 0) return [];
+  async #collect(): Promise<readonly UnconfirmedProxy[]> {
+    if (this.#listUnconfirmed(undefined).length === 0) return [];
     const { store, flush } = this.#deps;
     const deadline = AbortSignal.timeout(CONFIRMATION_DEADLINE_MS);
     const hasOwnWrites = store.mirror.trackOwnWrites();
     // Registries hold changes of the policy back until a large apply is complete.
     const isCurrent = (): boolean => hasOwnWrites() && store.mirror.get(APPLY_PROGRESS_KEY) === undefined;
-    if (!(await this.#until(isCurrent, deadline))) return this.#listLaggards(undefined);
+    if (!(await this.#until(isCurrent, deadline)))
+      return this.#listUnconfirmed(undefined).map(({ proxy }) => ({ proxy, cause: 'unsent' }));
     const revision = flush();
     for (const [session, { asked }] of this.#sessions) if (asked < revision) this.#ask(session);
-    const listAwaited = (): readonly Laggard[] =>
-      this.#listLaggards(revision).filter(({ cause }) => cause === 'silent');
+    const listAwaited = (): readonly UnconfirmedProxy[] =>
+      this.#listUnconfirmed(revision).filter(({ cause }) => cause === 'silent');
     if (this.#requested < revision && listAwaited().some(({ proxy }) => this.#findSession(proxy) === undefined)) {
       this.#requested = revision;
       this.#put(REQUEST_KEY, randomUUID());
     }
     await this.#until(() => listAwaited().length === 0, deadline);
-    const laggards = this.#listLaggards(revision);
-    if (revision >= this.#overdue.revision) this.#overdue = { revision, proxies: laggards.map(({ proxy }) => proxy) };
-    return laggards;
+    const unconfirmed = this.#listUnconfirmed(revision);
+    if (revision >= this.#overdue.revision)
+      this.#overdue = { revision, proxies: unconfirmed.map(({ proxy }) => proxy) };
+    return unconfirmed;
   }
 
   async #until(holds: () => boolean, signal: AbortSignal): Promise<boolean> {
@@ -147,10 +150,10 @@ export class ChangeConfirmations {
   }
 
   /** Returns the root proxies that have not confirmed the revision, or all of them if it is undefined. */
-  #listLaggards(revision: bigint | undefined): readonly Laggard[] {
+  #listUnconfirmed(revision: bigint | undefined): readonly UnconfirmedProxy[] {
     const records = this.#readRecords();
     const members = new Set<string>(this.#deps.replica.members().map((member) => member.record.id));
-    return [...new Set([...members, ...records.keys()])].sort().flatMap((proxy): Laggard | [] => {
+    return [...new Set([...members, ...records.keys()])].sort().flatMap((proxy): UnconfirmedProxy | [] => {
       const [stored, session] = [records.get(proxy), this.#findSession(proxy)];
       const confirmed = [this.#confirmed.get(proxy) ?? 0n, BigInt(stored?.revision ?? 0)];
       if (revision !== undefined && confirmed.some((each) => each >= revision)) return [];
@@ -158,14 +161,16 @@ export class ChangeConfirmations {
       if (!members.has(proxy)) return { proxy, cause: 'lost' };
       return {
         proxy,
-        cause: (session === undefined ? stored?.revision : session.ask) === undefined ? 'older' : 'silent',
+        cause: (session === undefined ? stored?.revision : session.ask) === undefined ? 'unsupported' : 'silent',
       };
     });
   }
 
-  #listOverdue(): readonly Laggard[] {
+  #listOverdue(): readonly UnconfirmedProxy[] {
     const { revision, proxies } = this.#overdue;
-    return this.#listLaggards(revision).filter(({ proxy, cause }) => proxies.includes(proxy) && cause !== 'older');
+    return this.#listUnconfirmed(revision).filter(
+      ({ proxy, cause }) => proxies.includes(proxy) && cause !== 'unsupported',
+    );
   }
 
   #isRevoked({ proxy, atMs }: z.output<typeof record>): boolean {
@@ -201,7 +206,7 @@ export class ChangeConfirmations {
     if (sessions.length === 0 || store.mirror.revision === 0n) return;
     flush();
     for (const session of sessions) {
-      this.#sessions.set(session, { asked: 0n, saveFrom: store.mirror.revision });
+      this.#sessions.set(session, { asked: 0n, revisionToSave: store.mirror.revision });
       this.#ask(session);
       if (session.ask === undefined) this.#save(session.proxy, undefined);
     }
@@ -230,6 +235,6 @@ export class ChangeConfirmations {
   }
 }
 
-function describe(laggards: readonly Laggard[]): string {
-  return laggards.map(({ proxy, cause }) => `${proxy} (${CAUSES[cause]})`).join(', ');
+function describe(unconfirmed: readonly UnconfirmedProxy[]): string {
+  return unconfirmed.map(({ proxy, cause }) => `${proxy} (${CAUSES[cause]})`).join(', ');
 }

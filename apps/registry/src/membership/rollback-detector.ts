@@ -1,5 +1,5 @@
 import { createHmac, timingSafeEqual } from 'node:crypto';
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { ROLLBACK_REMEDY } from '@xylem/discovery';
 import type { RegistryRunner } from '@xylem/discovery';
@@ -12,6 +12,7 @@ import type { Keyring } from '../ca/keyring.ts';
 import { getRegistryDataDir } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
 import {
+  CHECKPOINT_FILE,
   KEPT_STAMPS,
   ROLLBACK_KEY,
   STAMPS_PREFIX,
@@ -19,6 +20,7 @@ import {
   decodeRollback,
   findLastWrite,
   isLost,
+  readCheckpointFile,
   toCheckpoint,
 } from '../store/checkpoints.ts';
 import type { Checkpoint, RollbackRecord } from '../store/checkpoints.ts';
@@ -56,12 +58,9 @@ export class RollbackDetector {
 
   constructor(deps: RollbackDetectorDeps) {
     this.#deps = deps;
-    this.#file = join(getRegistryDataDir(deps.settings), 'store-checkpoint');
-    try {
-      this.#latest = decodeCheckpoint(readFileSync(this.#file, 'utf8'));
-    } catch {
-      // A new registry has no checkpoint.
-    }
+    const dataDir = getRegistryDataDir(deps.settings);
+    this.#file = join(dataDir, CHECKPOINT_FILE);
+    this.#latest = readCheckpointFile(dataDir);
     deps.store.mirror.onKeysChanged((keys) => this.#changed(keys));
     deps.telemetry.metrics.observe(METRIC.storeRolledBack, () => this.problems().length);
   }
@@ -72,7 +71,7 @@ export class RollbackDetector {
   }
 
   problems(): access.HealthProblem[] {
-    const detail = this.refusal ?? (this.#rollback && describeRollback(this.#rollback));
+    const detail = this.refusal ?? (this.#rollback && this.#describe(this.#rollback));
     return detail === undefined ? [] : [{ component: 'rollback', detail }];
   }
 
@@ -115,7 +114,7 @@ export class RollbackDetector {
   #changed(keys: readonly string[] | undefined): void {
     const { mirror } = this.#deps.store;
     // `xylem restore` may be rewriting the store, and this registry must be restarted afterwards.
-    if (this.#rollback?.stopsServing === true) return;
+    if (this.#rollback !== undefined && this.#mustStop(this.#rollback)) return;
     const stored = (keys?.includes(ROLLBACK_KEY) ?? true) ? decodeRollback(mirror.get(ROLLBACK_KEY) ?? '') : undefined;
     if (stored !== undefined) this.#adopt(stored);
     const stamps = this.#listStamps(keys ?? mirror.keys());
@@ -146,10 +145,11 @@ export class RollbackDetector {
 
   #detected(lost: Checkpoint, stamps: readonly KeyValue[], isFromRootProxy: boolean): void {
     const { settings, store } = this.#deps;
-    // The embedded store raises its revision at every start.
-    const repeatsRevisions = settings.store.kind === 'etcd' && store.mirror.revision < BigInt(lost.revision) + MIN_BUMP;
-    const stopsServing = repeatsRevisions || settings.stopAfterRollback === true;
-    const rollback = { sinceMs: findLastWrite(stamps, lost.atMs), lost, isFromRootProxy, stopsServing };
+    // The embedded store raises its revision to the time at every start.
+    const margin = settings.store.kind === 'etcd' ? MIN_BUMP : 0n;
+    const repeatsRevisions = store.mirror.revision <= BigInt(lost.revision) + margin;
+    const sinceMs = findLastWrite(stamps, lost.atMs);
+    const rollback = { sinceMs, lost, isFromRootProxy, repeatsRevisions, detectedAtMs: Date.now() };
     this.#isUnsaved = true;
     this.#adopt(rollback);
     // After a failure, the next start detects the rollback again.
@@ -161,27 +161,36 @@ export class RollbackDetector {
     const { store } = this.#deps;
     await retryOnConflict(async () => {
       const read = await store.read(ROLLBACK_KEY, decodeRollback);
-      const stopsServing = rollback.stopsServing || read.record?.stopsServing === true;
-      return (await store.commit(planWrite(read, { ...(read.record ?? rollback), stopsServing }))) || undefined;
+      const earlier = read.record ?? rollback;
+      const isAnother = (rollback.lost?.atMs ?? 0) > earlier.detectedAtMs;
+      const record = isAnother ? { ...rollback, sinceMs: earlier.sinceMs } : earlier;
+      return (await store.commit(planWrite(read, record))) || undefined;
     });
     this.#isUnsaved = false;
   }
 
   #adopt(rollback: RollbackRecord): void {
     const { replica, telemetry } = this.#deps;
-    const detail = describeRollback(rollback);
-    if (rollback.stopsServing) replica.feed({ type: 'storeRolledBack', detail });
+    const detail = this.#describe(rollback);
+    if (this.#mustStop(rollback)) replica.feed({ type: 'storeRolledBack', detail });
     else if (this.#rollback === undefined) telemetry.log.error(EVENT.storeWentBack, { detail });
-    if (this.#rollback === undefined || rollback.stopsServing) this.#rollback = rollback;
+    if (this.#rollback === undefined || this.#mustStop(rollback)) this.#rollback = rollback;
+  }
+
+  #mustStop({ repeatsRevisions }: RollbackRecord): boolean {
+    return repeatsRevisions || this.#deps.settings.stopAfterRollback === true;
+  }
+
+  #describe(rollback: RollbackRecord): string {
+    const { sinceMs } = rollback;
+    const state = sinceMs === undefined ? 'an earlier state' : `its state of ${new Date(sinceMs).toISOString()}`;
+    const effect = this.#mustStop(rollback)
+      ? 'logins and changes are refused'
+      : 'access that was withdrawn since then may be back';
+    return `the store was rolled back to ${state}, so ${effect}; ${ROLLBACK_REMEDY}`;
   }
 }
 
 function authenticate(secret: Buffer, text: string): Buffer {
   return createHmac('sha256', deriveSecret(secret, 'xylem-checkpoints')).update(text).digest();
-}
-
-function describeRollback({ sinceMs, stopsServing }: RollbackRecord): string {
-  const state = sinceMs === undefined ? 'an earlier state' : `its state of ${new Date(sinceMs).toISOString()}`;
-  const effect = stopsServing ? 'logins and changes are refused' : 'access that was withdrawn since then may be back';
-  return `the store was rolled back to ${state}, so ${effect}; ${ROLLBACK_REMEDY}`;
 }

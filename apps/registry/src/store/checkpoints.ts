@@ -4,6 +4,8 @@
  *
  * A registry takes a new stamp key whenever it loads the store, so no write after a rollback can restore a lost stamp.
  */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { parseJson } from '@xylem/base';
 import { AUTHORITY_PREFIX } from '@xylem/pki';
 import type { KeyValue } from '@xylem/store/types';
@@ -12,6 +14,8 @@ import * as z from 'zod';
 export const STAMPS_PREFIX = `${AUTHORITY_PREFIX}stamps/`;
 /** Exists from the detection of a rollback until an administrator accepts it. */
 export const ROLLBACK_KEY = `${AUTHORITY_PREFIX}rollback`;
+/** The file in a registry's data directory that holds the latest checkpoint that it has seen. */
+export const CHECKPOINT_FILE = 'store-checkpoint';
 /** Older stamps are deleted. */
 export const KEPT_STAMPS = 32;
 
@@ -25,7 +29,9 @@ const rollback = z.object({
   lost: checkpoint.optional(),
   /** Only a root proxy knew of that write, so the registry's own disk may have been rolled back too. */
   isFromRootProxy: z.boolean(),
-  stopsServing: z.boolean(),
+  repeatsRevisions: z.boolean(),
+  /** The store has the changes that were made after this time. */
+  detectedAtMs: z.int(),
 });
 
 /** A stamp as of one revision. */
@@ -34,6 +40,15 @@ export type RollbackRecord = z.output<typeof rollback>;
 
 export function decodeCheckpoint(text: string): Checkpoint | undefined {
   return checkpoint.safeParse(parseJson(text)).data;
+}
+
+/** Returns undefined if the data directory has no readable checkpoint, as for a new registry. */
+export function readCheckpointFile(dataDir: string): Checkpoint | undefined {
+  try {
+    return decodeCheckpoint(readFileSync(join(dataDir, CHECKPOINT_FILE), 'utf8'));
+  } catch {
+    return undefined;
+  }
 }
 
 export function decodeRollback(text: string): RollbackRecord | undefined {

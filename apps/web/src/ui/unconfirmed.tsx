@@ -8,10 +8,12 @@ export async function showUnconfirmedChange(warning: string): Promise<void> {
   isShown = true;
   await showDialog<void>('Not confirmed everywhere', (done) => (
     <>
-      <p role="alert">{`${warning.charAt(0).toUpperCase()}${warning.slice(1)}`}</p>
-      <button type="button" onClick={() => done()}>
-        OK
-      </button>
+      <p role="alert">{`${warning.charAt(0).toUpperCase()}${warning.slice(1)}.`}</p>
+      <footer class="choice">
+        <button type="button" onClick={() => done()}>
+          OK
+        </button>
+      </footer>
     </>
   ));
   isShown = false;

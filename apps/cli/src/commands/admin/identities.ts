@@ -56,8 +56,8 @@ async function revokeIdentity(registry: Registry, identity: string, { reason, fo
   const next = identity.startsWith('user/')
     ? await describeFutureLogins(registry, identity.slice('user/'.length))
     : `to let it join again: ${formatTokenCommand(identity)}`;
-  await channel.unary(AdminService.revoke, { identity, reason }, deadlineMs);
-  return `${identity} has been revoked and its connections closed; ${next}\n`;
+  const { unconfirmed } = await channel.unary(AdminService.revoke, { identity, reason }, deadlineMs);
+  return `${identity} has been revoked${unconfirmed === undefined ? ' and its connections closed' : ''}; ${next}\n`;
 }
 
 /** Revokes an agent or root proxy, and removes it from the lists. */

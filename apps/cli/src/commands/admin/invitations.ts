@@ -8,6 +8,7 @@ import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { adminFlags, append, withAdminOptions } from '@xylem/client/options/common';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
+import { warnIfManaged } from './preview.ts';
 
 interface LinkFlags {
   readonly group?: string[];
@@ -44,9 +45,11 @@ export function addInvitationCommands(users: Command, terminal: Terminal): void 
     .option('--json', 'print as JSON, including the link')
     .action(async (name: string, flags: LinkFlags, self: Command) => {
       const request = { name, ttlSeconds: readSeconds(flags) };
-      const { link } = await withRegistry(adminFlags(self), ({ channel, deadlineMs }) =>
-        channel.unary(AdminService.resetUser, request, deadlineMs),
-      );
+      const { link } = await withRegistry(adminFlags(self), async (registry) => {
+        // The next apply would add the SSH keys that the files declare again.
+        await warnIfManaged(registry, { kind: 'User', name }, terminal);
+        return registry.channel.unary(AdminService.resetUser, request, registry.deadlineMs);
+      });
       const summary = `the credentials of ${escapeUnprintable(name)} have been removed, and their logins revoked`;
       printLink(link, summary, flags, terminal);
     });

@@ -1,3 +1,4 @@
+import { Option } from 'commander';
 import type { Command } from 'commander';
 import { append } from '@xylem/client/options/common';
 import type { Terminal } from '@xylem/client/terminal/terminal';
@@ -25,7 +26,12 @@ export function addRestoreCommand(program: Command, terminal: Terminal): void {
     .option('--force', 'overwrite an existing deployment, saving a copy of its records first')
     .option('--check', 'verify the backup and show what a restore would withdraw, without restoring it')
     .option('--accept-rollback', 'instead of a backup, continue from a store that was restored from a snapshot')
-    .option('--snapshot-time <time>', 'with --accept-rollback, when the snapshot was taken (default: its last write)')
+    .addOption(
+      new Option(
+        '--snapshot-time <time>',
+        'with --accept-rollback, when the snapshot was taken (default: its last write)',
+      ).implies({ acceptRollback: true }),
+    )
     .action(async (file: string | undefined, _: unknown, self: Command) => {
       if (file === undefined && self.getOptionValue('acceptRollback') !== true)
         self.error("error: missing required argument 'file'", { code: 'commander.missingArgument' });

@@ -22,6 +22,7 @@ import {
 import { disableProgress, withProgress } from '@xylem/client/terminal/progress';
 import { shellCommand } from '@xylem/client/terminal/quoting';
 import type { Note } from '@xylem/client/terminal/terminal';
+import { AdminService } from '@xylem/wire/admin';
 import { awaitReady } from '../../host/readiness.ts';
 import { chooseRunMode } from '../../host/run-mode.ts';
 import { RegistryLink } from '../../host/server/registry-link.ts';
@@ -174,6 +175,8 @@ async function setupInstructions(
     ? ' (browsers will warn about its certificate; get a trusted one with xylem server --acme EMAIL)'
     : '';
   return withRegistry(serverAdminFlags(settings.registry, files), async (registry) => {
+    const { problems } = await registry.channel.unary(AdminService.getHealth, {}, registry.deadlineMs);
+    const rollback = problems.find(({ component }) => component === 'rollback');
     const login = await createFirstUser(registry, { ...flags, isInteractive, directory: files.directory });
     const isFirst = login !== undefined;
     const joins = isFirst || leaf !== undefined ? await joinInstructions(registry, leaf ?? FIRST_LEAF) : [];
@@ -188,6 +191,7 @@ async function setupInstructions(
       `in a browser: https://${root}/${warning}`,
       `more machines: xylem tokens add --site NAME${admin}`,
       `more users:    xylem users invite NAME --group team${admin}`,
+      ...(rollback === undefined ? [] : ['', `warning: ${rollback.detail}`]),
       '',
     ];
     return lines.join('\n');

@@ -9,6 +9,7 @@ import { MAX_CREDENTIAL_LIFETIME_MS, TRUST_KEY, decodeTrust } from '@xylem/pki';
 import { RECENT_RESTORE_KEY } from '../../membership/unknown-agents.ts';
 import { APPLY_PROGRESS_KEY } from '../../resources/resource-records.ts';
 import { ROLLBACK_KEY, findRollback } from '../../store/checkpoints.ts';
+import type { Checkpoint } from '../../store/checkpoints.ts';
 import { BackupError } from '../archive.ts';
 import type { Backup } from '../archive.ts';
 import { replayDeployment } from './deployment.ts';
@@ -47,6 +48,8 @@ export interface RestoreReport {
 /** A backup with the records to restore. */
 export interface PreparedBackup extends Backup {
   readonly report: RestoreReport;
+  /** Revisions that the deployment is known to have reached, with their times. */
+  readonly reached: readonly Pick<Checkpoint, 'revision' | 'atMs'>[];
 }
 
 /** Changes nothing but its result. Rejects with a BackupError. */
@@ -55,10 +58,13 @@ export async function prepareBackup(
   logs: readonly AuditLogFiles[],
   policyFile?: PolicyFile,
 ): Promise<PreparedBackup> {
-  const backup = dateFromRollback(given);
-  const history = await readHistory(logs, backup);
+  const { sinceMs, lost: lostWrite, detectedAtMs = Infinity } = findRollback(given.records) ?? {};
+  // A rolled-back store is as old as its last write, whose event can have the same millisecond.
+  const backup = sinceMs === undefined ? given : { ...given, createdAtMs: sinceMs + 1 };
+  const logged = await readHistory(logs, backup);
   const nowMs = Date.now();
   const store = new RestoredStore(backup, nowMs);
+  const history = withoutChangesSinceRollback(store, logged, detectedAtMs, given.createdAtMs);
   const trust = store.get(TRUST_KEY, decodeTrust);
   if (trust === undefined) throw new BackupError('the backup contains no valid CA; use another backup');
 
@@ -83,20 +89,24 @@ export async function prepareBackup(
   const { undecided, lost } = store;
   const { ignoredLogs, gaps } = history;
   const report = { logs: history.logs, ignoredLogs, gaps, withdrawn: [...store.withdrawn].sort(), undecided, lost };
-  return { ...backup, records: store.records, report };
+  const reached = [{ revision: String(given.revision), atMs: given.createdAtMs }, ...(lostWrite ? [lostWrite] : [])];
+  return { ...backup, records: store.records, report, reached };
 }
 
-/** A backup of a rolled-back store lacks everything since the snapshot, whenever the backup itself was taken. */
-function dateFromRollback(backup: Backup): Backup {
-  const rollback = findRollback(backup.records);
-  if (rollback?.sinceMs === undefined) return backup;
-  const lostAt = BigInt(rollback.lost?.revision ?? 0);
-  // The event of the last write can have the same millisecond as the write.
-  return {
-    ...backup,
-    createdAtMs: rollback.sinceMs + 1,
-    revision: lostAt > backup.revision ? lostAt : backup.revision,
-  };
+/**
+ * Leaves out the changes that were made on a rolled-back store. The store has them, and they describe the revived state,
+ * so they would hide the withdrawals that it lacks. Machines' events stay, because the latest key of each must count.
+ */
+function withoutChangesSinceRollback(store: RestoredStore, history: History, fromMs: number, untilMs: number): History {
+  const isStored = ({ kind, atMs }: History['events'][number]): boolean =>
+    atMs > fromMs && atMs < untilMs && !kind.startsWith('identity.');
+  const actors = new Set(history.events.filter(isStored).map(({ actor }) => actor));
+  if (actors.size > 0)
+    store.undecided.push({
+      text: `what was granted on the rolled-back store stays; check what these did: ${[...actors].join(', ')}`,
+      command: xylem('audit', '--since', new Date(fromMs).toISOString()),
+    });
+  return { ...history, events: history.events.filter((event) => !isStored(event)) };
 }
 
 /** Finishing the run could grant again what has been withdrawn since. */

@@ -168,7 +168,7 @@ export class Reactor {
 }
 
 export const ROLLBACK_REMEDY =
-  'stop the registries and run: xylem restore --accept-rollback (with --config FILE for a standalone registry)';
+  'stop xylem server or all registries, and run xylem restore --accept-rollback with the same --dir or --config';
 
 /** Formats the error message, with its remedy, for a store that was restored from an older backup. */
 export function formatRollbackError(storeName: string, seen: bigint, present: bigint): string {

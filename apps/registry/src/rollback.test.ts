@@ -1,13 +1,16 @@
 import assert from 'node:assert/strict';
 import { cpSync } from 'node:fs';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, admin } from '@xylem/wire/admin';
-import { KEPT_STAMPS, STAMPS_PREFIX, isLost } from '../store/checkpoints.ts';
-import { openRegistryStore } from '../store/registry-store.ts';
-import { adminChannel } from '../testing/enrolment.ts';
-import { STORES, createTempDir, startRegistryWithCa } from '../testing/world.ts';
-import { RollbackDetector } from './rollback-detector.ts';
+import { KEPT_STAMPS, STAMPS_PREFIX, isLost } from './store/checkpoints.ts';
+import { openRegistryStore } from './store/registry-store.ts';
+import { adminChannel } from './testing/enrolment.ts';
+import { STORES, createTempDir, createTestSettings, startRegistryWithCa } from './testing/world.ts';
+import { RollbackDetector } from './membership/rollback-detector.ts';
+import { findAuditLogs } from '@xylem/audit';
+import { prepareBackup, readRolledBackStore } from './backup/index.ts';
 
 test('an old copy of the embedded store keeps serving, with an alarm that outlasts restarts', async (t) => {
   const [dataDir, current, copy] = [await createTempDir(t), await createTempDir(t), await createTempDir(t)];
@@ -51,4 +54,24 @@ test('a stamp that was deleted for its age, or by a restore, is not a lost write
   assert.equal(isLost(seen, newer, 1n), false);
   assert.equal(isLost(seen, newer.slice(1), 1n), true);
   assert.equal(isLost(seen, [], 11n), false);
+});
+
+test('neither a change on the rolled-back store nor a late snapshot time hides a withdrawal', async (t) => {
+  const [dataDir, current, copy] = [await createTempDir(t), await createTempDir(t), await createTempDir(t)];
+  const keys = { dataDir, audit: { file: join(dataDir, 'r1.audit'), required: false } };
+  const setGroups = async (storeDir: string, groups: string[]) => {
+    const registry = await startRegistryWithCa(t, 'r1', { kind: 'embedded', dataDir: storeDir }, keys);
+    const request = admin.PutUserRequest.fromPartial({ name: 'ada', groups, replace: true });
+    await adminChannel(t, registry, dataDir).unary(AdminService.putUser, request, 20_000);
+    await registry.kill();
+  };
+  await setGroups(current, ['ops']);
+  cpSync(current, copy, { recursive: true });
+  await setGroups(current, []);
+  await setGroups(copy, ['ops', 'dev']);
+  const settings = { ...createTestSettings('r1', { kind: 'embedded', dataDir: copy }), ...keys };
+  const backup = await readRolledBackStore(settings, { force: false, snapshotAtMs: Date.now() });
+  const { report } = await prepareBackup(backup, await findAuditLogs([keys.audit.file]));
+  assert.ok(report.withdrawn.includes('user/ada: removed the group ops'), JSON.stringify(report));
+  assert.match(report.undecided[0].text, /granted on the rolled-back store .*user\/admin@r1/);
 });
