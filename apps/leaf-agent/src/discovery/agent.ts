@@ -140,7 +140,6 @@ export class DiscoveryAgent implements AgentHost {
     list.replace(nodes);
     if (networks !== undefined) gate.replace(networks);
     this.#offerChanged();
-    this.#refreshAddresses();
   }
 
   #offerChanged(): void {
@@ -149,6 +148,7 @@ export class DiscoveryAgent implements AgentHost {
     nodes.setRestrictions(owner.describeNodes());
     const offer = this.#describeOffer();
     for (const tunnel of this.#tunnels.values()) tunnel.offer(offer);
+    this.#refreshAddresses();
   }
 
   #describeOffer(): wire.Offer {
@@ -162,6 +162,8 @@ export class DiscoveryAgent implements AgentHost {
   }
 
   #refreshAddresses(): void {
+    // A metered agent gets its policy with a dial, which must cause no lookup at a closed site.
+    if (this.#deps.metered === true && this.#deps.dialDeps.owner.state.open.length === 0) return;
     const policy = this.#deps.policy.latest()?.policy;
     if (policy !== undefined) void this.#deps.dialDeps.networks.refreshAddresses(policy);
   }

@@ -72,7 +72,7 @@ export class GrantIssuer {
     this.#deps = deps;
   }
 
-  /** Authenticates and decides a dial. DNS is queried only for a name that the policy allows. Never rejects. */
+  /** Authenticates and decides a dial. DNS is queried only for a name that owner and policy allow. Never rejects. */
   async issue(dial: OfferedDial): Promise<IssuedGrant | DialRefusal | NodeDialFailure> {
     const { open, node, target, proxy, isOnSealedLane } = dial;
     const asked = {
@@ -85,29 +85,30 @@ export class GrantIssuer {
     };
     const requester = await this.#deps.authenticator.check(asked);
     if (requester.kind === 'refused') return requester;
-    const issued = await this.#applyPolicy(dial, requester);
+    const issued = this.#askOwner(dial, requester) ?? (await this.#applyPolicy(dial, requester));
     return issued.kind === 'granted' ? this.#narrow(dial, issued) : issued;
+  }
+
+  /** Decides without using the owner's network. Call it again after each wait, during which the site may have closed. */
+  #askOwner({ purpose, node, target }: OfferedDial, requester: DialRequester): DialRefusal | undefined {
+    const { owner } = this.#deps;
+    // A sealed lane leads to no node by itself, and the login's signature is presented on it.
+    const denial =
+      purpose.kind === 'sealed-lane' ? owner.findClosure(node) : owner.findDenial(node, target.address, requester);
+    return denial && refuseForOwner(denial, requester);
   }
 
   /** Applies the conditions of the site's owner to what the policy has granted. */
   async #narrow(dial: OfferedDial, issued: IssuedGrant): Promise<IssuedGrant | DialRefusal | NodeDialFailure> {
     const { owner } = this.#deps;
     const { requester, host } = issued;
-    const refuse = (denial: Denial): DialRefusal => ({
-      kind: 'refused',
-      cause: 'owner',
-      ...denial,
-      user: requester.user,
-    });
-    // A sealed lane leads to no node by itself, and the login's signature is presented on it.
-    const isLane = dial.purpose.kind === 'sealed-lane';
-    const denial = isLane ? owner.findClosure(dial.node) : owner.findDenial(dial.node, requester);
-    if (denial !== undefined) return refuse(denial);
-    if (isLane || !owner.needsHostCheck(requester)) return issued;
+    const refusal = this.#askOwner(dial, requester);
+    if (refusal !== undefined) return refusal;
+    if (dial.purpose.kind === 'sealed-lane' || !owner.needsHostCheck(requester)) return issued;
     const deadline = AbortSignal.any([dial.signal, AbortSignal.timeout(dial.timeoutMs)]);
     const address = await owner.checkHost(host.address, requester, deadline);
-    if ('reason' in address) return refuse(address);
-    return 'kind' in address ? address : { ...issued, host: { ...host, address } };
+    if ('reason' in address) return refuseForOwner(address, requester);
+    return 'kind' in address ? address : (this.#askOwner(dial, requester) ?? { ...issued, host: { ...host, address } });
   }
 
   async #applyPolicy(
@@ -140,6 +141,8 @@ export class GrantIssuer {
     }
     // Each connection on a new sealed lane or a standby channel has a grant of its own, which covers its addresses.
     if (byName.kind === 'refused' || purpose.kind === 'sealed-lane' || purpose.kind === 'standby') return byName;
+    const refusal = this.#askOwner(dial, requester);
+    if (refusal !== undefined) return refusal;
     const query = { policy: byName.policy, request, nowMs: byName.issuedAtMs };
     const resolved = await networks.resolve(host, query, dial.signal, dial.timeoutMs);
     if (resolved.kind === 'failed') return resolved;
@@ -218,6 +221,10 @@ export class GrantIssuer {
     if (recorded?.kind !== 'grant') return undefined;
     return `sessions on the host of ${formatTarget(request)} are recorded (rule ${recorded.recordedBy} of the policy); open a recorded session with the name or address that the rule lists`;
   }
+}
+
+function refuseForOwner(denial: Denial, { user }: DialRequester): DialRefusal {
+  return { kind: 'refused', cause: 'owner', ...denial, user };
 }
 
 /**

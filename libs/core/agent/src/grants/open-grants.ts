@@ -215,7 +215,7 @@ export class OpenGrants {
   /** Returns a message for the user if this machine's own settings end the connection. */
   #findLocalCause({ issued: { request, requester, host } }: OpenGrant): string | undefined {
     const { nodes, networks, owner } = this.#deps;
-    const denial = owner.findDenial(request.node, requester);
+    const denial = owner.findDenial(request.node, host.address, requester);
     if (denial !== undefined) return denial.detail;
     const isAwaited =
       request.isListedNode === true && !nodes.addresses.has(request.node) && nodes.mayReturn(request.node);

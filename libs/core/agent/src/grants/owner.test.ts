@@ -147,3 +147,31 @@ test('editing the list cuts the connections of a removed key', async () => {
   bench.owner.reload();
   assert.match(cuts.join(), /SHA256:\S+ is not listed for alice/);
 });
+
+test('a dial that the switch or the lock refuses causes no DNS query', async () => {
+  const lookups = [];
+  const { lock, close, dial } = await setUp((name) => (lookups.push(name), Promise.resolve(['10.0.0.5'])));
+  for (const [restrict, names] of [
+    [() => lock({ nodes: ['named'] }), ['named', 'web.lan']],
+    [lock, ['named', 'secret.lan']],
+    [close, ['named', 'secret.lan']],
+  ]) {
+    restrict();
+    for (const name of names)
+      for (const purpose of [{}, { grantOnly: true }]) assert.match(await dial(name, purpose), /by its owner/);
+  }
+  assert.deepEqual(lookups, []);
+});
+
+test('a site that closes while a dial waits takes no further step for it', async () => {
+  const lookups = [];
+  const waiting = await setUp((name) => (lookups.push(name), Promise.resolve(['10.0.0.5'])));
+  await waiting.bench.sign({ rules: [] });
+  waiting.bench.whileDialWaits = () => (waiting.close(), waiting.bench.sign({ rules: [{ networks: ['*.lan'] }] }));
+  assert.match(await waiting.dial('secret.lan'), /^closed/);
+  assert.deepEqual(lookups, []);
+
+  const resolving = await setUp(() => (resolving.close(), Promise.resolve(['10.0.0.5'])));
+  resolving.lock({ nodes: ['db'] });
+  assert.match(await resolving.dial('named'), /^closed/);
+});

@@ -3,7 +3,7 @@
  * depend on nothing that a registry or a root proxy can sign.
  */
 import { statSync } from 'node:fs';
-import { BoundedMap } from '@xylem/base';
+import { BoundedMap, foldCase } from '@xylem/base';
 import { expandHome } from '@xylem/pki';
 import { findReleaseProblem, formatSignedLogin, formatSshFingerprint, verifySignedLogin } from '@xylem/pki/signers';
 import type { SignedLogin, VerifiedLogin } from '@xylem/pki/signers';
@@ -87,9 +87,10 @@ export class OwnerGate {
     return isOpen(this.#switch, node) ? undefined : { reason: 'closed', detail: `${CLOSED} ${node} --for 2h` };
   }
 
-  /** Decides by the dialled name. `checkHost` covers the other names of a locked host. */
-  findDenial(node: string, requester: DialRequester): Denial | undefined {
-    return this.findClosure(node) ?? (this.#isLockedByName(node) ? this.#findLockDenial(requester) : undefined);
+  /** Decides by the configuration alone. `checkHost` covers the names of a locked host that only DNS reveals. */
+  findDenial(node: string, address: NodeAddress, requester: DialRequester): Denial | undefined {
+    const isLocked = this.#isLockedByName(node) || this.#isLockedAddress(address);
+    return this.findClosure(node) ?? (isLocked ? this.#findLockDenial(requester) : undefined);
   }
 
   /** Whether the requester may reach only hosts that are not locked. */
@@ -144,6 +145,12 @@ export class OwnerGate {
     return lock !== undefined && (lock.nodes?.includes(node) !== false || this.#listMissingNodes().length > 0);
   }
 
+  #isLockedAddress(address: NodeAddress): boolean {
+    return (this.#settings.lock?.nodes ?? [])
+      .flatMap((name) => [...(this.#deps.nodes.addresses.get(name)?.values() ?? [])])
+      .some((locked) => identifyHost(locked) === identifyHost(address));
+  }
+
   #listMissingNodes(): readonly string[] {
     return this.#settings.lock?.nodes?.filter((name) => !this.#deps.nodes.addresses.has(name)) ?? [];
   }
@@ -164,6 +171,10 @@ export class OwnerGate {
     this.#logins.set(subject, verified);
     return verified;
   }
+}
+
+function identifyHost(address: NodeAddress): string {
+  return 'path' in address || ['127.0.0.1', '::1'].includes(address.host) ? 'localhost' : foldCase(address.host);
 }
 
 function identifyVersion(file: string): string {
