@@ -98,6 +98,10 @@ const schema = z.strictObject({
         .min(1)
         .describe("SSH keys in OpenSSH's allowed_signers format; logins and upgrades need the signature of one"),
       revokedKeysFile: z.string().min(1).optional().describe('public keys whose signatures are refused, one per line'),
+      touchRequired: z
+        .boolean()
+        .optional()
+        .describe('refuse signatures that a FIDO key made without a touch (default: false)'),
       nodes: z
         .array(dnsLabelSchema('node name'))
         .min(1)

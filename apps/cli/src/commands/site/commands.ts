@@ -46,6 +46,8 @@ export function addSiteCommand(program: Command, terminal: Terminal): void {
   command('lock [node...]', 'admit only logins that a listed SSH key has signed, to all nodes or to the hosts of some')
     .option('--signers <file>', "keys in OpenSSH's allowed_signers format (default: those of the present lock)")
     .option('--revoked <file>', 'public keys to add to the revoked ones, one per line')
+    .option('--touch-required', 'refuse signatures that a FIDO key made without a touch')
+    .option('--no-touch-required', 'accept such signatures again')
     .option('--all', 'lock every node again, after only some were locked')
     .option('--force', 'lock although no listed key has signed a recent connection')
     .option('--yes', 'do not ask for confirmation')

@@ -16,6 +16,7 @@ import type { SiteFlags } from './state.ts';
 export interface LockFlags extends SiteFlags {
   readonly signers?: string;
   readonly revoked?: string;
+  readonly touchRequired?: boolean;
   readonly all?: boolean;
   readonly force?: boolean;
   readonly yes?: boolean;
@@ -41,7 +42,9 @@ export async function lockSite(names: readonly string[], flags: LockFlags, termi
     throw new CommandError(STATUS.usage, 'add --signers FILE, with the lines that xylem login --sign-with KEY prints');
   if (signers.keys.length === 0)
     throw new CommandError(STATUS.usage, 'the signers file lists no key; to admit nobody, run: xylem site close');
-  const list = { signers: signers.keys, revoked: revoked.flatMap(({ keys }) => keys) };
+  // Release 0.5 does not know this key, so it is written only if it is true.
+  const touchRequired = (flags.touchRequired ?? config.lock?.touchRequired) === true ? true : undefined;
+  const list = { signers: signers.keys, revoked: revoked.flatMap(({ keys }) => keys), touchRequired };
   if (flags.force !== true) await assertSomeoneGetsIn(list, config);
   const what =
     nodes === undefined ? 'every node and network' : `only the host of ${nodes.join(' and ')}, under any name,`;
@@ -61,6 +64,7 @@ export async function lockSite(names: readonly string[], flags: LockFlags, termi
     ...config.lock,
     revokedKeysFile: flags.revoked === undefined ? earlierFile : install(REVOKED_KEYS_FILE, revokedText),
     ...(flags.signers !== undefined && { signersFile: install('allowed_signers', signers.text) }),
+    touchRequired,
     nodes,
   });
   await printState(flags, terminal);

@@ -72,7 +72,7 @@ function describeSwitch({ open }: OwnerState): string {
 function describeLock({ lock }: OwnerState): string {
   if (lock === undefined) return 'no node is locked';
   const what = lock.nodes === undefined ? 'all nodes are' : `every node on the host of ${lock.nodes.join(' or ')} is`;
-  return `${what} locked to the keys in ${lock.signersFile}`;
+  return `${what} locked to the keys in ${lock.signersFile}${lock.touchRequired === true ? '; FIDO keys need a touch' : ''}`;
 }
 
 export function formatSigners(list: SignerList): string {

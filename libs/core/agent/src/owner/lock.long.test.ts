@@ -26,10 +26,11 @@ function certify(name, authority, ...flags) {
   return sign(`${name}-cert.pub`);
 }
 
-function findProblem({ signers, signature = SIGNATURE, revoked = '', message = 'text' }) {
+function findProblem({ signers, signature = SIGNATURE, revoked = '', message = 'text', touchRequired }) {
   const lock = readLock({
     signersFile: keys.write('signers', signers),
     revokedKeysFile: keys.write('revoked', revoked),
+    touchRequired,
   });
   const read = readSshSignature(signature, 'login', message);
   return lock.problem ?? (typeof read === 'string' ? read : findSignerProblem(lock, read, 'alice', Date.now()));
@@ -133,4 +134,20 @@ test('a signature with a certificate is refused if any of its bytes changes', ()
 test('files from Windows are understood', () => {
   for (const encoding of ['utf8', 'utf16le'])
     assert.equal(findProblem({ signers: Buffer.from(`\uFEFFalice ${KEY}\r\n`, encoding) }), undefined);
+});
+
+test('touchRequired refuses only FIDO signatures without a touch, whatever their certificate permits', () => {
+  assert.equal(findProblem({ signers: `alice ${KEY}`, touchRequired: true }), undefined);
+  for (const type of ['ed25519-sk', 'ecdsa-sk']) {
+    const touched = { signers: `alice ${keys.create(type, '-t', type)}`, signature: sign(type) };
+    assert.equal(findProblem({ ...touched, touchRequired: true }), undefined);
+    const [name, waiver] = [`untouched-${type}`, ['-O', 'no-touch-required']];
+    for (const untouched of [
+      { signers: `alice ${keys.create(name, '-t', type, ...waiver)}`, signature: sign(name) },
+      { signers: `* cert-authority ${CA}`, signature: certify(name, 'ca', '-n', 'alice', ...waiver) },
+    ]) {
+      compare(true, untouched);
+      assert.match(findProblem({ ...untouched, touchRequired: true }), /signed without a touch/);
+    }
+  }
 });

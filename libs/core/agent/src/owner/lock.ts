@@ -8,6 +8,7 @@ import type { SignerList } from '@xylem/pki/signers';
 export interface LockSettings {
   readonly signersFile: string;
   readonly revokedKeysFile?: string | undefined;
+  readonly touchRequired?: boolean | undefined;
   readonly nodes?: readonly string[] | undefined;
 }
 
@@ -16,10 +17,10 @@ export interface SiteLock extends SignerList {
   readonly problem?: string;
 }
 
-export function readLock({ signersFile, revokedKeysFile }: LockSettings): SiteLock {
+export function readLock({ signersFile, revokedKeysFile, touchRequired }: LockSettings): SiteLock {
   try {
     const revoked = revokedKeysFile === undefined ? [] : parseFile(revokedKeysFile, parseRevokedKeys);
-    return { signers: parseFile(signersFile, parseAllowedSigners), revoked };
+    return { signers: parseFile(signersFile, parseAllowedSigners), revoked, touchRequired };
   } catch (error) {
     return { signers: [], revoked: [], problem: errorMessage(error) };
   }

@@ -19,6 +19,8 @@ export interface AllowedSigner {
 export interface SignerList {
   readonly signers: readonly AllowedSigner[];
   readonly revoked: readonly SshKey[];
+  /** As `PubkeyAuthOptions touch-required` in sshd_config(5): it affects only FIDO keys, and no certificate waives it. */
+  readonly touchRequired?: boolean | undefined;
 }
 
 const KEY = /^((?:ssh|ecdsa|sk)-\S+)[ \t]+(AAAA[A-Za-z0-9+/]+=*)(?:[ \t].*)?$/s;
@@ -124,6 +126,8 @@ export function findSignerProblem(
     return describe(principal === undefined ? 'is not listed' : `is not listed for ${principal}`);
   if (!listed.some((signer) => isSignerUsable(list, signer, namespace, atMs)))
     return describe(`is listed only for another period, or not for the namespace ${namespace}`);
+  if (list.touchRequired === true && key.application !== undefined && !signature.isUserPresent)
+    return describe('signed without a touch; sign with a key that was created without -O no-touch-required');
   if (certificate === undefined) return undefined;
   if (!certificate.isUser) return describe('has a host certificate');
   if (atMs < certificate.notBeforeMs) return describe('has a certificate that is not valid yet');

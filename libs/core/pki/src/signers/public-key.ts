@@ -16,6 +16,14 @@ export interface SshKey {
   readonly certificate: SshCertificate | undefined;
 }
 
+/** What a FIDO key attests in a signature. Both are false for other keys. */
+export interface FidoFlags {
+  /** The key was touched. */
+  readonly isUserPresent: boolean;
+  /** The key checked a PIN or a fingerprint. */
+  readonly isUserVerified: boolean;
+}
+
 /** A certificate that `authority` has signed. */
 interface SshCertificate {
   readonly authority: SshKey;
@@ -39,6 +47,7 @@ const RSA_DIGESTS: ReadonlyMap<string, string> = new Map([
 const MIN_RSA_BITS = 2_048;
 const CERTIFICATE_SUFFIX = '-cert-v01@openssh.com';
 const USER_CERTIFICATE = 1;
+const FIDO_USER_PRESENT = 0x01;
 const FIDO_USER_VERIFIED = 0x04;
 
 /** Parses a key or a certificate, whose signature it verifies. Throws if either is invalid. */
@@ -99,8 +108,8 @@ function readCertificate(blob: Buffer, reader: WireReader): SshCertificate {
   return { authority, isUser: kind === USER_CERTIFICATE, principals, notBeforeMs, notAfterMs, criticalOptions };
 }
 
-/** Throws unless the key has signed the data. The result says whether a FIDO key checked a PIN or a fingerprint. */
-export function verifyWithSshKey(key: SshKey, data: Buffer, signature: Buffer): { readonly isUserVerified: boolean } {
+/** Throws unless the key has signed the data. */
+export function verifyWithSshKey(key: SshKey, data: Buffer, signature: Buffer): FidoFlags {
   const { type, publicKey, application } = key;
   const reader = new WireReader(signature);
   const [algorithm, value] = [reader.string().toString('latin1'), reader.string()];
@@ -119,7 +128,8 @@ export function verifyWithSshKey(key: SshKey, data: Buffer, signature: Buffer): 
   const digest = curve?.digest ?? RSA_DIGESTS.get(algorithm);
   if (!verify(digest, signed, { key: publicKey, dsaEncoding: 'ieee-p1363' }, raw))
     throw new Error('the signature does not match');
-  return { isUserVerified: ((flagsAndCounter[0] ?? 0) & FIDO_USER_VERIFIED) !== 0 };
+  const [flags = 0] = flagsAndCounter;
+  return { isUserPresent: (flags & FIDO_USER_PRESENT) !== 0, isUserVerified: (flags & FIDO_USER_VERIFIED) !== 0 };
 }
 
 /** Pads an unsigned integer to the fixed width that OpenSSL expects. */

@@ -3,13 +3,12 @@ import { hash } from 'node:crypto';
 import { errorMessage } from '@xylem/base';
 import { WireReader, sshString } from '../ssh/wire.ts';
 import { parseSshKey, verifyWithSshKey } from './public-key.ts';
-import type { SshKey } from './public-key.ts';
+import type { FidoFlags, SshKey } from './public-key.ts';
 
 /** A signature that `key` has made. Whether that key is trusted is a separate question. */
-export interface SshSignature {
+export interface SshSignature extends FidoFlags {
   readonly key: SshKey;
   readonly namespace: string;
-  readonly isUserVerified: boolean;
 }
 
 const ARMOR = /^-----BEGIN SSH SIGNATURE-----([A-Za-z0-9+/=\s]*)-----END SSH SIGNATURE-----/;
