@@ -113,6 +113,7 @@ async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): 
   const upgrader =
     overrides.supervision && (await acceptUpgrades(config, components, telemetry, overrides.supervision));
   for (const feature of features) feature.reload?.();
+  site.started();
   agent.start();
   telemetry.log.info(EVENT.serviceReady, { root: config.root, nodes: config.nodes.map(({ name }) => name) });
   const prepare = (): Promise<void> => {
@@ -121,7 +122,7 @@ async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): 
   };
   const release = async (): Promise<void> => {
     tls.close();
-    site.flush();
+    await site.flush();
     audit.close();
     await ownAudit.close();
     await ops.close();

@@ -275,4 +275,10 @@ test('doctor names a missing list of keys, unlocking restores access, and closin
   writeFileSync(config, valid);
   await agent.stop();
   assert.match(await site('close'), /^0 .*this applies when it starts/s);
+  await site('open');
+  const log = await site('log');
+  assert.match(log, /changed[ -]+site closed.*not running\n.*changed[ -]+site open.*not running\n/);
+  assert.match(log, /refused +visitor \(published by alice\) +web:7 .*from 127\.0\.0\.1:/);
+  assert.match(log, /refused +alice +web:7 .*is revoked; signed by SHA256:/);
+  assert.match(log, /resumed +alice +web:7/);
 });

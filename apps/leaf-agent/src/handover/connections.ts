@@ -5,6 +5,7 @@ import { formatPort } from '@xylem/base';
 import { AgentStandbyChannel, SocketEndpoint } from '@xylem/connection';
 import type { Endpoint, ResumableSnapshot } from '@xylem/connection';
 import type { ParkedSocket, SocketParker } from '@xylem/net/node-internals';
+import { describeActor } from '../telemetry/site-observer.ts';
 import type { DialHandlerDeps } from '../tunnel/dial-handler.ts';
 import type { OpenConnection } from '../tunnel/open-connections.ts';
 import type { Predecessors } from './predecessors.ts';
@@ -107,11 +108,17 @@ export function restoreConnection(
   if (endsInAgent && node instanceof NodeEndpoint)
     node.onReset = (reason, detail) => predecessors.send({ type: 'reset', id, reason, detail });
   const user = resumable.restore(snapshot);
-  const { request, issuedAtMs } = open.grant;
+  const { request, requester, issuedAtMs } = open.grant;
   // An agent of 0.4 hands over no description of the session.
   const since = new Date(issuedAtMs).toISOString();
-  const session = { user: request.user, target: `${request.node}:${formatPort(request.port)}`, since };
-  const observer = telemetry.restore({ session, ...open.identity });
+  const target = `${request.node}:${formatPort(request.port)}`;
+  const session = {
+    ...describeActor({ ...requester, delegation: request.delegation }),
+    target,
+    since,
+    ...open.identity.session,
+  };
+  const observer = telemetry.restore({ ...open.identity, session });
   const holder = connections.start({ id, owner, user, node, observer, isKnownSsh: open.isSsh, endsInAgent });
   grants.restore(id, open.grant, holder);
   if (user.isReset) return false;

@@ -1,5 +1,6 @@
+import type { DialVerdict } from '@xylem/agent/grants/issuer';
 import { DIAL_DENIAL_CAUSES } from '@xylem/agent/trust/dial-admission';
-import type { DialDenialCause, DialRefusal, DialRequester } from '@xylem/agent/trust/dial-admission';
+import type { DialDenialCause, DialRefusal } from '@xylem/agent/trust/dial-admission';
 import { describeGrant } from '@xylem/audit';
 import type { AuditLog } from '@xylem/audit';
 import { ATTRIBUTE, EVENT, METRIC, SPAN } from '@xylem/service';
@@ -37,7 +38,7 @@ export interface DialObserver extends ConnectionObserver {
   /** Trace context of the dial's span. */
   readonly traceparent: string;
   /** Records the authorization result. Called before `outcome`, and only if the dial reached authorization. */
-  judged(verdict: DialRequester | DialRefusal, port: number): void;
+  judged(verdict: DialVerdict, port: number): void;
   /** Records the outcome. `cancelled` means that the dial was aborted before it completed. */
   outcome(outcome: DialOutcome | 'cancelled', detail: string, grant?: carry.Grant): void;
 }
@@ -86,14 +87,14 @@ export class DialTelemetry {
     let log = this.#telemetry.log.child(fields);
     // Attribute the dial to the root proxy until the user has been authenticated.
     let actor = `proxy/${proxy}`;
-    let admitted: { readonly requester: DialRequester; readonly target: string } | undefined;
+    let judgement: { readonly verdict: DialVerdict; readonly port: number } | undefined;
     let session: SessionFacts | undefined;
     return {
       traceparent: span.traceparent,
       judged: (verdict, resolvedPort) => {
-        const [{ user }, address] = [verdict, `${node}:${formatPort(resolvedPort)}`];
-        if (verdict.kind === 'refused') this.#refused(connection, proxy, verdict, address);
-        else admitted = { requester: verdict, target: address };
+        judgement = { verdict, port: resolvedPort };
+        const { user } = verdict.kind === 'refused' ? verdict : verdict.requester;
+        if (verdict.kind === 'refused') this.#refused(connection, proxy, verdict);
         if (verdict.kind === 'refused' && verdict.cause === 'stale') {
           log.warn(EVENT.connectionRefused, { outcome: 'denied', cause: verdict.cause, detail: verdict.detail });
         } else if (verdict.kind === 'refused' && user === undefined)
@@ -112,13 +113,14 @@ export class DialTelemetry {
         this.#counters.dials.add(outcome);
         this.#counters.dialSeconds.record({ outcome }, (performance.now() - startedAt) / 1_000);
         if (outcome !== 'connected') log.debug(EVENT.connectionRefused, { outcome, detail });
-        else if (admitted !== undefined && request.resume === undefined)
-          session = this.#site.connected(admitted.requester, admitted.target, grant?.account);
+        session = this.#site.dialled(request, { ...judgement, outcome, detail });
+        const admitted = judgement?.verdict.kind === 'granted' ? judgement.verdict : undefined;
+        const delegation = judgement?.verdict.requester?.delegation;
         this.#auditDial(request, proxy, actor, {
           outcome,
           detail,
           by: admitted?.requester.by ?? 'nobody',
-          ...(admitted?.requester.delegation && { delegate: admitted.requester.delegation.name }),
+          ...(delegation && { delegate: delegation.name }),
           ...(isSealed && { sealed: true }),
           ...(request.grantOnly === true && { grantOnly: true }),
           ...(isStandbyRequest(request.resume) && { standby: true }),
@@ -127,6 +129,11 @@ export class DialTelemetry {
       },
       ...this.#observe({ fields, upBytes: 0, downBytes: 0 }, () => ({ log, session }), true),
     };
+  }
+
+  /** Records a dial that has no ID by which the other logs could name it. */
+  recordMalformed(request: carry.Open, detail: string): void {
+    this.#site.dialled(request, { outcome: 'invalid', detail });
   }
 
   /** Continues the record of a connection that the agent's previous process opened. */
@@ -168,8 +175,7 @@ export class DialTelemetry {
     };
   }
 
-  #refused(connection: string, proxy: string, refusal: DialRefusal, target: string): void {
-    this.#site.refused(refusal, target);
+  #refused(connection: string, proxy: string, refusal: DialRefusal): void {
     if (refusal.cause === 'stale') return;
     const cause = refusal.cause === 'unasked' ? 'missing' : refusal.cause;
     this.#counters.grantsRefused.add(cause);

@@ -1,18 +1,39 @@
 /** Shows the site's owner who connects: in the site log, and in the report that `xylem site` asks for. */
+import type { DialVerdict } from '@xylem/agent/grants/issuer';
 import type { OwnerGate } from '@xylem/agent/owner/gate';
-import { SiteLog } from '@xylem/agent/owner/log';
+import { SiteLog, describeOwnerState } from '@xylem/agent/owner/log';
 import type { SiteReport, SiteSession } from '@xylem/agent/owner/report';
-import type { DialRefusal, DialRequester } from '@xylem/agent/trust/dial-admission';
-import { BoundedMap } from '@xylem/base';
-import type { Connection } from '@xylem/connection';
+import type { DialActor } from '@xylem/agent/trust/dial-admission';
+import { BoundedMap, formatPort } from '@xylem/base';
+import { isStandbyRequest } from '@xylem/connection';
+import type { Connection, DialOutcome } from '@xylem/connection';
 import type { SignedLogin } from '@xylem/pki/signers';
 import { EVENT } from '@xylem/service';
 import type { Log } from '@xylem/service';
+import type { carry } from '@xylem/wire';
 
 type ByteCounts = Pick<SiteSession, 'upBytes' | 'downBytes'>;
 export type SessionFacts = Omit<SiteSession, keyof ByteCounts>;
 
+interface DialResult {
+  /** The verdict and the resolved port are missing if the dial did not reach authorization. */
+  readonly verdict?: DialVerdict;
+  readonly port?: number;
+  readonly outcome: DialOutcome | 'cancelled';
+  readonly detail: string;
+}
+
 const MAX_LOGINS = 32;
+/** Bounds each text that the sender of a dial can influence. */
+const MAX_TEXT = 512;
+
+export function describeActor({
+  user,
+  delegation,
+  only,
+}: DialActor): Pick<SiteSession, 'user' | 'delegate' | 'visitor'> {
+  return { user, ...(delegation && { delegate: delegation.name }), ...(only !== undefined && { visitor: true }) };
+}
 
 export class SiteObserver {
   readonly #owner: OwnerGate;
@@ -28,26 +49,46 @@ export class SiteObserver {
     this.#warn();
   }
 
+  /** Records the switch and the lock, whose files may have been edited while no agent was running. */
+  started(): void {
+    this.#file.add('started', { detail: describeOwnerState(this.#owner.state) });
+  }
+
   /** Records a change of the switch or the lock. */
   changed(): void {
-    const { open, lock } = this.#owner.state;
-    const openings = open.map(({ node = 'site', until }) => `${node} open${until ? ` until ${until}` : ''}`);
-    const detail = `${openings.join(', ') || 'site closed'}; locked: ${lock ? (lock.nodes?.join(', ') ?? 'all') : 'no'}`;
+    const detail = describeOwnerState(this.#owner.state);
     this.#file.add('changed', { detail });
     this.#log.info(EVENT.siteChanged, { detail });
     this.#warn();
   }
 
-  refused({ user, detail }: DialRefusal, target: string): void {
-    this.#file.add('refused', { user, target, detail });
-  }
-
-  connected(requester: DialRequester, target: string, account: string | undefined): SessionFacts {
-    const { user, signed } = requester;
+  /** Records the outcome of a dial. Returns the session if the dial has opened one. */
+  dialled(
+    open: carry.Open,
+    { verdict, port = open.target?.port ?? 0, outcome, detail }: DialResult,
+  ): SessionFacts | undefined {
+    const requester = verdict?.requester;
+    const facts = {
+      ...(requester && { ...describeActor(requester), signedBy: this.#owner.identifySigner(requester) }),
+      target: `${open.target?.node.slice(0, MAX_TEXT) ?? ''}:${formatPort(port)}`,
+      account: verdict?.kind === 'granted' ? verdict.account : undefined,
+    };
+    const entry = { ...facts, source: open.publishedClient?.source.slice(0, MAX_TEXT) };
+    if (verdict?.kind !== 'granted' || outcome !== 'connected') {
+      const event = verdict?.kind === 'granted' && outcome !== 'denied' ? 'failed' : 'refused';
+      // Cancelling a dial must not hide why it was refused.
+      const cause = verdict?.kind === 'refused' ? verdict.detail : detail;
+      this.#file.add(event, { ...entry, outcome, detail: cause.slice(0, MAX_TEXT) });
+      return undefined;
+    }
+    if (open.resume !== undefined) {
+      if (!isStandbyRequest(open.resume)) this.#file.add('resumed', entry);
+      return undefined;
+    }
+    const { user, signed } = verdict.requester;
     if (signed !== undefined) this.#logins.set(signed.key, signed);
-    const facts = { user, target, account, signedBy: this.#owner.identifySigner(requester) };
-    this.#file.add('connected', facts);
-    return { ...facts, since: new Date().toISOString() };
+    this.#file.add('connected', entry);
+    return { ...facts, user, since: new Date().toISOString() };
   }
 
   /** Lists a connection until `ended` is called. */
@@ -62,20 +103,20 @@ export class SiteObserver {
   }
 
   /** Applies the owner's files first, so that the caller learns the effect of a change that it has just made. */
-  report(): SiteReport {
+  async report(): Promise<SiteReport> {
     this.#owner.reload();
-    this.flush();
+    await this.flush();
     const { state } = this.#owner;
     return {
       ...state,
-      problems: state.problems.concat(this.#file.problem ?? []),
+      problems: state.problems.concat(this.#file.problems),
       sessions: Array.from(this.#sessions.values(), (describe) => describe()),
       logins: [...this.#logins.values()],
     };
   }
 
-  flush(): void {
-    this.#file.flush();
+  flush(): Promise<void> {
+    return this.#file.flush();
   }
 
   #warn(): void {

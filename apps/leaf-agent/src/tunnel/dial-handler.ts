@@ -135,7 +135,9 @@ export class TunnelDialHandler {
   async dial(lane: Lane, open: carry.Open, onSealedOutcome?: SealedDialListener): Promise<boolean> {
     const request = decodeOpen(open, this.#proxy, onSealedOutcome !== undefined);
     if (!CONNECTION_ID.test(request.connection)) {
-      return this.#refuse(lane, nodeDialFailure('invalid', 'the dial has a missing or invalid connection ID'));
+      const detail = 'the dial has a missing or invalid connection ID';
+      this.#deps.telemetry.recordMalformed(open, detail);
+      return this.#refuse(lane, nodeDialFailure('invalid', detail));
     }
     const observer = this.#observe(open, onSealedOutcome);
     const abort = new AbortController();
@@ -310,8 +312,8 @@ export class TunnelDialHandler {
     const idOf = (nonce: Buffer | undefined): string => `${nonce?.toString('hex')} ${node}:${target.port}`;
     const id = idOf(resume?.connection ?? userRequest?.signature?.nonce);
     const issued = await issuer.issue({ ...request, target, resumed: resume && grants.get(id), signal });
+    observer.judged(issued, target.port);
     if (issued.kind === 'failed') return issued;
-    observer.judged(issued.kind === 'granted' ? issued.requester : issued, target.port);
     if (issued.kind === 'refused') {
       const isTransient = issued.cause === 'full' || issued.cause === 'no-policy';
       return { ...nodeDialFailure(isTransient ? 'overloaded' : 'denied', issued.detail), reason: issued.reason };

@@ -24,7 +24,7 @@ export async function printSessions(flags: SiteFlags, terminal: Terminal): Promi
   if (flags.json === true) return terminal.out(formatJsonOutput({ sessions }));
   const rows = sessions.map((each) => [
     truncateToSeconds(each.since),
-    each.user,
+    describeUser(each),
     describeTarget(each),
     describeBytes(each),
     each.signedBy ?? '',
@@ -41,13 +41,13 @@ export async function printLog(flags: LogFlags, terminal: Terminal): Promise<voi
   const sinceMs = flags.since === undefined ? undefined : Date.now() - readDuration('--since', flags.since);
   // The agent writes its pending lines when it is asked. The files can be read without it.
   const report = await fetchSiteReport(config).catch(() => undefined);
-  const { entries: all, damagedLines } = readSiteLog(config.identity.dir);
-  const entries =
-    sinceMs === undefined ? all.slice(-DEFAULT_ENTRIES) : all.filter(({ time }) => Date.parse(time) >= sinceMs);
+  const maxPerFile = sinceMs === undefined ? DEFAULT_ENTRIES : Infinity;
+  const { entries: all, omitted, damagedLines } = readSiteLog(config.identity.dir, maxPerFile);
+  const entries = sinceMs === undefined ? all : all.filter(({ time }) => Date.parse(time) >= sinceMs);
   const rows = entries.map((each) => [
     truncateToSeconds(each.time),
     each.event,
-    each.user ?? '',
+    describeUser(each),
     describeTarget(each),
     describeEntry(each),
   ]);
@@ -56,11 +56,15 @@ export async function printLog(flags: LogFlags, terminal: Terminal): Promise<voi
     terminal.out(
       rows.length === 0 ? 'no entries\n' : formatTable([['TIME', 'EVENT', 'USER', 'TARGET', 'DETAIL'], ...rows]),
     );
-  if (sinceMs === undefined && entries.length < all.length)
-    terminal.note(`${all.length - entries.length} earlier entries are not shown; add --since, such as --since 30d\n`);
+  if (omitted > 0) terminal.note(`${omitted} earlier entries are not shown; add --since, such as --since 30d\n`);
   if (damagedLines > 0)
     terminal.note(`xylem: the logs in ${config.identity.dir} have damaged lines: ${damagedLines}\n`);
   for (const problem of report?.problems ?? []) terminal.note(`xylem: ${escapeUnprintable(problem)}\n`);
+}
+
+function describeUser({ user = '', delegate, visitor }: Pick<SiteLogEntry, 'user' | 'delegate' | 'visitor'>): string {
+  if (visitor === true) return `visitor (published by ${user})`;
+  return delegate === undefined ? user : `${user} (delegate ${delegate})`;
 }
 
 function describeTarget({ account, target = '' }: Pick<SiteLogEntry, 'account' | 'target'>): string {
@@ -72,7 +76,7 @@ function describeBytes({ upBytes, downBytes }: Pick<SiteLogEntry, 'upBytes' | 'd
 }
 
 function describeEntry(entry: SiteLogEntry): string {
-  const { event, signedBy, detail = '' } = entry;
+  const { event, signedBy, source, detail = '' } = entry;
   if (event === 'ended') return `bytes: ${describeBytes(entry)}${detail && `; ${detail}`}`;
-  return signedBy === undefined ? detail : `signed by ${signedBy}`;
+  return [detail, source && `from ${source}`, signedBy && `signed by ${signedBy}`].filter(Boolean).join('; ');
 }

@@ -31,7 +31,7 @@ export function addSiteCommand(program: Command, terminal: Terminal): void {
       .option(...AGENT_DIR_OPTION)
       .option(...JSON_OPTION);
   command('status', 'show what is closed or locked').action((flags: SiteFlags) =>
-    printState(flags, terminal, { withKeys: true }),
+    printState(flags, terminal, { isChange: false }),
   );
   command('close [node]', 'cut open connections and refuse new ones; with a node, end only its opening').action(
     (node: string | undefined, flags: SiteFlags) => closeSite(node, flags, terminal),
@@ -41,7 +41,7 @@ export function addSiteCommand(program: Command, terminal: Terminal): void {
     .action((node: string | undefined, flags: OpenFlags) => openSite(node, flags, terminal));
   command('sessions', 'list the open connections').action((flags: SiteFlags) => printSessions(flags, terminal));
   command('log', 'show who connected to what, and who was refused')
-    .option('--since <duration>', 'show every entry of this period, such as 7d (default: the last 100 entries)')
+    .option('--since <duration>', 'show every entry of this period, such as 7d (default: the last 100 of each kind)')
     .action((flags: LogFlags) => printLog(flags, terminal));
   command('lock [node...]', 'admit only logins that a listed SSH key has signed, to all nodes or to the hosts of some')
     .option('--signers <file>', "keys in OpenSSH's allowed_signers format (default: those of the present lock)")

@@ -2,6 +2,7 @@
 import type { AgentConfig } from '@xylem/agent/config';
 import type { OwnerState } from '@xylem/agent/owner/gate';
 import { readLock } from '@xylem/agent/owner/lock';
+import { logOfflineChange } from '@xylem/agent/owner/log';
 import { findSwitchFile, isOpen, readSwitch } from '@xylem/agent/owner/switch';
 import { errorMessage, escapeUnprintable, foldCase, isName, parseDuration, truncateToSeconds } from '@xylem/base';
 import { LOGIN_NAMESPACE, RELEASE_NAMESPACE, formatSshFingerprint, isSignerUsable } from '@xylem/pki/signers';
@@ -13,7 +14,7 @@ import type { Finding } from '@xylem/client/terminal/finding';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
-import { fetchSiteReport } from '../../host/site-files.ts';
+import { fetchSiteReport, writeAgentFile } from '../../host/site-files.ts';
 import { formatTable } from '../admin/agents.ts';
 
 export interface SiteFlags extends JsonFlag {
@@ -85,16 +86,23 @@ export function formatSigners(list: SignerList): string {
   return formatTable([['USERS', 'KEY', 'MAY SIGN'], ...rows, ...revoked]).replaceAll(/^(?=.)/gm, '  ');
 }
 
-export async function printState(flags: SiteFlags, terminal: Terminal, { withKeys = false } = {}): Promise<void> {
+/** Prints the state after a change or, with the keys of the lock, on request. */
+export async function printState(flags: SiteFlags, terminal: Terminal, { isChange = true } = {}): Promise<void> {
   const { config } = await findSite(flags);
   const state = await confirmState(config);
   const { open, lock = null, problems, isRunning } = state;
   const text = [`site ${config.leaf} is ${describeSwitch(state)}`, describeLock(state)].map(escapeUnprintable);
   const json = { site: config.leaf, closed: !isOpen(state), open, lock, problems, running: isRunning };
   terminal.out(flags.json === true ? formatJsonOutput(json) : `${text.join('\n')}\n`);
-  if (withKeys && lock !== null && flags.json !== true) terminal.out(formatSigners(readLock(lock)));
+  if (!isChange && lock !== null && flags.json !== true) terminal.out(formatSigners(readLock(lock)));
   if (!isRunning) terminal.note(`no agent listens at ${config.ops.listen}; this applies when it starts\n`);
   for (const problem of problems) terminal.note(`xylem: ${escapeUnprintable(problem)}\n`);
+  if (isRunning || !isChange) return;
+  try {
+    logOfflineChange(config.identity.dir, state, writeAgentFile);
+  } catch (error) {
+    terminal.note(`xylem: the site's log will not show this change until the agent starts: ${errorMessage(error)}\n`);
+  }
 }
 
 /** Returns no finding for a site that is neither closed nor locked. */

@@ -61,6 +61,8 @@ export interface IssuedGrant {
   readonly resume?: carry.Resume | undefined;
 }
 
+export type DialVerdict = IssuedGrant | DialRefusal | (NodeDialFailure & { readonly requester: DialRequester });
+
 const POLICY_WAIT_MS = 1_000;
 export const NO_POLICY =
   'the agent has no policy signed by a registry in the last 15 minutes; try again when a registry is reachable';
@@ -73,7 +75,7 @@ export class GrantIssuer {
   }
 
   /** Authenticates and decides a dial. DNS is queried only for a name that owner and policy allow. Never rejects. */
-  async issue(dial: OfferedDial): Promise<IssuedGrant | DialRefusal | NodeDialFailure> {
+  async issue(dial: OfferedDial): Promise<DialVerdict> {
     const { open, node, target, proxy, isOnSealedLane } = dial;
     const asked = {
       userRequest: open.userRequest,
@@ -86,7 +88,8 @@ export class GrantIssuer {
     const requester = await this.#deps.authenticator.check(asked);
     if (requester.kind === 'refused') return requester;
     const issued = this.#askOwner(dial, requester) ?? (await this.#applyPolicy(dial, requester));
-    return issued.kind === 'granted' ? this.#narrow(dial, issued) : issued;
+    const verdict = issued.kind === 'granted' ? await this.#narrow(dial, issued) : issued;
+    return verdict.kind === 'granted' ? verdict : { ...verdict, requester };
   }
 
   /** Decides without using the owner's network. Call it again after each wait, during which the site may have closed. */

@@ -14,7 +14,7 @@ import type { tunnel } from '@xylem/wire';
 import type { NetworkGate } from '../networks/gate.ts';
 import type { NodeDialFailure } from '../nodes/connect.ts';
 import type { NodeAddress, NodeList } from '../nodes/list.ts';
-import type { DialRequester } from '../trust/dial-admission.ts';
+import type { DialActor, DialRequester } from '../trust/dial-admission.ts';
 import { readLock } from './lock.ts';
 import type { LockSettings, SiteLock } from './lock.ts';
 import { findSwitchFile, isOpen, readSwitch } from './switch.ts';
@@ -122,7 +122,7 @@ export class OwnerGate {
   }
 
   /** Returns the fingerprint of the key that has signed a login, whether or not it is listed. */
-  identifySigner({ signed }: DialRequester): string | undefined {
+  identifySigner({ signed }: DialActor): string | undefined {
     const signature = signed && this.#verify(signed).signature;
     return signature && formatSshFingerprint(signature.key);
   }

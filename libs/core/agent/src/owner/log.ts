@@ -1,16 +1,22 @@
 /** The log of who connected to what, which every agent keeps on its own machine. */
-import { appendFileSync, readFileSync, statSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { errorMessage, parseJson } from '@xylem/base';
+import { parseJson } from '@xylem/base';
+import { withDeadline } from '@xylem/net';
 import { isMissingFile } from '@xylem/pki';
-import { replaceFile } from '@xylem/platform';
 import * as z from 'zod';
+import type { OwnerState } from './gate.ts';
+import { SiteLogFile, formatLine } from './log-file.ts';
 
 const entrySchema = z.looseObject({
   time: z.string(),
-  /** `connected`, `ended`, `refused`, or `changed` for the switch and the lock. */
+  /** docs/reference/agents.md lists the events and fields. */
   event: z.string(),
   user: z.string().optional(),
+  delegate: z.string().optional(),
+  visitor: z.boolean().optional(),
+  source: z.string().optional(),
+  outcome: z.string().optional(),
   target: z.string().optional(),
   account: z.string().optional(),
   signedBy: z.string().optional(),
@@ -21,58 +27,83 @@ const entrySchema = z.looseObject({
 
 export type SiteLogEntry = z.output<typeof entrySchema>;
 
-/** Refusals have a file of their own, so that someone without access cannot push connections out of the log. */
-const FILES = { admitted: 'site.log', refused: 'site-refused.log' } as const;
-const MAX_FILE_BYTES = 4 * 1_024 * 1_024;
-const MAX_PENDING = 256;
-const FLUSH_MS = 100;
+/** Each file is bounded by itself, so that nobody can displace the lines of someone who has more access. */
+const FILES = {
+  admitted: 'site.log',
+  refused: 'site-refused.log',
+  anonymous: 'site-anonymous.log',
+  /** Written by `xylem site`, which may run as another account than the agent. */
+  offline: 'site-offline.log',
+} as const;
+const MAX_OFFLINE_CHANGES = 1_000;
+const FLUSH_WAIT_MS = 1_000;
 
 export class SiteLog {
-  /** Set while lines cannot be written. */
-  problem: string | undefined;
-  readonly #directory: string;
-  readonly #onProblem: (detail: string) => void;
-  #pending: SiteLogEntry[] = [];
-  #timer: NodeJS.Timeout | undefined;
+  readonly #files: Readonly<Record<'admitted' | 'refused' | 'anonymous', SiteLogFile>>;
 
   constructor(directory: string, onProblem: (detail: string) => void) {
-    this.#directory = directory;
-    this.#onProblem = onProblem;
+    const open = (name: string): SiteLogFile => new SiteLogFile(join(directory, name), onProblem);
+    this.#files = { admitted: open(FILES.admitted), refused: open(FILES.refused), anonymous: open(FILES.anonymous) };
   }
 
-  add(event: string, fields: object): void {
-    if (this.#pending.push({ time: new Date().toISOString(), event, ...fields }) >= MAX_PENDING) this.flush();
-    else this.#timer ??= setTimeout(() => this.flush(), FLUSH_MS).unref();
+  get problems(): readonly string[] {
+    return Object.values(this.#files).flatMap(({ problem }) => problem ?? []);
   }
 
-  /** Never throws, because a full disk must not keep out the people who would repair it. */
-  flush(): void {
-    clearTimeout(this.#timer);
-    const batches = Map.groupBy(this.#pending, ({ event }) => (event === 'refused' ? FILES.refused : FILES.admitted));
-    [this.#pending, this.#timer] = [[], undefined];
-    for (const [name, entries] of batches) {
-      const file = join(this.#directory, name);
-      try {
-        if ((statSync(file, { throwIfNoEntry: false })?.size ?? 0) >= MAX_FILE_BYTES) replaceFile(file, `${file}.1`);
-        const lines = entries.map((entry) => `${JSON.stringify(entry)}\n`).join('');
-        // A failed write may have left part of a line.
-        appendFileSync(file, this.problem === undefined ? lines : `\n${lines}`, { mode: 0o600 });
-        this.problem = undefined;
-      } catch (error) {
-        if (this.problem === undefined)
-          this.#onProblem((this.problem = `cannot write ${file}: ${errorMessage(error)}`));
-      }
-    }
+  add(event: string, fields: Partial<SiteLogEntry>): void {
+    const isAnonymous = fields.visitor === true || (event === 'refused' && fields.user === undefined);
+    const file = isAnonymous ? 'anonymous' : event === 'refused' ? 'refused' : 'admitted';
+    this.#files[file].add({ event, ...fields });
+  }
+
+  /** Resolves when the lines so far are durable, or the disk has failed or is slow. */
+  async flush(): Promise<void> {
+    await withDeadline(Promise.all(Object.values(this.#files).map((file) => file.flush())), FLUSH_WAIT_MS);
   }
 }
 
-/** Returns the entries, oldest first, and the number of lines that are none. Throws if a file cannot be read. */
-export function readSiteLog(directory: string): { readonly entries: SiteLogEntry[]; readonly damagedLines: number } {
-  const lines = Object.values(FILES)
-    .flatMap((name) => [join(directory, `${name}.1`), join(directory, name)])
-    .flatMap((file) => (isMissingFile(file) ? [] : readFileSync(file, 'utf8').split('\n')))
-    .filter((line) => line !== '');
-  const entries = lines.flatMap((line) => entrySchema.safeParse(parseJson(line)).data ?? []);
+export function describeOwnerState({ open, lock }: OwnerState): string {
+  const openings = open.map(({ node = 'site', until }) => `${node} open${until ? ` until ${until}` : ''}`);
+  return `${openings.join(', ') || 'site closed'}; locked: ${lock ? (lock.nodes?.join(', ') ?? 'all') : 'no'}`;
+}
+
+/** Records a change that no agent has seen. It replaces the file, because root must not append through the agent's links. */
+export function logOfflineChange(
+  directory: string,
+  state: OwnerState,
+  replace: (file: string, text: string) => void,
+): void {
+  const file = join(directory, FILES.offline);
+  const earlier = readLines(file)
+    .flatMap(parseLine)
+    .filter(({ event }) => event === 'changed');
+  const change = { event: 'changed', detail: `${describeOwnerState(state)}; the agent was not running` };
+  replace(file, [...earlier, change].slice(-MAX_OFFLINE_CHANGES).map(formatLine).join(''));
+}
+
+/** Returns the latest entries of each file, oldest first, and counts the other lines. Throws if a file cannot be read. */
+export function readSiteLog(
+  directory: string,
+  maxPerFile = Infinity,
+): { readonly entries: SiteLogEntry[]; readonly omitted: number; readonly damagedLines: number } {
+  const files = Object.values(FILES).map((name) =>
+    [join(directory, `${name}.1`), join(directory, name)].flatMap(readLines),
+  );
+  const parsed = files.map((lines) => lines.flatMap(parseLine));
+  const entries = parsed.flatMap((each) => each.slice(-maxPerFile));
   entries.sort((a, b) => Date.parse(a.time) - Date.parse(b.time));
-  return { entries, damagedLines: lines.length - entries.length };
+  const total = parsed.flat().length;
+  return { entries, omitted: total - entries.length, damagedLines: files.flat().length - total };
+}
+
+function readLines(file: string): readonly string[] {
+  return isMissingFile(file)
+    ? []
+    : readFileSync(file, 'utf8')
+        .split('\n')
+        .filter((line) => line !== '');
+}
+
+function parseLine(line: string): SiteLogEntry | [] {
+  return entrySchema.safeParse(parseJson(line)).data ?? [];
 }

@@ -5,6 +5,10 @@ import type { OwnerState } from './gate.ts';
 
 export interface SiteSession {
   readonly user: string;
+  /** The name of the user's delegated login. */
+  readonly delegate?: string | undefined;
+  /** Set for a visitor of a published port or host. `user` is then the publisher. */
+  readonly visitor?: boolean | undefined;
   /** As `node:port`. */
   readonly target: string;
   /** The account that an SSH client announced. */

@@ -52,12 +52,16 @@ export interface DialRequester {
   readonly signed?: (SignedLogin & { readonly presentedAtMs: number }) | undefined;
 }
 
+/** Who made a dial, for the site's log. */
+export type DialActor = Pick<DialRequester, 'user' | 'only' | 'delegation' | 'signed'>;
+
 export interface DialRefusal {
   readonly kind: 'refused';
   readonly cause: DialDenialCause;
   readonly detail: string;
   /** Undefined if no user was authenticated, in which case the audit log names the root proxy. */
   readonly user: string | undefined;
+  readonly requester?: DialActor;
   /** Set if the cause is `policy` or `owner`. */
   readonly reason?: DenialReason;
 }
@@ -141,17 +145,18 @@ export class DialAuthenticator {
   }
 
   /** Never rejects. */
-  async check({
-    userRequest,
-    proxy,
-    node,
-    port,
-    resumes,
-    isOnSealedLane = false,
-  }: RequestedDial): Promise<DialRequester | DialRefusal> {
-    const { leaf, policy } = this.#options;
-    const requester = await this.#authenticate(userRequest);
+  async check(dial: RequestedDial): Promise<DialRequester | DialRefusal> {
+    const requester = await this.#authenticate(dial.userRequest);
     if (requester.kind === 'refused') return requester;
+    const verdict = await this.#checkDial(dial, requester);
+    return verdict.kind === 'refused' && verdict.user !== undefined ? { ...verdict, requester } : verdict;
+  }
+
+  async #checkDial(
+    { userRequest, proxy, node, port, resumes, isOnSealedLane = false }: RequestedDial,
+    requester: AuthenticatedUser,
+  ): Promise<DialRequester | DialRefusal> {
+    const { leaf, policy } = this.#options;
     const { user } = requester;
     const wanted = { user, leaf, node, port, resumes };
     const failure = isOnSealedLane ? undefined : this.#checkSignature(userRequest?.signature, requester, proxy, wanted);

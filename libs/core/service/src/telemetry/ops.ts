@@ -17,7 +17,7 @@ export interface OpsOptions {
   /** Returns the metrics in Prometheus text format. */
   readonly metrics: () => string;
   /** JSON that is served only to a request with this Authorization header. */
-  readonly privateReport?: { readonly path: string; authorization(): string; read(): object };
+  readonly privateReport?: { readonly path: string; authorization(): string; read(): Promise<object> };
 }
 
 export interface OpsServer {
@@ -93,7 +93,7 @@ async function answer(request: IncomingMessage, options: OpsOptions): Promise<An
   if (report !== undefined && path === report.path) {
     // Comparing hashes reveals nothing about the expected header through timing.
     return hash('sha256', request.headers.authorization ?? '') === hash('sha256', report.authorization())
-      ? { status: 200, type: 'application/json', body: JSON.stringify(report.read()) }
+      ? { status: 200, type: 'application/json', body: JSON.stringify(await report.read()) }
       : { status: 403, type: TEXT, body: 'forbidden\n' };
   }
   switch (path) {

@@ -1,0 +1,86 @@
+/** One file of the site log. Lines are written and synced in batches, off the event loop. */
+import { open, rename, stat } from 'node:fs/promises';
+import { dirname } from 'node:path';
+import { errorMessage } from '@xylem/base';
+
+const MAX_FILE_BYTES = 4 * 1_024 * 1_024;
+const MAX_PENDING_CHARACTERS = 4 * 1_024 * 1_024;
+const FLUSH_MS = 100;
+
+export class SiteLogFile {
+  /** Set while lines cannot be written. They are kept for the next flush. */
+  problem: string | undefined;
+  readonly #path: string;
+  readonly #onProblem: (detail: string) => void;
+  #pending = '';
+  #lostLines = 0;
+  #isDirectorySynced = false;
+  #timer: NodeJS.Timeout | undefined;
+  #running: Promise<void> = Promise.resolve();
+  #queued: Promise<void> | undefined;
+
+  constructor(path: string, onProblem: (detail: string) => void) {
+    this.#path = path;
+    this.#onProblem = onProblem;
+  }
+
+  add(entry: object): void {
+    if (this.#pending.length >= MAX_PENDING_CHARACTERS) this.#lostLines += 1;
+    else this.#pending += formatLine(entry);
+    this.#timer ??= setTimeout(() => void this.flush(), FLUSH_MS).unref();
+  }
+
+  /** Never rejects, because a full disk must not keep out the people who would repair it. */
+  flush(): Promise<void> {
+    return (this.#queued ??= this.#running.then(() => {
+      clearTimeout(this.#timer);
+      this.#queued = this.#timer = undefined;
+      return (this.#running = this.#commit());
+    }));
+  }
+
+  async #commit(): Promise<void> {
+    const [lines, lost] = [this.#pending, this.#lostLines];
+    if (lines === '' && lost === 0) return;
+    const notice = { event: 'lost', detail: `${lost} lines could not be written to ${this.#path} in time` };
+    try {
+      await this.#append(lost === 0 ? lines : lines + formatLine(notice));
+      this.#pending = this.#pending.slice(lines.length);
+      this.#lostLines -= lost;
+      this.problem = undefined;
+    } catch (error) {
+      if (this.problem === undefined)
+        this.#onProblem((this.problem = `cannot write ${this.#path}: ${errorMessage(error)}`));
+    }
+  }
+
+  async #append(lines: string): Promise<void> {
+    const existing = await stat(this.#path).catch(() => undefined);
+    if (existing !== undefined && existing.size >= MAX_FILE_BYTES) await rename(this.#path, `${this.#path}.1`);
+    await using file = await open(this.#path, 'a+', 0o600);
+    const { size } = await file.stat();
+    if (size === 0 || !this.#isDirectorySynced) await this.#syncDirectory();
+    // A power cut may have left part of a line.
+    const { buffer: last } = await file.read(Buffer.from('\n'), 0, 1, Math.max(0, size - 1));
+    try {
+      await file.appendFile(last.toString() === '\n' ? lines : `\n${lines}`);
+      await file.datasync();
+    } catch (error) {
+      // The next flush repeats the whole batch.
+      await file.truncate(size).catch(() => undefined);
+      throw error;
+    }
+  }
+
+  async #syncDirectory(): Promise<void> {
+    // Windows cannot sync a directory.
+    if (process.platform === 'win32') return;
+    await using directory = await open(dirname(this.#path), 'r');
+    await directory.sync();
+    this.#isDirectorySynced = true;
+  }
+}
+
+export function formatLine(entry: object): string {
+  return `${JSON.stringify({ time: new Date().toISOString(), ...entry })}\n`;
+}
