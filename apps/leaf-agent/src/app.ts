@@ -7,7 +7,7 @@
  */
 import { join } from 'node:path';
 import type { AgentConfig } from '@xylem/agent/config';
-import { SITE_REPORT_PATH, deriveSiteAuthorization } from '@xylem/agent/owner/report';
+import { SITE_REPORT_PATH } from '@xylem/agent/owner/report';
 import { errorMessage } from '@xylem/base';
 import { openAudit } from '@xylem/audit';
 import type { AuditLog } from '@xylem/audit';
@@ -102,8 +102,9 @@ async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): 
     metrics: () => telemetry.metrics.render(),
     privateReport: {
       path: SITE_REPORT_PATH,
-      authorization: () => deriveSiteAuthorization(tls.current().key),
+      authorization: (isUpdate) => site.deriveAuthorization(tls.current().key, isUpdate),
       read: () => site.report(),
+      update: (body) => site.update(body),
     },
   }).catch((error: unknown) => {
     tls.close();

@@ -1,8 +1,11 @@
 /** Shows the site's owner who connects: in the site log, and in the report that `xylem site` asks for. */
+import { randomUUID } from 'node:crypto';
 import type { DialVerdict } from '@xylem/agent/grants/issuer';
 import type { OwnerGate } from '@xylem/agent/owner/gate';
 import { SiteLog, describeOwnerState } from '@xylem/agent/owner/log';
+import { deriveSiteAuthorization } from '@xylem/agent/owner/report';
 import type { SiteReport, SiteSession } from '@xylem/agent/owner/report';
+import { deriveUpdateAuthorization, unsavedSchema } from '@xylem/agent/owner/unsaved';
 import type { DialActor } from '@xylem/agent/trust/dial-admission';
 import { BoundedMap, formatPort } from '@xylem/base';
 import { isStandbyRequest } from '@xylem/connection';
@@ -41,6 +44,7 @@ export class SiteObserver {
   readonly #file: SiteLog;
   readonly #sessions = new Map<Connection, () => SiteSession>();
   readonly #logins = new BoundedMap<string, SignedLogin>(MAX_LOGINS);
+  #challenge = randomUUID();
 
   constructor(directory: string, owner: OwnerGate, log: Log) {
     this.#owner = owner;
@@ -112,7 +116,18 @@ export class SiteObserver {
       problems: state.problems.concat(this.#file.problems),
       sessions: Array.from(this.#sessions.values(), (describe) => describe()),
       logins: [...this.#logins.values()],
+      challenge: this.#challenge,
     };
+  }
+
+  deriveAuthorization(keyPem: string, isUpdate: boolean): string {
+    return isUpdate ? deriveUpdateAuthorization(keyPem, this.#challenge) : deriveSiteAuthorization(keyPem);
+  }
+
+  /** Replaces the restrictions that `xylem site` could not store. Throws if they are malformed. */
+  update(body: unknown): void {
+    this.#owner.setUnsaved(unsavedSchema.parse(body));
+    this.#challenge = randomUUID();
   }
 
   flush(): Promise<void> {

@@ -25,9 +25,10 @@ import { reportedLabelsSchema, withAgentLabels } from './config-keys/reported-la
 import { checkListLimits, dnsLabelSchema, nodesSchema } from './config-keys/nodes.ts';
 import { sshAccountsSchema } from './config-keys/ssh-accounts.ts';
 import { serviceDiscoverySchema } from './config-keys/discover.ts';
+import { DEFAULT_AGENT_OPS } from './owner/report.ts';
 
 const schema = z.strictObject({
-  ...commonKeys({ opsListen: '127.0.0.1:9102' }),
+  ...commonKeys({ opsListen: DEFAULT_AGENT_OPS }),
   identity: identityKeys().extend({
     idTokenFile: z
       .string()

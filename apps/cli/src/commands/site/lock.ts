@@ -2,7 +2,11 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { AgentConfig } from '@xylem/agent/config';
+import { REVOKED_REMEDY, readLock } from '@xylem/agent/owner/lock';
+import type { LockSettings } from '@xylem/agent/owner/lock';
+import { identifySignerLine } from '@xylem/agent/owner/unsaved';
 import { errorMessage, escapeUnprintable } from '@xylem/base';
+import { isMissingFile } from '@xylem/pki';
 import { parseAllowedSigners, parseRevokedKeys, verifySignedLogin } from '@xylem/pki/signers';
 import type { SignerList } from '@xylem/pki/signers';
 import { confirmOrCancel } from '@xylem/client/terminal/confirm';
@@ -10,8 +14,9 @@ import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { readInputFile } from '@xylem/client/terminal/text-file';
 import { fetchSiteReport, setAgentKey, writeAgentFile } from '../../host/site-files.ts';
-import { findSite, formatSigners, printState, readNodeName } from './state.ts';
+import { confirmState, findSite, formatSigners, printState, readNodeName } from './state.ts';
 import type { SiteFlags } from './state.ts';
+import { enforceUnsaved, readUnsaved, releaseUnsaved } from './unsaved.ts';
 
 export interface LockFlags extends SiteFlags {
   readonly signers?: string;
@@ -37,14 +42,17 @@ export async function lockSite(names: readonly string[], flags: LockFlags, termi
   const signers = readKeys(flags.signers ?? config.lock?.signersFile, parseAllowedSigners);
   // Revocations accumulate and outlast an unlock, so that no command readmits a key by accident.
   const earlierFile = config.lock?.revokedKeysFile ?? [join(directory, REVOKED_KEYS_FILE)].find(existsSync);
-  const revoked = [earlierFile, flags.revoked].flatMap((file) => readKeys(file, parseRevokedKeys) ?? []);
+  const earlier = readEarlierRevoked(earlierFile, flags, terminal);
+  const unsaved = await readUnsaved(config);
+  const added = readRevoked(flags.revoked);
+  const revoked = earlier + unsaved.revoked + added;
   if (signers === undefined)
     throw new CommandError(STATUS.usage, 'add --signers FILE, with the lines that xylem login --sign-with KEY prints');
   if (signers.keys.length === 0)
     throw new CommandError(STATUS.usage, 'the signers file lists no key; to admit nobody, run: xylem site close');
   // Release 0.5 does not know this key, so it is written only if it is true.
   const touchRequired = (flags.touchRequired ?? config.lock?.touchRequired) === true ? true : undefined;
-  const list = { signers: signers.keys, revoked: revoked.flatMap(({ keys }) => keys), touchRequired };
+  const list = { signers: signers.keys, revoked: parseRevokedKeys(revoked), touchRequired };
   if (flags.force !== true) await assertSomeoneGetsIn(list, config);
   const what =
     nodes === undefined ? 'every node and network' : `only the host of ${nodes.join(' and ')}, under any name,`;
@@ -59,15 +67,70 @@ export async function lockSite(names: readonly string[], flags: LockFlags, termi
     writeAgentFile(join(directory, name), text),
     join(directory, name)
   );
-  const revokedText = revoked.map(({ text }) => `${text.trimEnd()}\n`).join('');
-  setAgentKey(directory, 'lock', {
-    ...config.lock,
-    revokedKeysFile: flags.revoked === undefined ? earlierFile : install(REVOKED_KEYS_FILE, revokedText),
-    ...(flags.signers !== undefined && { signersFile: install('allowed_signers', signers.text) }),
-    touchRequired,
-    nodes,
-  });
+  try {
+    setAgentKey(directory, 'lock', {
+      ...config.lock,
+      revokedKeysFile: revoked === earlier ? earlierFile : install(REVOKED_KEYS_FILE, revoked),
+      ...(flags.signers !== undefined && { signersFile: install('allowed_signers', signers.text) }),
+      touchRequired,
+      nodes,
+    });
+  } catch (error) {
+    await withdrawUnsaved(config, { ...list, nodes }, added, error);
+    terminal.note(`xylem: ${errorMessage(error)}\n`);
+    return printState(flags, terminal);
+  }
+  if (unsaved.revoked !== '' || unsaved.removed.length > 0) {
+    // The agent must have loaded the stored lock before it forgets the unsaved one.
+    await confirmState((await findSite(flags)).config);
+    await releaseUnsaved(config, (present) => ({
+      revoked: present.revoked.replace(unsaved.revoked, ''),
+      ...(flags.signers !== undefined && { removed: [] }),
+    }));
+  }
   await printState(flags, terminal);
+}
+
+/** Has the running agent refuse the keys that a lock withdraws. Rejects if the lock, which is not stored, changes more. */
+async function withdrawUnsaved(
+  config: AgentConfig,
+  wanted: SignerList & Pick<LockSettings, 'nodes'>,
+  revoked: string,
+  cause: unknown,
+): Promise<void> {
+  const { lock } = config;
+  const stored = lock === undefined ? [] : readLock(lock).signers.map(identifySignerLine);
+  const listed = wanted.signers.map(identifySignerLine);
+  const removed = stored.filter((line) => !listed.includes(line));
+  if (lock === undefined || (revoked === '' && removed.length === 0)) {
+    const remedy = 'until the disk can be written, you can keep everyone out with: xylem site close';
+    throw new CommandError(STATUS.failed, `${errorMessage(cause)}; ${remedy}`, { cause });
+  }
+  await enforceUnsaved(config, cause, (present) => ({
+    revoked: present.revoked + revoked,
+    removed: [...present.removed, ...removed],
+  }));
+  const isSameTouch = (wanted.touchRequired ?? false) === (lock.touchRequired ?? false);
+  const addsKeys = listed.some((line) => !stored.includes(line));
+  if (isSameTouch && !addsKeys && wanted.nodes?.join() === lock.nodes?.join()) return;
+  const effect = 'revoked, removed and edited keys are refused until the agent restarts, but nothing else was changed';
+  throw new CommandError(
+    STATUS.failed,
+    `${errorMessage(cause)}; ${effect}; repeat this command when the disk can be written`,
+    { cause },
+  );
+}
+
+function readEarlierRevoked(file: string | undefined, flags: LockFlags, terminal: Terminal): string {
+  if (file === undefined || !isMissingFile(file)) return readRevoked(file);
+  if (flags.revoked === undefined) throw new CommandError(STATUS.usage, `${file} is missing; ${REVOKED_REMEDY}`);
+  terminal.note(`warning: ${file} is missing, so only the keys that are shown as revoked stay revoked\n`);
+  return '';
+}
+
+function readRevoked(file: string | undefined): string {
+  const read = readKeys(file, parseRevokedKeys);
+  return read === undefined ? '' : `${read.text.trimEnd()}\n`;
 }
 
 export async function unlockSite(flags: LockFlags, terminal: Terminal): Promise<void> {

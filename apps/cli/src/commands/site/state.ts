@@ -4,6 +4,7 @@ import type { OwnerState } from '@xylem/agent/owner/gate';
 import { readLock } from '@xylem/agent/owner/lock';
 import { logOfflineChange } from '@xylem/agent/owner/log';
 import { findSwitchFile, isOpen, readSwitch } from '@xylem/agent/owner/switch';
+import { listUnsavedWarnings, narrowLock } from '@xylem/agent/owner/unsaved';
 import { errorMessage, escapeUnprintable, foldCase, isName, parseDuration, truncateToSeconds } from '@xylem/base';
 import { LOGIN_NAMESPACE, RELEASE_NAMESPACE, formatSshFingerprint, isSignerUsable } from '@xylem/pki/signers';
 import type { SignerList } from '@xylem/pki/signers';
@@ -16,6 +17,7 @@ import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { fetchSiteReport, writeAgentFile } from '../../host/site-files.ts';
 import { formatTable } from '../admin/agents.ts';
+import { readUnsaved } from './unsaved.ts';
 
 export interface SiteFlags extends JsonFlag {
   readonly dir?: string;
@@ -57,9 +59,13 @@ function readFiles(config: AgentConfig): OwnerState {
 }
 
 /** Resolves with what the files say, once a running agent enforces the same. */
-async function confirmState(config: AgentConfig): Promise<OwnerState & { readonly isRunning: boolean }> {
+export async function confirmState(config: AgentConfig): Promise<OwnerState & { readonly isRunning: boolean }> {
   const identify = ({ open, lock }: OwnerState): string => JSON.stringify([open, lock]);
-  const report = await fetchSiteReport(config, (applied) => identify(applied) === identify(readFiles(config)));
+  const expect = ({ unsaved }: OwnerState): OwnerState => ({
+    ...readFiles(config),
+    ...(unsaved?.isClosed === true && { open: [] }),
+  });
+  const report = await fetchSiteReport(config, (applied) => identify(applied) === identify(expect(applied)));
   return { ...(report ?? readFiles(config)), isRunning: report !== undefined };
 }
 
@@ -92,9 +98,11 @@ export async function printState(flags: SiteFlags, terminal: Terminal, { isChang
   const state = await confirmState(config);
   const { open, lock = null, problems, isRunning } = state;
   const text = [`site ${config.leaf} is ${describeSwitch(state)}`, describeLock(state)].map(escapeUnprintable);
-  const json = { site: config.leaf, closed: !isOpen(state), open, lock, problems, running: isRunning };
+  const durable = listUnsavedWarnings(state.unsaved).length === 0;
+  const json = { site: config.leaf, closed: !isOpen(state), open, lock, problems, running: isRunning, durable };
   terminal.out(flags.json === true ? formatJsonOutput(json) : `${text.join('\n')}\n`);
-  if (!isChange && lock !== null && flags.json !== true) terminal.out(formatSigners(readLock(lock)));
+  if (!isChange && lock !== null && flags.json !== true)
+    terminal.out(formatSigners(narrowLock(readLock(lock), state.unsaved)));
   if (!isRunning) terminal.note(`no agent listens at ${config.ops.listen}; this applies when it starts\n`);
   for (const problem of problems) terminal.note(`xylem: ${escapeUnprintable(problem)}\n`);
   if (isRunning || !isChange) return;
@@ -108,7 +116,7 @@ export async function printState(flags: SiteFlags, terminal: Terminal, { isChang
 /** Returns no finding for a site that is neither closed nor locked. */
 export async function diagnoseSite(config: AgentConfig): Promise<readonly Finding[]> {
   const files = readFiles(config);
-  if (files.lock === undefined && describeSwitch(files) === 'open') return [];
+  if (files.lock === undefined && describeSwitch(files) === 'open' && !(await readUnsaved(config)).isClosed) return [];
   const state = await confirmState(config).catch((error: unknown) => ({ ...files, problems: [errorMessage(error)] }));
   const finding = (level: Finding['state'], text: string): Finding => ({
     state: level,

@@ -1,10 +1,13 @@
 /** `xylem site close` and `xylem site open`. */
-import { rmSync } from 'node:fs';
-import { join } from 'node:path';
+import { unlinkSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import type { AgentConfig } from '@xylem/agent/config';
+import { DEFAULT_AGENT_OPS } from '@xylem/agent/owner/report';
 import { findSwitchFile, isOpen, readSwitch } from '@xylem/agent/owner/switch';
-import type { Opening } from '@xylem/agent/owner/switch';
+import type { Opening, SiteSwitch, SwitchSettings } from '@xylem/agent/owner/switch';
 import { errorMessage, matchesNetworkPattern } from '@xylem/base';
+import { isMissingFile } from '@xylem/pki';
+import { syncDirectory } from '@xylem/platform';
 import { readServiceSetting } from '@xylem/client/admin/admin-route';
 import { AGENT_CONFIG_FILE, findAgentDirectory } from '@xylem/client/host/installations';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
@@ -12,24 +15,29 @@ import type { Terminal } from '@xylem/client/terminal/terminal';
 import { setAgentKey, writeSwitch } from '../../host/site-files.ts';
 import { findSite, printState, readDuration, readNodeName } from './state.ts';
 import type { SiteFlags } from './state.ts';
+import { enforceUnsaved, readUnsaved, releaseUnsaved } from './unsaved.ts';
+import type { AgentLocation } from './unsaved.ts';
 
 export interface OpenFlags extends SiteFlags {
   readonly for?: string;
 }
 
 export async function closeSite(node: string | undefined, flags: SiteFlags, terminal: Terminal): Promise<void> {
-  const { directory, config } = await findSite(flags).catch((error: unknown) => closeDespite(error, flags));
-  restrict(directory, config, node === undefined ? [] : selectNode(node, config).others, terminal);
+  const { directory, config } = await findSite(flags).catch((error: unknown) => closeDespite(error, flags, terminal));
+  await restrict(directory, config, node === undefined ? [] : (await selectNode(node, config)).others, terminal);
   await printState(flags, terminal);
 }
 
 /** A running agent ignores an invalid configuration and keeps serving, so the switch must work without a valid one. */
-function closeDespite(cause: unknown, flags: SiteFlags): never {
+async function closeDespite(cause: unknown, flags: SiteFlags, terminal: Terminal): Promise<never> {
   const directory = findAgentDirectory(flags.dir);
   const read = (...path: string[]): string | undefined => readServiceSetting(join(directory, AGENT_CONFIG_FILE), path);
   const settings = { switchDir: read('switchDir'), identity: { dir: read('identity', 'dir') ?? directory } };
-  writeSwitch(settings, []);
-  const outcome = `wrote ${findSwitchFile(settings)}, which closes the whole site, but cannot confirm that`;
+  const agent = { ops: { listen: read('ops', 'listen') ?? DEFAULT_AGENT_OPS }, tls: { key: read('tls', 'key') } };
+  const outcome =
+    (await storeSwitch({ ...settings, ...agent }, [], terminal)) === 'unsaved'
+      ? 'the whole site is closed, but that will not outlast a restart of the agent'
+      : `wrote ${findSwitchFile(settings)}, which closes the whole site, but cannot confirm that`;
   throw new CommandError(STATUS.usage, `${outcome}; fix this, and close it again:\n${errorMessage(cause)}`, { cause });
 }
 
@@ -38,21 +46,25 @@ export async function openSite(node: string | undefined, flags: OpenFlags, termi
   const until =
     flags.for === undefined ? undefined : new Date(Date.now() + readDuration('--for', flags.for)).toISOString();
   if (node !== undefined) {
-    const { name, others } = selectNode(node, config);
-    restrict(directory, config, [...others, { node: name, until }], terminal);
+    const { name, others } = await selectNode(node, config);
+    await restrict(directory, config, [...others, { node: name, until }], terminal);
   } else if (until === undefined) {
-    rmSync(findSwitchFile(config), { force: true });
+    removeSwitch(findSwitchFile(config));
+    await releaseClosure(config);
     if (config.switchDir === config.identity.dir) markConfig(directory, undefined, terminal);
   } else {
-    const nodes = readSwitch(findSwitchFile(config)).open.filter((each) => each.node !== undefined);
-    restrict(directory, config, [{ until }, ...nodes], terminal);
+    const nodes = (await readEnforcedSwitch(config)).open.filter((each) => each.node !== undefined);
+    await restrict(directory, config, [{ until }, ...nodes], terminal);
   }
   await printState(flags, terminal);
 }
 
 /** Returns the name of a node or of a host in a network, and the openings of the others. */
-function selectNode(text: string, config: AgentConfig): { readonly name: string; readonly others: readonly Opening[] } {
-  const current = readSwitch(findSwitchFile(config));
+async function selectNode(
+  text: string,
+  config: AgentConfig,
+): Promise<{ readonly name: string; readonly others: readonly Opening[] }> {
+  const current = await readEnforcedSwitch(config);
   if (isOpen(current)) {
     const remedy = 'to choose nodes, run xylem site close, and then xylem site open NODE for each';
     throw new CommandError(STATUS.usage, `the whole site is open; ${remedy}`);
@@ -64,15 +76,62 @@ function selectNode(text: string, config: AgentConfig): { readonly name: string;
   return { name, others: current.open.filter(({ node }) => node !== name) };
 }
 
-function restrict(directory: string, config: AgentConfig, open: readonly Opening[], terminal: Terminal): void {
+async function readEnforcedSwitch(config: AgentConfig): Promise<SiteSwitch> {
+  return (await readUnsaved(config)).isClosed ? { open: [] } : readSwitch(findSwitchFile(config));
+}
+
+async function restrict(
+  directory: string,
+  config: AgentConfig,
+  open: readonly Opening[],
+  terminal: Terminal,
+): Promise<void> {
+  if (config.switchDir === undefined) markConfig(directory, config.identity.dir, terminal);
+  const outcome = await storeSwitch(config, open, terminal);
+  if (outcome !== 'unsaved') await releaseClosure(config);
+  if (outcome === 'stored' || open.length === 0) return;
+  const effect = `the whole site is closed${outcome === 'unsaved' ? ' until the agent restarts' : ''}`;
+  throw new CommandError(
+    STATUS.failed,
+    `cannot store openings in ${findSwitchFile(config)}, so ${effect}; check that the disk is writable and has free space`,
+  );
+}
+
+/** If the openings cannot be stored, closes the whole site: with an `empty` file, or else `unsaved` in the running agent. */
+async function storeSwitch(
+  settings: SwitchSettings & AgentLocation,
+  open: readonly Opening[],
+  terminal: Terminal,
+): Promise<'stored' | 'empty' | 'unsaved'> {
   // Closing may end the session that runs this command.
   process.on('SIGHUP', () => undefined);
-  if (config.switchDir === undefined) markConfig(directory, config.identity.dir, terminal);
-  if (!writeSwitch(config, open))
+  try {
+    const isComplete = writeSwitch(settings, open);
+    syncDirectory(dirname(findSwitchFile(settings)));
+    return isComplete ? 'stored' : 'empty';
+  } catch (error) {
+    await enforceUnsaved(settings, error, () => ({ isClosed: true }));
+    terminal.note(`xylem: cannot write ${findSwitchFile(settings)}: ${errorMessage(error)}\n`);
+    return 'unsaved';
+  }
+}
+
+function removeSwitch(file: string): void {
+  if (isMissingFile(file)) return;
+  try {
+    unlinkSync(file);
+    syncDirectory(dirname(file));
+  } catch (cause) {
     throw new CommandError(
       STATUS.failed,
-      `cannot store openings in ${findSwitchFile(config)}, so the whole site is closed; check for free space`,
+      `cannot open the site: ${errorMessage(cause)}; make ${dirname(file)} writable`,
+      { cause },
     );
+  }
+}
+
+async function releaseClosure(config: AgentConfig): Promise<void> {
+  if ((await readUnsaved(config)).isClosed) await releaseUnsaved(config, () => ({ isClosed: false }));
 }
 
 /** An earlier release would ignore the switch. It does not know this key either, and so refuses to start. */

@@ -2,9 +2,10 @@ import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { after, test } from 'node:test';
 import { STANDBY_CONNECTION } from '@xylem/connection';
-import { LOGIN_NAMESPACE, formatSignedLogin } from '@xylem/pki/signers';
+import { LOGIN_NAMESPACE, formatSignedLogin, parseAllowedSigners } from '@xylem/pki/signers';
 import { SshKeys } from '@xylem/testkit';
 import { eventually } from '@xylem/testkit/eventually';
+import { NOTHING_UNSAVED, identifySignerLine } from '../owner/unsaved.ts';
 import { GrantBench } from '../testing/grants.ts';
 
 const keys = new SshKeys();
@@ -174,4 +175,25 @@ test('a site that closes while a dial waits takes no further step for it', async
   const resolving = await setUp(() => (resolving.close(), Promise.resolve(['10.0.0.5'])));
   resolving.lock({ nodes: ['db'] });
   assert.match(await resolving.dial('named'), /^closed/);
+});
+
+test('unsaved restrictions cut connections, outlast a reload and prevent upgrades', async () => {
+  const { bench, lock, open, dial } = await setUp();
+  const removed = parseAllowedSigners(`alice ${KEY}`).map(identifySignerLine);
+  lock();
+  for (const [unsaved, cause] of [
+    [{ isClosed: true }, /closed/],
+    [{ revoked: KEY }, /is revoked/],
+    [{ removed }, /is not listed/],
+  ]) {
+    const cuts = await open('web', signed());
+    bench.owner.setUnsaved({ ...NOTHING_UNSAVED, ...unsaved });
+    assert.match(cuts.join(), cause);
+    assert.throws(() => bench.owner.setUnsaved({ ...NOTHING_UNSAVED, revoked: 'typo' }), /expected a public key/);
+    lock();
+    assert.match(await dial('web', signed()), cause);
+    assert.match(bench.owner.state.problems.join(), /will not outlast a restart/);
+    assert.match(bench.owner.findUpgradeRefusal({ version: '9.0.0' }), /closed|would readmit a key/);
+    bench.owner.setUnsaved(NOTHING_UNSAVED);
+  }
 });

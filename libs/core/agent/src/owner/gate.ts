@@ -5,7 +5,13 @@
 import { statSync } from 'node:fs';
 import { BoundedMap, foldCase } from '@xylem/base';
 import { expandHome } from '@xylem/pki';
-import { findReleaseProblem, formatSignedLogin, formatSshFingerprint, verifySignedLogin } from '@xylem/pki/signers';
+import {
+  findReleaseProblem,
+  formatSignedLogin,
+  formatSshFingerprint,
+  parseRevokedKeys,
+  verifySignedLogin,
+} from '@xylem/pki/signers';
 import type { SignedLogin, VerifiedLogin } from '@xylem/pki/signers';
 import type { UpgradeOrderStatement } from '@xylem/pki/statements';
 import type { Denial } from '@xylem/policy';
@@ -19,6 +25,8 @@ import { readLock } from './lock.ts';
 import type { LockSettings, SiteLock } from './lock.ts';
 import { findSwitchFile, isOpen, readSwitch } from './switch.ts';
 import type { SiteSwitch, SwitchSettings } from './switch.ts';
+import { NOTHING_UNSAVED, listUnsavedWarnings, narrowLock } from './unsaved.ts';
+import type { UnsavedRestrictions } from './unsaved.ts';
 
 export interface OwnerSettings extends SwitchSettings {
   readonly lock?: LockSettings | undefined;
@@ -29,6 +37,8 @@ export interface OwnerState {
   readonly open: SiteSwitch['open'];
   readonly lock: LockSettings | undefined;
   readonly problems: readonly string[];
+  /** Known only to a running agent, and not to release 0.5. */
+  readonly unsaved?: UnsavedRestrictions;
 }
 
 interface OwnerGateDeps {
@@ -51,6 +61,7 @@ export class OwnerGate {
   #settings: OwnerSettings;
   #switch: SiteSwitch = { open: [] };
   #lock: SiteLock | undefined;
+  #unsaved = NOTHING_UNSAVED;
   #version = '';
 
   constructor(settings: OwnerSettings, deps: OwnerGateDeps) {
@@ -66,18 +77,31 @@ export class OwnerGate {
 
   get state(): OwnerState {
     const missing = this.#listMissingNodes().map((name) => `the locked node ${name} is not offered, so all are locked`);
-    const problems = [this.#switch.problem ?? [], this.#lock?.problem ?? [], missing].flat();
-    return { open: this.#switch.open, lock: this.#settings.lock, problems };
+    const problems = [
+      this.#switch.problem ?? [],
+      this.#lock?.problem ?? [],
+      missing,
+      listUnsavedWarnings(this.#unsaved),
+    ].flat();
+    return { open: this.#switch.open, lock: this.#settings.lock, problems, unsaved: this.#unsaved };
+  }
+
+  /** Throws, and changes nothing, if a key is malformed. */
+  setUnsaved(unsaved: UnsavedRestrictions): void {
+    parseRevokedKeys(unsaved.revoked);
+    this.#unsaved = unsaved;
+    this.reload();
   }
 
   /** Applies changed settings and files, and the end of an opening. It is cheap enough to poll. */
   reload(settings = this.#settings): void {
     const { lock } = (this.#settings = settings);
-    this.#switch = readSwitch(findSwitchFile(settings));
+    this.#switch = this.#unsaved.isClosed ? { open: [] } : readSwitch(findSwitchFile(settings));
     const files = [lock?.signersFile, lock?.revokedKeysFile].map((file) => file && identifyVersion(file));
-    const [version, problem] = [JSON.stringify([this.#switch, lock, files]), this.#lock?.problem];
+    const [version, problem] = [JSON.stringify([this.#switch, lock, files, this.#unsaved]), this.#lock?.problem];
     // A file that could not be read may become readable without changing.
-    if (version !== this.#version || problem !== undefined) this.#lock = lock && readLock(lock);
+    if (version !== this.#version || problem !== undefined)
+      this.#lock = lock && narrowLock(readLock(lock), this.#unsaved);
     if (version === this.#version && problem === this.#lock?.problem) return;
     this.#version = version;
     this.onChanged();
@@ -133,6 +157,8 @@ export class OwnerGate {
     if (this.#lock === undefined) return undefined;
     const refuse = (cause?: string): string | undefined => cause && `the site is locked by its owner, and ${cause}`;
     if (this.#lock.problem !== undefined) return refuse(UNUSABLE);
+    if (listUnsavedWarnings(this.#unsaved).length > 0)
+      return refuse("a restart would readmit a key; xylem site status on the agent's machine has the remedy");
     // The signature of an earlier release stays valid after a vulnerability has been found in it.
     if (order.version.localeCompare(VERSION, 'en', { numeric: true }) < 0) return refuse('accepts no downgrade');
     if (release === undefined) return refuse('no SSH signature came with the release (SHA256SUMS.sig)');

@@ -1,6 +1,6 @@
 /** The files of a site's lock. */
 import { errorMessage } from '@xylem/base';
-import { readTextFile } from '@xylem/pki';
+import { isMissingFile, readTextFile } from '@xylem/pki';
 import { parseAllowedSigners, parseRevokedKeys } from '@xylem/pki/signers';
 import type { SignerList } from '@xylem/pki/signers';
 
@@ -17,16 +17,22 @@ export interface SiteLock extends SignerList {
   readonly problem?: string;
 }
 
+export const REVOKED_REMEDY =
+  'restore the file, or start a new list, which may be empty, with: xylem site lock --revoked FILE';
+const SIGNERS_REMEDY = 'restore the file, or run: xylem site lock --signers FILE';
+
 export function readLock({ signersFile, revokedKeysFile, touchRequired }: LockSettings): SiteLock {
   try {
-    const revoked = revokedKeysFile === undefined ? [] : parseFile(revokedKeysFile, parseRevokedKeys);
-    return { signers: parseFile(signersFile, parseAllowedSigners), revoked, touchRequired };
+    const revoked = revokedKeysFile === undefined ? [] : parseFile(revokedKeysFile, parseRevokedKeys, REVOKED_REMEDY);
+    return { signers: parseFile(signersFile, parseAllowedSigners, SIGNERS_REMEDY), revoked, touchRequired };
   } catch (error) {
     return { signers: [], revoked: [], problem: errorMessage(error) };
   }
 }
 
-function parseFile<Result>(file: string, parse: (text: string) => Result): Result {
+function parseFile<Result>(file: string, parse: (text: string) => Result, ifMissing: string): Result {
+  if (isMissingFile(file))
+    throw new Error(`${file} cannot be read: no such file, so locked nodes refuse everyone; ${ifMissing}`);
   const text = readTextFile(file);
   try {
     return parse(text);

@@ -24,8 +24,11 @@ export interface SiteReport extends OwnerState {
   readonly sessions: readonly SiteSession[];
   /** The latest signed logins, against which a new list of signers is tried. */
   readonly logins: readonly SignedLogin[];
+  /** For `deriveUpdateAuthorization`. It changes with each update. */
+  readonly challenge?: string;
 }
 
+export const DEFAULT_AGENT_OPS = '127.0.0.1:9102';
 export const SITE_REPORT_PATH = '/site';
 
 /** Returns the Authorization header, which only those who may read the agent's private key can compute. */

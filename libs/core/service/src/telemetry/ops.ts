@@ -2,6 +2,8 @@ import { hash } from 'node:crypto';
 import { createServer } from 'node:http';
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
+import { json } from 'node:stream/consumers';
+import { errorMessage } from '@xylem/base';
 import { bindServer, MAX_PROXY_HEADER_BYTES, peek, readProxyHeader } from '@xylem/net';
 
 export interface OpsOptions {
@@ -16,8 +18,16 @@ export interface OpsOptions {
   readonly writeProblems?: () => readonly string[];
   /** Returns the metrics in Prometheus text format. */
   readonly metrics: () => string;
-  /** JSON that is served only to a request with this Authorization header. */
-  readonly privateReport?: { readonly path: string; authorization(): string; read(): Promise<object> };
+  readonly privateReport?: PrivateReport;
+}
+
+/** JSON that only a request with the right Authorization header can read or, with POST, update. */
+interface PrivateReport {
+  readonly path: string;
+  authorization(isUpdate: boolean): string;
+  read(): Promise<object>;
+  /** Throws if the body is invalid. */
+  update(body: unknown): void;
 }
 
 export interface OpsServer {
@@ -35,6 +45,7 @@ const TEXT = 'text/plain; charset=utf-8';
 const PROMETHEUS = 'text/plain; version=0.0.4; charset=utf-8';
 const REQUEST_TIMEOUT_MS = 5_000;
 const CONNECTION_LIMIT = 64;
+const MAX_UPDATE_BYTES = 4 * 1_024 * 1_024;
 
 /**
  * Serves /metrics, /healthz (liveness) and /readyz (readiness; responds with 503 and the reasons when not ready).
@@ -87,15 +98,11 @@ function skipProxyHeaders(server: Server): ReadonlySet<Socket> {
 
 async function answer(request: IncomingMessage, options: OpsOptions): Promise<Answer> {
   const [path, query] = request.url?.split('?', 2) ?? [];
+  const { privateReport: report } = options;
+  if (report !== undefined && path === report.path && ['GET', 'HEAD', 'POST'].includes(request.method ?? ''))
+    return answerPrivately(request, report);
   if (request.method !== 'GET' && request.method !== 'HEAD')
     return { status: 405, type: TEXT, body: 'method not allowed; use GET or HEAD\n' };
-  const { privateReport: report } = options;
-  if (report !== undefined && path === report.path) {
-    // Comparing hashes reveals nothing about the expected header through timing.
-    return hash('sha256', request.headers.authorization ?? '') === hash('sha256', report.authorization())
-      ? { status: 200, type: 'application/json', body: JSON.stringify(await report.read()) }
-      : { status: 403, type: TEXT, body: 'forbidden\n' };
-  }
   switch (path) {
     case '/metrics':
       return { status: 200, type: PROMETHEUS, body: options.metrics() };
@@ -110,6 +117,22 @@ async function answer(request: IncomingMessage, options: OpsOptions): Promise<An
     }
     default:
       return { status: 404, type: TEXT, body: 'not found; use /metrics, /healthz or /readyz\n' };
+  }
+}
+
+async function answerPrivately(request: IncomingMessage, report: PrivateReport): Promise<Answer> {
+  const isUpdate = request.method === 'POST';
+  // Comparing hashes reveals nothing about the expected header through timing.
+  if (hash('sha256', request.headers.authorization ?? '') !== hash('sha256', report.authorization(isUpdate)))
+    return { status: 403, type: TEXT, body: 'forbidden\n' };
+  if (!isUpdate) return { status: 200, type: 'application/json', body: JSON.stringify(await report.read()) };
+  if (Number(request.headers['content-length'] ?? Infinity) > MAX_UPDATE_BYTES)
+    return { status: 413, type: TEXT, body: `send a Content-Length of at most ${MAX_UPDATE_BYTES}\n` };
+  try {
+    report.update(await json(request));
+    return { status: 200, type: TEXT, body: 'ok\n' };
+  } catch (error) {
+    return { status: 400, type: TEXT, body: `${errorMessage(error)}\n` };
   }
 }
 

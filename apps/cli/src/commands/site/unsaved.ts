@@ -1,0 +1,70 @@
+/** Gives the running agent the restrictions that cannot be written to its disk. */
+import { join } from 'node:path';
+import { SITE_REPORT_PATH, deriveSiteAuthorization } from '@xylem/agent/owner/report';
+import type { SiteReport } from '@xylem/agent/owner/report';
+import { NOTHING_UNSAVED, deriveUpdateAuthorization } from '@xylem/agent/owner/unsaved';
+import type { UnsavedRestrictions } from '@xylem/agent/owner/unsaved';
+import { errorMessage } from '@xylem/base';
+import { directFetch, formatHostPort, localHostFor, readHostPort } from '@xylem/net';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { readInputFile } from '@xylem/client/terminal/text-file';
+
+export interface AgentLocation {
+  readonly ops: { readonly listen: string };
+  readonly identity: { readonly dir: string };
+  readonly tls?: { readonly key: string | undefined } | undefined;
+}
+
+type Edit = (present: UnsavedRestrictions) => Partial<UnsavedRestrictions>;
+
+const TIMEOUT_MS = 5_000;
+
+/** An agent that does not answer counts as having none. Confirming a change reports that failure. */
+export async function readUnsaved(agent: AgentLocation): Promise<UnsavedRestrictions> {
+  return (await readReport(agent).catch(() => undefined))?.unsaved ?? NOTHING_UNSAVED;
+}
+
+/** Resolves once the agent enforces a change whose storing has failed with `cause`. */
+export async function enforceUnsaved(agent: AgentLocation, cause: unknown, edit: Edit): Promise<void> {
+  const remedy = 'to keep everyone out, stop the agent until the disk can be written, and then repeat this command';
+  await update(agent, edit, `${errorMessage(cause)}\nthe change is not in effect; ${remedy}`);
+}
+
+/** Ends restrictions that the files have superseded. */
+export async function releaseUnsaved(agent: AgentLocation, edit: Edit): Promise<void> {
+  await update(agent, edit, 'the change is stored, but earlier restrictions still apply; repeat this command');
+}
+
+async function update(agent: AgentLocation, edit: Edit, failure: string): Promise<void> {
+  try {
+    const { unsaved, challenge } = await readReport(agent);
+    if (unsaved === undefined || challenge === undefined) throw new Error('release 0.5 reads only its files');
+    await send(agent, (key) => deriveUpdateAuthorization(key, challenge), { ...unsaved, ...edit(unsaved) });
+  } catch (cause) {
+    const problem = `cannot update the agent at ${agent.ops.listen}: ${errorMessage(cause)}`;
+    throw new CommandError(STATUS.failed, `${problem}\n${failure}`, { cause });
+  }
+}
+
+async function readReport(agent: AgentLocation): Promise<SiteReport> {
+  return JSON.parse(await send(agent, deriveSiteAuthorization)) as SiteReport;
+}
+
+async function send(
+  { ops, tls, identity }: AgentLocation,
+  authorize: (keyPem: string) => string,
+  unsaved?: UnsavedRestrictions,
+): Promise<string> {
+  const { host, port } = readHostPort(ops.listen);
+  const response = await directFetch(
+    `http://${formatHostPort({ host: localHostFor(host), port })}${SITE_REPORT_PATH}`,
+    {
+      headers: { authorization: authorize(readInputFile(tls?.key ?? join(identity.dir, 'key.pem'))) },
+      signal: AbortSignal.timeout(TIMEOUT_MS),
+      ...(unsaved && { method: 'POST', body: JSON.stringify(unsaved) }),
+    },
+  );
+  const text = await response.text();
+  if (!response.ok) throw new Error(`it answers with status ${response.status}`);
+  return text;
+}
