@@ -128,3 +128,25 @@ test('a role that the user lacks, a bad duration and a directory in use are refu
   assert.match((await delegateTo('b', '--for soon')).err, /invalid --for/);
   assert.match((await delegateTo('alice', '--for 1h')).err, /is not empty/);
 });
+
+const expectDropped = (account: string) =>
+  eventually(() => site.server.sql(`SELECT count(*) FROM pg_roles WHERE rolname = '${account}'`), /^0$/);
+
+test("it cannot read or end its user's statements, and leaves its objects but no account", LIMIT, async () => {
+  const own = await site.connect('alice');
+  const pid = await own.query('SELECT pg_backend_pid()');
+  await delegateTo('job', '--for 1h');
+  const job = await site.connect('alice', 'job');
+  assert.equal(await job.query(`SELECT query FROM pg_stat_activity WHERE pid = ${pid}`), '<insufficient privilege>');
+  assert.match(await job.query(`SELECT pg_terminate_backend(${pid})`), /ERROR/);
+  assert.equal(await job.query('CREATE TABLE notes (id serial); CREATE VIEW items AS SELECT item FROM orders'), '');
+  const { account, direct } = await site.bypass(job);
+  assert.match((await site.deployment.onAgent('db', 'accounts')).out, /alice_job_\w+ +alice \(delegate job\)/);
+  await alice('delegate rm job');
+  await expectDropped(account);
+  assert.match(await direct.query('SELECT 1'), /connection/);
+  assert.equal(await own.query('INSERT INTO notes DEFAULT VALUES; SELECT count(*) FROM items'), '3');
+  for (const name of ['job', 'expiring'])
+    await eventually(() => site.deployment.readAudit(), new RegExp(`account-disabled.*"delegate":"${name}"`));
+  await eventually(() => site.server.sql("SELECT count(*) FROM pg_roles WHERE rolname ~ 'expiring'"), /^0$/);
+});

@@ -29,7 +29,21 @@ export interface DatabaseServer {
   readonly onAccountChange: (change: 'created' | 'disabled', account: PersonalAccount) => void;
 }
 
-/** An account that belongs to one user and one set of roles. */
+/** The delegated login that an account belongs to, and ends with. */
+export interface AccountDelegate {
+  readonly id: string;
+  readonly name: string;
+  readonly untilMs: number;
+  /** The identities whose revocation ends the login, with their issue times. */
+  readonly issued: readonly (readonly [identity: string, atMs: number])[];
+  /** Set if the login is limited to these databases. */
+  readonly databases?: readonly string[] | undefined;
+}
+
+/** With `delegation-ended`, the delegated login is over, but its user still has the account's roles. */
+export type DisablingCause = 'unused' | 'ended' | 'delegation-ended';
+
+/** An account that belongs to one user or delegated login, and one set of roles. */
 export interface PersonalAccount {
   /** The name at the server. It has only ASCII characters that need no escaping, and fits the server's limit. */
   readonly name: string;
@@ -38,6 +52,7 @@ export interface PersonalAccount {
   readonly roles: readonly string[];
   /** The one of `roles` that its sessions act as, and that owns what they create. Only PostgreSQL has it. */
   readonly sessionRole?: string | undefined;
+  readonly delegate?: AccountDelegate | undefined;
 }
 
 /** A personal account as the server has it. An account cannot change these facts about itself. */
@@ -170,9 +185,10 @@ export interface DatabaseEngine {
   /**
    * Refuses further logins with any password. `ended` also ends all of its sessions and revokes its roles, which its
    * views and routines would lend to others, even if it is disabled already. Resolves once the primary has confirmed it.
+   * The account of a delegated login is then dropped, unless something depends on it.
    *
    * @param otherRoles The roles that its user still has through other enabled accounts.
    */
-  disableAccount(account: ProvisionedAccount, cause: 'unused' | 'ended', otherRoles?: readonly string[]): Promise<void>;
+  disableAccount(account: ProvisionedAccount, cause: DisablingCause, otherRoles?: readonly string[]): Promise<void>;
   close(): Promise<void>;
 }

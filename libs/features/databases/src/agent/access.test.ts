@@ -294,3 +294,23 @@ test('a revocation stays unconfirmed while the server does not answer, but an ou
   assert.deepEqual(await observe(true), ['', 'the revocation of alice_1 is not confirmed: no route']);
   assert.deepEqual(await observe(false), ['ended access-withdrawn', undefined]);
 });
+
+test("a delegated login's account ends once, with the login or its parent, and without a registry", async (t) => {
+  for (const end of ['expiry', 'login/123456789012-alice', 'login/5-alice']) {
+    const { bench, world, account, sweep } = openSweeper(t);
+    const issued = [
+      ['user/alice', 5_000],
+      ['login/123456789012-alice', 0],
+    ];
+    account.delegate = { id: '123456789012', name: 'job', untilMs: bench.startMs + 60_000, issued };
+    Object.assign(account, { isEnabled: false, hasSessions: false });
+    await bench.sign({ rules: [READER] });
+    assert.equal(await sweep(), '');
+    world.hasRegistry = false;
+    if (end === 'expiry') bench.clock.elapsedMs = 60_000;
+    else await bench.revoke([end]);
+    assert.deepEqual([await sweep(), await sweep()], ['delegation-ended delegation-ended', '']);
+    await bench.sign({ rules: [WRITER] });
+    assert.equal(await sweep(), 'ended access-withdrawn');
+  }
+});

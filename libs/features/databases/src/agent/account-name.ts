@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto';
-import type { DatabaseProtocol } from '../index.ts';
+import type { AccountDelegate, DatabaseProtocol } from '../index.ts';
 
 export interface AccountHolder {
   /** `node.site`. Two nodes may stand for one server. */
@@ -9,6 +9,7 @@ export interface AccountHolder {
   readonly userId: string;
   readonly roles: readonly string[];
   readonly sessionRole?: string | undefined;
+  readonly delegate?: Pick<AccountDelegate, 'id' | 'name'> | undefined;
 }
 
 const MAX_NAME_LENGTH = { postgres: 63, mysql: 32 } as const;
@@ -21,12 +22,13 @@ const SUFFIX_LENGTH = 12;
  */
 export function nameAccount(
   protocol: DatabaseProtocol,
-  { node, user, userId, roles, sessionRole }: AccountHolder,
+  { node, user, userId, roles, sessionRole, delegate }: AccountHolder,
 ): string {
   const facts = [node, user, userId, roles.toSorted(), ...(sessionRole === undefined ? [] : [sessionRole])];
-  const digest = hash('sha256', JSON.stringify(facts), 'buffer');
+  const digest = hash('sha256', JSON.stringify(delegate === undefined ? facts : [facts, delegate.id]), 'buffer');
   const suffix = (digest.readBigUInt64BE() >> 4n).toString(32).padStart(SUFFIX_LENGTH, '0');
+  const holder = delegate === undefined ? user : `${user}_${delegate.name}`;
   // PostgreSQL reserves the prefix `pg_`.
-  const readable = user.replaceAll(/[^a-z0-9]/g, '_').replace(/^(?=\d|pg(?:_|$))/, 'u_');
+  const readable = holder.replaceAll(/[^a-z0-9]/g, '_').replace(/^(?=\d|pg(?:_|$))/, 'u_');
   return `${readable.slice(0, MAX_NAME_LENGTH[protocol] - SUFFIX_LENGTH - 1)}_${suffix}`;
 }

@@ -8,7 +8,7 @@ import type { DatabaseEntry } from '@xylem/agent/nodes/list';
 import { createStreamPair } from '@xylem/agent/nodes/stream-pair';
 import type { AskRegistry } from '@xylem/agent/trust/account-states';
 import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
-import { errorMessage } from '@xylem/base';
+import { errorMessage, findDelegatedTarget } from '@xylem/base';
 import { listNodeRoles } from '@xylem/policy';
 import { AgentRecordings } from '@xylem/recordings/agent';
 import type { AgentRecordingsDeps } from '@xylem/recordings/agent';
@@ -85,6 +85,7 @@ export class ServedDatabase {
     const session = new ClientSession(dial, {
       ...this.#deps,
       protocol: this.entry.protocol,
+      isFixedAccount: this.entry.fixedAccount,
       recordings: this.recordings,
       findAccount: (...wanted) => this.#findAccount(...wanted),
     });
@@ -148,7 +149,7 @@ export class ServedDatabase {
   }
 
   async #findAccount(
-    { requester: { user, issued } }: IssuedGrant,
+    { requester: { user, issued, delegation }, request }: IssuedGrant,
     roles: readonly string[],
     sessionRole: string | undefined,
   ): Promise<PersonalAccount> {
@@ -156,7 +157,14 @@ export class ServedDatabase {
     if (fixedAccount) return { name: this.entry.user, user, roles };
     const [, loginAtMs = 0] = issued.find(([identity]) => identity === `user/${user}`) ?? [];
     const [userId] = await Promise.all([this.#users.identify(user, loginAtMs), this.#credentials.loadSecret()]);
-    const holder = { user, roles, sessionRole: protocol === 'postgres' ? sessionRole : undefined };
+    const delegate = delegation && {
+      id: delegation.id,
+      name: delegation.name,
+      untilMs: delegation.untilMs,
+      issued,
+      databases: findDelegatedTarget(delegation, request)?.databases,
+    };
+    const holder = { user, roles, delegate, sessionRole: protocol === 'postgres' ? sessionRole : undefined };
     const account = { name: nameAccount(protocol, { node: this.#node, userId, ...holder }), ...holder };
     await this.sweeper?.prepareLogin(account);
     return account;
@@ -175,14 +183,19 @@ export class ServedDatabase {
     }));
   }
 
-  #auditAccount({ name, user, roles }: PersonalAccount, reason?: DisablingReason): void {
+  #auditAccount({ name, user, roles, delegate }: PersonalAccount, reason?: DisablingReason): void {
     this.#deps.audit.record({
       ...(reason === undefined
         ? { kind: 'database.account-created', actor: `user/${user}` }
         : { kind: 'database.account-disabled', actor: 'agent' }),
       subject: `${name}@${this.#node}`,
       outcome: 'done',
-      details: { user, roles: roles.join(','), ...(reason && { reason }) },
+      details: {
+        user,
+        roles: roles.join(','),
+        ...(reason && { reason }),
+        ...(delegate && { delegate: delegate.name, delegation: delegate.id }),
+      },
     });
   }
 }

@@ -5,7 +5,7 @@ import { describeSession, formatRecordedLogin } from '@xylem/agent/grants/sessio
 import type { GrantedDial } from '@xylem/agent/protocols/protocol';
 import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
 import type { AuditLog } from '@xylem/audit';
-import { errorMessage, escapeUnprintable, formatTarget, normalizeUserName } from '@xylem/base';
+import { errorMessage, escapeUnprintable, findDelegatedTarget, formatTarget, normalizeUserName } from '@xylem/base';
 import { evaluateGrant, findDatabaseAccess, findPrivilegeExpiry, recordsParameters } from '@xylem/policy';
 import type { Grant } from '@xylem/policy';
 import { DatabaseError } from '../index.ts';
@@ -18,6 +18,7 @@ export type DatabaseDial = Pick<GrantedDial, 'id' | 'issued' | 'proxy'>;
 
 export interface ClientSessionDeps {
   readonly protocol: DatabaseProtocol;
+  readonly isFixedAccount: boolean;
   readonly policy: Pick<LeafPolicyCache, 'latest' | 'currentTimeMs'>;
   readonly grants: Pick<OpenGrants, 'setPrivileges'>;
   readonly audit: Pick<AuditLog, 'record'>;
@@ -69,14 +70,16 @@ export class ClientSession implements DatabaseSession {
     if (database !== undefined) this.#details['database'] = show(database);
     // The roles come from the dial's grant, because a later rule may require a second factor that was not checked.
     const { roles, sessionRole } = findDatabaseAccess(issued.grant, database) ?? this.#refuseDatabase(database);
+    if (this.#deps.isFixedAccount) this.#refuseDelegatedLimits(roles, database);
     const account = await this.#deps.findAccount(issued, roles, sessionRole);
     if (normalizeUserName(askedUser) !== this.user && askedUser !== account.name)
       throw new DatabaseError('denied', `you cannot log in as "${show(askedUser)}"; use the user name ${this.user}`);
     this.signal.throwIfAborted();
     const grant = this.#enter(roles, database);
     if (grant === undefined) throw new DatabaseError('denied', 'your access changed during the login; connect again');
-    const untilMs = findAccountExpiry(grant, roles);
-    [this.account, this.isTemporary] = [account, untilMs !== Infinity];
+    const grantedUntilMs = findAccountExpiry(grant, roles);
+    const untilMs = Math.min(grantedUntilMs, account.delegate?.untilMs ?? Infinity);
+    [this.account, this.isTemporary] = [account, grantedUntilMs !== Infinity];
     Object.assign(this.#details, { account: account.name, roles: roles.join(',') });
     if (account.sessionRole !== undefined) this.#details['sessionRole'] = account.sessionRole;
     const statements = grant.recordedBy === undefined ? undefined : await this.#record(account, database);
@@ -108,6 +111,20 @@ export class ClientSession implements DatabaseSession {
     throw new DatabaseError(
       'denied',
       `the policy does not let you use ${wanted} of ${formatTarget(request)}; name one of: ${this.databases.join(', ')}`,
+    );
+  }
+
+  /** A fixed account has the same privileges for everyone, and sees its own sessions in every database. */
+  #refuseDelegatedLimits(roles: readonly string[], database: string | undefined): void {
+    const { delegation, ...request } = this.#dial.issued.request;
+    if (delegation === undefined) return;
+    const own = evaluateGrant(this.#dial.issued.policy, request, this.#deps.policy.currentTimeMs());
+    const hasFewerRoles = own.kind === 'grant' && findDatabaseAccess(own, database)?.roles.length !== roles.length;
+    const limit = hasFewerRoles ? roles : findDelegatedTarget(delegation, request)?.databases;
+    if (limit === undefined) return;
+    throw new DatabaseError(
+      'denied',
+      `${formatTarget(request)} logs everyone in as one fixed account, so it cannot limit a delegated login to ${limit.join(', ')}; delegate all of your roles without --database, or use a node with personal accounts`,
     );
   }
 

@@ -1,11 +1,11 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { METERED_CHECK_INTERVAL_MS } from '@xylem/agent/trust/account-states';
 import type { LeafPolicyCache } from '@xylem/agent/trust/leaf-policy';
-import { errorMessage, isUserName, nextBackoffMs } from '@xylem/base';
+import { BoundedMap, errorMessage, isUserName, nextBackoffMs } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { evaluateGrant } from '@xylem/policy';
 import type { Policy, TargetAlias } from '@xylem/policy';
-import type { DatabaseEngine, PersonalAccount, ProvisionedAccount } from '../index.ts';
+import type { DatabaseEngine, DisablingCause, PersonalAccount, ProvisionedAccount } from '../index.ts';
 import { findAccountExpiry } from './account-expiry.ts';
 import { KnownAccounts } from './known-accounts.ts';
 import type { UserState, UserStates } from './user-states.ts';
@@ -15,7 +15,10 @@ export interface AccountSweeperDeps {
   /** Returns the server's addresses and other names, whose deny rules apply too. */
   readonly listAliases: () => readonly TargetAlias[];
   readonly engine: () => Promise<Pick<DatabaseEngine, 'listAccounts' | 'disableAccount'>>;
-  readonly policy: Pick<LeafPolicyCache, 'current' | 'latest' | 'signedAtMs' | 'currentTimeMs' | 'requestUpdate'>;
+  readonly policy: Pick<
+    LeafPolicyCache,
+    'current' | 'latest' | 'signedAtMs' | 'currentTimeMs' | 'requestUpdate' | 'findRevocation'
+  >;
   readonly users: Pick<UserStates, 'fetch'>;
   /** If set, the registry is rarely asked again about accounts that have not changed. */
   readonly metered: boolean;
@@ -34,6 +37,7 @@ export type DisablingReason =
   | 'user-revoked'
   | 'access-expired'
   | 'access-withdrawn'
+  | 'delegation-ended'
   | 'session-closed'
   | 'node-removed'
   | 'unused';
@@ -59,6 +63,9 @@ const MAX_REPORTED_PROBLEMS = 20;
 /** How often the sweep of a removed node is repeated, at the longest interval. */
 const REMOVAL_RETRIES = 120;
 const UNUSED_MS = 3_600_000;
+/** How often the agent tries again to drop a delegated login's account on which something depended. */
+const DROP_INTERVAL_MS = 86_400_000;
+const MAX_ENDED_DELEGATES = 10_000;
 const SWEEP_INTERVAL_MS = 300_000;
 const RETRY = { minMs: 1_000, maxMs: 30_000 } as const;
 /** Time allowed for a policy that another agent has to reach this one. */
@@ -75,6 +82,10 @@ export class AccountSweeper {
   readonly #known: KnownAccounts;
   /** The accounts of which a session has lost its access since the last complete sweep. */
   readonly #cut = new Map<string, { readonly wasTemporary: boolean }>();
+  /** How and when the accounts of delegated logins were last ended. */
+  readonly #ended = new BoundedMap<string, { readonly cause: DisablingCause; readonly atMs: number }>(
+    MAX_ENDED_DELEGATES,
+  );
   #disabling: { readonly account: string; readonly reason: DisablingReason; readonly done: Promise<void> } | undefined;
   /** The last sweep that asked a registry and had no problem. */
   #checked: { readonly summary: string; readonly atMs: number } | undefined;
@@ -119,6 +130,11 @@ export class AccountSweeper {
   async prepareLogin(account: PersonalAccount): Promise<void> {
     if (this.#disabling?.account === account.name) await this.#disabling.done;
     this.#known.noteLogin(account);
+    const untilMs = account.delegate?.untilMs ?? Infinity;
+    if (untilMs >= this.#dueAtMs) return;
+    // The sweep schedules the next one for the expiry.
+    this.#dueAtMs = untilMs;
+    void this.sweep();
   }
 
   /** Returns why an account is being disabled. An engine may also disable an unused account by itself. */
@@ -143,6 +159,8 @@ export class AccountSweeper {
     await this.#sweepAll(problems).catch((error: unknown) =>
       problems.push({ detail: errorMessage(error), isRevocation: false }),
     );
+    for (const { delegate } of this.#known.all ?? [])
+      if (delegate !== undefined && delegate.untilMs > nowMs) this.#dueAtMs = Math.min(this.#dueAtMs, delegate.untilMs);
     this.#scheduleNext(problems);
   }
 
@@ -183,6 +201,8 @@ export class AccountSweeper {
         : `${account.name} was not disabled`;
       if (failure !== undefined)
         problems.push({ account: account.name, detail: `${subject}: ${failure}`, isRevocation });
+      // The account may have kept its roles, which the registry's answer about its user can end.
+      else if (verdict.reason === 'delegation-ended') return [{ ...account, isEnabled: false, hasSessions: false }];
       return remaining;
     };
     const left: ProvisionedAccount[] = [];
@@ -203,7 +223,11 @@ export class AccountSweeper {
     const { policy } = this.#deps;
     const latest = policy.latest()?.policy;
     if (latest === undefined || this.#problem !== undefined || this.#isNodeRemoved || !this.#known.isIdle) return false;
-    return this.#known.all?.every((account) => this.#isGranted(latest, account, policy.currentTimeMs())) === true;
+    const needsNothing = (account: ProvisionedAccount): boolean =>
+      this.#hasDelegationEnded(account)
+        ? this.#judge(account, undefined) === undefined
+        : this.#isGranted(latest, account, policy.currentTimeMs());
+    return this.#known.all?.every(needsNothing) === true;
   }
 
   /** If the server does not answer, returns the accounts that it last had, and the cause. */
@@ -223,13 +247,16 @@ export class AccountSweeper {
   /** Returns the cause of a failure. */
   async #disable(
     account: ProvisionedAccount,
-    { reason, endsSessions }: Verdict,
+    verdict: Verdict,
     otherRoles: readonly string[],
   ): Promise<string | undefined> {
     const { promise: done, resolve } = Promise.withResolvers<void>();
-    this.#disabling = { account: account.name, reason, done };
+    this.#disabling = { account: account.name, reason: verdict.reason, done };
+    const cause = toCause(verdict);
     try {
-      await (await this.#deps.engine()).disableAccount(account, endsSessions ? 'ended' : 'unused', otherRoles);
+      await (await this.#deps.engine()).disableAccount(account, cause, otherRoles);
+      if (account.delegate !== undefined)
+        this.#ended.set(account.name, { cause, atMs: this.#deps.policy.currentTimeMs() });
       return undefined;
     } catch (error) {
       return errorMessage(error);
@@ -257,6 +284,22 @@ export class AccountSweeper {
   }
 
   #judge(account: ProvisionedAccount, state: UserState | undefined): Verdict | undefined {
+    const byAccess = this.#judgeAccess(account, state);
+    if (!this.#hasDelegationEnded(account)) return byAccess;
+    const verdict: Verdict = byAccess?.endsSessions ? byAccess : { reason: 'delegation-ended', endsSessions: true };
+    const last = account.isEnabled || account.hasSessions ? undefined : this.#ended.get(account.name);
+    const isDone = last?.cause === toCause(verdict) && this.#deps.policy.currentTimeMs() - last.atMs < DROP_INTERVAL_MS;
+    return isDone ? undefined : verdict;
+  }
+
+  /** A revocation stays in the policy until the login has expired, so an agent that was down misses none. */
+  #hasDelegationEnded({ delegate }: ProvisionedAccount): boolean {
+    const { policy } = this.#deps;
+    if (delegate === undefined) return false;
+    return policy.currentTimeMs() >= delegate.untilMs || policy.findRevocation(delegate.issued) !== undefined;
+  }
+
+  #judgeAccess(account: ProvisionedAccount, state: UserState | undefined): Verdict | undefined {
     const { policy, isInUse } = this.#deps;
     const { name, user, enabledAtMs } = account;
     if (state !== undefined && state.status !== 'active')
@@ -295,10 +338,22 @@ export class AccountSweeper {
     return { reason: 'access-withdrawn', endsSessions };
   }
 
-  #isGranted(policy: Policy, { user, roles }: ProvisionedAccount, atMs: number): boolean {
+  #isGranted(policy: Policy, account: ProvisionedAccount, atMs: number): boolean {
+    const { user, roles } = account;
+    // What a delegated login has left behind depends on the access of its user.
+    const delegate = this.#hasDelegationEnded(account) ? undefined : account.delegate;
+    const delegation = delegate && {
+      ...delegate,
+      scope: [{ ...this.#deps.target, privileges: roles, databases: delegate.databases }],
+    };
     const aliases = this.#deps.listAliases();
     const route = { aliases, isListedNode: true, isDatabase: true, isRecorded: true, isSealed: true };
-    const grant = evaluateGrant(policy, { ...this.#deps.target, ...route, isCluster: false, user }, atMs);
+    const grant = evaluateGrant(policy, { ...this.#deps.target, ...route, isCluster: false, user, delegation }, atMs);
     return grant.kind === 'grant' && findAccountExpiry(grant, roles) > 0;
   }
+}
+
+function toCause({ reason, endsSessions }: Verdict): DisablingCause {
+  if (reason === 'delegation-ended') return reason;
+  return endsSessions ? 'ended' : 'unused';
 }

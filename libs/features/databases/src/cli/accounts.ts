@@ -72,7 +72,7 @@ function describeState({ isEnabled, isRevoked }: AccountInventory): string {
 }
 
 function toJson(account: AccountInventory): object {
-  const { name, user, roles, sessionRole, hasSessions, enabledAtMs, handoverSql } = account;
+  const { name, user, delegate, roles, sessionRole, hasSessions, enabledAtMs, handoverSql } = account;
   const objects = account.objects.map((each) => ({
     database: each.database,
     kind: each.kind,
@@ -83,6 +83,7 @@ function toJson(account: AccountInventory): object {
   return {
     name,
     user,
+    delegate: delegate && { id: delegate.id, name: delegate.name, expiresAt: new Date(delegate.untilMs).toISOString() },
     state: describeState(account),
     hasSessions,
     enabledAt,
@@ -95,9 +96,10 @@ function toJson(account: AccountInventory): object {
 
 function formatTable(accounts: readonly AccountInventory[]): string {
   const rows = accounts.map((account) => {
-    const { name, user, hasSessions, roles, sessionRole = '-', objects } = account;
+    const { name, user, delegate, hasSessions, roles, sessionRole = '-', objects } = account;
     const state = describeState(account) + (hasSessions ? ', connected' : '');
-    return [name, user, state, roles.join(', '), sessionRole, String(objects.length)].map(escapeUnprintable);
+    const holder = delegate === undefined ? user : `${user} (delegate ${delegate.name})`;
+    return [name, holder, state, roles.join(', '), sessionRole, String(objects.length)].map(escapeUnprintable);
   });
   return `${formatColumns([['ACCOUNT', 'USER', 'STATE', 'ROLES', 'SESSION ROLE', 'OBJECTS'], ...rows]).join('\n')}\n`;
 }

@@ -5,10 +5,14 @@
  * A row is tied to its account by a random serial number, which is also the account's MAX_CONNECTIONS_PER_HOUR and too
  * large to limit anything. CREATE USER sets it atomically and the user cannot change it, so an account that someone else
  * creates under the same name never matches.
+ *
+ * The agent may neither add a column nor delete a row. Delegated logins are therefore in `xylem.delegates`, and the rows of a
+ * dropped account get an empty `node`, which marks them for reuse.
  */
 import { randomInt } from 'node:crypto';
 import { parseJson } from '@xylem/base';
-import type { PersonalAccount, ProvisionedAccount } from '../types.ts';
+import { delegateSchema } from '../delegates.ts';
+import type { AccountDelegate, PersonalAccount, ProvisionedAccount } from '../types.ts';
 import { quoteString } from './administrator.ts';
 import { ErrorCode, hasCode } from './packets.ts';
 import type { ServerConnection } from './server-connection.ts';
@@ -42,11 +46,43 @@ export async function createTable(admin: ServerConnection): Promise<void> {
     enabled_at_ms BIGINT NOT NULL, is_enabled BOOLEAN NOT NULL) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin`);
 }
 
-/** Adds a row, unless another agent was first. */
+/** Adds an account's rows, unless another agent was first. */
 export async function insertRow(admin: ServerConnection, node: string, account: PersonalAccount): Promise<void> {
-  const texts = [account.name, node, account.user, JSON.stringify(account.roles)].map(quoteString).join(', ');
-  await admin.query(`INSERT INTO xylem.accounts (name, node, user, roles, serial, enabled_at_ms, is_enabled)
-    VALUES (${texts}, ${randomInt(2 ** 30, 2 ** 31)}, ${Date.now()}, FALSE) ON DUPLICATE KEY UPDATE name = name`);
+  const name = `name = ${quoteString(account.name)}`;
+  const insert = async (table: string, rest: string): Promise<void> => {
+    const values = `${name}, node = ${quoteString(node)}, ${rest}`;
+    if (account.delegate !== undefined)
+      await admin.query(`UPDATE IGNORE ${table} SET ${values} WHERE node = '' ORDER BY ${name} DESC, name LIMIT 1`);
+    await admin.query(`INSERT INTO ${table} SET ${values} ON DUPLICATE KEY UPDATE name = name`);
+  };
+  if (account.delegate !== undefined) {
+    await admin.query(`CREATE TABLE IF NOT EXISTS xylem.delegates (
+      name VARCHAR(128) PRIMARY KEY, node TEXT NOT NULL, delegate TEXT NOT NULL) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin`);
+    await insert('xylem.delegates', `delegate = ${quoteString(JSON.stringify(account.delegate))}`);
+  }
+  await insert(
+    'xylem.accounts',
+    `user = ${quoteString(account.user)}, roles = ${quoteString(JSON.stringify(account.roles))},
+    serial = ${randomInt(2 ** 30, 2 ** 31)}, enabled_at_ms = ${Date.now()}, is_enabled = FALSE`,
+  );
+}
+
+/** Frees the rows of a dropped account, unless another agent has begun to create it again. */
+export async function releaseRows(admin: ServerConnection, name: string): Promise<void> {
+  await admin.query(`UPDATE xylem.accounts a JOIN xylem.delegates d USING (name) SET a.node = '', d.node = ''
+    WHERE a.name = ${quoteString(name)} AND is_enabled = ${REVOKED}`);
+}
+
+/** Returns the delegated logins of a node by account. */
+export async function readDelegates(
+  admin: ServerConnection,
+  node: string,
+): Promise<ReadonlyMap<string, AccountDelegate | undefined>> {
+  const rows = await selectIfCreated(
+    admin,
+    `SELECT name, delegate FROM xylem.delegates WHERE node = ${quoteString(node)}`,
+  );
+  return new Map(rows.map(([name = '', json = '']) => [name, delegateSchema.safeParse(parseJson(json)).data]));
 }
 
 export async function setEnabled(admin: ServerConnection, name: string, isEnabled: boolean): Promise<void> {
@@ -62,11 +98,8 @@ export async function setRevoked(admin: ServerConnection, row: AccountRow): Prom
 
 export async function readRows(admin: ServerConnection, column: 'name' | 'node', value: string): Promise<AccountRow[]> {
   const sql = `SELECT name, node, user, roles, serial, enabled_at_ms, is_enabled FROM xylem.accounts
-    WHERE ${column} = ${quoteString(value)}`;
-  const rows = await admin.query(sql).catch((error: unknown) => {
-    if (hasCode(error, ErrorCode.unknownDatabase, ErrorCode.unknownTable)) return [];
-    throw error;
-  });
+    WHERE ${column} = ${quoteString(value)} AND node <> ''`;
+  const rows = await selectIfCreated(admin, sql);
   return rows.map(([name = '', node = '', user = '', json = '', serial, enabledAtMs, isEnabled]) => {
     const list = parseJson(json);
     const roles = Array.isArray(list) ? list.map(String) : [];
@@ -98,4 +131,11 @@ export async function readServerAccounts(admin: ServerConnection, only?: string)
     isLocked: isLocked === '1',
     verifier,
   }));
+}
+
+function selectIfCreated(admin: ServerConnection, sql: string): Promise<string[][]> {
+  return admin.query(sql).catch((error: unknown) => {
+    if (hasCode(error, ErrorCode.unknownDatabase, ErrorCode.unknownTable)) return [];
+    throw error;
+  });
 }

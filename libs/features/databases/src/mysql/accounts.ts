@@ -1,31 +1,36 @@
 import { randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { BoundedMap } from '@xylem/base';
+import { assertRoomForDelegate } from '../delegates.ts';
 import { describeFailedLogin } from '../trial-account.ts';
 import { DatabaseError } from '../types.ts';
-import type { DatabaseProblem, DatabaseServer, PersonalAccount, ProvisionedAccount } from '../types.ts';
+import type { DatabaseProblem, DatabaseServer, DisablingCause, PersonalAccount, ProvisionedAccount } from '../types.ts';
 import {
   createTable,
   insertRow,
   isMarked,
+  readDelegates,
   readRows,
   readServerAccounts,
+  releaseRows,
   setEnabled,
   setRevoked,
 } from './account-table.ts';
 import type { AccountRow, ServerAccount } from './account-table.ts';
-import { assertPrimary, quoteAccount, quoteString } from './administrator.ts';
+import { assertPrimary, quoteAccount, quoteName, quoteString } from './administrator.ts';
 import { findRoleProblems } from './check.ts';
 import type { KillScope } from './commands.ts';
 import { ErrorCode, ServerError, hasCode } from './packets.ts';
 import { NATIVE_PLUGIN, SHA2_PLUGIN, nativeVerifier, sha2Verifier } from './passwords.ts';
-import { grantRoles, revokeRoles } from './roles.ts';
+import { findCombinedRole, grantRoles, revokeRoles } from './roles.ts';
 import { ServerConnection } from './server-connection.ts';
 
 /** How stale `enabledAtMs` may be, so that a burst of logins writes it once. */
 const REFRESH_INTERVAL_MS = 1_000;
 /** Satisfies plugins that require every class of character. */
 const PASSWORD_SUFFIX = 'aA1!';
+/** Every account sees these, but only the rows that its privileges allow. */
+const CATALOGS = ['information_schema', 'performance_schema'];
 
 interface AccountState {
   readonly row: AccountRow | undefined;
@@ -85,12 +90,19 @@ export class Accounts {
 
   async list(admin: ServerConnection): Promise<(ProvisionedAccount & AccountRow)[]> {
     const rows = new Map((await readRows(admin, 'node', this.#server.name)).map((row) => [row.name, row]));
+    const delegates = await readDelegates(admin, this.#server.name);
     const connected = new Set((await admin.query('SELECT DISTINCT USER FROM information_schema.PROCESSLIST')).flat());
     return (await readServerAccounts(admin)).flatMap((account) => {
       const row = rows.get(account.name);
       if (row === undefined || !isMarked(account, row)) return [];
       const isEnabled = row.isEnabled || !account.isLocked;
-      return { ...row, isEnabled, hasSessions: connected.has(row.name), isRevoked: !isEnabled && !row.mayHoldRoles };
+      return {
+        ...row,
+        delegate: delegates.get(row.name),
+        isEnabled,
+        hasSessions: connected.has(row.name),
+        isRevoked: !isEnabled && !row.mayHoldRoles,
+      };
     });
   }
 
@@ -101,11 +113,11 @@ export class Accounts {
     if (row?.node === this.#server.name && marked?.isLocked === false) await lockAndConfirm(admin, name);
   }
 
-  /** Locks an account, and with `ended` ends its sessions. Returns its row, unless it is not this node's. */
+  /** Locks an account, and ends its sessions unless it is only unused. Returns its row, unless it is not this node's. */
   async disable(
     admin: ServerConnection,
     account: ProvisionedAccount,
-    cause: 'unused' | 'ended',
+    cause: DisablingCause,
   ): Promise<AccountRow | undefined> {
     await assertPrimary(admin);
     const { row, marked } = await readState(admin, account.name);
@@ -114,7 +126,7 @@ export class Accounts {
     try {
       if (!marked.isLocked) await lockAndConfirm(admin, account.name);
     } finally {
-      if (cause === 'ended') await this.endSessions(admin, account.name);
+      if (cause !== 'unused') await this.endSessions(admin, account.name);
     }
     if (row.isEnabled) await setEnabled(admin, account.name, false);
     if (row.isEnabled || !marked.isLocked) this.#server.onAccountChange('disabled', account);
@@ -128,6 +140,37 @@ export class Accounts {
     // A scheduled event may have started with the roles in the meantime.
     await this.endSessions(admin, row.name);
     await (isComplete ? setRevoked(admin, row) : setEnabled(admin, row.name, false));
+  }
+
+  /** Drops the revoked account of a delegated login. */
+  async drop(admin: ServerConnection, row: AccountRow): Promise<void> {
+    const combined = findCombinedRole(admin, row);
+    if (combined !== undefined) await admin.query(`DROP ROLE IF EXISTS ${quoteName(combined)}`);
+    try {
+      await admin.query(`DROP USER IF EXISTS ${quoteAccount(row.name)}`);
+      await releaseRows(admin, row.name);
+    } catch (error) {
+      // MySQL also keeps the definer of an object that runs as its invoker.
+      if (admin.isMariadb || !hasCode(error, ErrorCode.mysqlStillDefiner)) throw error;
+    }
+  }
+
+  /** A statement can name any database, so only its account's privileges keep a delegated login in its own. */
+  async assertConfined({ name, roles, delegate }: PersonalAccount): Promise<void> {
+    const allowed = delegate?.databases;
+    if (allowed === undefined) return;
+    await this.#runAs(name, this.password(name), async (own) => {
+      const reached = [
+        ...(await own.query('SELECT SCHEMA_NAME FROM information_schema.SCHEMATA')),
+        ...(await own.query('SELECT DISTINCT ROUTINE_SCHEMA FROM information_schema.ROUTINES')),
+      ];
+      const other = reached.flat().find((each) => !allowed.includes(each) && !CATALOGS.includes(each));
+      if (other === undefined) return;
+      throw new DatabaseError(
+        'denied',
+        `the server cannot limit this delegated login to ${allowed.join(', ')}, because an account with ${roles.join(', ')} can also use the database ${JSON.stringify(other)}; delegate a role without privileges there, or leave out --database`,
+      );
+    });
   }
 
   /** Does with a trial account what the agent does for a user. It gets no row, because the agent may not delete one. */
@@ -199,6 +242,7 @@ export class Accounts {
 
   /** Creates the account locked, and returns its serial number. */
   async #create(admin: ServerConnection, account: PersonalAccount): Promise<number> {
+    if (account.delegate !== undefined) assertRoomForDelegate(account.user, await this.list(admin));
     await createTable(admin);
     await insertRow(admin, this.#server.name, account);
     const { row } = await this.#readOwn(admin, account);

@@ -9,6 +9,7 @@ import type {
   DatabaseEngine,
   DatabaseServer,
   DatabaseSession,
+  DisablingCause,
   ProvisionedAccount,
 } from '../types.ts';
 import { Accounts } from './accounts.ts';
@@ -28,6 +29,8 @@ import { ServerConnection } from './server-connection.ts';
 
 /** Shorter than the 10 s for which a server waits by default. */
 export const CLIENT_LOGIN_TIMEOUT_MS = 8_000;
+/** A delegated login can end while no agent runs, so its account is unlocked only while it logs in. */
+const DELEGATE_UNLOCKED_MS = 5_000;
 const REPAIRABLE_CODES = [
   ErrorCode.loginDenied,
   ErrorCode.databaseDenied,
@@ -127,7 +130,9 @@ export class MysqlEngine implements DatabaseEngine {
       (admin) => assertPrimary(admin).then(() => this.#accounts.list(admin)),
       'own',
     );
-    return accounts.filter(({ isRevoked, hasSessions }) => !isRevoked || hasSessions);
+    return accounts.filter(
+      ({ isRevoked, hasSessions, delegate }) => !isRevoked || hasSessions || delegate !== undefined,
+    );
   }
 
   describeAccounts(newOwner?: string): Promise<readonly AccountInventory[]> {
@@ -150,22 +155,28 @@ export class MysqlEngine implements DatabaseEngine {
    * A trigger whose definer has no privileges makes everyone's writes to its table fail. A locked account therefore keeps
    * its roles until its triggers are handed over, unless its user could make use of them: by writing with another account,
    * or through a view, routine or event.
+   *
+   * What a delegated login has defined keeps the roles while its user has them, unless an event would go on acting for it.
    */
   async disableAccount(
     account: ProvisionedAccount,
-    cause: 'unused' | 'ended',
+    cause: DisablingCause,
     otherRoles: readonly string[] = [],
   ): Promise<void> {
     if (this.#server.isFixedAccount) return;
     const row = await this.#administer((admin) => this.#accounts.disable(admin, account, cause), 'own');
     if (row === undefined || cause === 'unused') return;
     const objects = await this.#administer((admin) => listDefinedObjects(admin, row), 'own');
+    const isPassive = objects.every(({ kind, runsAsOwner }) => runsAsOwner && kind !== 'event');
+    if (cause === 'delegation-ended' && objects.length > 0 && isPassive) return;
     const triggers = objects.filter(({ kind }) => kind === 'trigger');
     const keepsRoles =
       triggers.length > 0 &&
       triggers.length === objects.length &&
       (await this.#administer((admin) => findRolesThatCan(admin, 'write', otherRoles), 'own')).length === 0;
     if (!keepsRoles) await this.#administer((admin) => this.#accounts.revoke(admin, row, triggers.length === 0), 'own');
+    if (account.delegate !== undefined && objects.length === 0)
+      await this.#administer((admin) => this.#accounts.drop(admin, row));
     if (triggers.length === 0) return;
     const tables = [...new Set(triggers.map(({ database, table }) => `${database}.${table}`))].join(', ');
     const effect = keepsRoles
@@ -197,6 +208,11 @@ export class MysqlEngine implements DatabaseEngine {
     if (this.#server.isFixedAccount)
       return { login, admitted, user: this.#server.user, password: await this.#server.password() };
     await this.#enable(admitted, 'if-needed', session.signal);
+    await this.#accounts.assertConfined(admitted.account).catch(async (error: unknown) => {
+      if (!hasCode(error, ...REPAIRABLE_CODES)) throw error;
+      await this.#enable(admitted, 'repair', session.signal);
+      await this.#accounts.assertConfined(admitted.account);
+    });
     const user = admitted.account.name;
     return { login, admitted, user, password: this.#accounts.password(user) };
   }
@@ -221,6 +237,7 @@ export class MysqlEngine implements DatabaseEngine {
   #findCancel(own: AcceptedLogin, askedId: number, scope: KillScope): LocalHandler | undefined {
     const target = this.#sessions.get(askedId);
     if (target?.admitted.account.user !== own.admitted.account.user) return undefined;
+    if (target.admitted.account.delegate?.id !== own.admitted.account.delegate?.id) return undefined;
     if (target.user === own.user && target.connectionId === askedId) return undefined;
     return async () => {
       if (!this.#server.isFixedAccount) await this.#enable(target.admitted, 'if-needed', target.signal);
@@ -259,7 +276,8 @@ export class MysqlEngine implements DatabaseEngine {
       });
       signal.throwIfAborted();
     } finally {
-      this.#lockTimers.set(account.name, signal.aborted ? 0 : untilMs);
+      const lockAtMs = account.delegate === undefined ? untilMs : Math.min(untilMs, Date.now() + DELEGATE_UNLOCKED_MS);
+      this.#lockTimers.set(account.name, signal.aborted ? 0 : lockAtMs);
     }
   }
 

@@ -132,6 +132,7 @@ export const ErrorCode = {
   malformedPacket: 1835,
   mariadbRoleNotGranted: 1962,
   mysqlLocked: 3118,
+  mysqlStillDefiner: 4006,
   mysqlMandatoryRole: 3628,
   mariadbLocked: 4151,
 } as const;

@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { BoundedMap } from '@xylem/base';
 import * as z from 'zod';
+import { assertRoomForDelegate } from '../delegates.ts';
 import { DatabaseError } from '../types.ts';
 import type { DatabaseServer, PersonalAccount, ProvisionedAccount } from '../types.ts';
 import { SERIALIZATION_FAILURE, quoteName, quoteText } from './admin.ts';
@@ -65,8 +66,8 @@ export class Accounts {
       readAccounts(connection, this.#server.name),
     );
     return accounts.filter(
-      ({ isRevoked, hasSessions, databases, mark }) =>
-        !isRevoked || hasSessions || (databases.length > 0 && mark.isDetached !== true),
+      ({ isRevoked, hasSessions, isDroppable, databases, mark }) =>
+        !isRevoked || hasSessions || isDroppable || (databases.length > 0 && mark.isDetached !== true),
     );
   }
 
@@ -103,9 +104,10 @@ export class Accounts {
       ).catch((error: unknown) => failures.push(error));
     await this.#change(action, async (connection) => {
       await revokeRoles(connection, locked);
-      if ((await read(connection))?.isRevoked === false)
-        throw new Error('the server still shows it as enabled, or with its roles');
-      if (failures.length === 0 && locked.databases.length > 0)
+      const revoked = await read(connection);
+      if (revoked?.isRevoked === false) throw new Error('the server still shows it as enabled, or with its roles');
+      if (revoked?.isDroppable === true) await connection.change([`DROP ROLE IF EXISTS ${quoteName(name)}`]);
+      else if (failures.length === 0 && locked.databases.length > 0)
         await connection.change([writeMark(name, { ...locked.mark, isDetached: true }), refuseLogins(name)]);
     });
     if (failures.length > 0) throw failures[0];
@@ -149,7 +151,7 @@ export class Accounts {
   }
 
   async #enable(connection: AdminConnection, account: PersonalAccount, validUntilMs: number): Promise<string> {
-    const { user, roles, sessionRole } = account;
+    const { user, roles, sessionRole, delegate } = account;
     const name = quoteName(account.name);
     const grants = roles.map((role) => `GRANT ${quoteName(role)} TO ${name}`);
     // The server judges the expiry by its own clock.
@@ -164,6 +166,8 @@ export class Accounts {
         'denied',
         `the role ${name} exists, but Xylem did not create it for ${user} at ${this.#server.name}; ask the database's administrator to rename or drop it`,
       );
+    if (found.isNew && delegate !== undefined)
+      assertRoomForDelegate(user, await readAccounts(connection, this.#server.name));
     const { admin, major, superuser } = await connection.facts();
     // From version 16 the agent needs this option, and an upgrade of the server does not add it.
     if (major < 16 && !superuser && existing?.isAdministered !== true)
@@ -171,7 +175,14 @@ export class Accounts {
     await this.#setPassword(connection, this.#server.derivePassword(account.name), (password) => [
       ...(found.isNew ? [`CREATE ROLE ${name}`] : []),
       // COMMENT locks the role, so agents take turns. Any user could hold an advisory lock.
-      writeMark(account.name, { xylem: this.#server.name, user, roles, sessionRole, enabledAtMs: Date.now() }),
+      writeMark(account.name, {
+        xylem: this.#server.name,
+        user,
+        roles,
+        sessionRole,
+        delegate,
+        enabledAtMs: Date.now(),
+      }),
       `ALTER ROLE ${name} LOGIN PASSWORD ${quoteText(password)} VALID UNTIL ${quoteText(found.expiry)}`,
       ...grants,
       // Unlike SET ROLE, this is also what RESET ROLE and DISCARD ALL return to.

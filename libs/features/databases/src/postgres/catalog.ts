@@ -1,6 +1,7 @@
 /** Reads personal accounts from the server. An account's comment, which it cannot change, says whose it is. */
 import { parseJson } from '@xylem/base';
 import * as z from 'zod';
+import { delegateSchema } from '../delegates.ts';
 import type { ProvisionedAccount } from '../types.ts';
 import { quoteName, quoteText } from './admin.ts';
 import type { AdminConnection } from './admin.ts';
@@ -11,6 +12,7 @@ const markSchema = z.object({
   user: z.string(),
   roles: z.array(z.string()).readonly(),
   sessionRole: z.string().optional(),
+  delegate: delegateSchema.optional(),
   enabledAtMs: z.number(),
   /** Set once its tables work without its roles. */
   isDetached: z.boolean().optional(),
@@ -26,6 +28,7 @@ const roleSchema = z.object({
   login: z.boolean(),
   connected: z.boolean(),
   administered: z.boolean(),
+  referenced: z.boolean(),
   mark: z.string().nullable(),
   memberships: z.array(membershipSchema),
   databases: z.array(z.string()),
@@ -34,6 +37,7 @@ const ROLES = `
   SELECT rolname AS name, rolcanlogin AS login, shobj_description(oid, 'pg_authid') AS mark,
     (oid IN (SELECT usesysid FROM pg_stat_activity)) IS TRUE AS connected,
     pg_has_role(oid, 'MEMBER WITH ADMIN OPTION') AS administered,
+    EXISTS (SELECT FROM pg_shdepend WHERE refclassid = 'pg_authid'::regclass AND refobjid = r.oid) AS referenced,
     ARRAY(
       SELECT json_build_object('role', pg_get_userbyid(roleid), 'grantor', g.rolname,
         'own', (g.rolname = current_user) IS TRUE, 'isRevocable', pg_has_role(g.oid, 'USAGE') IS TRUE)
@@ -54,6 +58,8 @@ export interface CatalogAccount extends ProvisionedAccount {
   readonly memberships: readonly z.infer<typeof membershipSchema>[];
   /** Whether the agent has the ADMIN option on it. */
   readonly isAdministered: boolean;
+  /** Whether it is a revoked account of a delegated login, on which nothing depends. */
+  readonly isDroppable: boolean;
   /** The databases in which it has objects or privileges of its own. */
   readonly databases: readonly string[];
 }
@@ -68,7 +74,7 @@ export async function readAccounts(
   return rows.flatMap(({ name, login, connected, administered, databases, ...row }) => {
     const mark = markSchema.safeParse(parseJson(row.mark ?? '')).data;
     if (mark?.xylem !== node) return [];
-    const { user, roles, sessionRole, enabledAtMs } = mark;
+    const { user, roles, sessionRole, delegate, enabledAtMs } = mark;
     const memberships = row.memberships.filter(({ role, own }) => own || roles.includes(role));
     const state = { isEnabled: login, hasSessions: connected, isRevoked: !login && memberships.length === 0 };
     return {
@@ -76,12 +82,14 @@ export async function readAccounts(
       user,
       roles,
       sessionRole,
+      delegate,
       enabledAtMs,
       ...state,
       mark,
       memberships,
       databases,
       isAdministered: administered,
+      isDroppable: delegate !== undefined && state.isRevoked && !connected && !row.referenced,
     };
   });
 }

@@ -5,6 +5,8 @@
  * The server checks a foreign key as the owner of the table that it reads, who needs USAGE on the schema. If the roles
  * cannot grant that, or a cascade fires triggers as the owner, the table passes to the role that let the user create it.
  * A table that would then run a personal account's code with that role's privileges never does.
+ *
+ * A delegated login never returns, so all of its objects pass to that role. It could have given them to the role itself.
  */
 import * as z from 'zod';
 import { DatabaseError } from '../types.ts';
@@ -12,7 +14,9 @@ import { quoteName, quoteText, quoteTexts } from './admin.ts';
 import type { AdminConnection } from './admin.ts';
 import { actAs } from './catalog.ts';
 import type { CatalogAccount } from './catalog.ts';
+import { ServerError } from './messages.ts';
 
+const roleSchema = z.object({ rolname: z.string() });
 const stepSchema = z.object({ sql: z.string(), isPossible: z.boolean() });
 
 /** The statements that are still needed, and whether the account's roles may run them. */
@@ -67,6 +71,16 @@ const STEPS = `
     AND EXISTS (SELECT FROM roles r WHERE pg_has_role(r.oid, held.grantor, 'USAGE'))
   ORDER BY 1 DESC`;
 
+/** The roles that could have created everything that the account owns in this database. */
+const NEW_OWNERS = `
+  SELECT r.rolname FROM account, roles r WHERE NOT EXISTS (
+    SELECT FROM pg_database d JOIN pg_shdepend owned ON dbid = d.oid LEFT JOIN pg_depend used USING (classid, objid)
+    JOIN pg_namespace n ON (n.tableoid, n.oid) IN ((used.refclassid, used.refobjid), (classid, objid))
+    WHERE datname = current_database() AND owned.refobjid = account.oid AND owned.deptype = 'o'
+      AND NOT CASE WHEN nspowner = account.oid THEN has_database_privilege(r.oid, d.oid, 'CREATE')
+        ELSE has_schema_privilege(r.oid, n.oid, 'CREATE') AND has_schema_privilege(r.oid, n.oid, 'USAGE') END
+  ) ORDER BY 1`;
+
 /** Rejects with the statements that only the server's administrator can run. */
 export async function detachAccount(
   connection: AdminConnection,
@@ -75,14 +89,10 @@ export async function detachAccount(
 ): Promise<void> {
   const held = account.memberships.map(({ role }) => role);
   const roles = `SELECT oid, rolname FROM pg_roles WHERE rolname = ANY (${quoteTexts([...account.roles, ...held])})`;
-  const query = `WITH account AS (SELECT oid, rolname FROM pg_roles WHERE rolname = ${quoteText(account.name)}), roles AS (${roles}), ${STEPS}`;
-  let steps = await connection.select(stepSchema, query);
-  const possible = steps.filter(({ isPossible }) => isPossible).map(({ sql }) => sql);
-  // A change of owner needs a table's lock, and must not undo the grants if it cannot get it.
-  const { grants, owners } = Object.groupBy(possible, (sql) => (sql.startsWith('ALTER') ? 'owners' : 'grants'));
-  for (const statements of [grants, owners].filter((each) => each !== undefined)) {
+  const start = `WITH account AS (SELECT oid, rolname FROM pg_roles WHERE rolname = ${quoteText(account.name)}), roles AS (${roles})`;
+  const runAsAccount = async (statements: readonly string[]): Promise<void> => {
     // An account that has lost its roles gets them back within this transaction, which no other session sees.
-    const existing = await connection.select(z.object({ rolname: z.string() }), roles);
+    const existing = await connection.select(roleSchema, roles);
     const lost = existing.filter(({ rolname }) => !held.includes(rolname)).map(({ rolname }) => quoteName(rolname));
     await connection.change([
       // Other sessions queue behind a lock that is being waited for.
@@ -91,8 +101,28 @@ export async function detachAccount(
       ...(await actAs(connection, account.name, statements)),
       ...lost.map((role) => `REVOKE ${role} FROM ${quoteName(account.name)}`),
     ]);
+  };
+  const candidates = account.delegate === undefined ? [] : await connection.select(roleSchema, start + NEW_OWNERS);
+  const newOwner = candidates.find(({ rolname }) => rolname === account.sessionRole) ?? candidates[0];
+  let postponed: ServerError | undefined;
+  try {
+    if (newOwner !== undefined)
+      await runAsAccount([`REASSIGN OWNED BY ${quoteName(account.name)} TO ${quoteName(newOwner.rolname)}`]);
+  } catch (error) {
+    if (!(error instanceof ServerError)) throw error;
+    // Its tables must work until the next attempt, or for good if the role may not own them.
+    if (error.reason !== 'denied') postponed = error;
+  }
+  const query = `${start}, ${STEPS}`;
+  let steps = await connection.select(stepSchema, query);
+  const possible = steps.filter(({ isPossible }) => isPossible).map(({ sql }) => sql);
+  // A change of owner needs a table's lock, and must not undo the grants if it cannot get it.
+  const { grants, owners } = Object.groupBy(possible, (sql) => (sql.startsWith('ALTER') ? 'owners' : 'grants'));
+  for (const statements of [grants, owners].filter((each) => each !== undefined)) {
+    await runAsAccount(statements);
     steps = await connection.select(stepSchema, query);
   }
+  if (postponed !== undefined) throw postponed;
   if (steps.length === 0) return;
   throw new DatabaseError(
     'unavailable',

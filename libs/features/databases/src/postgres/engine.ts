@@ -11,6 +11,7 @@ import type {
   DatabaseEngine,
   DatabaseServer,
   DatabaseSession,
+  DisablingCause,
   ProvisionedAccount,
 } from '../types.ts';
 import { Accounts } from './accounts.ts';
@@ -82,8 +83,8 @@ export class PostgresEngine implements DatabaseEngine {
     return describeAccounts(this.#admin, this.#server.name, newOwner);
   }
 
-  disableAccount(account: ProvisionedAccount, cause: 'unused' | 'ended'): Promise<void> {
-    return this.#accounts.disable(account, cause);
+  disableAccount(account: ProvisionedAccount, cause: DisablingCause): Promise<void> {
+    return this.#accounts.disable(account, cause === 'unused' ? cause : 'ended');
   }
 
   async close(): Promise<void> {

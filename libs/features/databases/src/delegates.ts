@@ -1,0 +1,24 @@
+/** What a server stores about the delegated login of an account, so that any agent can tell when it has ended. */
+import * as z from 'zod';
+import { DatabaseError } from './types.ts';
+import type { AccountDelegate, PersonalAccount } from './types.ts';
+
+/** Per user and node. Only accounts on which something depends outlast their delegated login. */
+const MAX_DELEGATE_ACCOUNTS = 500;
+
+export const delegateSchema: z.ZodType<AccountDelegate> = z.object({
+  id: z.string(),
+  name: z.string(),
+  untilMs: z.int().min(0).max(8e15),
+  issued: z.array(z.tuple([z.string(), z.number()])),
+  databases: z.array(z.string()).optional(),
+});
+
+export function assertRoomForDelegate(user: string, accounts: readonly PersonalAccount[]): void {
+  const { length } = accounts.filter((each) => each.user === user && each.delegate !== undefined);
+  if (length < MAX_DELEGATE_ACCOUNTS) return;
+  throw new DatabaseError(
+    'denied',
+    `the server has ${length} accounts of delegated logins of ${user}, which is the limit; ask its administrator to hand over their objects and drop them: xylem db accounts --user ${user}`,
+  );
+}
