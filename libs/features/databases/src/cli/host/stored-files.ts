@@ -18,6 +18,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import { writeKeyFile } from '@xylem/pki';
+import { syncDirectory } from '@xylem/platform';
 import { MAX_CONFIG_BYTES } from '@xylem/service';
 import { AGENT_CONFIG_FILE } from '@xylem/client/host/installations';
 import { readConfigText } from '@xylem/client/host/service-directory';
@@ -45,6 +46,8 @@ export function storeFile(
   } finally {
     closeSync(descriptor);
   }
+  // Without its password, the agent could not revoke anything after a power cut.
+  syncDirectory(directory);
   return file;
 }
 
