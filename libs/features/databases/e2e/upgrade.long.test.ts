@@ -121,7 +121,7 @@ test('disabling a user closes their sessions, after which the process that serve
   await sessions.bob.use('unaffected');
 });
 
-test('if the old process is killed, the new one delivers its journal', LIMIT, async () => {
+test('if the old process is killed, the new one stops its statements and delivers its journal', LIMIT, async () => {
   const { pid } = site.service('berlin/a1');
   const children = readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').trim().split(' ');
   const old = children.find((child) => readFileSync(`/proc/${child}/cmdline`, 'utf8').includes('version-hook'));
@@ -129,7 +129,12 @@ test('if the old process is killed, the new one delivers its journal', LIMIT, as
   await psql.query('SELECT 1');
   assert.match((await upgrade('--to', STAND_IN_VERSIONS.crashing)).out, /rolled-back/);
   assert.equal(await psql.query("SELECT 'last words'"), 'last words');
+  const countRunning = () => site.server.sql("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'");
+  void psql.query('SELECT pg_sleep(600)');
+  await eventually(countRunning, /^1$/);
   process.kill(Number(old), 'SIGKILL');
+  await eventually(countRunning, /^0$/);
+  await eventually(() => site.deployment.readAudit(), /database\.session-ended.*carol.*ended abruptly/);
   const [{ id }] = JSON.parse((await asAdmin('recordings', 'ls', '--user', 'carol', '--json')).out);
   const exported = () => asAdmin('recordings', 'export', id).then(({ status, out }) => `${status} ${out}`);
   await eventually(exported, /^0 [^]*last words/);

@@ -92,6 +92,14 @@ export class DatabaseError extends Error {
   }
 }
 
+/** A session as the server knows it. */
+export interface ServerSession {
+  readonly account: string;
+  /** The process or connection ID. */
+  readonly id: number;
+  readonly startedAtMs: number;
+}
+
 /** What the agent has decided about one client's connection. */
 export interface DatabaseSession {
   /** The authenticated user. */
@@ -105,6 +113,8 @@ export interface DatabaseSession {
    * @param database The database that the server will be asked for.
    */
   admit(askedUser: string, database: string | undefined): Promise<AdmittedLogin>;
+  /** Called when the server has accepted the login. */
+  onStarted?(session: ServerSession): void;
   /** Aborts with a DatabaseError when the access ends. The engine then also stops the statement that is running. */
   readonly signal: AbortSignal;
 }
@@ -174,6 +184,8 @@ export interface DatabaseEngine {
   check(roles: readonly string[], granted?: readonly string[]): Promise<DatabaseCheck>;
   /** Logs the client in, then forwards bytes unchanged. Resolves when the session is over, with its failure if any. */
   serve(client: Duplex, session: DatabaseSession): Promise<DatabaseError | undefined>;
+  /** Stops what a session of an earlier process of the agent may still be running. */
+  endSession(session: ServerSession): Promise<void>;
   /** Asks the primary server for this node's accounts, except those whose revocation is complete. */
   listAccounts(): Promise<readonly ProvisionedAccount[]>;
   /**

@@ -10,6 +10,7 @@ import { errorMessage } from '@xylem/base';
 import { withDeadline } from '@xylem/net';
 import type { JournalRecovery } from './journal-recovery.ts';
 import type { ServedDatabase, ServedDatabaseDeps } from './served-database.ts';
+import type { SavedSession, SessionFiles } from './session-files.ts';
 import type { DatabaseDial } from './session.ts';
 
 /** Time allowed for clients to be told, and statements to be cancelled, when the agent stops. */
@@ -17,6 +18,7 @@ const CLOSING_MS = 1_000;
 const LAST_SWEEP_MS = 10_000;
 const STOPPING = 'the agent is stopping or restarting; connect again';
 const REPLACED = 'the agent was upgraded, and its previous version is exiting; connect again';
+const KILLED = "the agent's process ended abruptly";
 
 /** Serves the dials to the agent's databases. The rest of this directory is loaded only if there is one. */
 export class DatabaseGateway implements AgentFeature {
@@ -28,6 +30,7 @@ export class DatabaseGateway implements AgentFeature {
   readonly #all = new Set<ServedDatabase>();
   readonly #journalFile: string;
   #recovery: Promise<JournalRecovery> | undefined;
+  #files: SessionFiles | undefined;
   #loaded: Promise<void> = Promise.resolve();
   #drainTimer: NodeJS.Timeout | undefined;
   #isStopped = false;
@@ -63,6 +66,7 @@ export class DatabaseGateway implements AgentFeature {
 
   async releaseFiles(name: string): Promise<void> {
     this.#isRetired = true;
+    this.#files?.moveAside(name);
     await (await this.#recovery)?.moveAside(name);
   }
 
@@ -83,6 +87,7 @@ export class DatabaseGateway implements AgentFeature {
     if (this.#isRetired)
       await withDeadline(Promise.all(Array.from(this.#all, async ({ sweeper }) => sweeper?.sweep())), LAST_SWEEP_MS);
     await withDeadline(Promise.all(Array.from(this.#all, (each) => each.close())), CLOSING_MS);
+    this.#files?.close();
     await (await this.#recovery)?.close();
   }
 
@@ -94,6 +99,11 @@ export class DatabaseGateway implements AgentFeature {
 
   async #load(): Promise<void> {
     const file = await import('./served-database.ts');
+    const sessions = await import('./session-files.ts');
+    const { identityDirectory, onDatabaseProblem } = this.#deps;
+    const files = (this.#files ??= new sessions.SessionFiles(identityDirectory, (detail) =>
+      onDatabaseProblem('', detail),
+    ));
     const recovery = await (this.#recovery ??= import('./journal-recovery.ts').then((loaded) =>
       loaded.JournalRecovery.open(this.#journalFile, this.#deps),
     ));
@@ -110,10 +120,22 @@ export class DatabaseGateway implements AgentFeature {
       // One sweeper looks after the accounts of a node at a server.
       for (const { entry: old, sweeper } of this.#all)
         if (old.name === name && old.address === entry.address && !entry.fixedAccount) sweeper?.stop();
-      const database = new file.ServedDatabase(entry, this.#deps, recovery);
+      const database = new file.ServedDatabase(entry, this.#deps, recovery, files);
       this.#current.set(name, database);
       this.#all.add(database);
       void database.sweeper?.sweep();
     }
+    void files.adoptOrphans((session) => this.#endOrphan(session));
+  }
+
+  async #endOrphan({ node, address, atServer, event }: SavedSession): Promise<void> {
+    const database = this.#current.get(node);
+    const failure =
+      database?.entry.address === address
+        ? await database.endSession(atServer).then(() => undefined, errorMessage)
+        : 'the agent no longer serves that server';
+    const cause = failure === undefined ? KILLED : `${KILLED}; its statement may still run: ${failure}`;
+    const details = { ...event.details, cause };
+    this.#deps.audit.record({ ...event, kind: 'database.session-ended', outcome: 'failed', details });
   }
 }

@@ -13,12 +13,13 @@ import { listNodeRoles } from '@xylem/policy';
 import { AgentRecordings } from '@xylem/recordings/agent';
 import type { AgentRecordingsDeps } from '@xylem/recordings/agent';
 import { DatabaseError } from '../index.ts';
-import type { DatabaseEngine, PersonalAccount } from '../index.ts';
+import type { DatabaseEngine, PersonalAccount, ServerSession } from '../index.ts';
 import { nameAccount } from './account-name.ts';
 import { DatabaseCredentials } from './credentials.ts';
 import { openDatabaseEngine } from './engine.ts';
 import type { JournalRecovery } from './journal-recovery.ts';
 import { DatabaseRecordings } from './recordings.ts';
+import type { SessionFiles } from './session-files.ts';
 import { ClientSession } from './session.ts';
 import type { ClientSessionDeps, DatabaseDial } from './session.ts';
 import { findStatusFile, writeStatus } from './status-file.ts';
@@ -47,6 +48,7 @@ export class ServedDatabase {
   /** Undefined with a fixed account. */
   readonly sweeper: AccountSweeper | undefined;
   readonly #deps: ServedDatabaseDeps;
+  readonly #files: SessionFiles;
   readonly #node: string;
   readonly #credentials: DatabaseCredentials;
   readonly #users: UserStates;
@@ -56,7 +58,8 @@ export class ServedDatabase {
   #written: DatabaseStatus | undefined;
   #isRetired = false;
 
-  constructor(entry: DatabaseEntry, deps: ServedDatabaseDeps, recovery: JournalRecovery) {
+  constructor(entry: DatabaseEntry, deps: ServedDatabaseDeps, recovery: JournalRecovery, files: SessionFiles) {
+    this.#files = files;
     this.entry = entry;
     this.recordings = new DatabaseRecordings(new AgentRecordings(deps), recovery);
     this.#deps = deps;
@@ -87,6 +90,7 @@ export class ServedDatabase {
       protocol: this.entry.protocol,
       isFixedAccount: this.entry.fixedAccount,
       recordings: this.recordings,
+      save: (saved) => this.#files.add({ node: this.entry.name, address: this.entry.address, ...saved }),
       findAccount: (...wanted) => this.#findAccount(...wanted),
     });
     const [stream, far] = createStreamPair();
@@ -98,6 +102,10 @@ export class ServedDatabase {
       // The engine may be enabling the account at this moment.
       void ended.then(() => session.account && this.sweeper?.sweepAfterCut(session.account.name, session.isTemporary));
     });
+  }
+
+  async endSession(session: ServerSession): Promise<void> {
+    await (await this.#openEngine()).endSession(session);
   }
 
   interruptSessions(message: string): void {

@@ -9,10 +9,18 @@ import { errorMessage, escapeUnprintable, findDelegatedTarget, formatTarget, nor
 import { evaluateGrant, findDatabaseAccess, findPrivilegeExpiry, recordsParameters } from '@xylem/policy';
 import type { Grant } from '@xylem/policy';
 import { DatabaseError } from '../index.ts';
-import type { AdmittedLogin, DatabaseProtocol, DatabaseSession, PersonalAccount, StatementLog } from '../index.ts';
+import type {
+  AdmittedLogin,
+  DatabaseProtocol,
+  DatabaseSession,
+  PersonalAccount,
+  ServerSession,
+  StatementLog,
+} from '../index.ts';
 import { createStatementLog } from '../statements/log.ts';
 import { findAccountExpiry } from './account-expiry.ts';
 import type { DatabaseRecordings, RecordedConnection } from './recordings.ts';
+import type { SavedSession } from './session-files.ts';
 
 export type DatabaseDial = Pick<GrantedDial, 'id' | 'issued' | 'proxy'>;
 
@@ -23,6 +31,8 @@ export interface ClientSessionDeps {
   readonly grants: Pick<OpenGrants, 'setPrivileges'>;
   readonly audit: Pick<AuditLog, 'record'>;
   readonly recordings: Pick<DatabaseRecordings, 'join'>;
+  /** Returns the function that discards what it has saved. */
+  readonly save: (session: Pick<SavedSession, 'atServer' | 'event'>) => () => void;
   /** Returns the user's account for these roles. */
   readonly findAccount: (
     issued: IssuedGrant,
@@ -45,6 +55,7 @@ export class ClientSession implements DatabaseSession {
   readonly #databases = new Set<string>();
   readonly #details: Record<string, string>;
   #recording: RecordedConnection | undefined;
+  #discardSaved: (() => void) | undefined;
   #isAdmitted = false;
   /** Set once the login has been decided. */
   account: PersonalAccount | undefined;
@@ -89,6 +100,10 @@ export class ClientSession implements DatabaseSession {
     return { account, untilMs, statements, allowsDatabase: (name) => this.#enter(roles, name) !== undefined };
   }
 
+  onStarted(atServer: ServerSession): void {
+    this.#discardSaved = this.#deps.save({ atServer, event: this.#describe() });
+  }
+
   /** Makes the engine send the client an error, stop its statement and close the session. */
   interrupt(reason: DatabaseError['reason'], message: string): void {
     this.#abort.abort(new DatabaseError(reason, message));
@@ -99,6 +114,7 @@ export class ClientSession implements DatabaseSession {
     // A login that is still being decided must not start a recording.
     this.interrupt('unavailable', 'the session has ended');
     this.#recording?.leave();
+    this.#discardSaved?.();
     if (failure === undefined) return;
     this.#details['cause'] = escapeUnprintable(failure.message);
     const outcome = failure.reason === 'denied' ? 'denied' : 'failed';
@@ -179,8 +195,12 @@ export class ClientSession implements DatabaseSession {
     kind: 'database.login' | 'database.session-ended' | 'recording.started',
     outcome: 'done' | 'denied' | 'failed',
   ): void {
+    this.#deps.audit.record({ kind, outcome, ...this.#describe() });
+  }
+
+  #describe(): SavedSession['event'] {
     const subject = formatTarget(this.#dial.issued.request);
-    this.#deps.audit.record({ kind, actor: `user/${this.user}`, subject, outcome, details: { ...this.#details } });
+    return { actor: `user/${this.user}`, subject, details: { ...this.#details } };
   }
 }
 

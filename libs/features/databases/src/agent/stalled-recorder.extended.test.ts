@@ -54,6 +54,7 @@ test('a session waits for a stalled recorder, and is closed if the stall lasts',
       grants: bench.grants,
       recordings,
       audit: { record() {} },
+      save: () => () => undefined,
     };
     const session = new ClientSession(
       { id: 'c', issued, proxy: 'p1' },

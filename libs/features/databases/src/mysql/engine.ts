@@ -11,6 +11,7 @@ import type {
   DatabaseSession,
   DisablingCause,
   ProvisionedAccount,
+  ServerSession,
 } from '../types.ts';
 import { Accounts } from './accounts.ts';
 import { Administrator, assertPrimary } from './administrator.ts';
@@ -100,6 +101,7 @@ export class MysqlEngine implements DatabaseEngine {
         channel.write(Buffer.of(Reply.moreData, Sha2.accepted));
       channel.write(ok);
       const { connectionId } = connection.greeting;
+      session.onStarted?.({ account: user, id: connectionId, startedAtMs: Date.now() });
       const rules: SessionRules = {
         statements: admitted.statements,
         allowsDatabase: (name) => admitted.allowsDatabase(name),
@@ -122,6 +124,15 @@ export class MysqlEngine implements DatabaseEngine {
       closeGracefully(client, packet);
       return failure;
     }
+  }
+
+  endSession({ account, id, startedAtMs }: ServerSession): Promise<void> {
+    return this.#administer(async (admin) => {
+      // A server that has restarted reuses IDs. It counts whole seconds.
+      const [[, seconds] = []] = await admin.query("SHOW GLOBAL STATUS LIKE 'Uptime'");
+      if ((Number(seconds) + 1) * 1_000 >= Date.now() - startedAtMs)
+        await this.#accounts.endSessions(admin, account, id);
+    });
   }
 
   async listAccounts(): Promise<readonly ProvisionedAccount[]> {

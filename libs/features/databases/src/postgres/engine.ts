@@ -13,6 +13,7 @@ import type {
   DatabaseSession,
   DisablingCause,
   ProvisionedAccount,
+  ServerSession,
 } from '../types.ts';
 import { Accounts } from './accounts.ts';
 import { Admin, DEFAULT_DATABASE, quoteText } from './admin.ts';
@@ -75,6 +76,10 @@ export class PostgresEngine implements DatabaseEngine {
     return served;
   }
 
+  endSession({ account, id }: ServerSession): Promise<void> {
+    return this.#accounts.endProcess(this.#server.isFixedAccount ? undefined : account, id);
+  }
+
   listAccounts(): Promise<readonly ProvisionedAccount[]> {
     return this.#accounts.list();
   }
@@ -132,6 +137,8 @@ export class PostgresEngine implements DatabaseEngine {
     );
     const id = cancelKey?.toString('hex') ?? '';
     this.#owners.set(id, session.user);
+    if (cancelKey !== undefined)
+      session.onStarted?.({ account: admitted.account.name, id: cancelKey.readInt32BE(), startedAtMs: Date.now() });
     client.write(greeting);
     const relay = new Relay(client, socket, admitted.statements);
     const failure = await relay.run(signal);
