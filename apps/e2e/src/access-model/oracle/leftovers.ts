@@ -1,5 +1,6 @@
 /** What a user may still have on other systems. */
 import { entitlements, entitlementsOfRule, grantingRules, isRestricted, matchesByName, mayDial } from './rules.ts';
+import { isLoginValid } from './state.ts';
 import type { Rule, State, UnixAccount, User, Verdict } from './state.ts';
 import type { Action } from './steps.ts';
 
@@ -14,6 +15,19 @@ export function mayKeepDatabaseAccount(state: State, name: string, roles: readon
     entitlementsOfRule(rule, user, 'orders:sql'),
   );
   return !isRestricted(state, user, 'orders:sql', 'deny') && roles.every((role) => granted.includes(role));
+}
+
+/** Returns how many delegated logins of a user may still have a database account, even a disabled one. */
+export function countDatabaseDelegates(state: State, name: string): number {
+  const user = state.users.get(name);
+  return [...state.logins].filter(([login, { user: holder, scope, isOrphaned }]) => {
+    if (holder !== name || scope?.target !== 'orders:sql') return false;
+    if (isOrphaned) return true;
+    if (user === undefined || isLoginValid(state, login) === false) return false;
+    return (
+      state.policy.cutOpenConnections === false || grantingRules(state, { ...user, scope }, 'orders:sql').length > 0
+    );
+  }).length;
 }
 
 /** Whether somebody else may log in to a created account. A rule that gives nobody access today may count or not. */

@@ -2,7 +2,7 @@
 import type { Rule } from '../oracle/state.ts';
 import type { Attempt, Step } from '../oracle/steps.ts';
 import type { Database } from '../oracle/world.ts';
-import { ALICE, BOB, EVERYTHING } from './phrases.ts';
+import { ALICE, BOB, EVERYTHING, PHONE } from './phrases.ts';
 import { echo, join, open, policy, rule } from './phrases.ts';
 
 const ORDERS = 'orders:sql';
@@ -14,6 +14,11 @@ const SEALED = rule('sealed', 'seal', 'alice', { nodes: [ORDERS] });
 
 function query(database: Database, keep?: string, login: string = ALICE): Attempt {
   return open('db-forward', login, ORDERS, { database, ...(keep !== undefined && { keep }) });
+}
+
+/** Creates a delegated login, which opens a session and leaves a table. */
+function delegate(name: string, login: string = ALICE): readonly Step[] {
+  return [{ do: 'delegate', login, to: `alice/${name}`, target: ORDERS }, query('shop', name, `alice/${name}`)];
 }
 
 export const DATABASE_OPENINGS = {
@@ -69,6 +74,21 @@ export const LONG_DATABASE_OPENINGS = {
     { do: 'label', on: 'berlin', key: 'env', value: 'prod' },
     query('shop', 'labelled'),
     { do: 'label', on: 'berlin', key: 'env' },
+  ],
+  'database-delegates': [
+    policy([WRITER]),
+    ...join(ALICE, 'dev'),
+    { do: 'logIn', login: PHONE },
+    query('shop', 'own'),
+    ...delegate('revoked'),
+    ...delegate('orphaned', PHONE),
+    ...delegate('last'),
+    { do: 'logOut', login: 'alice/revoked' },
+    { do: 'logOut', login: PHONE },
+    policy([{ ...WRITER, delegate: false }]),
+    policy([{ ...WRITER, databaseSessionRole: 'writer' }]),
+    query('shop', 'again', 'alice/last'),
+    { do: 'disableUser', user: 'alice' },
   ],
   'database-sessions': [
     policy([READER, { ...RECORDED, nodes: ['*'] }]),
