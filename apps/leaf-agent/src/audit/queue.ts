@@ -1,10 +1,11 @@
 /** The audit events that no root proxy has acknowledged yet. */
 import { randomUUID } from 'node:crypto';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { dirname } from 'node:path';
 import { AGENT_EVENT_KINDS, encodeAgentEvent, MAX_AGENT_EVENTS_PER_CALL } from '@xylem/audit';
 import type { AuditEntry } from '@xylem/audit';
 import { parseJson } from '@xylem/base';
-import { replaceFile } from '@xylem/platform';
+import { replaceFile, syncDirectory } from '@xylem/platform';
 import type { tunnel } from '@xylem/wire';
 import * as z from 'zod';
 
@@ -99,6 +100,7 @@ export class AuditEventQueue {
       writeFileSync(`${this.#file}.new`, saved, { mode: 0o600, flush: true });
       replaceFile(`${this.#file}.new`, this.#file);
       this.#hasFile = true;
+      syncDirectory(dirname(this.#file));
     }
     this.#isSaved = true;
   }

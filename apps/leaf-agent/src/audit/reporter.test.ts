@@ -121,3 +121,12 @@ test('events that were not acknowledged are sent again with the same IDs', async
   assert.equal(calls[0]?.length, 2);
   assert.deepEqual(calls.slice(1), [calls[0], calls[0]?.slice(1)]);
 });
+
+test('events for which one root proxy has no room go to another', async (t) => {
+  let stored = 0;
+  const tunnels = [fakeTunnel('p1', () => 0), fakeTunnel('p2', ({ length }) => ((stored += length), length))];
+  const { reporter } = startReporter(t, queueFile(t), tunnels);
+  t.after(() => reporter.close());
+  for (let index = 0; index < 250; index += 1) reporter.record(REQUEST);
+  await eventually(() => String(stored), /^250$/);
+});

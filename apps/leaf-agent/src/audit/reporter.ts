@@ -95,20 +95,23 @@ export class AuditReporter implements Pick<AuditLog, 'record' | 'healthy'> {
   /** Offers the oldest events to each root proxy in turn. */
   async #send(): Promise<{ readonly retryAfterMs: number } | { readonly problem: string }> {
     const isCurrent = ({ proxy }: ReportTunnel): number => Number(proxy === this.#current);
-    const events = this.#queue.peek();
+    let waitMs = Infinity;
     let problem = 'the agent is not connected to a root proxy';
     for (const { proxy, channel } of this.#deps.tunnels().toSorted((a, b) => isCurrent(b) - isCurrent(a))) {
+      const events = this.#queue.peek();
       try {
         const { accepted, retryAfterMs } = await channel.upload(TunnelService.storeAuditEvents, { events }, CALL_MS);
         this.#current = proxy;
         this.#queue.acknowledge(Math.min(accepted, events.length));
-        return { retryAfterMs: accepted < events.length ? Math.max(retryAfterMs, RETRY.minMs) : 0 };
+        if (accepted >= events.length) return { retryAfterMs: 0 };
+        // Each root proxy has room for the events of the connections that it has carried.
+        waitMs = Math.min(waitMs, Math.max(retryAfterMs, RETRY.minMs));
       } catch (error) {
         const isOlder = error instanceof StatusError && error.code === UNIMPLEMENTED;
         problem = `root proxy ${proxy} ${isOlder ? 'needs an upgrade' : `failed: ${errorMessage(error)}`}`;
       }
     }
-    return { problem };
+    return waitMs === Infinity ? { problem } : { retryAfterMs: waitMs };
   }
 
   #save(isFinal: boolean): void {

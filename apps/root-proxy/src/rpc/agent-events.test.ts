@@ -10,6 +10,7 @@ import type { tunnel } from '@xylem/wire';
 import { ScriptedAgent } from '../testing/scripted-agent.ts';
 import { World } from '../testing/world.ts';
 import type { WorldProxy } from '../testing/world.ts';
+import { createAgentEventQuota } from './agent-events.ts';
 
 let world: World;
 let [p1, p2]: WorldProxy[] = [];
@@ -80,4 +81,12 @@ test('A195: a site that floods the audit log is slowed down, and other sites are
   for (let call = 0; call < 20 && response.accepted === batch.length; call += 1) response = await flood(...batch);
   assert.ok(response.accepted < batch.length && response.retryAfterMs > 0);
   assert.equal((await (await connect(t, p1, 'lima'))({})).accepted, 1);
+});
+
+test('each connection makes room for its events, at its own site only', () => {
+  const quota = createAgentEventQuota();
+  for (const leaf of ['berlin', 'paris']) for (let index = 0; index < 10_000; index += 1) quota.take(leaf, Infinity);
+  quota.noteConnection('berlin');
+  const results = ['paris', 'berlin', 'berlin', 'berlin', 'berlin'].map((leaf) => quota.take(leaf).kind);
+  assert.deepEqual(results, ['refused', 'granted', 'granted', 'granted', 'refused']);
 });

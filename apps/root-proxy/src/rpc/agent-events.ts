@@ -1,7 +1,7 @@
 import { status } from '@grpc/grpc-js';
 import { acceptAgentEvent, MAX_AGENT_EVENTS_PER_CALL } from '@xylem/audit';
 import type { AuditEntry, AuditLog } from '@xylem/audit';
-import { RateQuota } from '@xylem/base';
+import { BoundedMap, RateQuota } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
 import { TunnelService } from '@xylem/wire';
@@ -14,7 +14,7 @@ import type { Operation } from '@xylem/proxy/operations/operation';
 export interface AgentEventServices {
   readonly audit: Pick<AuditLog, 'commit'>;
   readonly authorizer: Pick<DialAuthorizer, 'labels'>;
-  readonly agentEvents: RateQuota;
+  readonly agentEvents: AgentEventQuota;
 }
 
 /** Bounds how fast one site can push other events out of the retained audit files. */
@@ -22,9 +22,28 @@ const EVENTS_OF_A_SITE = { perSecond: 20, burst: 2_000 } as const;
 /** A larger event counts as several. */
 const EVENT_CHARACTERS = 1_024;
 const MAX_SITES = 20_000;
+/** A database connection reports its login, its recording and its end. An agent cannot cause connections. */
+const EARNED_EVENTS = { perConnection: 3, max: 10_000 } as const;
 
-export function createAgentEventQuota(): RateQuota {
-  return new RateQuota(EVENTS_OF_A_SITE, MAX_SITES);
+/** Lets a site report at a fixed rate, and beyond it in proportion to the connections that this root proxy audits anyway. */
+class AgentEventQuota {
+  readonly #rate = new RateQuota(EVENTS_OF_A_SITE, MAX_SITES);
+  readonly #earned = new BoundedMap<string, number>(MAX_SITES);
+
+  noteConnection(leaf: string): void {
+    this.#earned.set(leaf, Math.min(EARNED_EVENTS.max, (this.#earned.get(leaf) ?? 0) + EARNED_EVENTS.perConnection));
+  }
+
+  take(leaf: string, maxWaitMs = 0): ReturnType<RateQuota['take']> {
+    const earned = this.#earned.get(leaf) ?? 0;
+    if (earned === 0) return this.#rate.take(leaf, now(), maxWaitMs);
+    this.#earned.set(leaf, earned - 1);
+    return { kind: 'granted', waitMs: 0 };
+  }
+}
+
+export function createAgentEventQuota(): AgentEventQuota {
+  return new AgentEventQuota();
 }
 
 /** Adds events of the agent's own site to this root proxy's audit log. */
@@ -36,7 +55,7 @@ export const STORE_AUDIT_EVENTS: Operation<AgentEventServices> = operation(Tunne
     const entries: AuditEntry[] = [];
     let retryAfterMs = 0;
     for (const event of events.slice(0, MAX_AGENT_EVENTS_PER_CALL)) {
-      const permit = quota.take(caller.leaf, now());
+      const permit = quota.take(caller.leaf);
       if (permit.kind === 'refused') {
         ({ retryAfterMs } = permit);
         break;
@@ -44,7 +63,7 @@ export const STORE_AUDIT_EVENTS: Operation<AgentEventServices> = operation(Tunne
       const entry = acceptAgentEvent(event, caller, describeNode);
       // The further permits are borrowed, and delay the site's next events.
       for (let left = measure(entry); left > EVENT_CHARACTERS; left -= EVENT_CHARACTERS)
-        quota.take(caller.leaf, now(), Infinity);
+        quota.take(caller.leaf, Infinity);
       entries.push(entry);
     }
     await Promise.all(entries.map((entry) => audit.commit(entry))).catch(() => {
