@@ -2,9 +2,9 @@
  * The state that an agent and its supervisor share through `upgrade/state.json`. The supervisor is the installed version
  * and the agent may be any later one, so fields can be added but never changed.
  */
-import { readFileSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { replaceFile, syncDirectory } from '@xylem/platform';
+import { writeFileDurably } from '@xylem/platform';
 import * as z from 'zod';
 
 const executableSchema = z.looseObject({
@@ -71,9 +71,7 @@ export class UpgradeDirectory {
 
   /** Replaces the state atomically and durably. */
   write(state: UpgradeState): void {
-    writeFileSync(`${this.file}.new`, `${JSON.stringify(state)}\n`, { mode: 0o600, flush: true });
-    replaceFile(`${this.file}.new`, this.file);
-    syncDirectory(this.path);
+    writeFileDurably(this.file, `${JSON.stringify(state)}\n`, 0o600);
   }
 
   executable({ version, sha256 }: StoredBuild): string {

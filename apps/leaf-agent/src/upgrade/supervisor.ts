@@ -4,11 +4,12 @@
  */
 import type { ChildProcess } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { createReadStream, existsSync, mkdirSync, statSync } from 'node:fs';
+import { createReadStream, existsSync, statSync } from 'node:fs';
 import { dirname, resolve as resolvePath } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { errorMessage } from '@xylem/base';
+import { makeDirectory } from '@xylem/platform';
 import { EXIT, OperatingError } from '@xylem/service';
 import type { RunningService } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
@@ -55,7 +56,7 @@ export class AgentSupervisor implements RunningService {
     this.#options = options;
     this.#directory = new UpgradeDirectory(options.identityDirectory);
     for (const path of [dirname(this.#directory.path), this.#directory.path]) assertOwned(path);
-    mkdirSync(this.#directory.path, { recursive: true, mode: 0o700 });
+    makeDirectory(this.#directory.path, 0o700);
     this.#socket = new SupervisorSocket(options, options.suspension?.ended?.isSocketInherited === false);
     this.#finished = this.#supervise().catch((error: unknown) => {
       options.warn(`cannot supervise the agent: ${errorMessage(error)}`);

@@ -1,5 +1,4 @@
 import { randomBytes } from 'node:crypto';
-import { mkdirSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import type { OwnerGate } from '@xylem/agent/owner/gate';
@@ -11,6 +10,7 @@ import type { Telemetry } from '@xylem/service';
 import { ownExecutablePlatform } from '@xylem/service/executables';
 import { VERSION } from '@xylem/service/version';
 import type { StatementVerifier, UpgradeOrderStatement } from '@xylem/pki/statements';
+import { makeDirectory } from '@xylem/platform';
 import type { tunnel } from '@xylem/wire';
 import { ACTIVE_UPGRADE_PHASES, MAX_SESSION_EXAMPLES, ReleaseFileService } from '@xylem/wire/upgrade';
 import { VerificationBackoff } from '../trust/gossip-admission.ts';
@@ -142,7 +142,7 @@ export class AgentUpgrader {
     };
     checkOwner();
     const directory = this.#directory;
-    mkdirSync(directory.path, { recursive: true, mode: 0o700 });
+    makeDirectory(directory.path, 0o700);
     this.#storeFailure('the agent restarted during the download');
     const late = new AbortController();
     const timer = setTimeout(() => late.abort(), DOWNLOAD_MS).unref();

@@ -3,6 +3,7 @@ import { open, readdir, rename, stat, truncate } from 'node:fs/promises';
 import type { FileHandle } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { errorMessage } from '@xylem/base';
+import { syncDirectoryAsync } from '@xylem/platform';
 import { chainLine, INITIAL_CHAIN_HEAD, readChainTail, UnchainedRun } from './chain.ts';
 import type { ChainHead, ChainTail } from './chain.ts';
 import { AuditError } from './types.ts';
@@ -32,6 +33,8 @@ export class AuditFile {
   readonly unchained: UnchainedRun;
   /** The text of a failed append, which may be partly on disk. Empty if no append has failed. */
   #attempted = '';
+  /** Whether the file's name is on disk. Syncing a new file does not sync its directory. */
+  #isNameSynced = false;
 
   private constructor(path: string, handle: FileHandle, size: number, tail: ChainTail) {
     this.path = path;
@@ -85,6 +88,8 @@ export class AuditFile {
 
   async #write(text: string): Promise<void> {
     await this.#assertSoleWriter();
+    if (!this.#isNameSynced) await syncDirectoryAsync(dirname(this.path));
+    this.#isNameSynced = true;
     this.#attempted = text;
     await this.#handle.appendFile(text);
     await this.#handle.datasync();
@@ -118,6 +123,7 @@ export class AuditFile {
     await this.#handle.close();
     this.#handle = next;
     this.#size = 0;
+    this.#isNameSynced = false;
   }
 
   /** Returns the paths of the rotated files that are beyond the retention, oldest first. */

@@ -1,8 +1,9 @@
-import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { escapeXmlText } from './boot-service.ts';
 import { THIS_SYSTEM, requireProgramSuccess, windowsProgram } from './config.ts';
 import type { OperatingSystem, SystemProgramResult } from './config.ts';
+import { makeDirectory, writeFileDurably } from './files.ts';
 import { windowsCommandLine } from './processes.ts';
 
 const RUN_KEY = 'HKCU\\Software\\Microsoft\\Windows\\CurrentVersion\\Run';
@@ -33,10 +34,10 @@ export class Autostart {
   enable(command: readonly string[]): void {
     const { platform } = this.#system;
     if (platform !== 'win32') {
-      mkdirSync(dirname(this.location), { recursive: true });
+      makeDirectory(dirname(this.location));
       const text = platform === 'darwin' ? renderAgent(command) : renderDesktopEntry(command);
       // launchd refuses a file that the group or others may write.
-      return writeFileSync(this.location, text, { mode: 0o644 });
+      return writeFileDurably(this.location, text, 0o644);
     }
     const line = windowsCommandLine(command);
     if (line.length > MAX_RUN_CHARACTERS)

@@ -112,6 +112,7 @@ export class WindowsBootTasks implements BootServiceManager {
 /** Replaces a program that may be running. Windows lets such a file be renamed, but not overwritten or deleted. */
 function copyProgram(source: string, target: string): void {
   copyFileSync(source, `${target}.new`);
+  writeFileSync(`${target}.new`, '', { flag: 'r+', flush: true });
   if (existsSync(target)) replaceFile(target, `${target}.old`);
   replaceFile(`${target}.new`, target);
 }

@@ -1,11 +1,15 @@
 /** Atomic and durable file replacement. */
-import { closeSync, fsyncSync, openSync, renameSync } from 'node:fs';
+import { closeSync, fsyncSync, mkdirSync, openSync, renameSync, writeFileSync } from 'node:fs';
+import { mkdir, open } from 'node:fs/promises';
+import { dirname, resolve } from 'node:path';
 import { THIS_SYSTEM } from './config.ts';
 
 const RENAME_ATTEMPTS = 40;
 const RENAME_RETRY_MS = 50;
 /** The errors with which Windows refuses to replace a file that another process has open. */
 const IN_USE: ReadonlySet<unknown> = new Set(['EPERM', 'EACCES', 'EBUSY']);
+/** The errors of a directory that may be written but not read, and of file systems that cannot sync directories. */
+const CANNOT_SYNC: ReadonlySet<unknown> = new Set(['EACCES', 'EINVAL', 'ENOTSUP']);
 
 /** Reports whether every user can create symbolic links. Windows requires a privilege or developer mode. */
 export function canUseSymlinks(system = THIS_SYSTEM): boolean {
@@ -18,12 +22,51 @@ export function canUseSymlinks(system = THIS_SYSTEM): boolean {
  */
 export function syncDirectory(path: string, system = THIS_SYSTEM): void {
   if (system.platform === 'win32') return;
-  const descriptor = openSync(path, 'r');
+  let descriptor: number | undefined;
   try {
+    descriptor = openSync(path, 'r');
     fsyncSync(descriptor);
+  } catch (error) {
+    throwUnlessUnsupported(error);
   } finally {
-    closeSync(descriptor);
+    if (descriptor !== undefined) closeSync(descriptor);
   }
+}
+
+/** Like `syncDirectory`, but does not block the event loop. */
+export async function syncDirectoryAsync(path: string, system = THIS_SYSTEM): Promise<void> {
+  if (system.platform === 'win32') return;
+  await open(path, 'r')
+    .then((directory) => directory.sync().finally(() => directory.close()))
+    .catch(throwUnlessUnsupported);
+}
+
+function throwUnlessUnsupported(error: unknown): void {
+  if (!(error instanceof Error && CANNOT_SYNC.has(Reflect.get(error, 'code')))) throw error;
+}
+
+/** Creates a directory and its missing parents, so that they survive a power failure. */
+export function makeDirectory(path: string, mode = 0o777): void {
+  for (const parent of listChangedParents(path, mkdirSync(path, { recursive: true, mode }))) syncDirectory(parent);
+}
+
+/** Like `makeDirectory`, but does not block the event loop. */
+export async function makeDirectoryAsync(path: string, mode: number): Promise<void> {
+  const firstCreated = await mkdir(path, { recursive: true, mode });
+  for (const parent of listChangedParents(path, firstCreated)) await syncDirectoryAsync(parent);
+}
+
+function listChangedParents(path: string, firstCreated: string | undefined): readonly string[] {
+  if (firstCreated === undefined) return [];
+  const parent = dirname(resolve(path));
+  return parent.startsWith(resolve(firstCreated)) ? [parent, ...listChangedParents(parent, firstCreated)] : [parent];
+}
+
+/** Replaces a file that has one writer at a time. A power failure leaves the old content, or the new once this returns. */
+export function writeFileDurably(path: string, content: string | Buffer, mode: number): void {
+  writeFileSync(`${path}.new`, content, { mode, flush: true });
+  replaceFile(`${path}.new`, path);
+  syncDirectory(dirname(path));
 }
 
 /**

@@ -5,14 +5,14 @@
  * links, ACL and SELinux label. The backup, which is synced first, covers a power failure during the write.
  */
 import { randomUUID } from 'node:crypto';
-import { chmodSync, closeSync, fchmodSync, fchownSync, fsyncSync, ftruncateSync, mkdirSync, openSync } from 'node:fs';
+import { chmodSync, closeSync, fchmodSync, fchownSync, fsyncSync, ftruncateSync, openSync } from 'node:fs';
 import { lstatSync, readFileSync, readlinkSync, realpathSync, rmSync, statSync } from 'node:fs';
 import { fstatSync, writeFileSync, writeSync } from 'node:fs';
 import type { Stats } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, dirname, join, resolve } from 'node:path';
 import { errorMessage } from '@xylem/base';
-import { replaceFile, syncDirectory } from './files.ts';
+import { makeDirectory, replaceFile, syncDirectory } from './files.ts';
 import { decodeLosslessly } from './lossless-text.ts';
 
 const EDIT_ATTEMPTS = 5;
@@ -105,7 +105,7 @@ function readBytes(path: string): Buffer | undefined {
 /** Returns undefined if another program has created the file since it was read. */
 function create(path: string, bytes: Buffer, { mode = 0o600 }: ForeignFileOptions): ForeignFileEdit | undefined {
   const target = resolveDanglingLink(path);
-  mkdirSync(dirname(target), { recursive: true, mode: 0o700 });
+  makeDirectory(dirname(target), 0o700);
   try {
     writeNewFile(target, bytes, mode);
   } catch (error) {

@@ -4,7 +4,15 @@
  */
 export { findOtherSignedInAccount, isSystemAdministrator } from './accounts.ts';
 export { systemStateDirectory, userConfigDirectory, userStateDirectory } from './directories.ts';
-export { canUseSymlinks, replaceFile, syncDirectory } from './files.ts';
+export {
+  canUseSymlinks,
+  makeDirectory,
+  makeDirectoryAsync,
+  replaceFile,
+  syncDirectory,
+  syncDirectoryAsync,
+  writeFileDurably,
+} from './files.ts';
 export { ForeignFileError, backupPath, editForeignFile, readForeignFile } from './foreign-file.ts';
 export type { ForeignFileEdit } from './foreign-file.ts';
 export { WINDOWS_CREATE_UNSHARED, formatRestrictAclCommand, listOtherTrustees, restrictAcl } from './windows-acl.ts';

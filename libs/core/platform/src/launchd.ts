@@ -1,5 +1,5 @@
 /** Runs services as launchd daemons on macOS. See launchd.plist(5) and launchctl(1). */
-import { chmodSync, existsSync, mkdirSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { chmodSync, existsSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { escapeXmlText } from './boot-service.ts';
@@ -7,6 +7,7 @@ import type { BootService, BootServiceManager } from './boot-service.ts';
 import { THIS_SYSTEM, requireProgramSuccess } from './config.ts';
 import type { OperatingSystem } from './config.ts';
 import { systemStateDirectory } from './directories.ts';
+import { makeDirectory, writeFileDurably } from './files.ts';
 
 const ACCOUNT = '_xylem';
 /** IDs below 500 are hidden from the login window. macOS assigns its own from the bottom of that range. */
@@ -53,12 +54,12 @@ export class LaunchdDaemons implements BootServiceManager {
     const { directory } = service;
     const log = this.logFile(directory);
     if (service.isPrivileged !== true) await this.#createAccount();
-    mkdirSync(this.#logs, { recursive: true });
+    makeDirectory(this.#logs);
     writeFileSync(log, '', { flag: 'a', mode: 0o600 });
     for (const parent of [this.#logs, dirname(directory)]) chmodSync(parent, 0o755);
     if (service.isPrivileged !== true)
       await this.#run('/usr/sbin/chown', '-hR', `${ACCOUNT}:${ACCOUNT}`, directory, log);
-    writeFileSync(this.#plist(directory), this.#render(service), { mode: 0o644 });
+    writeFileDurably(this.#plist(directory), this.#render(service), 0o644);
   }
 
   async restart(directory: string): Promise<void> {

@@ -41,7 +41,7 @@ function writeResolverFiles(suffixes: readonly string[], server: string, directo
     const file = join(directory, suffix);
     if (!own.includes(suffix) && existsSync(file))
       throw new Error(`${file} belongs to another program; remove it to use names under ${suffix}`);
-    writeFileSync(file, `# ${MARKER}\nnameserver ${server}\n`);
+    writeFileSync(file, `# ${MARKER}\nnameserver ${server}\n`, { flush: true });
     chmodSync(file, 0o644);
   }
 }

@@ -227,6 +227,7 @@ export function deleteIdentity(directory: string): boolean {
     (name) => names.has(name) || VERSION.test(name) || TEMPORARY.test(name),
   );
   for (const name of found) rmSync(join(directory, name), { recursive: true, force: true });
+  if (found.length > 0) syncDirectory(directory);
   return found.length > 0;
 }
 

@@ -4,7 +4,6 @@ import {
   existsSync,
   fsyncSync,
   linkSync,
-  mkdirSync,
   openSync,
   rmSync,
   statSync,
@@ -19,6 +18,7 @@ import {
   WINDOWS_CREATE_UNSHARED,
   formatRestrictAclCommand,
   listOtherTrustees,
+  makeDirectory,
   replaceFile,
   restrictAcl,
   syncDirectory,
@@ -120,7 +120,7 @@ export function assertPrivateDirectory(path: string): void {
 /** Creates a directory with mode 0700, or restricts an existing one. Throws a KeyFileError if another user owns it. */
 export function makePrivateDirectory(path: string): void {
   try {
-    mkdirSync(path, { recursive: true, mode: DIRECTORY_MODE });
+    makeDirectory(path, DIRECTORY_MODE);
     if (USES_ACLS) return restrictAcl(path, 'directory');
     assertOwner(path, statSync(path).uid);
     chmodSync(path, DIRECTORY_MODE);

@@ -1,8 +1,9 @@
 import { randomBytes } from 'node:crypto';
-import { closeSync, fsyncSync, linkSync, mkdirSync, openSync, realpathSync, rmSync } from 'node:fs';
+import { closeSync, fsyncSync, linkSync, openSync, realpathSync, rmSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import type { StatementSync } from 'node:sqlite';
+import { makeDirectory, syncDirectory } from '@xylem/platform';
 import type { KeyValue, StoreEvent } from '../types.ts';
 import { checkStoreFormat, FORMAT_KEY, StoreFormatError } from '../format.ts';
 import type { LeaseGrant } from '../mvcc/leases.ts';
@@ -66,7 +67,7 @@ export interface OpenedStore {
 export function openStoreFile(dataDir: string): OpenedStore {
   let path = join(resolve(dataDir), STORE_FILE_NAME);
   try {
-    mkdirSync(dataDir, { recursive: true, mode: 0o700 });
+    makeDirectory(dataDir, 0o700);
     path = join(realpathSync(dataDir), STORE_FILE_NAME);
     if (openPaths.has(path)) {
       throw new StoreFileInUseError(`${path} is already in use by this process; use a different data directory`);
@@ -93,7 +94,7 @@ function create(path: string): void {
   } finally {
     rmSync(draft, { force: true });
   }
-  syncStoreDirectory(dirname(path));
+  syncDirectory(dirname(path));
 }
 
 function fillDraft(draft: string): void {
@@ -109,15 +110,6 @@ function fillDraft(draft: string): void {
     database.exec('COMMIT; PRAGMA journal_mode = WAL');
   } finally {
     database.close();
-  }
-}
-
-export function syncStoreDirectory(directory: string): void {
-  const descriptor = openSync(directory, 'r');
-  try {
-    fsyncSync(descriptor);
-  } finally {
-    closeSync(descriptor);
   }
 }
 

@@ -1,12 +1,13 @@
-import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import { makeDirectory, syncDirectory } from '@xylem/platform';
 import type { StoreEvent } from '../types.ts';
 import type { MvccChange } from '../mvcc/store.ts';
 import { containsDeployment, maxRevision, leaseSeconds, RestoreRefusedError } from '../restore.ts';
 import type { RestoreRequest } from '../restore.ts';
 import { isDurable } from '../snapshot.ts';
 import { StoreFileError, StoreFileInUseError, isDiskFull } from './file-check.ts';
-import { STORE_FILE_NAME, openStoreFile, syncStoreDirectory } from './file.ts';
+import { STORE_FILE_NAME, openStoreFile } from './file.ts';
 
 /** The previous store was moved aside and could not be put back. */
 class HalfRenamedError extends Error {}
@@ -22,7 +23,7 @@ export function restoreEmbeddedStore(dataDir: string, request: RestoreRequest): 
   } catch (error) {
     throw isDiskFull(error) && !(error instanceof HalfRenamedError) ? diskFullError(dataDir, error) : error;
   }
-  syncStoreDirectory(dataDir);
+  syncDirectory(dataDir);
   return aside;
 }
 
@@ -33,7 +34,7 @@ function diskFullError(dataDir: string, cause?: unknown): RestoreRefusedError {
 
 function replace(dataDir: string, request: RestoreRequest): string | undefined {
   const file = join(dataDir, STORE_FILE_NAME);
-  mkdirSync(dataDir, { recursive: true, mode: 0o700 });
+  makeDirectory(dataDir, 0o700);
   const before = inspect(dataDir, request.force);
   const draft = mkdtempSync(join(dataDir, '.restore-'));
   try {
