@@ -4,6 +4,7 @@ import type { FileHandle } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { errorMessage } from '@xylem/base';
+import { syncDirectoryAsync } from '@xylem/platform';
 
 export interface JournalFileDeps {
   readonly path: string;
@@ -19,7 +20,7 @@ const PADDING_BYTES = { first: 16_384, most: 1_048_576 } as const;
 const WRITE_TIMEOUT_MS = 5_000;
 const RETRY_MS = 5_000;
 const { O_CREAT, O_TRUNC, O_WRONLY, O_DSYNC } = constants;
-/** Windows has no O_DSYNC, and cannot synchronize a directory. */
+/** Windows has no O_DSYNC. */
 const IS_WINDOWS = process.platform === 'win32';
 
 /** A file of lines with group commit: one write is in progress at a time, and takes every line that has waited for it. */
@@ -78,6 +79,8 @@ export class JournalFile {
     this.#deps = { ...this.#deps, path };
     // A write that is in progress may still create the old file.
     await ((await this.compact()) ? rm(old) : rename(old, path)).catch(() => undefined);
+    // If a power failure brought the old file back, its recordings would get a second end.
+    await syncDirectoryAsync(dirname(old)).catch(() => undefined);
   }
 
   async close(): Promise<void> {
@@ -127,18 +130,14 @@ export class JournalFile {
     const lines = snapshot();
     this.#grownBytes = 0;
     await this.#release();
-    if (lines === '') return rm(path, { force: true });
-    this.#file = await open(`${path}.new`, O_CREAT | O_TRUNC | O_WRONLY | O_DSYNC, 0o600);
-    this.#offset = this.#size = 0;
-    await this.#writeDurably(this.#file, lines);
-    await rename(`${path}.new`, path);
-    if (IS_WINDOWS) return;
-    const directory = await open(dirname(path));
-    try {
-      await directory.sync();
-    } finally {
-      await directory.close();
+    if (lines === '') await rm(path, { force: true });
+    else {
+      this.#file = await open(`${path}.new`, O_CREAT | O_TRUNC | O_WRONLY | O_DSYNC, 0o600);
+      this.#offset = this.#size = 0;
+      await this.#writeDurably(this.#file, lines);
+      await rename(`${path}.new`, path);
     }
+    await syncDirectoryAsync(dirname(path));
   }
 
   async #writeDurably(file: FileHandle, lines: string): Promise<void> {

@@ -138,6 +138,20 @@ test('stalled storage pauses the session, then closes it, and still gets what th
   assert.deepEqual([(await play([segments])).output, lost], ['x'.repeat(200), []]);
 });
 
+test('segments that wait for the store are stored together', async (t) => {
+  let calls = 0;
+  t.mock.method(performance, 'now', () => calls);
+  const { recorder, segments } = start({ store: async () => void (calls += 1) });
+  await recorder.drained();
+  for (const text of ['a', 'b', 'c']) {
+    recorder.output(Buffer.from(text));
+    void recorder.drained();
+  }
+  await recorder.end();
+  const { output, problems, isFinished } = await play([segments]);
+  assert.deepEqual([calls, segments.length, output, problems, isFinished], [2, 5, 'abc', [], true]);
+});
+
 test('a refusal fails a new recording at once, and nothing counts as lost', async () => {
   const { recorder, lost } = start({ store: () => Promise.reject(new SegmentsRefusedError('the disk is full')) });
   assert.equal((await recorder.drained())?.message, 'the disk is full');

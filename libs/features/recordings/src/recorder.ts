@@ -41,6 +41,8 @@ const RECORDER_LIMITS = {
 const OUTPUT_PIECES = /[^]{1,4096}/gu;
 /** Statements share a pair of events up to this size, because each event costs time here and at the root proxy. */
 const STATEMENT_BATCH_CHARACTERS = 4_096;
+/** The bodies that are stored together. Unless they are encrypted, they fit in one message. */
+const GROUP_BYTES = 2 * MAX_BODY_BYTES;
 const MICROSECONDS_PER_MS = 1_000;
 const MICROSECONDS = 1e6;
 
@@ -236,22 +238,37 @@ export class Recorder implements SessionRecording {
 
   async #sendAll(): Promise<void> {
     await Promise.resolve();
-    for (let [body] = this.#waiting; body !== undefined && body !== this.#open; [body] = this.#waiting) {
-      const segment = await this.#chain.append(body.lines, this.#seconds, body.isLast);
-      const { header, journal } = this.#deps;
-      await this.#journal?.addSegment(segment, body.through, body.isLast);
+    const { header, journal } = this.#deps;
+    for (let bodies = this.#nextBodies(); bodies.length > 0; bodies = this.#nextBodies()) {
+      const segments: Buffer[] = [];
+      let bytes = 0;
+      for (const body of bodies) {
+        const segment = await this.#chain.append(body.lines, this.#seconds, body.isLast);
+        await this.#journal?.addSegment(segment, body.through, body.isLast);
+        segments.push(segment);
+        bytes += segment.length;
+      }
+      const isLast = bodies.some((body) => body.isLast);
       const sentAt = performance.now();
-      await this.#store({ header, firstSequence: this.#sequence, segments: [segment], isLast: body.isLast });
-      this.#measure(segment.length, performance.now() - sentAt);
+      await this.#store({ header, firstSequence: this.#sequence, segments, isLast });
+      this.#measure(bytes, performance.now() - sentAt);
       this.#journal?.markStored();
-      if (journal !== undefined && !body.isLast) this.#journal ??= new JournalWriter(journal, header, this.#chain);
-      this.#sequence += 1;
-      this.#waiting.shift();
-      this.#waitingBytes -= body.bytes;
-      body.stored.resolve();
-      if (body.isLast) this.#finish();
+      if (journal !== undefined && !isLast) this.#journal ??= new JournalWriter(journal, header, this.#chain);
+      this.#sequence += segments.length;
+      for (const body of this.#waiting.splice(0, bodies.length)) {
+        this.#waitingBytes -= body.bytes;
+        body.stored.resolve();
+      }
+      if (isLast) this.#finish();
     }
     this.#isSending = false;
+  }
+
+  /** The bodies that have waited share a round trip and a disk sync. A journal holds only one segment at a time. */
+  #nextBodies(): readonly Body[] {
+    const limit = this.#deps.journal === undefined ? Math.min(GROUP_BYTES, this.#backlogBytes) : 0;
+    let bytes = 0;
+    return this.#waiting.filter((body, index) => body !== this.#open && ((bytes += body.bytes) < limit || index === 0));
   }
 
   /** A small segment that is stored promptly shows only a lower bound of the rate. */

@@ -89,7 +89,7 @@ async function write(recording: OpenedRecording, options: ExportOptions, termina
     return;
   }
   const pieces = format === 'raw' ? listRawBytes(recording.events) : formatExport(recording, options);
-  await writeFile(file, pieces, { flag: 'wx', mode: 0o600 }).catch((cause: unknown) => {
+  await writeFile(file, pieces, { flag: 'wx', mode: 0o600, flush: true }).catch((cause: unknown) => {
     const exists = cause instanceof Error && 'code' in cause && cause.code === 'EEXIST';
     const problem = exists ? 'it exists; remove it, or choose another name' : errorMessage(cause);
     throw new CommandError(STATUS.failed, `cannot write ${file}: ${problem}`, { cause });

@@ -1,9 +1,10 @@
 /** Access to the disk that holds the recordings. */
 import { randomBytes } from 'node:crypto';
-import { mkdir, rm, writeFile } from 'node:fs/promises';
+import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { errorMessage } from '@xylem/base';
 import { withDeadline } from '@xylem/net';
+import { makeDirectoryAsync } from '@xylem/platform';
 
 /** Time after which a disk that does not complete a write counts as failed. */
 const WRITE_TIMEOUT_MS = 30_000;
@@ -26,7 +27,7 @@ export function onDisk<Result>(operation: Promise<Result>): Promise<Result> {
 export async function probeDisk(directory: string): Promise<void> {
   const path = join(directory, '.probe');
   // An operator may have moved the whole directory to free space.
-  await mkdir(directory, { recursive: true, mode: 0o700 });
+  await makeDirectoryAsync(directory, 0o700);
   try {
     // Random bytes need their full size on a file system that compresses.
     await writeFile(path, randomBytes(PROBE_BYTES), { mode: 0o600 });

@@ -74,7 +74,7 @@ export class RecordingIntake {
   }
 
   /**
-   * Resolves when the segments are written. Those that are already stored are skipped. Rejects with a
+   * Resolves when the segments are synced to disk. Those that are already stored are skipped. Rejects with a
    * SegmentsRefusedError.
    *
    * @param source The sender as `site/agent`, which cannot add to the parts of another.

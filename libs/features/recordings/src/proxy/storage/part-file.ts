@@ -5,7 +5,9 @@ import { onDisk } from './disk.ts';
 import type { RecordingExtent } from './search-index.ts';
 
 export interface PartFileDeps {
-  readonly file: Pick<FileHandle, 'appendFile' | 'stat' | 'truncate' | 'close'>;
+  readonly file: Pick<FileHandle, 'appendFile' | 'datasync' | 'stat' | 'truncate' | 'close'>;
+  /** Syncs the directory that holds the file. */
+  readonly syncName: () => Promise<void>;
   /** Reserves storage for more bytes. Rejects if none is available. */
   readonly reserve: (bytes: number) => Promise<void>;
   /** Called when a write fails, with the number of reserved bytes that it did not use. */
@@ -14,7 +16,7 @@ export interface PartFileDeps {
   readonly onClosed?: () => void;
 }
 
-/** An asciicast v2 file that holds segments of one recording. */
+/** An asciicast v2 file that holds segments of one recording. Lines that arrive during a write share the next sync. */
 export class PartFile {
   /** Resolves to a user-facing message if writing fails. */
   readonly failed: Promise<string>;
@@ -55,7 +57,7 @@ export class PartFile {
     return { bytes: this.#written, isClosed: this.#isClosed };
   }
 
-  /** Resolves when everything so far is written, or to the error if writing has failed. */
+  /** Resolves when everything so far would survive a power failure, or to the error if writing has failed. */
   async drained(): Promise<Error | undefined> {
     await this.#writing;
     return this.#failure;
@@ -105,9 +107,10 @@ export class PartFile {
   }
 
   async #append(lines: Buffer): Promise<void> {
-    const { file } = this.#deps;
+    const { file, syncName } = this.#deps;
     try {
       await file.appendFile(lines);
+      await Promise.all([file.datasync(), this.#written === 0 ? syncName() : Promise.resolve()]);
       this.#written += lines.length;
     } catch (error) {
       // Keep the lines that fitted, and remove a partially written one.

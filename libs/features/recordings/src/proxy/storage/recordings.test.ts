@@ -64,11 +64,17 @@ function recordOnFakeDisk(room: number, ready: Promise<void> = Promise.resolve()
       file.text = wanted.slice(0, room);
       if (wanted.length > room) throw Object.assign(new Error('no space left'), { code: 'ENOSPC' });
     },
+    datasync: async () => undefined,
     stat: async () => ({ size: file.text.length }),
     truncate: async (length = 0) => void (file.text = file.text.slice(0, length)),
     close: async () => undefined,
   };
-  const deps = { file, reserve: async () => undefined, onWriteFailed: () => undefined };
+  const deps = {
+    file,
+    syncName: async () => undefined,
+    reserve: async () => undefined,
+    onWriteFailed: () => undefined,
+  };
   return { file, recording: new PartFile(deps, {}) };
 }
 
@@ -208,6 +214,21 @@ describe('recordings', () => {
     assert.deepEqual([unused.problem, existsSync(join(directory, 'unused'))], [undefined, false]);
     rmSync(join(directory, '.probe'), { recursive: true });
     assert.deepEqual([await record(recordings, 'alice', 10), recordings.problem], [undefined, undefined]);
+  });
+
+  test('are not acknowledged if the disk cannot sync them', async () => {
+    const { recording, file } = recordOnFakeDisk(Infinity);
+    assert.ifError(await recording.drained());
+    file.datasync = () => Promise.reject(new Error('i/o error'));
+    recording.append(formatEvent(0, 'o', 'x'));
+    assert.match(String(await recording.drained()), /i\/o error; check/);
+  });
+
+  test('are not acknowledged if the disk cannot sync their name', async () => {
+    const { file } = recordOnFakeDisk(Infinity);
+    const syncName = () => Promise.reject(new Error('i/o error'));
+    const recording = new PartFile({ file, syncName, reserve: async () => undefined, onWriteFailed() {} }, {});
+    assert.match(String(await recording.drained()), /i\/o error; check/);
   });
 
   test('fail on a disk that hangs', async (t) => {

@@ -1,8 +1,9 @@
 import { existsSync } from 'node:fs';
-import { mkdir, open, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { open, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { errorMessage } from '@xylem/base';
 import { withDeadline } from '@xylem/net';
+import { makeDirectoryAsync, syncDirectoryAsync } from '@xylem/platform';
 import { createRecordingId, RECORDING_ID } from '../../index.ts';
 import type { TerminalSize, TextQuery } from '../../index.ts';
 import type { RecordingMetadata } from '../messages.ts';
@@ -137,7 +138,7 @@ export class RecordingStore implements SearchableRecordings {
     return this.#alarm?.detail;
   }
 
-  /** Creates a file for segments, and resolves once its header is written. Rejects with a user-facing message. */
+  /** Creates a file for segments, and resolves once its header is on disk. Rejects with a user-facing message. */
   async start(shell: OwnedShell, size: TerminalSize): Promise<PartFile> {
     const { onProblem, maxBytes } = this.#options;
     const earlierAlarm = this.#alarm;
@@ -181,6 +182,7 @@ export class RecordingStore implements SearchableRecordings {
     const recording = new PartFile(
       {
         file,
+        syncName: () => syncDirectoryAsync(this.#options.directory),
         reserve: (bytes) => this.#reserve(kept, id, bytes),
         onWriteFailed: (detail, unusedBytes) => {
           this.#account(kept.get(id), -unusedBytes);
@@ -347,7 +349,7 @@ export class RecordingStore implements SearchableRecordings {
   async #read(): Promise<Map<string, StoredRecording>> {
     const { directory, uploadsTo } = this.#options;
     const kept = new Map<string, StoredRecording>();
-    await mkdir(directory, { recursive: true, mode: 0o700 });
+    await makeDirectoryAsync(directory, 0o700);
     const ids = (await readdir(directory))
       .filter((name) => name.endsWith(EXTENSION))
       .map((name) => name.slice(0, -EXTENSION.length))
