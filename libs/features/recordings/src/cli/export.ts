@@ -1,4 +1,5 @@
 import { writeFile } from 'node:fs/promises';
+import { dirname } from 'node:path';
 import { errorMessage } from '@xylem/base';
 import { Option } from 'commander';
 import type { Command } from 'commander';
@@ -7,6 +8,7 @@ import { escapeJsonControls, formatJsonOutput } from '@xylem/client/terminal/jso
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addClientCommand } from '@xylem/client/options/common';
+import { syncDirectory } from '@xylem/platform';
 import { formatAsciicast, listRawBytes } from '../index.ts';
 import type { OpenedRecording } from '../index.ts';
 import { isDatabaseSession } from '../view.ts';
@@ -94,4 +96,5 @@ async function write(recording: OpenedRecording, options: ExportOptions, termina
     const problem = exists ? 'it exists; remove it, or choose another name' : errorMessage(cause);
     throw new CommandError(STATUS.failed, `cannot write ${file}: ${problem}`, { cause });
   });
+  syncDirectory(dirname(file));
 }
