@@ -92,14 +92,14 @@ function Heading({ about, file }: HeadingProps) {
         <Icon name="back" />
       </a>
       <h1>{about === undefined ? 'Recording' : nameRecording(about)}</h1>
-      {about && (
+      {about?.user && (
         <p>
           {mayAudit() ? <a href={linkToUser(about.user)}>{about.user}</a> : about.user},{' '}
           {formatDateTime(about.startedAtMs)}
         </p>
       )}
       <div class="tools">
-        {about && mayAudit() && (
+        {about?.user && mayAudit() && (
           <a class="button" href={linkToAudit('sessions', { user: about.user })}>
             User's sessions
           </a>

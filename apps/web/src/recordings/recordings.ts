@@ -95,5 +95,5 @@ async function find(text: string, proxies: string, superseded: AbortSignal): Pro
 
 /** Returns a name such as `deploy@web.berlin`. */
 export function nameRecording({ login, address }: Pick<RecordingFile, 'login' | 'address'>): string {
-  return escapeUnprintable(`${login}@${address.replace(/:22$/, '')}`);
+  return address === '' ? 'Unknown session' : escapeUnprintable(`${login}@${address.replace(/:22$/, '')}`);
 }

@@ -1,6 +1,6 @@
 import { useSignalEffect } from '@preact/signals';
 import { escapeUnprintable } from '@xylem/base';
-import { formatPlaybackTime, mergeMatchingLines, RECORDING_ID } from '@xylem/recordings/view';
+import { formatPlaybackTime, LOSS_NOTES, mergeMatchingLines, RECORDING_ID } from '@xylem/recordings/view';
 import type { ListedRecording, MatchingLine } from '@xylem/recordings/view';
 import { formatApproximateDuration, formatSize } from '@xylem/status';
 import { formatCommand } from '../commands/shell.ts';
@@ -10,6 +10,7 @@ import { mayAudit } from '../session.ts';
 import { Copyable } from '../ui/copy.tsx';
 import { Empty, Screen, LoadingIndicator } from '../ui/screen.tsx';
 import { Search } from '../ui/search.tsx';
+import { State } from '../ui/state.tsx';
 import { Player } from './player.tsx';
 import {
   followRecordings,
@@ -154,15 +155,12 @@ function Row({ recording, lines }: RowProps) {
           <a href={linkToRecording(id)}>
             {nameRecording(recording)}
             {isEncrypted && <span class="dim"> (encrypted)</span>}
-          </a>
+          </a>{' '}
+          {(state === 'lost' || state === 'unfinished') && <State mood="bad">{LOSS_NOTES[state]}</State>}
         </th>
         <td>{user}</td>
         <td>{formatDateTime(startedAtMs)}</td>
-        <td class="extra">
-          {state === 'running'
-            ? 'in progress'
-            : `${formatApproximateDuration(durationMs)}${state === 'unfinished' ? ' (unfinished)' : ''}`}
-        </td>
+        <td class="extra">{state === 'running' ? 'in progress' : formatApproximateDuration(durationMs)}</td>
         <td class="extra">{formatSize(bytes)}</td>
         {mayAudit() && <td class="dim extra">{[...places].join(', ')}</td>}
       </tr>

@@ -9,7 +9,7 @@ export { Recorder, SegmentsRefusedError } from './recorder.ts';
 export type { SegmentBatch, SegmentStore } from './segment.ts';
 export { Journal } from './journal.ts';
 export { recoverRecording } from './journal-writer.ts';
-export { isEncryptedSegment, isWellFormedSegment, MAX_BATCH_BYTES } from './segment.ts';
+export { endsRecording, isEncryptedSegment, isWellFormedSegment, MAX_BATCH_BYTES } from './segment.ts';
 export { formatEvent } from './segment.ts';
 export type { RecordedEvent } from './segment.ts';
 export { listRawBytes } from './raw.ts';

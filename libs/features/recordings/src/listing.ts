@@ -28,31 +28,55 @@ export interface RecordingFile {
   readonly bytes: number;
   readonly isRunning: boolean;
   readonly isEncrypted?: boolean | undefined;
+  /** True if it is a part that does not end with the last segment of its recording. */
+  readonly lacksEnd?: boolean | undefined;
+  /** True if the file has lost its header, so that its recording, user and node are unknown. */
+  readonly isLost?: boolean | undefined;
 }
 
 export interface ListedRecording<File extends RecordingFile = RecordingFile> extends Pick<
   RecordingFile,
   'id' | 'user' | 'login' | 'address' | 'startedAtMs' | 'durationMs' | 'bytes'
 > {
-  /** `unfinished` means that its root proxy was lost before it had uploaded the end. */
-  readonly state: 'running' | 'unfinished' | 'ended';
+  /** `unfinished` means that no listed file has the end, and `lost` that only the name of a file is left. */
+  readonly state: 'running' | 'unfinished' | 'lost' | 'ended';
   readonly isEncrypted: boolean;
   /** Oldest first. */
   readonly files: readonly [File, ...File[]];
 }
 
 const MAX_LINES = 3;
+/** How far the time of a recording's first file may be from that of its ID, which another machine's clock has set. */
+const FIRST_FILE_MS = 10_000;
+
+/** What lists say about a recording that is not whole. */
+export const LOSS_NOTES = { unfinished: 'unfinished, end lost or delayed', lost: 'lost' } as const;
+
+/** Returns the period in which the first file of a recording was created. */
+export function periodOfFirstFile(id: string): { readonly sinceMs: number; readonly untilMs: number } {
+  return { sinceMs: timeOfId(id) - FIRST_FILE_MS, untilMs: timeOfId(id) + FIRST_FILE_MS };
+}
+
+/** Explains why a recording was not found, if one of the files of its `periodOfFirstFile` is lost. */
+export function explainLoss(files: readonly RecordingFile[]): string | undefined {
+  const lost = files.find(({ isLost }) => isLost === true);
+  if (lost === undefined) return undefined;
+  const cause = `${lost.id}.cast, which root proxy ${lost.proxy} created at that time, is empty or has no header`;
+  return `is probably lost: ${cause}; restore the file from a backup and restart the root proxy`;
+}
 
 export function recordingIdOf({ id, partOf }: Pick<RecordingFile, 'id' | 'partOf'>): string {
   return partOf ?? id;
 }
 
-/** Returns the recordings, newest first. A root proxy's own file is preferred to its copy in the bucket. */
+/** Returns the recordings, newest first. A root proxy's own file is preferred to its copy in the bucket, unless it was truncated. */
 export function groupRecordingFiles<File extends RecordingFile>(all: readonly File[]): ListedRecording<File>[] {
   const preferredLast = all.toSorted((a, b) => Number(b.isArchived) - Number(a.isArchived));
-  const distinct = [...new Map(preferredLast.map((file) => [file.id, file])).values()];
+  const distinct = new Map<string, File>();
+  for (const file of preferredLast)
+    if (file.isRunning || file.bytes >= (distinct.get(file.id)?.bytes ?? 0)) distinct.set(file.id, file);
   const groups = new Map<string, [File, ...File[]]>();
-  for (const file of distinct.toSorted((a, b) => a.startedAtMs - b.startedAtMs)) {
+  for (const file of [...distinct.values()].toSorted((a, b) => a.startedAtMs - b.startedAtMs)) {
     const group = groups.get(recordingIdOf(file));
     if (group === undefined) groups.set(recordingIdOf(file), [file]);
     else group.push(file);
@@ -77,10 +101,16 @@ function joinFiles<File extends RecordingFile>(files: readonly [File, ...File[]]
     startedAtMs,
     durationMs: endOf(latest) - startedAtMs,
     bytes: files.reduce((sum, { bytes }) => sum + bytes, 0),
-    state: !latest.isRunning ? 'ended' : latest.isArchived ? 'unfinished' : 'running',
+    state: stateOf(files, latest),
     isEncrypted: files.some(({ isEncrypted }) => isEncrypted === true),
     files,
   };
+}
+
+function stateOf(files: readonly RecordingFile[], latest: RecordingFile): ListedRecording['state'] {
+  if (latest.isLost === true) return 'lost';
+  if (latest.isRunning) return latest.isArchived ? 'unfinished' : 'running';
+  return files.every(({ lacksEnd }) => lacksEnd === true) ? 'unfinished' : 'ended';
 }
 
 /** Joins the matches in the parts of one recording, which may overlap. */

@@ -51,6 +51,13 @@ export const UNSIGNED_VERDICT: RecordingVerdict = {
   problems: [],
 };
 
+export const LOST_VERDICT: RecordingVerdict = {
+  status: 'damaged',
+  summary:
+    'This recording is lost: none of it can be read from its files. Restore them from a backup and restart the root proxy.',
+  problems: [],
+};
+
 /** An outage explains absent segments, but never altered ones. */
 export function judgeRecording(findings: Findings, circumstances: Circumstances): RecordingVerdict {
   const { problems, isFinished, signedBy = '' } = findings;
@@ -59,6 +66,8 @@ export function judgeRecording(findings: Findings, circumstances: Circumstances)
   const isExplained = ({ code }: RecordingProblem): boolean =>
     (code === 'missing' && unread.length > 0) || (code === 'unknown-signer' && trustProblem !== undefined);
   const unexplained = problems.filter((problem) => !isExplained(problem));
+  if (signedBy === '' && !isRunning && unread.length === 0 && problems.every(({ code }) => code === 'missing'))
+    return { ...LOST_VERDICT, problems };
   if (unexplained.length > 0) return verdict('damaged', describeDamage(unexplained));
   if (unread.length > 0 && (problems.some(({ code }) => code === 'missing') || !(isFinished || isRunning)))
     return verdict(
@@ -68,7 +77,7 @@ export function judgeRecording(findings: Findings, circumstances: Circumstances)
   if (!isFinished && !isRunning && problems.length === 0)
     return verdict(
       'unfinished',
-      'The end of this recording is missing. It was cut off, its recorder or a root proxy stopped, or its agent cannot store the rest yet.',
+      'The end of this recording is lost, unless its agent can still deliver it. Its file was cut off, or its recorder or a root proxy stopped.',
     );
   if (trustProblem !== undefined)
     return verdict('incomplete', `The retired and distrusted root CAs could not be checked: ${trustProblem}.`);

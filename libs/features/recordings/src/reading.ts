@@ -5,7 +5,7 @@ import { assembleRecording, parseEvents } from './assemble.ts';
 import type { RecordingHeader } from './header.ts';
 import { signerOfId, timeOfId } from './id.ts';
 import type { ListedRecording, RecordingFile } from './listing.ts';
-import { judgeRecording, UNSIGNED_VERDICT } from './problems.ts';
+import { judgeRecording, LOST_VERDICT, UNSIGNED_VERDICT } from './problems.ts';
 import type { RecordingVerdict } from './problems.ts';
 import { EVENT_CODE, formatEvent } from './segment.ts';
 import type { RecordedEvent } from './segment.ts';
@@ -120,9 +120,10 @@ function readUnsigned(
     end = file.indexOf(NEWLINE, start + CHUNK_BYTES) + 1 || file.length;
     for (const event of parseEvents(file.toString('utf8', start, end))) events.push(event);
   }
+  const ifReadable = file.length === 0 ? LOST_VERDICT : UNSIGNED_VERDICT;
   const verdict: RecordingVerdict =
     unread.length === 0
-      ? UNSIGNED_VERDICT
+      ? ifReadable
       : { status: 'incomplete', summary: `This recording cannot be read now: ${unread.join('; ')}.`, problems: [] };
   const size = readSize(parseJson(file.toString('utf8', 0, file.indexOf(NEWLINE))));
   return { ...size, signedBy: undefined, verdict, encryptedSegments: 0, events };

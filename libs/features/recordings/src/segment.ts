@@ -91,6 +91,13 @@ export function isWellFormedSegment(segment: Buffer, sequence: number): boolean 
   return !events.includes(undefined) && last !== undefined && parseTrailer(last)?.sequence === sequence;
 }
 
+/** Whether the lines end with the whole trailer of a recording's last segment. */
+export function endsRecording(lines: Buffer): boolean {
+  const line = lines.toString('utf8', lines.lastIndexOf('\n', -2) + 1);
+  const event = line.endsWith('\n') ? parseEvent(line) : undefined;
+  return event !== undefined && parseTrailer(event)?.last === true;
+}
+
 export function isEncryptedSegment(segment: Buffer): boolean {
   // Within an event's data, these quotes would be escaped.
   return segment.includes(`,"${EVENT_CODE.encrypted}","`);

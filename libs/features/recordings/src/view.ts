@@ -3,7 +3,15 @@ export { listActivities } from './activities.ts';
 export type { ActivityRow } from './activities.ts';
 export { RECORDING_NOTICE } from './events.ts';
 export { RECORDING_ID } from './id.ts';
-export { formatPlaybackTime, groupRecordingFiles, mergeMatchingLines, recordingIdOf } from './listing.ts';
+export {
+  explainLoss,
+  formatPlaybackTime,
+  groupRecordingFiles,
+  LOSS_NOTES,
+  mergeMatchingLines,
+  periodOfFirstFile,
+  recordingIdOf,
+} from './listing.ts';
 export type { ListedRecording, MatchingLine, RecordingFile } from './listing.ts';
 export { UNSIGNED_VERDICT } from './problems.ts';
 export type { RecordingStatus, RecordingVerdict } from './problems.ts';

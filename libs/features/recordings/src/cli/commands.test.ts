@@ -20,6 +20,10 @@ const OLD_FILE = `{"version":2,"width":100,"height":30,"timestamp":1772366400,"x
 [0.5,"o","from long ago\\r\\n"]
 `;
 
+/** What a power cut left of two recordings of release 0.5. */
+const LOST = { file: '20260401T120001-0000dead', id: '20260401T120000-s0000000' };
+const CUT = { file: '20260402T120000-0000beef', id: '20260402T120000-s0000000' };
+
 describe('xylem recordings', () => {
   const server = new SingleServer();
   const stored = join(server.directory, 'server', 'p1', 'recordings');
@@ -68,6 +72,12 @@ describe('xylem recordings', () => {
     await server.start();
     mkdirSync(stored);
     writeFileSync(join(stored, `${OLD_ID}.cast`), OLD_FILE);
+    writeFileSync(join(stored, `${LOST.file}.cast`), '');
+    const xylem = { user: 'carol', login: 'root', address: 'db.first:22', partOf: CUT.id };
+    writeFileSync(
+      join(stored, `${CUT.file}.cast`),
+      `${JSON.stringify({ version: 2, timestamp: 1775131200, xylem })}\n`,
+    );
     const { out: token } = await server.runAs('alice', 'tokens', 'add', '--site', 'first');
     const directory = join(server.directory, 'agent');
     const joining = ['join', '--name', 'a1', '--node', 'web=127.0.0.1:80', '--dir', directory, '--no-start'];
@@ -90,7 +100,7 @@ describe('xylem recordings', () => {
     const kubectl = await record('env', pod);
     assert.deepEqual(await listIds('alice', 'ls', '--user', 'bob', '--site', 'first', '--since', '1h'), [ssh]);
     assert.deepEqual(await listIds('alice', 'ls', '--node', 'xylem-kubernetes'), [kubectl]);
-    assert.deepEqual(await listIds('alice', 'ls', '--until', '1h'), [OLD_ID]);
+    assert.deepEqual(await listIds('alice', 'ls', '--until', '1h'), [CUT.id, LOST.file, OLD_ID]);
     assert.deepEqual(await listIds('alice', 'ls', '--limit', '1'), [kubectl]);
     assert.deepEqual(await listIds('bob', 'search', 'OUTPUT of'), [ssh]);
     const hidden = await server.runAs('bob', 'recordings', 'export', kubectl);
@@ -110,6 +120,21 @@ describe('xylem recordings', () => {
     assert.equal(status, 0);
     assert.match(out, /^{"version":2,"width":100,"height":30,"timestamp":1772366400,.*\n\[0.5,"o","from long ago/);
     assert.match(err, /^unsigned: /);
+  });
+
+  test('an empty or truncated file is reported as a lost recording', async () => {
+    const { out } = await run('ls', '--until', '1h');
+    assert.match(out, new RegExp(`^${CUT.id} .* unfinished, end lost.*\\n${LOST.file} .* lost$`, 'm'));
+    for (const [id, expected, message] of [
+      [LOST.file, 76, /^unknown session.*\ndamaged: This recording is lost/],
+      [CUT.id, 76, /^carol .*\ndamaged: This recording is lost/],
+      [LOST.id, 68, /is probably lost: 20260401T120001-0000dead\.cast, which root proxy p1 created/],
+    ] as const) {
+      const shown = await run('show', id);
+      assert.match(shown.out + shown.err, message);
+      assert.equal(shown.status, expected);
+    }
+    assert.deepEqual(await listIds('bob', 'ls', '--until', '1h'), []);
   });
 
   test('a raw export has the bytes that are not UTF-8, and is never printed', async () => {

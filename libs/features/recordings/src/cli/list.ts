@@ -20,7 +20,7 @@ import { addClientCommand, connectionFlags } from '@xylem/client/options/common'
 import { readLimitOption, readTimeOption } from '@xylem/client/options/search';
 import { extractVisibleText, formatEvent, NO_PARTIAL_LINE, TextQuery } from '../index.ts';
 import type { OpenedRecording } from '../index.ts';
-import { formatPlaybackTime, mergeMatchingLines } from '../view.ts';
+import { formatPlaybackTime, LOSS_NOTES, mergeMatchingLines } from '../view.ts';
 import type { ListedRecording, MatchingLine } from '../view.ts';
 import { RecordingsClient } from './source.ts';
 import type { RecordingKeys, RecordingPage } from './source.ts';
@@ -202,7 +202,10 @@ function formatTable(found: readonly Found[]): string {
       login,
       formatPlaybackTime(durationMs / 1_000),
       formatSize(bytes),
-      [...(state === 'ended' ? [] : [state]), ...(isEncrypted ? ['encrypted'] : [])].join(', '),
+      [
+        ...(state === 'ended' ? [] : [state === 'running' ? state : LOSS_NOTES[state]]),
+        ...(isEncrypted ? ['encrypted'] : []),
+      ].join(', '),
     ].map(escapeUnprintable),
   );
   const lines = formatColumns([['ID', 'STARTED', 'USER', 'NODE', 'ACCOUNT', 'LENGTH', 'SIZE', 'NOTES'], ...rows]);

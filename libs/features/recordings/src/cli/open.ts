@@ -6,7 +6,7 @@ import { expandIdPrefix } from '@xylem/client/terminal/id-prefix';
 import { connectionFlags } from '@xylem/client/options/common';
 import { RECORDING_ID, timeOfId } from '../index.ts';
 import type { OpenedRecording } from '../index.ts';
-import { isDatabaseSession, listActivities, listStatements } from '../view.ts';
+import { explainLoss, isDatabaseSession, listActivities, listStatements, periodOfFirstFile } from '../view.ts';
 import type { RecordingStatus } from '../view.ts';
 import { RecordingsClient } from './source.ts';
 import { readKeys } from './keys.ts';
@@ -50,7 +50,12 @@ export async function fetchRecording(text: string, options: KeyOptions, self: Co
       const causes = escapeUnprintable(page.silent.map(({ detail }) => detail).join('; '));
       if (causes !== '') throw new CommandError(STATUS.temporary, `recording ${id} was not found, but ${causes}`);
     }
-    const causes = "it may have been deleted, be another user's, or be on a root proxy that is down";
+    for await (const { recordings } of client.pages(periodOfFirstFile(id))) {
+      const loss = explainLoss(recordings.flatMap(({ files }) => files));
+      if (loss !== undefined) throw new CommandError(STATUS.noHost, `recording ${id} ${escapeUnprintable(loss)}`);
+    }
+    const causes =
+      "it may have been deleted or lost with a disk, be another user's, or be on a root proxy that is down";
     const unstarted = 'A session whose login failed, or that ran nothing, has none; see: xylem audit --session SESSION';
     throw new CommandError(STATUS.noHost, `recording ${id} was not found; ${causes}. ${unstarted}`);
   });
@@ -63,9 +68,8 @@ export function formatVerdict({ verdict: { status, summary, problems } }: Opened
 }
 
 export function describeSession({ user, login, address, startedAtMs }: OpenedRecording): string {
-  return escapeUnprintable(
-    `${user} as ${login} on ${address.replace(/:22$/, '')}, started ${formatStart(startedAtMs)}`,
-  );
+  const session = user === '' ? 'unknown session' : `${user} as ${login} on ${address.replace(/:22$/, '')}`;
+  return escapeUnprintable(`${session}, started ${formatStart(startedAtMs)}`);
 }
 
 export function recordingToJson({ events, startedAtMs, verdict, ...rest }: OpenedRecording): object {

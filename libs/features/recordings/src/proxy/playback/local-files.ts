@@ -42,7 +42,7 @@ const AUDIT_INTERVAL_MS = 60_000;
 const MAX_REMEMBERED_READS = 1_000;
 const BUCKET_MS = 10_000;
 export const NOT_FOUND =
-  'Recording not found. It may have been deleted, or never started because the login failed or the session ran nothing.';
+  'Recording not found. It may have been deleted, lost with a disk, or never started because the login failed or the session ran nothing.';
 
 /** The files that this root proxy reads without its peers: those on its disk and in the bucket. It checks each viewer. */
 export class LocalRecordingFiles {

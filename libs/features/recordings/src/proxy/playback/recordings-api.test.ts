@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -62,6 +62,8 @@ test("another root proxy's recording is served from the bucket to its owner and 
   await recording.end();
   await new RecordingUploader(first, bucket, 'p1').flush(new AbortController().signal);
   const file = `/${(await first.list())[0]?.id}.cast`;
+  mkdirSync(join(directory, 'p2'));
+  writeFileSync(second.pathOf('20260401T120001-0000dead'), '');
   for (const [user, visible] of [
     ['ann', 1],
     ['admin', 1],
@@ -78,6 +80,8 @@ test("another root proxy's recording is served from the bucket to its owner and 
   }
   assert.deepEqual(opened, ['ann', 'admin']);
   assert.equal((await get('admin', '/unknown.cast')).status, 404);
+  assert.match(await (await get('admin', '/20260401T120001-0000dead.cast')).text(), /This recording is lost/);
+  assert.match(await (await get('admin', '/20260401T120000-s0000000.cast')).text(), /is probably lost/);
 
   mock.fault = { status: 403, code: 'AccessDenied' };
   assert.match(await (await get('admin', '/archive')).text(), /AccessDenied/);

@@ -4,7 +4,7 @@ import { Readable } from 'node:stream';
 import { createGzip } from 'node:zlib';
 import { BucketError } from '@xylem/net/s3';
 import { formatAsciicast, openRecording, readWholeFile, signerOfId } from '../../index.ts';
-import { groupRecordingFiles } from '../../view.ts';
+import { explainLoss, groupRecordingFiles, periodOfFirstFile } from '../../view.ts';
 import type { ArchiveListing, RecordingSearchResult, RecordingMetadata } from '../messages.ts';
 import { NO_FILTER } from './filter.ts';
 import { NOT_FOUND } from './local-files.ts';
@@ -61,8 +61,8 @@ export class RecordingsApi {
     if (path === '') return sendJsonResponse(response, local);
     if (path === '/search') return sendJsonResponse(response, await this.#search(recordings, local, call));
     const id = /^\/(.*)\.cast$/.exec(path)?.[1] ?? '';
-    if (signerOfId(id) !== 'nobody') return this.#sendSignedInTurn(id, call);
     const recording = local.find((each) => each.id === id);
+    if (signerOfId(id) !== 'nobody' || recording?.isLost === true) return this.#sendSignedInTurn(id, call);
     const file = recording && (await open(recordings.pathOf(id)).catch(() => undefined));
     if (recording && file) return this.#send(recording, file.createReadStream(), call);
     return this.#sendArchived(id, call).catch((error: unknown) => {
@@ -120,10 +120,11 @@ export class RecordingsApi {
     const listing = await cluster.list(call.principal, { ...NO_FILTER, id });
     const [listed] = groupRecordingFiles(listing.files);
     const [silent] = listing.silent;
-    if (listed === undefined)
-      throw silent
-        ? new HttpStatusError(502, `Recording not found, but ${silent.detail}.`)
-        : new HttpStatusError(404, NOT_FOUND);
+    if (listed === undefined) {
+      if (silent) throw new HttpStatusError(502, `Recording not found, but ${silent.detail}.`);
+      const loss = explainLoss((await cluster.list(call.principal, { ...NO_FILTER, ...periodOfFirstFile(id) })).files);
+      throw new HttpStatusError(404, loss === undefined ? NOT_FOUND : `This recording ${loss}.`);
+    }
     if (listed.bytes > MAX_JOINED_BYTES)
       throw new HttpStatusError(413, `This recording is too large for the web UI. Run: xylem recordings play ${id}`);
     const read = (file: (typeof listed.files)[number]): Promise<Buffer | string> =>

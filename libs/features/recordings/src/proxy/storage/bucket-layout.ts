@@ -21,6 +21,8 @@ export const manifestSchema = z.object({
   partOf: z.string().optional(),
   /** Whether the segments are encrypted. */
   isEncrypted: z.boolean().optional(),
+  /** True if it is a part without the last segment of its recording. */
+  lacksEnd: z.boolean().optional(),
   /** The root proxy that made the recording. */
   proxy: z.string(),
   user: z.string(),

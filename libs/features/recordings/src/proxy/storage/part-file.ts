@@ -1,6 +1,7 @@
 import type { FileHandle } from 'node:fs/promises';
 import { errorMessage } from '@xylem/base';
 import { now } from '@xylem/proxy/clock';
+import { endsRecording } from '../../index.ts';
 import { onDisk } from './disk.ts';
 import type { RecordingExtent } from './search-index.ts';
 
@@ -20,6 +21,8 @@ export interface PartFileDeps {
 export class PartFile {
   /** Resolves to a user-facing message if writing fails. */
   readonly failed: Promise<string>;
+  /** Whether the file has the last segment of its recording. */
+  hasEnd = false;
   readonly #fail: (detail: string) => void;
   readonly #deps: PartFileDeps;
   readonly #startedAt = now();
@@ -112,6 +115,7 @@ export class PartFile {
       await file.appendFile(lines);
       await Promise.all([file.datasync(), this.#written === 0 ? syncName() : Promise.resolve()]);
       this.#written += lines.length;
+      this.hasEnd = endsRecording(lines);
     } catch (error) {
       // Keep the lines that fitted, and remove a partially written one.
       const fitted = lines.subarray(0, Math.max(0, (await file.stat()).size - this.#written));

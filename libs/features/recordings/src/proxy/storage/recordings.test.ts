@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict';
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, truncateSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { formatEvent } from '../../index.ts';
+import { groupRecordingFiles } from '../../view.ts';
 import { PartFile } from './part-file.ts';
 import { RecordingStore } from './recordings.ts';
 import { searchText } from './search.ts';
@@ -100,6 +101,27 @@ describe('recordings', () => {
     assert.deepEqual(await recordings.list({ user: 'bob', userId: undefined, userCreatedAtMs: 0 }), []);
     const [again] = await makeRecordings(directory).list();
     assert.deepEqual([again?.id, again?.address, again?.isRunning], [listed.id, SHELL.address, false]);
+  });
+
+  test('are listed as unfinished or lost once truncated, unless the bucket has a whole copy', async (t) => {
+    const directory = makeTempDir(t);
+    const recordings = makeRecordings(directory);
+    const part = await recordings.start({ ...SHELL, partOf: '20260101T000000-s0000000' }, SIZE);
+    const trailer = JSON.stringify({ sequence: 0, previous: '', last: true, signature: '' });
+    part.append(formatEvent(0, 'o', 'x'.repeat(20_000)) + formatEvent(0, 'x-segment', trailer));
+    await part.end();
+    const [whole] = await recordings.list();
+    for (const [bytes, state] of [
+      [whole.bytes, 'ended'],
+      [whole.bytes - 1, 'unfinished'],
+      [10, 'lost'],
+      [0, 'lost'],
+    ] as const) {
+      truncateSync(recordings.pathOf(whole.id), bytes);
+      const local = { ...(await makeRecordings(directory).list())[0], isArchived: false };
+      assert.equal(groupRecordingFiles([local])[0].state, state);
+      assert.equal(groupRecordingFiles([local, { ...whole, isArchived: true }])[0].state, 'ended');
+    }
   });
 
   test('are evicted when storage is full, starting with the oldest of the heaviest user, once they are three days old', async (t) => {

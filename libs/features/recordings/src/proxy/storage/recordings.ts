@@ -1,10 +1,10 @@
 import { existsSync } from 'node:fs';
 import { open, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { errorMessage } from '@xylem/base';
+import { errorMessage, parseJson } from '@xylem/base';
 import { withDeadline } from '@xylem/net';
 import { makeDirectoryAsync, syncDirectoryAsync } from '@xylem/platform';
-import { createRecordingId, RECORDING_ID } from '../../index.ts';
+import { createRecordingId, endsRecording, RECORDING_ID, timeOfId } from '../../index.ts';
 import type { TerminalSize, TextQuery } from '../../index.ts';
 import type { RecordingMetadata } from '../messages.ts';
 import * as z from 'zod';
@@ -59,14 +59,14 @@ interface StoredRecording extends OwnedShell, RetainedRecording {
   /** File size, which grows while the shell is open. */
   bytes: number;
   /** The recording in progress, or the metadata read from a file that was written before the last restart. */
-  recording: Pick<PartFile, 'durationMs' | 'activeMs' | 'isRunning' | 'extent'>;
+  recording: Pick<PartFile, 'durationMs' | 'activeMs' | 'isRunning' | 'extent' | 'hasEnd'>;
   readonly index: SearchIndex;
   /** Whether the bucket has a complete copy. */
   isUploaded: boolean;
 }
 
 /** A recording that has not been fully uploaded to the bucket. */
-export interface PendingRecording extends OwnedShell {
+export interface PendingRecording extends OwnedShell, Pick<RecordingMetadata, 'lacksEnd'> {
   readonly id: string;
   readonly startedAtMs: number;
   readonly durationMs: number;
@@ -84,7 +84,9 @@ const FULL_OF_OPEN = 'the recording storage is full of open sessions; end some, 
 const FULL_OF_PENDING =
   'the recording storage is full of recordings that are not in the bucket yet; fix the uploads, or raise recordings.maxBytes';
 const FULL_UNAUDITED = 'the recording storage is full, and the deletion of old recordings cannot be audited';
-const MAX_HEADER_BYTES = 8_192;
+/** Enough for a file's header, and for the trailer of its last segment. */
+const MAX_LINE_BYTES = 8_192;
+const LOST_FILE = { user: '', login: '', address: '', durationMs: 0, bytes: 0, isRunning: false, isLost: true };
 const EXTENSION = '.cast';
 /** The subdirectory with each recording's search index and upload marker. Both can be deleted without loss. */
 const INDEX_DIRECTORY = 'index';
@@ -117,6 +119,8 @@ export class RecordingStore implements SearchableRecordings {
   readonly #options: RecordingStoreOptions;
   /** Recordings by ID, oldest first. Loaded from the directory on first use. */
   #stored: Promise<Map<string, StoredRecording>> | undefined;
+  /** The IDs of files without a header. They are never deleted, or uploaded over an intact copy. */
+  readonly #lost = new Set<string>();
   #bytes = 0;
   /** Background indexing, which handles one recording at a time. */
   #indexing: Promise<void> = Promise.resolve();
@@ -211,9 +215,9 @@ export class RecordingStore implements SearchableRecordings {
     return [id, recording];
   }
 
-  /** Lists the recordings of `owner`, or of all users if it is undefined, newest first. */
+  /** Lists the recordings of `owner`, or of all users if it is undefined, newest first. Lost files come last. */
   async list(owner?: RecordingOwner): Promise<readonly RecordingMetadata[]> {
-    return [...(await this.#known())]
+    const listed = [...(await this.#known())]
       .filter(([, entry]) => owner === undefined || isOwnedBy(entry, owner))
       .map(([id, entry]) => {
         const { partOf, isEncrypted, login, address, startedAtMs, bytes } = entry;
@@ -222,6 +226,7 @@ export class RecordingStore implements SearchableRecordings {
           id,
           ...(partOf && { partOf }),
           ...(isEncrypted && { isEncrypted }),
+          ...describeEnd(entry),
           user: entry.user,
           login,
           address,
@@ -232,6 +237,8 @@ export class RecordingStore implements SearchableRecordings {
         };
       })
       .toReversed();
+    const lost = owner === undefined ? [...this.#lost] : [];
+    return [...listed, ...lost.map((id) => ({ ...LOST_FILE, id, startedAtMs: timeOfId(id) || 0 }))];
   }
 
   async *candidates(id: string, query: TextQuery, signal: AbortSignal): AsyncGenerator<Buffer> {
@@ -263,6 +270,7 @@ export class RecordingStore implements SearchableRecordings {
           id,
           partOf,
           isEncrypted,
+          ...describeEnd(entry),
           user,
           userId,
           login,
@@ -357,7 +365,8 @@ export class RecordingStore implements SearchableRecordings {
       .toSorted();
     for (const id of ids) {
       const entry = await readEntry(this.pathOf(id));
-      if (entry === undefined) continue;
+      if (entry === 'lost') this.#lost.add(id);
+      if (entry === undefined || entry === 'lost') continue;
       const marker = uploadsTo && (await readFile(this.#sidePath(id, 'uploaded'), 'utf8').catch(() => ''));
       const isUploaded = uploadsTo !== undefined && marker === uploadsTo;
       kept.set(id, { ...entry, index: this.#indexOf(id), isUploaded });
@@ -427,6 +436,7 @@ export class RecordingStore implements SearchableRecordings {
   async #forgetMissing(kept: Map<string, StoredRecording>): Promise<void> {
     const { directory, onLost } = this.#options;
     const names = new Set(await onDisk(readdir(directory)));
+    for (const id of this.#lost) if (!names.has(id + EXTENSION)) this.#lost.delete(id);
     for (const [id, { user, bytes, recording, isUploaded }] of kept) {
       if (!recording.extent.isClosed || names.has(id + EXTENSION)) continue;
       if (!isUploaded && bytes > 0) onLost?.(`recording ${id} of ${user} was moved or deleted before its upload`);
@@ -505,22 +515,30 @@ function durationOf({ site, recording }: StoredRecording): number {
   return site === undefined ? recording.durationMs : recording.activeMs;
 }
 
-/** Reads a recording's metadata. Returns undefined if the file is not a recording or has no header yet. */
-async function readEntry(path: string): Promise<Omit<StoredRecording, 'index' | 'isUploaded'> | undefined> {
+function describeEnd({ partOf, recording }: StoredRecording): Pick<RecordingMetadata, 'lacksEnd'> {
+  return partOf === undefined || recording.hasEnd ? {} : { lacksEnd: true };
+}
+
+/** Reads a recording's metadata. Returns undefined if the file cannot be read or is another program's. */
+async function readEntry(path: string): Promise<Omit<StoredRecording, 'index' | 'isUploaded'> | 'lost' | undefined> {
   const file = await open(path).catch(() => undefined);
   if (file === undefined) return undefined;
   try {
-    const { buffer, bytesRead } = await file.read(Buffer.alloc(MAX_HEADER_BYTES), 0, MAX_HEADER_BYTES, 0);
+    const { buffer, bytesRead } = await file.read(Buffer.alloc(MAX_LINE_BYTES), 0, MAX_LINE_BYTES, 0);
     const { size: bytes, mtimeMs } = await file.stat();
     const [line = ''] = buffer.subarray(0, bytesRead).toString('utf8').split('\n', 1);
-    const { timestamp, xylem } = header.parse(JSON.parse(line));
+    const fields = parseJson(line);
+    if (fields === undefined) return 'lost';
+    const { timestamp, xylem } = header.parse(fields);
+    if (bytes > bytesRead) await file.read(buffer, 0, bytesRead, bytes - bytesRead);
+    const hasEnd = endsRecording(buffer.subarray(0, bytesRead));
     const startedAtMs = timestamp * MS_PER_SECOND;
     const durationMs = Math.max(0, mtimeMs - startedAtMs);
     return {
       ...xylem,
       startedAtMs,
       bytes,
-      recording: { durationMs, activeMs: durationMs, isRunning: false, extent: { bytes, isClosed: true } },
+      recording: { durationMs, activeMs: durationMs, isRunning: false, hasEnd, extent: { bytes, isClosed: true } },
     };
   } catch {
     return undefined;

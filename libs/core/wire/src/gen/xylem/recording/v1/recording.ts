@@ -48,7 +48,15 @@ export interface RecordingFile {
   durationMs: number;
   bytes: number;
   isRunning: boolean;
-  isEncrypted?: boolean | undefined;
+  isEncrypted?:
+    | boolean
+    | undefined;
+  /** True if it is a part that does not end with the last segment of its recording. */
+  lacksEnd?:
+    | boolean
+    | undefined;
+  /** True if the file has lost its header, so that its recording, user and node are unknown. */
+  isLost?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -339,6 +347,8 @@ function createBaseRecordingFile(): RecordingFile {
     bytes: 0,
     isRunning: false,
     isEncrypted: undefined,
+    lacksEnd: undefined,
+    isLost: undefined,
     _unknownFields: {},
   };
 }
@@ -380,6 +390,12 @@ export const RecordingFile: MessageFns<RecordingFile> = {
     }
     if (message.isEncrypted !== undefined) {
       writer.uint32(96).bool(message.isEncrypted);
+    }
+    if (message.lacksEnd !== undefined) {
+      writer.uint32(104).bool(message.lacksEnd);
+    }
+    if (message.isLost !== undefined) {
+      writer.uint32(112).bool(message.isLost);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -501,6 +517,22 @@ export const RecordingFile: MessageFns<RecordingFile> = {
             message.isEncrypted = reader.bool();
             continue;
           }
+          case 13: {
+            if (tag !== 104) {
+              break;
+            }
+
+            message.lacksEnd = reader.bool();
+            continue;
+          }
+          case 14: {
+            if (tag !== 112) {
+              break;
+            }
+
+            message.isLost = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -538,6 +570,8 @@ export const RecordingFile: MessageFns<RecordingFile> = {
     message.bytes = object.bytes ?? 0;
     message.isRunning = object.isRunning ?? false;
     message.isEncrypted = object.isEncrypted ?? undefined;
+    message.lacksEnd = object.lacksEnd ?? undefined;
+    message.isLost = object.isLost ?? undefined;
     return message;
   },
 };
