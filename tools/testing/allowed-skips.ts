@@ -13,6 +13,7 @@ const ALLOWED_SKIPS: readonly AllowedSkip[] = [
   { name: /^the README quick start/, needs: 'root, for network namespaces' },
   { name: /^under systemd, ssh works/, needs: 'root and systemd, to boot a container' },
   { name: /^every access path agrees with the manual/, needs: 'root, for a mount namespace' },
+  { name: /^a power cut loses nothing/, needs: 'root and loop devices, to mount a disk' },
   { name: /^systemd understands each unit/, needs: 'systemd-analyze' },
   { name: /^chart \S+ installs with every value/, needs: 'micromamba, which installs the Kubernetes API server' },
   { name: /^pods have tokens until they have joined/, needs: 'micromamba, which installs the Kubernetes API server' },
