@@ -10,6 +10,7 @@ import {
   isRootRevocationName,
   listRootNames,
   delegationRevocationName,
+  formatActor,
   parseIdentity,
 } from '@xylem/pki';
 import type { RevocationRecord } from '@xylem/pki';
@@ -79,17 +80,16 @@ export class RevocationChecker {
     const { identity, reason } = record;
     const isDistrusted = isRootRevocationName(identity);
     const source = peer.address;
+    const holder = parseIdentity(peer.uris, this.#domain);
     const details = isDistrusted
       ? { source, cause: DISTRUSTED_CODE, root: identity }
       : { source, cause: 'revoked', reason };
     this.#audit.record({
       kind: 'request.denied',
-      actor: isDistrusted
-        ? (peer.uris[0]?.slice(this.#prefix.length).replace(/^delegate(\/[^/]+).*/, 'user$1') ?? 'anonymous')
-        : identity,
+      actor: isDistrusted || holder.kind === 'delegate' ? formatActor(holder, this.#domain) : identity,
       subject: `proxy/${this.#self}`,
       outcome: 'denied',
-      details,
+      details: { ...details, ...(holder.kind === 'delegate' && { delegate: holder.delegation.name }) },
     });
     const detail = formatRevocationMessage(record);
     if (isDistrusted) return { detail, reason: DISTRUSTED_CODE };

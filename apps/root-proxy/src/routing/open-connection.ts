@@ -166,12 +166,13 @@ export class OpenConnection {
     const current = this.#sealed?.connection;
     if (isSealed && current === undefined) return undefined;
     const { id, openedAt } = current ?? { id: this.dial.id, openedAt: this.openedAt };
-    const { user, leaf, node, source, hops } = request;
+    const { user, delegation, key, leaf, node, source, hops } = request;
     const { upBytes = 0, downBytes = 0 } = current ?? this.#carried ?? {};
     const { who, wantsHostKey } = request.userRequest;
     const isEndToEndSsh = who?.$case === 'certificate' && (wantsHostKey === true || this.grant?.resumesSsh === true);
     const ageMs = now() - openedAt;
-    return { id, user, leaf, node, port, source, hops, ageMs, upBytes, downBytes, isSealed, isEndToEndSsh };
+    const actor = { user, delegation, key };
+    return { id, ...actor, leaf, node, port, source, hops, ageMs, upBytes, downBytes, isSealed, isEndToEndSsh };
   }
 
   /** Resumes the connection over another route to the same agent. */

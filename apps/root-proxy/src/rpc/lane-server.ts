@@ -7,7 +7,7 @@ import { isName, isPort, isTargetHost } from '@xylem/base';
 import { SessionLifetime } from '@xylem/grpc';
 import type { SessionLifetimeOptions } from '@xylem/grpc';
 import { isUnsigned, readUnverifiedPublicationLogin } from '@xylem/pki/statements';
-import { derToPem, readUriSansFromPem } from '@xylem/pki';
+import { derToPem, parseIdentity, readUriSansFromPem } from '@xylem/pki';
 import type { Identity } from '@xylem/pki';
 import { carry } from '@xylem/wire';
 import { forwardEarlyData } from '../routing/early-data.ts';
@@ -157,7 +157,7 @@ export class ProxyLaneServer {
         open &&
         (holder.kind !== 'proxy'
           ? { ...identifyDialSigner(open, holder.user, peer), delegation: holder.delegation }
-          : identifyForwardedCaller(open, holder.proxy));
+          : identifyForwardedCaller(open, holder.proxy, this.#deps.guard.domain));
       const isCarried = open && caller && (await serveDial(lane, open, caller, this.#deps.dials));
       // Yield to the event loop after each rejection, because one read can contain thousands of dials.
       await (isCarried === true ? done : turnOver());
@@ -233,6 +233,7 @@ export class ProxyLaneServer {
 function identifyForwardedCaller(
   { hops, user, userRequest, recorded: isRecorded, publishedClient, grantOnly }: carry.Open,
   proxy: string,
+  domain: string,
 ): DialCaller | DialRejection {
   if (hops !== 1)
     return { refused: 'invalid', detail: `invalid hop count ${hops}: a forwarded dial must have exactly 1 hop` };
@@ -243,7 +244,12 @@ function identifyForwardedCaller(
   // A publication's connections outlast its user's password change, and end with it. The agent verifies the statement.
   const { who } = userRequest;
   const login = who?.$case === 'session' ? readUnverifiedPublicationLogin(who.value) : undefined;
-  const forwarded = { hops, user, userRequest, isRecorded, publishedClient, grantOnly };
+  const [der] = who?.$case === 'certificate' ? who.value.certificates : [];
+  // The agent verifies the certificate too. Parsing is costly, and the text shows which ones need it.
+  const uris = der?.includes('/delegate/') === true ? readUriSansFromPem(derToPem(der)) : undefined;
+  const holder = uris === undefined || 'kind' in uris ? undefined : parseIdentity(uris, domain);
+  const delegation = holder?.kind === 'delegate' ? holder.delegation : undefined;
+  const forwarded = { hops, user, delegation, userRequest, isRecorded, publishedClient, grantOnly };
   return { ...forwarded, path: 'peer', source: `proxy/${proxy}`, ...(login !== undefined && { login }) };
 }
 

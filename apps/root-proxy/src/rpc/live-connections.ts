@@ -80,6 +80,8 @@ function toWire(one: TrackedConnection, proxy: string): access.LiveConnection {
     id,
     proxy,
     user,
+    delegate: one.delegation?.name,
+    publishedKey: one.key?.name,
     source,
     target,
     ageMs: BigInt(Math.round(ageMs)),

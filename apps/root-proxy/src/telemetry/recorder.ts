@@ -70,9 +70,10 @@ export class ProxyRecorder {
     this.#audit.record({ kind: 'request.denied', actor, subject: 'attach', outcome: 'denied', details });
   }
 
-  requestDenied({ actor, subject, source, detail }: DeniedRequest): void {
-    this.#telemetry.log.warn(EVENT.requestRejected, { source, actor, method: subject, detail });
-    this.#audit.record({ kind: 'request.denied', actor, subject, outcome: 'denied', details: { source, detail } });
+  requestDenied({ actor, delegate, subject, source, detail }: DeniedRequest): void {
+    const details = { source, detail, ...(delegate !== undefined && { delegate }) };
+    this.#telemetry.log.warn(EVENT.requestRejected, { actor, method: subject, ...details });
+    this.#audit.record({ kind: 'request.denied', actor, subject, outcome: 'denied', details });
   }
 
   tunnelAttached(tunnel: TunnelSummary): void {
@@ -395,9 +396,18 @@ function tunnelFields(tunnel: TunnelSummary): {
   return { leaf: tunnel.leaf, agent: tunnel.agent, tunnel: tunnel.id };
 }
 
-function dialFields({ leaf, node, port, user, traceparent }: DialSummary): Readonly<Record<string, unknown>> {
+function dialFields({
+  leaf,
+  node,
+  port,
+  user,
+  delegation,
+  key,
+  traceparent,
+}: DialSummary): Readonly<Record<string, unknown>> {
   const traceId = /^00-([0-9a-f]{32})-/.exec(traceparent)?.[1];
-  return { leaf, node, port: formatPort(port), user, ...(traceId === undefined ? {} : { trace_id: traceId }) };
+  const actor = { user, ...(delegation && { delegate: delegation.name }), ...(key && { publishedKey: key.name }) };
+  return { leaf, node, port: formatPort(port), ...actor, ...(traceId === undefined ? {} : { trace_id: traceId }) };
 }
 
 function formatActor({ user }: DialSummary): string {

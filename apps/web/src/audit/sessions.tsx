@@ -1,4 +1,4 @@
-import { describeSessionEnd } from '@xylem/audit/view';
+import { describeActor, describeSessionEnd } from '@xylem/audit/view';
 import type { AuditSession } from '@xylem/audit/view';
 import { escapeUnprintable } from '@xylem/base';
 import { formatApproximateDuration, formatSize } from '@xylem/status';
@@ -29,7 +29,7 @@ export function SessionTable({ rows }: { readonly rows: readonly AuditSession[] 
 }
 
 function Row({ session }: { readonly session: AuditSession }) {
-  const { id, user, node, labels, account, isAccountAnnounced, path, startedAt, state, upBytes, downBytes } = session;
+  const { id, node, labels, account, isAccountAnnounced, path, startedAt, state, upBytes, downBytes } = session;
   return (
     <tr>
       <td>
@@ -39,7 +39,7 @@ function Row({ session }: { readonly session: AuditSession }) {
         {startedAt !== null && <small>{DAY.format(new Date(startedAt))}</small>}
       </td>
       <td>
-        {escapeUnprintable(user)}
+        {escapeUnprintable(describeActor(session))}
         <small>
           {account !== '' && `as ${escapeUnprintable(account)}${isAccountAnnounced ? '?' : ''}, `}
           {path}

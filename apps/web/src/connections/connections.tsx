@@ -1,3 +1,4 @@
+import { describeActor } from '@xylem/audit/view';
 import { formatTarget, errorMessage } from '@xylem/base';
 import { signal, useSignal, useSignalEffect } from '@preact/signals';
 import { formatApproximateDuration } from '@xylem/status';
@@ -66,8 +67,8 @@ function formatTotal({ connections, leftOut }: access.ListConnectionsResponse): 
   return connections.length === 0 ? '' : `${connections.length + leftOut} open`;
 }
 
-function keywordsOf({ user, source, target }: LiveConnection): string {
-  return `${user} ${targetOf(target)} ${source}`.toLowerCase();
+function keywordsOf({ source, target, ...actor }: LiveConnection): string {
+  return `${describeActor(actor)} ${targetOf(target)} ${source}`.toLowerCase();
 }
 
 function targetOf(target: LiveConnection['target']): string {
@@ -105,7 +106,7 @@ function Row({ connection, rate }: { readonly connection: LiveConnection; readon
     title: `End the connection to ${targetOf(target)}?`,
     verb: 'End',
     consequences: [
-      `The connection of ${user} is reset. A shell or transfer that uses it is interrupted. The user can connect again.`,
+      `The connection of ${describeActor(connection)} is reset. A shell or transfer that uses it is interrupted. The user can connect again.`,
     ],
   };
   const end = async (): Promise<void> => {
@@ -113,7 +114,7 @@ function Row({ connection, rate }: { readonly connection: LiveConnection; readon
   };
   return (
     <tr>
-      <td>{user}</td>
+      <td>{describeActor(connection)}</td>
       <th scope="row">{targetOf(target)}</th>
       <td class="dim extra">
         {source}

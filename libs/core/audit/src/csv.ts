@@ -43,6 +43,8 @@ const SESSION_COLUMNS: Readonly<Record<string, (session: AuditSession) => string
     source: ({ source }) => source,
     root_proxies: ({ rootProxies }) => rootProxies,
     session: ({ id }) => id,
+    delegate: ({ delegate }) => delegate,
+    published_key: ({ publishedKey }) => publishedKey,
   };
 
 export const SESSION_CSV_HEADER = `${Object.keys(SESSION_COLUMNS).join(',')}\r\n`;

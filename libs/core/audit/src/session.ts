@@ -8,6 +8,10 @@ import type { AuditLine } from './wording.ts';
 export interface AuditSession {
   readonly id: string;
   readonly user: string;
+  /** The name of the delegated login that connected. */
+  readonly delegate: string;
+  /** The name of the key with which a visitor opened the user's published host. */
+  readonly publishedKey: string;
   /** The node and port. */
   readonly node: string;
   readonly labels: readonly string[];
@@ -136,6 +140,8 @@ function describeSession(
   return {
     id: readSessionId(first),
     user: first.actor.replace(/^user\//, ''),
+    delegate: listField(events, 'delegate').join(','),
+    publishedKey: listField(events, 'publishedKey').join(','),
     node: first.subject,
     labels: listField([first], 'labels'),
     account,

@@ -14,5 +14,5 @@ export { searchSessions } from './session-search.ts';
 export type { SessionSource } from './session-search.ts';
 export { describeSessionEnd } from './session.ts';
 export type { AuditSession } from './session.ts';
-export { describeAuditDetail, describeAuditEvent, describeAuditReporter } from './wording.ts';
+export { describeActor, describeAuditDetail, describeAuditEvent, describeAuditReporter } from './wording.ts';
 export type { AuditLine } from './wording.ts';

@@ -144,15 +144,34 @@ const WITHOUT_SUBJECT: ReadonlySet<string> = new Set([
   'gossip.refused',
 ]);
 
+interface Actor {
+  readonly user: string;
+  readonly delegate?: string | undefined;
+  readonly publishedKey?: string | undefined;
+}
+
+/** Names a user with the delegated login or key that acted, such as `alice (delegate script)`. */
+export function describeActor({ user, delegate, publishedKey }: Actor): string {
+  if (delegate) return `${user} (delegate ${delegate})`;
+  return publishedKey ? `${user} (key ${publishedKey})` : user;
+}
+
 /**
  * Describes an event as a sentence, such as `alice connected to web.berlin:80`. If there is no wording for the event's
  * kind and outcome, their raw names are shown.
  */
 export function describeAuditEvent(line: AuditLine): readonly [actor: string, action: string, subject: string] {
   const { kind, outcome, instance } = line;
-  const { delegate, publishedKey } = line.details;
-  const through = delegate === undefined ? publishedKey && `key ${publishedKey}` : `delegate ${delegate}`;
-  const actor = `${shortened(line.actor)}${through === undefined ? '' : ` (${through})`}`;
+  const { delegate, delegation, publishedKey } = line.details;
+  const user = shortened(line.actor);
+  // Here the delegated login is what the event is about.
+  if (kind === 'user.logout' && delegation !== undefined)
+    return [
+      user,
+      `${outcome === 'done' ? 'revoked' : 'failed to revoke'} the delegated login`,
+      `${delegate} of ${shortened(line.subject)}`,
+    ];
+  const actor = describeActor({ user, delegate: delegate?.toString(), publishedKey: publishedKey?.toString() });
   if (kind === 'identity.refused' && line.subject === line.actor)
     return [actor, 'was refused a certificate renewal', ''];
   if (kind === 'access.expired' && line.details['wasApproved'] === false)

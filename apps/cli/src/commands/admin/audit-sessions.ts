@@ -1,5 +1,5 @@
 /** Prints one row per session. */
-import { describeSessionEnd } from '@xylem/audit/view';
+import { describeActor, describeSessionEnd } from '@xylem/audit/view';
 import type { AuditSession } from '@xylem/audit/view';
 import { escapeUnprintable } from '@xylem/base';
 import { formatApproximateDuration, formatColumns, formatSize } from '@xylem/status';
@@ -8,7 +8,7 @@ import { formatApproximateDuration, formatColumns, formatSize } from '@xylem/sta
 const COLUMNS: Readonly<Record<string, (session: AuditSession) => string>> = {
   'STARTED (UTC)': ({ startedAt }) => startedAt?.slice(0, 19).replace('T', ' ') ?? 'unknown',
   DURATION: ({ durationMs }) => (durationMs === null ? '' : formatApproximateDuration(durationMs)),
-  USER: ({ user }) => user,
+  USER: describeActor,
   NODE: ({ node }) => node,
   ACCOUNT: ({ account, isAccountAnnounced }) => `${account}${isAccountAnnounced ? '?' : ''}`,
   VIA: ({ path }) => path,

@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { describeActor } from '@xylem/audit/view';
 import { formatTarget, formatPort, escapeUnprintable } from '@xylem/base';
 import type { GrpcChannel } from '@xylem/grpc';
 import { formatApproximateDuration, formatColumns, formatSize } from '@xylem/status';
@@ -54,7 +55,7 @@ async function endConnection(channel: GrpcChannel, deadlineMs: number, start: st
       `${others.length + 1} connection IDs start with ${quoted}; use a longer prefix`,
     );
   await channel.unary(AccessService.endConnection, { id: found.id }, deadlineMs);
-  return `closed the connection from ${escapeUnprintable(found.user)} to ${describeTarget(found)}\n`;
+  return `closed the connection from ${escapeUnprintable(describeActor(found))} to ${describeTarget(found)}\n`;
 }
 
 /** Formats the connections as a table, busiest first. */
@@ -69,7 +70,7 @@ function formatTable(
     .toSorted((a, b) => b.rate.up + b.rate.down - a.rate.up - a.rate.down)
     .map(({ one, rate }) => [
       one.id.slice(0, ID_PREFIX_LENGTH),
-      escapeUnprintable(one.user),
+      escapeUnprintable(describeActor(one)),
       describeTarget(one),
       formatApproximateDuration(Number(one.ageMs)),
       ...[rate.up, rate.down].map((bytes) => `${formatSize(bytes)}/s`),
@@ -104,19 +105,21 @@ function describeTarget({ target }: access.LiveConnection): string {
 }
 
 function formatJson({ connections, leftOut }: access.ListConnectionsResponse): string {
-  const plain = connections.map(({ id, proxy, user, source, target, ageMs, upBytes, downBytes, ...encryption }) => {
+  const plain = connections.map(({ id, proxy, user, source, target, ageMs, upBytes, downBytes, ...rest }) => {
     const numbers = { ageMs: Number(ageMs), upBytes: Number(upBytes), downBytes: Number(downBytes) };
     return {
       id,
       proxy,
       user,
+      delegate: rest.delegate,
+      publishedKey: rest.publishedKey,
       source,
       node: target?.node,
       leaf: target?.leaf,
       port: formatPort(target?.port ?? 0),
       ...numbers,
-      sealed: encryption.sealed ?? false,
-      endToEndSsh: encryption.endToEndSsh ?? false,
+      sealed: rest.sealed ?? false,
+      endToEndSsh: rest.endToEndSsh ?? false,
     };
   });
   return formatJsonOutput({ connections: plain, leftOut });

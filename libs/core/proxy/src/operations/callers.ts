@@ -34,6 +34,7 @@ export interface Permission<Of extends Role = Role> {
 export interface DeniedRequest {
   /** The identity in the caller's certificate, or `anonymous`. */
   readonly actor: string;
+  readonly delegate?: string | undefined;
   readonly subject: string;
   readonly source: string;
   readonly detail: string;
@@ -65,7 +66,8 @@ export function authorize<Of extends Role>(
       : identity.kind === 'delegate'
         ? `${describeIdentity(identity)} may only list and connect to its nodes`
         : `${describeIdentity(identity)} may not call ${path}: the method requires a certificate of type ${CERTIFICATE_OF_ROLE[role]}`;
-  denied({ actor: formatActor(identity, domain), subject: path, source: peer.address, detail });
+  const delegated = identity.kind === 'delegate' && { delegate: identity.delegation.name };
+  denied({ actor: formatActor(identity, domain), ...delegated, subject: path, source: peer.address, detail });
   throw new StatusError(status.PERMISSION_DENIED, detail, identity.kind === 'delegate' ? { reason: 'role' } : {});
 }
 

@@ -56,7 +56,7 @@ export interface RouterDialRequest extends Target {
 /** A snapshot of an open connection, for display. */
 export interface TrackedConnection extends Pick<
   RouterDialRequest,
-  'user' | 'leaf' | 'node' | 'port' | 'source' | 'hops'
+  'user' | 'delegation' | 'key' | 'leaf' | 'node' | 'port' | 'source' | 'hops'
 > {
   readonly id: string;
   readonly ageMs: number;

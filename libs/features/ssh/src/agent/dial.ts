@@ -29,7 +29,8 @@ export async function openSshDial(dial: GrantedDial, deps: SshDialDeps): Promise
   const { user, node, leaf, port } = issued.request;
   const { sshLogin, who } = dial.open.userRequest ?? {};
   if (sshLogin !== undefined) {
-    const failure = await accounts.check({ ...sshLogin, user, node: `${node}.${leaf}`, port, address });
+    const delegate = issued.request.delegation?.name;
+    const failure = await accounts.check({ ...sshLogin, user, delegate, node: `${node}.${leaf}`, port, address });
     if (failure !== undefined) return failure;
   }
   const hostKey = await findHostKey(dial, deps);

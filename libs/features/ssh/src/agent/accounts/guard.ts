@@ -17,6 +17,7 @@ import type { AccountCreationRequest } from './unix-accounts.ts';
 /** An authorized dial whose client has announced the SSH login that it will attempt. */
 export interface AnnouncedSshLogin extends AccountCreationRequest {
   readonly user: string;
+  readonly delegate?: string | undefined;
   /** The node's full name, such as `web.berlin`. */
   readonly node: string;
   readonly port: number;
@@ -89,7 +90,8 @@ export class SshAccountGuard {
     return describeObstacle((await watcher.find(login)) ?? account, holder);
   }
 
-  async #ensureAccount({ user, node, login, certificate }: AnnouncedSshLogin): Promise<NodeDialFailure | undefined> {
+  async #ensureAccount(wanted: AnnouncedSshLogin): Promise<NodeDialFailure | undefined> {
+    const { user, delegate, node, login, certificate } = wanted;
     if ((await hasUnixEntry('passwd', login)) !== false) return undefined;
     const { onMissing, authoritiesFile, helperSocket } = this.#settings;
     const missing = `the account ${login} does not exist on this node`;
@@ -97,16 +99,17 @@ export class SshAccountGuard {
       const remedy = `an administrator can create it, or assign you another account: xylem users add ${user} --replace --login ACCOUNT`;
       return nodeDialFailure('denied', `${missing}; ${remedy}`);
     }
+    const details = delegate === undefined ? undefined : { delegate };
     const entry = { kind: 'account.created', actor: `user/${user}`, subject: `${login}@${node}` } as const;
     try {
       if (helperSocket === undefined) await createUnixAccount({ login, certificate }, authoritiesFile);
       else await requestAccountCreation(helperSocket, { login, certificate });
-      this.#audit.record({ ...entry, outcome: 'done' });
+      this.#audit.record({ ...entry, outcome: 'done', ...(details && { details }) });
       void this.#watcher?.check();
       return undefined;
     } catch (error) {
       const cause = errorMessage(error).slice(0, 160);
-      this.#audit.record({ ...entry, outcome: 'failed', details: { cause } });
+      this.#audit.record({ ...entry, outcome: 'failed', details: { ...details, cause } });
       return nodeDialFailure('denied', `${missing} and cannot be created: ${cause}`);
     }
   }

@@ -187,7 +187,8 @@ export class RecordingSshServer {
     const address = formatTarget(target);
     const own = await this.#certify(issued, ticket ?? '', login);
     const wanted = { user, node: `${target.node}.${leaf}`, port, address: host.address, login };
-    const missing = own && (await accounts.check({ ...wanted, certificate: own.line }));
+    const delegate = request.delegation?.name;
+    const missing = own && (await accounts.check({ ...wanted, delegate, certificate: own.line }));
     const auditRefusal = (cause: string): void => {
       const details = { cause, login: escapeUnprintable(login), source };
       audit.record({ kind: 'user.ssh-refused', actor: `user/${user}`, subject: address, outcome: 'denied', details });

@@ -524,7 +524,15 @@ export interface LiveConnection {
    * True if the user's own SSH client asked the agent to attest the host key, as `xylem ssh` does. SSH then encrypts
    * the connection end to end, whether or not it is sealed.
    */
-  endToEndSsh?: boolean | undefined;
+  endToEndSsh?:
+    | boolean
+    | undefined;
+  /** The name of the user's delegated login that connected. */
+  delegate?:
+    | string
+    | undefined;
+  /** The name of the key with which a visitor opened the user's published host. */
+  publishedKey?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5197,6 +5205,8 @@ function createBaseLiveConnection(): LiveConnection {
     downBytes: 0n,
     sealed: undefined,
     endToEndSsh: undefined,
+    delegate: undefined,
+    publishedKey: undefined,
     _unknownFields: {},
   };
 }
@@ -5241,6 +5251,12 @@ export const LiveConnection: MessageFns<LiveConnection> = {
     }
     if (message.endToEndSsh !== undefined) {
       writer.uint32(80).bool(message.endToEndSsh);
+    }
+    if (message.delegate !== undefined) {
+      writer.uint32(90).string(message.delegate);
+    }
+    if (message.publishedKey !== undefined) {
+      writer.uint32(98).string(message.publishedKey);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -5346,6 +5362,22 @@ export const LiveConnection: MessageFns<LiveConnection> = {
             message.endToEndSsh = reader.bool();
             continue;
           }
+          case 11: {
+            if (tag !== 90) {
+              break;
+            }
+
+            message.delegate = reader.string();
+            continue;
+          }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.publishedKey = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5383,6 +5415,8 @@ export const LiveConnection: MessageFns<LiveConnection> = {
     message.downBytes = (object.downBytes !== undefined && object.downBytes !== null) ? BigInt(object.downBytes) : 0n;
     message.sealed = object.sealed ?? undefined;
     message.endToEndSsh = object.endToEndSsh ?? undefined;
+    message.delegate = object.delegate ?? undefined;
+    message.publishedKey = object.publishedKey ?? undefined;
     return message;
   },
 };
