@@ -23,6 +23,8 @@ import {
 import type { HttpProxyResolver } from '../joining/enrolment.ts';
 import { readLoginSignature, storeLoginSignature } from './login-signature.ts';
 import { readMfaProof, storeMfaProof } from './mfa.ts';
+import { signLogout } from './login.ts';
+import { saveLogout } from './saved-logouts.ts';
 
 export const DELEGATIONS_PATH = '/v1/delegations';
 export const MAX_DELEGATED_TARGETS = 8;
@@ -51,6 +53,8 @@ export interface CreatedDelegation {
   readonly delegation: Delegation;
   /** When the parent's second factor becomes too old for one of the targets. */
   readonly mfaUntilMs: number | undefined;
+  /** Describes the limits that a target may not enforce in full. */
+  readonly warnings: readonly string[];
 }
 
 /** Delegates from the login in `from`, and stores the result in `to`. Rejects with an EnrolmentError or a KeyFileError. */
@@ -66,17 +70,24 @@ export async function createDelegation(
   const shape = ENROLMENT_RESPONSE_SCHEMAS.granted.extend({
     mfaProof: z.string().optional(),
     mfaUntilMs: z.int().optional(),
+    warnings: z.array(z.string()).default([]),
   });
   const answer = await sendSignedRequest(parent, DELEGATIONS_PATH, text, shape, proxyFor, tryUntilSent);
   const identity = verifyIssuedCertificate(answer, csr, domain);
   const [certificate] = pemToDer(answer.certificate);
   if (identity.kind !== 'delegate' || certificate === undefined)
     throw new EnrolmentError('the registry issued a login that is not a delegated one', { stage: 'http' });
+  saveLogout(from, signLogout(parent));
   const signature = readLoginSignature(from);
   storeLoginSignature(to, signature && endorseDelegation(certificate, parent.material.key, { notAfterMs, signature }));
   storeMfaProof(to, answer.mfaProof);
   storeIssuedCertificate(to, enrol, answer, csr);
-  return { user: identity.user, delegation: identity.delegation, mfaUntilMs: answer.mfaUntilMs };
+  return {
+    user: identity.user,
+    delegation: identity.delegation,
+    mfaUntilMs: answer.mfaUntilMs,
+    warnings: answer.warnings,
+  };
 }
 
 /** Returns the user's delegated logins, after revoking the one with the ID `revoke`. */
@@ -91,7 +102,7 @@ export async function requestDelegations(
 }
 
 /** Returns undefined unless the directory holds a delegated login. */
-export function readDelegation(directory: string): Omit<CreatedDelegation, 'mfaUntilMs'> | undefined {
+export function readDelegation(directory: string): Pick<CreatedDelegation, 'user' | 'delegation'> | undefined {
   const { identity: path = '', domain = '' } = readIdentityMetadata(directory) ?? {};
   const identity = parseIdentity([`spiffe://${domain}/${path}`], domain);
   return identity.kind === 'delegate' ? identity : undefined;

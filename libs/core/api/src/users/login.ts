@@ -2,6 +2,7 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TLSSocket } from 'node:tls';
 import type * as z from 'zod';
+import { formatHostPort } from '@xylem/net';
 import {
   certificateFingerprint,
   createCsr,
@@ -23,19 +24,15 @@ import { connectVerified, fetchRoot, fetchSuccessor } from '../joining/enrolment
 import { EnrolmentError } from '../joining/enrolment-error.ts';
 import { ENROLMENT_RESPONSE_SCHEMAS, sendEnrolmentRequest } from '../joining/enrolment-exchange.ts';
 import type { LoginResponseBody, LoginMethods } from '../joining/enrolment-exchange.ts';
-import {
-  sendSignedRequest,
-  verifyIssuedCertificate,
-  tryEachAddress,
-  tryUntilSent,
-  storeIssuedCertificate,
-} from '../joining/enrolment.ts';
+import { verifyIssuedCertificate, tryEachAddress, tryUntilSent, storeIssuedCertificate } from '../joining/enrolment.ts';
 import type { HttpProxyResolver } from '../joining/enrolment.ts';
 import { SIGN_ON_FINISH_PATH, SIGN_ON_TIMEOUT_MS, signOnStartedSchema } from './sign-on.ts';
 import type { SignOnTransport } from './sign-on.ts';
 import { storeLoginSignature } from './login-signature.ts';
 import { MFA_PATH, mfaAnswerSchema, readMfaChallenge, storeMfaProof } from './mfa.ts';
 import type { MfaPrompt } from './mfa.ts';
+import { deleteSavedLogout, readSavedLogouts } from './saved-logouts.ts';
+import type { SignedLogout } from './saved-logouts.ts';
 
 /** Name of the access token file (mode 0600) in an identity directory. */
 export const ACCESS_TOKEN_FILE = 'access-token';
@@ -267,7 +264,7 @@ export type LogoutResult =
 /** Revokes the login at the root cluster, and deletes its keys from the directory even if that fails. */
 export async function logOut(directory: string, proxyFor: HttpProxyResolver = () => undefined): Promise<LogoutResult> {
   const stored = readLogin(directory);
-  const unconfirmed = stored === undefined ? undefined : await endLogin(stored, proxyFor);
+  const unconfirmed = stored === undefined ? undefined : await endLogins(directory, stored, proxyFor);
   rmSync(join(directory, ACCESS_TOKEN_FILE), { force: true });
   storeMfaProof(directory, undefined);
   storeLoginSignature(directory, undefined);
@@ -285,16 +282,42 @@ function readLogin(directory: string): StoredIdentity | undefined {
   }
 }
 
-async function endLogin(stored: StoredIdentity, proxyFor: HttpProxyResolver): Promise<LogoutResult | undefined> {
-  const { identity, notAfterMs } = stored.facts;
-  if (notAfterMs < Date.now()) return undefined;
-  try {
-    await sendSignedRequest(stored, LOGOUT_PATH, '', ENROLMENT_RESPONSE_SCHEMAS.done, proxyFor);
-    return undefined;
-  } catch (error) {
-    if (!(error instanceof EnrolmentError)) throw error;
-    return { kind: 'untold', identity, notAfterMs, detail: error.message };
+export function signLogout({ facts: { identity, notAfterMs }, material }: StoredIdentity): SignedLogout {
+  return { identity, notAfterMs, body: signRequest(LOGOUT_PATH, material, '') };
+}
+
+/** Ends the stored login, and the earlier ones in its directory that have delegated. Returns the first failure. */
+async function endLogins(
+  directory: string,
+  stored: StoredIdentity,
+  proxyFor: HttpProxyResolver,
+): Promise<LogoutResult | undefined> {
+  const {
+    facts: { domain, enrol },
+    material,
+  } = stored;
+  const addresses = enrol.map((address) => ({ ...address, via: proxyFor(formatHostPort(address)) }));
+  const earlier = readSavedLogouts(directory).filter(({ body }) => body.certificate !== material.cert);
+  let failure: LogoutResult | undefined;
+  for (const logout of [signLogout(stored), ...earlier].filter(({ notAfterMs }) => notAfterMs >= Date.now())) {
+    try {
+      await tryEachAddress(addresses, async (address) => {
+        const socket = await connectVerified(address, domain, material.ca);
+        return sendEnrolmentRequest(
+          socket,
+          LOGOUT_PATH,
+          `enrol.${domain}`,
+          logout.body,
+          ENROLMENT_RESPONSE_SCHEMAS.done,
+        );
+      });
+      deleteSavedLogout(directory, logout);
+    } catch (error) {
+      if (!(error instanceof EnrolmentError)) throw error;
+      failure ??= { kind: 'untold', identity: logout.identity, notAfterMs: logout.notAfterMs, detail: error.message };
+    }
   }
+  return failure;
 }
 
 /** Returns proof that this device has logged in before, or an empty object if it has not. */

@@ -18,6 +18,7 @@ const DEPLOYMENT_FILES = [
   'databases',
   'forwards.json',
   'kubernetes',
+  'logouts',
   'networks',
   'nodes',
   'paths.json',

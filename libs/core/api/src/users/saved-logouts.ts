@@ -1,0 +1,48 @@
+/**
+ * A new login replaces the key of the previous one, whose delegated logins stay valid. A login therefore signs its own
+ * logout before it delegates, and the next logout in its directory sends that too. The files grant no access.
+ */
+import { accessSync, constants, existsSync, readdirSync, rmSync } from 'node:fs';
+import { hash } from 'node:crypto';
+import { join } from 'node:path';
+import { parseJson } from '@xylem/base';
+import { makePrivateDirectory, writeKeyFile } from '@xylem/pki';
+import { readForeignFile } from '@xylem/platform';
+import * as z from 'zod';
+
+const DIRECTORY = 'logouts';
+
+const logoutSchema = z.object({
+  identity: z.string(),
+  notAfterMs: z.number(),
+  body: z.object({ certificate: z.string(), request: z.string(), signature: z.string() }),
+});
+export type SignedLogout = z.output<typeof logoutSchema>;
+
+function logoutFile(directory: string, { body }: SignedLogout): string {
+  return join(directory, DIRECTORY, `${hash('sha256', body.certificate)}.json`);
+}
+
+/** Also deletes the logouts of expired logins. Does nothing in a read-only directory, which may still delegate. */
+export function saveLogout(directory: string, logout: SignedLogout): void {
+  try {
+    accessSync(directory, constants.W_OK);
+  } catch {
+    return;
+  }
+  for (const saved of readSavedLogouts(directory))
+    if (saved.notAfterMs < Date.now()) deleteSavedLogout(directory, saved);
+  makePrivateDirectory(join(directory, DIRECTORY));
+  writeKeyFile(logoutFile(directory, logout), JSON.stringify(logout));
+}
+
+export function readSavedLogouts(directory: string): readonly SignedLogout[] {
+  const parent = join(directory, DIRECTORY);
+  return (existsSync(parent) ? readdirSync(parent) : []).flatMap(
+    (name) => logoutSchema.safeParse(parseJson(readForeignFile(join(parent, name)) ?? '')).data ?? [],
+  );
+}
+
+export function deleteSavedLogout(directory: string, logout: SignedLogout): void {
+  rmSync(logoutFile(directory, logout), { force: true });
+}
