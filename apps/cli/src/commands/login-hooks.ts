@@ -5,6 +5,7 @@ import { connectToBackground, sendControlRequest } from '@xylem/client/backgroun
 import {
   currentProfile,
   nameProfileInRemedies,
+  namesProfile,
   selectProfile,
   standardDirectory,
   selectLogin,
@@ -17,8 +18,11 @@ import { connectionFlags } from '@xylem/client/options/common';
 import { updateStandardDirectory } from '../login/standard-directory.ts';
 import { offerLogin } from './account/login-offer.ts';
 import { describeChangedDeployment } from './deployment-notice.ts';
+import { delegatedLoginError, findDelegatedLogin } from '@xylem/client/profiles/delegated-login';
 
 const RELOAD_TIMEOUT_MS = 5_000;
+/** The commands that store, serve or remove the user's own logins. */
+const PROFILE_COMMANDS = ['xylem login', 'xylem up', 'xylem down', 'profiles rm', 'profiles use'];
 
 /** Adds the hooks, and returns a function that names the command's profile in the remedies of a failure message. */
 export function addLoginHooks(
@@ -33,6 +37,7 @@ export function addLoginHooks(
   let running: Command | undefined;
   program.hook('preAction', async (_, command) => {
     running = command;
+    assertAllowedIfDelegated(command);
     await refreshCopy();
     program.setOptionValue('currentAtStart', unlessInvalid(currentProfile));
     const deployment = await describeChangedDeployment(command);
@@ -52,6 +57,14 @@ export function addLoginHooks(
       profile?.directory ?? unlessInvalid(() => running && selectLogin(connectionFlags(running)).identityDir);
     return directory === undefined ? message : nameProfileInRemedies(message, directory);
   };
+}
+
+function assertAllowedIfDelegated(command: Command): void {
+  const path = `${command.parent?.name()} ${command.name()}`;
+  // This logout would end the delegated login in place of the profile's, and report success.
+  const logsOutProfile = path === 'xylem logout' && namesProfile(connectionFlags(command));
+  const delegated = PROFILE_COMMANDS.includes(path) || logsOutProfile ? findDelegatedLogin() : undefined;
+  if (delegated !== undefined) throw delegatedLoginError(delegated, `run ${path}`);
 }
 
 /** Commands read the profile itself, so they work even if its copy cannot be updated. */

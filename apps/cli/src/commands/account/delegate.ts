@@ -1,7 +1,10 @@
 /** `xylem delegate`: narrow, short logins for scripts and other programs. */
+import { spawn } from 'node:child_process';
+import type { ChildProcess } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
-import { EnrolmentError, MAX_DELEGATED_TARGETS, createDelegation, requestDelegations } from '@xylem/api';
+import { EnrolmentError, MAX_DELEGATED_TARGETS, createDelegation, logOut, requestDelegations } from '@xylem/api';
 import type { DelegationCreation } from '@xylem/api';
 import { errorMessage, escapeUnprintable, formatTarget, isName, parseDuration } from '@xylem/base';
 import type { Delegation } from '@xylem/base';
@@ -26,6 +29,9 @@ import { formatColumns } from '@xylem/status';
 import type { Command } from 'commander';
 import { stringify } from 'yaml';
 import { findTemporaryDirectory } from '@xylem/client/host/temporary-directory';
+import { readControlEndpoint } from '@xylem/client/background/control';
+import { selfCommand } from '@xylem/client/host/self-command';
+import { DELEGATED_VARIABLE, holdsDelegatedLogin } from '@xylem/client/profiles/delegated-login';
 
 interface DelegateFlags extends JsonFlag {
   readonly role?: readonly string[];
@@ -34,6 +40,8 @@ interface DelegateFlags extends JsonFlag {
   readonly name?: string;
   readonly out?: string;
 }
+
+const WATCHDOG_COMMAND = 'delegate-watchdog';
 
 const EXAMPLES = `
 A program under your own account can also read your full login. Run one that you do not trust as another account or in a container.
@@ -60,6 +68,7 @@ export function addDelegateCommand(program: Command, terminal: Terminal): void {
     .helpCommand(false)
     .addHelpText('after', EXAMPLES)
     .action((words: readonly string[], _: unknown, self: Command) => delegate(words, self, terminal));
+  program.command(WATCHDOG_COMMAND, { hidden: true }).requiredOption('--identity-dir <directory>').action(runWatchdog);
   addClientCommand(command, 'ls', 'list your delegated logins')
     .option(...JSON_OPTION)
     .action(async ({ json }: JsonFlag, self: Command) => {
@@ -106,34 +115,62 @@ async function delegate(words: readonly string[], self: Command, terminal: Termi
   const directory = prepareDirectory(flags.out);
   const remove = (): void =>
     flags.out === undefined ? rmSync(directory, { recursive: true, force: true }) : undefined;
-  const { user, delegation, mfaUntilMs } = await createDelegation(config.identityDir, directory, wanted, proxyTo).catch(
-    (error: unknown) => {
-      remove();
-      return explain(error);
-    },
-  );
+  const { user, delegation, mfaUntilMs, warnings } = await createDelegation(
+    config.identityDir,
+    directory,
+    wanted,
+    proxyTo,
+  ).catch((error: unknown) => {
+    remove();
+    return explain(error);
+  });
   const { mode: transport } = loadTransportSettings(connectionFlags(self));
   writeFileSync(clientFile(directory), stringify({ root: config.root, domain: config.domain, transport }));
+  const watchdog = command.length > 0 ? startWatchdog(directory, terminal) : undefined;
   if (mfaUntilMs !== undefined)
     terminal.note(`xylem: your second factor lets it open connections only until ${formatTime(mfaUntilMs)}\n`);
+  for (const warning of warnings) terminal.note(`warning: ${escapeUnprintable(warning)}\n`);
   await warnOfUnlistedTargets(config, delegation, terminal);
   if (command.length === 0) {
     terminal.out(formatDelegation(user, delegation, flags.json, { directory }));
     return terminal.note(`use it with: XYLEM_IDENTITY_DIR=${shellCommand([directory])} xylem ls\n`);
   }
+  if (readControlEndpoint() !== undefined)
+    terminal.note('warning: the names, saved forwards and proxy of xylem up give every program your full access\n');
   try {
-    const others = { XYLEM_PROFILE: undefined, XYLEM_CONFIG: undefined, XYLEM_ADMIN_DIR: undefined };
     process.exitCode = await runInForeground(command, {
       ...serviceEnvironment(),
-      ...others,
+      XYLEM_PROFILE: undefined,
+      XYLEM_CONFIG: undefined,
+      XYLEM_ADMIN_DIR: undefined,
       XYLEM_IDENTITY_DIR: directory,
+      [DELEGATED_VARIABLE]: directory,
+      // Ansible names its shared connections by host and account, and would reuse those of the full login.
+      ANSIBLE_SSH_CONTROL_PATH_DIR: directory,
     });
   } finally {
-    remove();
     await request(config, delegation.id).catch((error: unknown) =>
       terminal.note(`xylem: the delegated login ${delegation.id} was not revoked: ${errorMessage(error)}\n`),
     );
+    remove();
+    watchdog?.kill();
   }
+}
+
+/** Starts a process that ends the login when its input closes, which happens even if this process is killed. */
+function startWatchdog(directory: string, terminal: Terminal): ChildProcess {
+  const [program = '', ...args] = [...selfCommand(), WATCHDOG_COMMAND, `--identity-dir=${directory}`];
+  return spawn(program, args, { detached: true, windowsHide: true, stdio: ['pipe', 'ignore', 'ignore'] }).on(
+    'error',
+    (error) => terminal.note(`warning: the delegated login stays valid if xylem is killed: ${errorMessage(error)}\n`),
+  );
+}
+
+async function runWatchdog({ identityDir }: { readonly identityDir: string }): Promise<void> {
+  await once(process.stdin.resume(), 'end');
+  if (!holdsDelegatedLogin(identityDir)) return;
+  await logOut(identityDir, proxyTo);
+  rmSync(identityDir, { recursive: true, force: true });
 }
 
 /** A wildcard rule allows a mistyped name too. */

@@ -19,6 +19,7 @@ import {
 import type { ConnectionFlags } from '../profiles/config.ts';
 import { PACKAGED_ADMIN_DIRECTORY, PACKAGED_REGISTRY_CONFIG } from './packaged-paths.ts';
 import { identityFiles, openIdentity, proxyTo, rootProxies } from '../cluster/root-proxy-client.ts';
+import { assertMayOpen, findDelegatedLogin } from '../profiles/delegated-login.ts';
 
 /** Options shared by all commands that administer a registry. */
 export interface AdminFlags extends ConnectionFlags {
@@ -118,6 +119,7 @@ export function readServiceSetting(file: string, path: readonly string[]): strin
 
 /** Returns XYLEM_ADMIN_DIR, or else this machine's only admin directory. Throws a CommandError if there are several. */
 export function defaultAdminDirectory(): string | undefined {
+  if (findDelegatedLogin() !== undefined) return undefined;
   const configured = adminEnvironment().adminDir;
   if (configured !== undefined) return configured;
   // A registry that runs as its own system user keeps its data below SYSTEM_STATE, not in that user's home.
@@ -141,6 +143,7 @@ function localAdminDirectories(state: string): readonly string[] {
 }
 
 function openAdmin(directory: string): FileTlsSource {
+  assertMayOpen(directory);
   try {
     return fileTlsSource(identityFiles(directory));
   } catch (error) {

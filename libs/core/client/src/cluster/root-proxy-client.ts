@@ -19,6 +19,7 @@ import type { CachedNames } from './name-cache.ts';
 import { commandFor } from '../profiles/profiles.ts';
 import { withProgress } from '../terminal/progress.ts';
 import { fromGrpcError } from './status-error.ts';
+import { assertMayOpen } from '../profiles/delegated-login.ts';
 
 /** gRPC status codes. UNIMPLEMENTED usually means that the address belongs to a different service. */
 const PERMISSION_DENIED = 7;
@@ -55,6 +56,7 @@ export function openIdentity(config: ClientConfig): FileTlsSource {
 
 function readLogin(config: ClientConfig): FileTlsSource {
   const directory = config.identityDir;
+  assertMayOpen(directory);
   // Each reload looks the directory up again.
   const files: TlsFiles = {
     get ca() {

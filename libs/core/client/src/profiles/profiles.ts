@@ -9,13 +9,19 @@
 import { existsSync, readdirSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { foldCase, isName } from '@xylem/base';
-import { expandHome, writeCertificateFile, readIdentityMetadata } from '@xylem/pki';
+import { expandHome, writeCertificateFile } from '@xylem/pki';
 import { userConfigDirectory } from '@xylem/platform';
 import { variable } from '../terminal/config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { shellCommand } from '../terminal/quoting.ts';
 import { readInputFile } from '../terminal/text-file.ts';
 import { clientFile, isSamePath, peekSettings } from './client-file.ts';
+import {
+  delegatedLoginError,
+  findDelegatedLogin,
+  holdsDelegatedLogin,
+  shareRootCertificate,
+} from './delegated-login.ts';
 
 export const DEFAULT_PROFILE = 'default';
 /** `xylem-NAME` must fit in a DNS label. */
@@ -169,8 +175,22 @@ export function selectProfile(flags: ProfileFlags): Profile | undefined {
   return selectLogin(flags).profile;
 }
 
-/** Applies the precedence in docs/reference/client.md. Throws a CommandError if flags or variables conflict. */
+/**
+ * Selects the login that a command opens. With a delegated login in the environment, the result is always that login:
+ * it stands in for the profiles and saved command lines of its deployment. Throws a CommandError if flags or variables
+ * conflict, or ask for a login that the delegated one cannot stand in for.
+ */
 export function selectLogin(flags: ProfileFlags): LoginSelection {
+  const [requested, delegated] = [findRequestedLogin(flags), findDelegatedLogin()];
+  if (delegated === undefined || isSamePath(requested.identityDir, delegated.directory)) return requested;
+  const mayStandIn = requested.named !== 'directory' || flags.isSaved === true;
+  if (mayStandIn && shareRootCertificate(requested.identityDir, delegated.directory))
+    return findRequestedLogin({ identityDir: delegated.directory });
+  throw delegatedLoginError(delegated, `use the login in ${requested.identityDir}`);
+}
+
+/** Applies the precedence in docs/reference/client.md. Use it to find a login's other files, never its credentials. */
+export function findRequestedLogin(flags: ProfileFlags): LoginSelection {
   const hasPathFlag = (flags.config ?? flags.identityDir) !== undefined;
   if (flags.profile !== undefined) {
     if (!hasPathFlag) return selectionOf(profileNamed(flags.profile, '--profile'), 'profile', undefined);
@@ -281,9 +301,7 @@ export function nameProfileInRemedies(message: string, directory: string): strin
   // The holder of a delegated login must not be led to store a full one in its place.
   if (profileAt(directory) === undefined)
     return message.replace('log in again: xylem login', (remedy) =>
-      readIdentityMetadata(directory)?.identity.startsWith('delegate/') === true
-        ? 'its user can create another with xylem delegate'
-        : remedy,
+      holdsDelegatedLogin(directory) ? 'its user can create another with xylem delegate' : remedy,
     );
   return message.replaceAll(SUGGESTED_COMMAND, (_, subcommand: string) => commandFor(directory, subcommand));
 }

@@ -1,7 +1,7 @@
 /** How kubectl contexts are divided among profiles. */
 import { readForeignFile } from '@xylem/platform';
 import * as z from 'zod';
-import { DEFAULT_PROFILE, selectProfile } from '@xylem/client/profiles/profiles';
+import { DEFAULT_PROFILE, findRequestedLogin } from '@xylem/client/profiles/profiles';
 import type { Profile } from '@xylem/client/profiles/profiles';
 import { YamlText } from '@xylem/client/yaml/yaml-text';
 import { CREDENTIAL_COMMAND } from './kubeconfig-file.ts';
@@ -32,7 +32,7 @@ export function findContextProfile(file: string, context: string): Profile | und
       args.find((word) => word.startsWith(flag))?.slice(flag.length),
     );
     const flags = { ...(profile && { profile }), ...(config && { config }), ...(identityDir && { identityDir }) };
-    return selectProfile({ ...flags, isSaved: true });
+    return findRequestedLogin({ ...flags, isSaved: true }).profile;
   } catch {
     // An invalid file is reported when it is edited.
     return undefined;

@@ -6,10 +6,12 @@ import { KUBERNETES_NODE, KUBERNETES_PORT } from '@xylem/policy';
 import type { Command } from 'commander';
 import { flagArguments, kubeconfigFiles, loadClientConfig, portableFlagArguments } from '@xylem/client/profiles/config';
 import type { ClientConfig } from '@xylem/client/profiles/config';
+import { assertMayOpen } from '@xylem/client/profiles/delegated-login';
 import { formatSuggestion } from '@xylem/client/cluster/name-cache';
 import {
   DEFAULT_PROFILE,
   findCopiedProfile,
+  findRequestedLogin,
   hasAddress,
   profileExists,
   selectLogin,
@@ -180,6 +182,11 @@ function removeContext(site: string, flags: KubeconfigFlags, self: Command): str
 /** Makes sure that the helper is running, and returns the ExecCredential with which kubectl authenticates to it. */
 async function issueCredential(site: string, self: Command): Promise<string> {
   const flags = savedConnectionFlags(self);
+  // The context holds the address of its own login's helper, so a delegated login cannot stand in.
+  assertMayOpen(
+    findRequestedLogin(flags).identityDir,
+    `set KUBECONFIG to a new file, and run: xylem kubeconfig ${site}`,
+  );
   const config = loadClientConfig(flags);
   openIdentity(config).close();
   const endpoint = requireHelperEndpoint(config, site);

@@ -8,8 +8,15 @@ import type { Target } from '@xylem/base';
 import type { Command } from 'commander';
 import { promptInBackground } from '@xylem/client/background/control';
 import { flagArguments, loadClientConfig, loadProfileConfig } from '@xylem/client/profiles/config';
-import type { ClientConfig } from '@xylem/client/profiles/config';
-import { listProfiles, nameProfileInRemedies, profileAt, profileExists } from '@xylem/client/profiles/profiles';
+import type { ClientConfig, ConnectionFlags } from '@xylem/client/profiles/config';
+import { findDelegatedLogin } from '@xylem/client/profiles/delegated-login';
+import {
+  findRequestedLogin,
+  listProfiles,
+  nameProfileInRemedies,
+  profileAt,
+  profileExists,
+} from '@xylem/client/profiles/profiles';
 import type { Profile } from '@xylem/client/profiles/profiles';
 import { LoginRequiredError, openIdentity, proxyTo } from '@xylem/client/cluster/root-proxy-client';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
@@ -127,20 +134,36 @@ interface Route {
 }
 
 /** @param printed The login of a printed configuration, which serves no other profile. */
-async function findRoute(request: Request, printed: SshSetup | undefined): Promise<Route | undefined> {
+async function findRoute(request: Request, printed: ConnectionFlags | undefined): Promise<Route | undefined> {
   const full = splitFullName(request.host);
   const parsed = parseTarget(full?.name ?? request.host);
   if (!parsed.ok) return undefined;
   const name = formatTarget(parsed.target);
   if (printed !== undefined) {
-    const isKnown = full !== undefined || isCachedHost(printed.config.identityDir, parsed.target);
-    return isKnown || !(await isOtherHost(request)) ? { setup: printed, name } : undefined;
+    const isKnown = full !== undefined || isCachedHost(findRequestedLogin(printed).identityDir, parsed.target);
+    return isKnown || !(await isOtherHost(request)) ? { setup: loadSetup(printed), name } : undefined;
   }
+  const delegated = findDelegatedLogin();
+  if (delegated !== undefined && full === undefined)
+    return findDelegatedRoute(request, parsed.target, delegated.directory);
   const profile = full?.profile ?? (await findProfile(request, parsed.target));
   if (profile === undefined) return undefined;
   useTransportOf(profile);
   const xylem = withConfigHome([...selfCommand(), `--profile=${profile.name}`]);
   return { setup: { config: loadProfileConfig(profile), xylem }, name };
+}
+
+/** Routes a short name without binding or excluding it, because a delegated login sees only some of the user's nodes. */
+async function findDelegatedRoute(request: Request, target: Target, directory: string): Promise<Route | undefined> {
+  const name = formatTarget(target);
+  const bound = findBoundProfile(name);
+  const isKnown = bound !== undefined || findCachedProfiles(target).length > 0 || isCachedHost(directory, target);
+  if (isKnown ? isAlias(request) : hasProxy(request.settings) || (await isOtherHost(request))) return undefined;
+  return { setup: loadSetup(bound === undefined ? { identityDir: directory } : { profile: bound.name }), name };
+}
+
+function loadSetup(flags: ConnectionFlags): SshSetup {
+  return { config: loadClientConfig(flags), xylem: withConfigHome([...selfCommand(), ...flagArguments(flags)]) };
 }
 
 /** Waits for an expired login if `xylem up` can ask for it. The ProxyCommand would be too late for a certificate. */
@@ -252,10 +275,10 @@ function createOffer(
 /** Writes the settings for a connection. Returns undefined if the host is not Xylem's. */
 async function prepare(
   request: Request,
-  printed: SshSetup | undefined,
+  printed: ConnectionFlags | undefined,
 ): Promise<{ readonly offer: Offer | undefined } | undefined> {
   const { host, note } = request;
-  const directory = hostFilesDirectory(printed?.config);
+  const directory = hostFilesDirectory(printed && findRequestedLogin(printed));
   const defaultPort = request.specific('port') ?? SSH_PORT;
   // ssh reports port 22 both for `-p 22` and if the user's Port line is yet to come.
   const likelyPort = request.port === SSH_PORT ? defaultPort : request.port;
@@ -289,11 +312,7 @@ export function addSshPrepareCommand(program: Command, terminal: Terminal, hooks
       const request = isGeneratedConfigOff() ? undefined : readRequest(text, note);
       if (request === undefined) throw new CommandError(STATUS.failed, '');
       const flags = savedConnectionFlags(self);
-      const printed =
-        installed === true
-          ? undefined
-          : { config: loadClientConfig(flags), xylem: withConfigHome([...selfCommand(), ...flagArguments(flags)]) };
-      const prepared = await prepare(request, printed);
+      const prepared = await prepare(request, installed === true ? undefined : flags);
       if (prepared?.offer !== undefined && (await awaitHandover(prepared.offer))) {
         const { profile, target, login, socket } = prepared.offer;
         // From here on, this process does what its ProxyCommand would.

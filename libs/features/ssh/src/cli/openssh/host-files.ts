@@ -2,12 +2,15 @@
 import { hash } from 'node:crypto';
 import { readdirSync, rmSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { foldHostName } from '@xylem/base';
 import { makePrivateDirectory, writeKeyFile } from '@xylem/pki';
 import type { ClientConfig } from '@xylem/client/profiles/config';
 import { permanentDirectory, profileAt } from '@xylem/client/profiles/profiles';
 import { sshMatchCommand } from '@xylem/client/terminal/quoting';
 import { sshInstallationPath } from './installation.ts';
 import type { SshOption } from './options.ts';
+import { findDelegatedLogin } from '@xylem/client/profiles/delegated-login';
+import { variable } from '@xylem/client/terminal/config';
 
 const IS_WINDOWS = process.platform === 'win32';
 /** ssh parses every file for every connection, and needs each only just after it was written. */
@@ -20,7 +23,7 @@ export const REFUSAL: readonly SshOption[] = [
 ];
 
 /** @param config The login of a printed configuration, or undefined for the installed one. */
-export function hostFilesDirectory(config: ClientConfig | undefined): string {
+export function hostFilesDirectory(config: Pick<ClientConfig, 'identityDir'> | undefined): string {
   if (config === undefined) return sshInstallationPath('hosts');
   const profile = profileAt(config.identityDir);
   return resolve(profile === undefined ? config.identityDir : permanentDirectory(profile), 'ssh', 'hosts');
@@ -48,7 +51,15 @@ export function writeDefaultPort(directory: string, host: string, port: string):
 /** Sets options for one port of a valid host name. ssh has no criterion for the port, so a shell compares it. */
 export function writeHostOptions(directory: string, host: string, port: string, options: readonly SshOption[]): void {
   const isPort = IS_WINDOWS ? `if %p==${port} (exit 0) else exit 1` : `test %p = ${port}`;
-  write(directory, host, `port-${port}`, ` exec "${isPort}"`, options);
+  // ssh shares no connections on Windows, so there the ProxyCommand alone selects the login.
+  const delegated = IS_WINDOWS ? undefined : findDelegatedLogin();
+  if (delegated === undefined) return write(directory, host, `port-${port}`, ` exec "${isPort}"`, options);
+  // The user's own ssh may read the directory at the same moment. This file sorts before the user's, and applies only
+  // in this environment. Its HostName keeps later files, and the %h and %C of a ControlPath, from matching the user's.
+  const name = `delegate-${hash('sha256', delegated.directory).slice(0, 12)}`;
+  const isDelegate = `printenv ${delegated.source} | grep -qxFe ${sshMatchCommand([variable(delegated.source) ?? ''])}`;
+  const hostName: SshOption = ['HostName', `${foldHostName(host)}.${name}.invalid`];
+  write(directory, host, `${name}-${port}`, ` exec "${isPort} && ${isDelegate}"`, [hostName, ...options]);
 }
 
 export function removeOldHostFiles(directory: string): void {

@@ -8,7 +8,7 @@ import { readForeignFile } from '@xylem/platform';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { loadProfileConfig } from '@xylem/client/profiles/config';
 import { cacheNames, listNetworkPorts, readCachedNames } from '@xylem/client/cluster/name-cache';
-import { listProfiles, profileNamed, selectLogin } from '@xylem/client/profiles/profiles';
+import { findRequestedLogin, listProfiles, profileNamed } from '@xylem/client/profiles/profiles';
 import type { Profile } from '@xylem/client/profiles/profiles';
 import { fetchNodes, formatNodeName, selectRequestable } from '@xylem/client/cluster/requestable-nodes';
 import { useTransportOf } from '@xylem/client/profiles/full-names';
@@ -24,7 +24,7 @@ export function isCachedHost(identityDir: string, target: Target): boolean {
 }
 
 export function findCachedProfiles(target: Target): readonly Profile[] {
-  return listProfiles().filter(({ name }) => isCachedHost(selectLogin({ profile: name }).identityDir, target));
+  return listProfiles().filter(({ name }) => isCachedHost(findRequestedLogin({ profile: name }).identityDir, target));
 }
 
 /** Updates the cached names of the deployments that answer in time, and returns their requestable nodes by profile. */
