@@ -2,16 +2,17 @@
 import { randomInt } from 'node:crypto';
 import { DELEGATIONS_PATH, delegationRequestSchema } from '@xylem/api';
 import type { DelegationCreation } from '@xylem/api';
-import { escapeUnprintable, formatTarget, parseJson } from '@xylem/base';
-import type { DelegatedTarget, Delegation } from '@xylem/base';
+import { escapeUnprintable, formatTarget, isUdp, normalizeUserName, parseJson } from '@xylem/base';
+import type { DelegatedTarget, Delegation, Target } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
-import { enrolmentOperation } from '@xylem/operations/operation';
+import { enrolmentOperation, operation } from '@xylem/operations/operation';
 import { authenticateSignature } from '@xylem/operations/proofs';
 import type { SignedLogin } from '@xylem/operations/proofs';
 import { parseBody, parseRequestJson, signedBody } from '@xylem/operations/request-body';
 import {
   AUTHORITY_PREFIX,
   CsrError,
+  REVOCATIONS_PREFIX,
   delegationRevocationName,
   delegationSchema,
   encodeDelegation,
@@ -19,22 +20,27 @@ import {
   putRevocation,
   rootRevocationName,
 } from '@xylem/pki';
-import { describeDelegatedTarget, findMfaDenial } from '@xylem/policy';
+import { describeDelegatedTarget, findMfaDenial, isClusterTarget } from '@xylem/policy';
+import { AdminService, selectPage } from '@xylem/wire/admin';
+import type { admin } from '@xylem/wire/admin';
 import * as z from 'zod';
-import type { EnrolmentContext, Operation } from '../api/services.ts';
+import type { CallContext, EnrolmentContext, Operation, RegistryServices } from '../api/services.ts';
 import { buildEnrolmentResponse } from '../ca/enrolment-response.ts';
 import { formatIdentityPath } from '../ca/enrolments.ts';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
 import { Collection, jsonDecoder } from '../store/collection.ts';
 import { runAudited } from '../store/audited-change.ts';
-import { findReportedPorts } from '../policy/listed-nodes.ts';
+import { findIsCluster, findReportedPorts } from '../policy/listed-nodes.ts';
 
 /** A list of the largest ones fits in one response. */
 const MAX_DELEGATIONS_PER_USER = 40;
+/** Includes those that have ended early, because every root proxy holds their revocations until they expire. */
+const MAX_UNEXPIRED_DELEGATIONS_PER_USER = 1_000;
 /** The certificate is part of every signed request, which may have 8 KiB. */
 const MAX_SCOPE_CHARACTERS = 2_000;
 
 const SSH_PORT = 22;
+const PREFIX = `${AUTHORITY_PREFIX}delegations/`;
 
 const recordSchema = z.object({ parentAtMs: z.int(), delegation: delegationSchema });
 interface DelegationRecord {
@@ -43,7 +49,7 @@ interface DelegationRecord {
   readonly delegation: Delegation;
 }
 
-export const DELEGATIONS: Operation = enrolmentOperation(
+const OWN_DELEGATIONS: Operation = enrolmentOperation(
   { path: DELEGATIONS_PATH, body: signedBody(z.string().max(6_000)) },
   {
     caller: 'user',
@@ -53,20 +59,10 @@ export const DELEGATIONS: Operation = enrolmentOperation(
     mayRemoveAccess: ({ request }) => delegationRequestSchema.safeParse(parseJson(request)).data?.revoke !== undefined,
     handle: async ({ request }, context, login) => {
       const { create, revoke } = parseBody(delegationRequestSchema, parseRequestJson(request));
-      const stored = await openRecords(context).list(`${login.user}/`);
-      const valid = stored.filter(
-        ({ parentAtMs, delegation }) =>
-          delegation.untilMs > Date.now() &&
-          context.callers.refusal(`user/${login.user}`, parentAtMs) === undefined &&
-          context.callers.refusal(delegationRevocationName(login.user, delegation.id), 0) === undefined,
-      );
-      if (create !== undefined && valid.length >= MAX_DELEGATIONS_PER_USER)
-        throw new RegistryRequestError(
-          'invalid',
-          `you have ${valid.length} delegated logins`,
-          'revoke one: xylem delegate rm',
-        );
       if (create !== undefined) return issue(create, login, context);
+      const valid = (await openRecords(context).list(`${login.user}/`)).filter((each) =>
+        isValid(login.user, each, context),
+      );
       const revoked = valid.find(({ delegation }) => delegation.id === revoke);
       if (revoked !== undefined) await revokeDelegation(login.user, revoked, context);
       return { delegations: valid.flatMap((each) => (each === revoked ? [] : each.delegation)) };
@@ -74,10 +70,84 @@ export const DELEGATIONS: Operation = enrolmentOperation(
   },
 );
 
+export const DELEGATION_OPERATIONS: readonly Operation[] = [
+  OWN_DELEGATIONS,
+  operation(AdminService.listDelegations, {
+    route: 'GET /v1/delegated-logins',
+    caller: 'auditor',
+    viaRootProxy: 'any-login',
+    handle: async (request, context) => {
+      const under = request.user === '' ? '' : `${readUserName(request.user)}/`;
+      const valid = (await context.store.list(PREFIX + under, jsonDecoder(recordSchema))).flatMap(({ key, record }) => {
+        const user = key.slice(PREFIX.length, key.lastIndexOf('/'));
+        return record !== undefined && isValid(user, record, context) ? toWire(user, record.delegation) : [];
+      });
+      const { records, nextPageToken } = selectPage(valid, ({ user, id }) => `${user}/${id}`, request);
+      return { delegations: records, nextPageToken };
+    },
+  }),
+  operation(AdminService.revokeDelegation, {
+    route: 'DELETE /v1/delegated-logins/{user}/{id}',
+    caller: 'admin',
+    viaRootProxy: 'recent-login',
+    mayRemoveAccess: true,
+    foundIf: 'revoked',
+    handle: async (request, context) => {
+      const user = readUserName(request.user);
+      const { record } = await openRecords(context).read(`${user}/${request.id}`);
+      if (record !== undefined) await revokeDelegation(user, record, context, context.actor);
+      return { revoked: record !== undefined };
+    },
+  }),
+];
+
+function readUserName(text: string): string {
+  const name = normalizeUserName(text);
+  if (name !== undefined) return name;
+  throw new RegistryRequestError('invalid', `invalid user name "${escapeUnprintable(text)}"`, 'see: xylem users ls');
+}
+
+function toWire(user: string, { id, name, untilMs, scope }: Delegation): admin.Delegation {
+  const targets = scope.map(({ privileges, databases = [], ...target }) => ({
+    target: formatTarget(target),
+    privileges: [...privileges],
+    databases: [...databases],
+  }));
+  return { user, id, name, expiresAtMs: BigInt(untilMs), targets };
+}
+
+function isValid(user: string, { parentAtMs, delegation }: DelegationRecord, { callers }: RegistryServices): boolean {
+  return (
+    delegation.untilMs > Date.now() &&
+    callers.finalRefusal(`user/${user}`, parentAtMs) === undefined &&
+    callers.finalRefusal(delegationRevocationName(user, delegation.id), 0) === undefined
+  );
+}
+
+/** Throws unless the user's delegated logins, not counting the one with this ID, leave room for another. */
+async function assertRoomFor(user: string, id: string, context: RegistryServices): Promise<void> {
+  const others = (await openRecords(context).list(`${user}/`)).filter(({ delegation }) => delegation.id !== id);
+  const valid = others.filter((each) => isValid(user, each, context)).length;
+  if (valid >= MAX_DELEGATIONS_PER_USER)
+    throw new RegistryRequestError('invalid', `you have ${valid} delegated logins`, 'revoke one: xylem delegate rm');
+  const revocations = context.store.mirror.under(REVOCATIONS_PREFIX).filter((text) => {
+    const [, name, revokedId = ''] = /"identity":"(login\/(\d{12})-[^"]*)"/.exec(text) ?? [];
+    return name === delegationRevocationName(user, revokedId);
+  });
+  const unexpired = others.length + revocations.length;
+  if (unexpired >= MAX_UNEXPIRED_DELEGATIONS_PER_USER)
+    throw new RegistryRequestError(
+      'invalid',
+      `you have ${unexpired} delegated logins that have not expired, including revoked ones`,
+      'wait until some expire, and then use a shorter --for',
+    );
+}
+
 export async function revokeDelegation(
   user: string,
   { parentAtMs, delegation }: DelegationRecord,
-  context: EnrolmentContext,
+  context: EnrolmentContext | CallContext,
+  actor = `user/${user}`,
 ): Promise<void> {
   const { store, audit, address } = context;
   const { id, name, untilMs } = delegation;
@@ -86,22 +156,22 @@ export async function revokeDelegation(
     beforeMs: parentAtMs + 1,
     reason: `the delegated login ${name} has ended`,
   };
-  if (context.callers.refusal(revocation.identity, 0) !== undefined) return;
+  if (untilMs < Date.now() || context.callers.refusal(revocation.identity, 0) !== undefined) return;
   const steps = [
-    putRevocation(revocation, Date.now(), Math.max(untilMs, Date.now())),
+    putRevocation(revocation, Date.now(), untilMs),
     { type: 'delete', key: openRecords(context).key(`${user}/${id}`) } as const,
   ];
   const details = { address, issuedAtMs: parentAtMs, notAfterMs: untilMs, delegate: name, delegation: id };
-  const entry = { kind: 'user.logout', actor: `user/${user}`, subject: `user/${user}`, details } as const;
+  const entry = { kind: 'user.logout', actor, subject: `user/${user}`, details } as const;
   await runAudited(audit, entry, () => store.commit({ compares: [], steps }));
 }
 
-function openRecords({ store }: EnrolmentContext): Collection<DelegationRecord> {
-  return new Collection<DelegationRecord>(store, `${AUTHORITY_PREFIX}delegations/`, jsonDecoder(recordSchema));
+function openRecords({ store }: RegistryServices): Collection<DelegationRecord> {
+  return new Collection<DelegationRecord>(store, PREFIX, jsonDecoder(recordSchema));
 }
 
 async function issue(wanted: DelegationCreation, parent: SignedLogin, context: EnrolmentContext): Promise<object> {
-  const { caService, audit, domain, address, logins } = context;
+  const { caService, domain, logins } = context;
   const { user, issuedAtMs } = parent;
   if (user.startsWith(ADMIN_PREFIX))
     throw new RegistryRequestError('denied', 'the local administrator cannot delegate', 'run: xylem login');
@@ -123,6 +193,7 @@ async function issue(wanted: DelegationCreation, parent: SignedLogin, context: E
       'the scope is too large for one certificate',
       'name fewer nodes, accounts or roles',
     );
+  await assertRoomFor(user, delegation.id, context);
   const mfaAtMs = await readMfaTime(wanted.mfaProof, parent, context);
   const mfaUntilMs = Math.min(
     ...delegation.scope.map((target) => checkTarget({ ...target, user }, delegation, mfaAtMs, context)),
@@ -137,19 +208,8 @@ async function issue(wanted: DelegationCreation, parent: SignedLogin, context: E
   // Otherwise distrusting the parent's root would leave the delegated login valid.
   if (parent.root !== rootRevocationName(certificate.root))
     throw new RegistryRequestError('denied', 'your login is from before the CA was rotated', 'run: xylem login');
-  const { id, name, untilMs, scope } = delegation;
-  const details = {
-    address,
-    name,
-    delegation: id,
-    scope: scope.map(describeDelegatedTarget).join('; '),
-    notAfterMs: untilMs,
-  };
-  await runAudited(audit, { kind: 'user.delegated', actor: `user/${user}`, subject: name, details }, () =>
-    openRecords(context)
-      .put(`${user}/${id}`, { parentAtMs: issuedAtMs, delegation }, Math.max(1_000, untilMs - Date.now()))
-      .then(() => true),
-  );
+  const { untilMs, scope } = delegation;
+  await storeDelegation(user, { parentAtMs: issuedAtMs, delegation }, context);
   const enrolled = {
     identity: formatIdentityPath(identity, domain),
     generation: 1,
@@ -160,15 +220,39 @@ async function issue(wanted: DelegationCreation, parent: SignedLogin, context: E
     ...buildEnrolmentResponse(enrolled, domain),
     ...(mfaAtMs > 0 && { mfaProof: logins.mfa.prove(user, issuedAtMs, certificate.keyFingerprint, mfaAtMs) }),
     ...(mfaUntilMs < untilMs && { mfaUntilMs }),
+    warnings: scope.flatMap((target, at) => (wanted.scope[at]?.privileges ? warnOfLimit(target, context) : [])),
   };
+}
+
+async function storeDelegation(user: string, record: DelegationRecord, context: EnrolmentContext): Promise<void> {
+  const { audit, address } = context;
+  const { id, name, untilMs, scope } = record.delegation;
+  const details = {
+    address,
+    name,
+    delegation: id,
+    scope: scope.map(describeDelegatedTarget).join('; '),
+    notAfterMs: untilMs,
+  };
+  await runAudited(audit, { kind: 'user.delegated', actor: `user/${user}`, subject: name, details }, async () => {
+    const records = openRecords(context);
+    await records.put(`${user}/${id}`, record, Math.max(1_000, untilMs - Date.now()));
+    // Concurrent requests have all passed the first check.
+    await assertRoomFor(user, id, context).catch(async (error: unknown) => {
+      await records.delete(`${user}/${id}`);
+      throw error;
+    });
+    return true;
+  });
 }
 
 /** Spells out the port and the privileges, so that accounts and roles which the user gains later do not pass to the delegate. */
 function resolveTarget(
   user: string,
   wanted: DelegationCreation['scope'][number],
-  { access, store }: EnrolmentContext,
+  context: EnrolmentContext,
 ): DelegatedTarget {
+  const { access, store } = context;
   const policy = access.activePolicy;
   const { leaf, node, databases } = wanted;
   const [only, ...others] = new Set(findReportedPorts(store.mirror, wanted)?.ports);
@@ -188,7 +272,32 @@ function resolveTarget(
   }
   if (databases !== undefined && !policy.isDatabase(wanted))
     throw new RegistryRequestError('invalid', `${name} is not a database`, 'leave out --database');
+  if (wanted.privileges !== undefined && findEnforcer({ leaf, node, port }, context) === 'nothing')
+    throw new RegistryRequestError(
+      'invalid',
+      `cannot limit ${name} to an account or role, because its agent reports no SSH server, database or Kubernetes cluster there`,
+      'leave out the account or role to delegate the whole port; for an SSH server, connect once with xylem ssh and try again in a minute',
+    );
   return { leaf, node, port, privileges: wanted.privileges ?? grant.privileges, ...(databases && { databases }) };
+}
+
+/** Returns what applies a limit to accounts or roles on a target. */
+function findEnforcer(
+  target: Target,
+  { access, store: { mirror } }: RegistryServices,
+): 'agent' | 'kubernetes' | 'nothing' | 'unknown' {
+  const { port } = target;
+  const { ports = [], sshPorts = [] } = findReportedPorts(mirror, target) ?? {};
+  if (port === SSH_PORT || sshPorts.includes(port) || access.activePolicy.isDatabase(target)) return 'agent';
+  if (isClusterTarget({ ...target, isCluster: findIsCluster(mirror, target) })) return 'kubernetes';
+  // Agents report the SSH servers only of listed nodes with several ports.
+  return isUdp(port) || new Set(ports).size > 1 ? 'nothing' : 'unknown';
+}
+
+function warnOfLimit(target: Target, context: RegistryServices): readonly string[] {
+  const [enforcer, name] = [findEnforcer(target, context), formatTarget(target)];
+  if (enforcer === 'kubernetes') return [`on ${name}, the role bindings for your own user name also apply`];
+  return enforcer === 'unknown' ? [`the account limits nothing unless ${name} is an SSH server`] : [];
 }
 
 /** Throws unless the delegated login could connect now. Returns when its second factor becomes too old for that. */

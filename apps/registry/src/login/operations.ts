@@ -28,7 +28,7 @@ import * as z from 'zod';
 import type { EnrolmentContext, Operation } from '../api/services.ts';
 import { completeLogin } from './complete-login.ts';
 import type { LoginService } from './logins.ts';
-import { DELEGATIONS, revokeDelegation } from './delegation-operations.ts';
+import { DELEGATION_OPERATIONS, revokeDelegation } from './delegation-operations.ts';
 
 /** Chosen so that the token and a certificate request fit within the body size limit. */
 const MAX_ID_TOKEN = 60_000;
@@ -139,7 +139,7 @@ export const LOGIN_OPERATIONS: readonly Operation[] = [
       },
     },
   ),
-  DELEGATIONS,
+  ...DELEGATION_OPERATIONS,
   // A login that is no longer valid may log out too.
   enrolmentOperation(
     { path: LOGOUT_PATH, body: logoutBody },

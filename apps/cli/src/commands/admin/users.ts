@@ -19,6 +19,7 @@ import { LAST_ADMIN_YES_HELP, confirmUserChange } from './last-admin.ts';
 import { fetchAccessState, previewAccess, warnIfManaged } from './preview.ts';
 import { addScimCommand } from './scim.ts';
 import { formatAccountLockNotice } from './unix-accounts.ts';
+import { addDelegationsCommand } from './delegations.ts';
 
 export interface AddUserOptions {
   readonly name: string;
@@ -233,6 +234,7 @@ export function addUsersCommand(program: Command, terminal: Terminal): void {
   addUsersAddCommand(users, terminal);
   addUsersSetCommand(users, terminal);
   addUserLifecycleCommands(users, terminal);
+  addDelegationsCommand(users, terminal);
 }
 
 function addUsersAddCommand(users: Command, terminal: Terminal): void {

@@ -9,6 +9,7 @@ import {
   sendAccountRequest,
   sendPublishRequest,
   createDelegation,
+  readDelegation,
 } from '@xylem/api';
 import { eventually } from '@xylem/testkit/eventually';
 import { AdminService, WorkloadService, admin, workload } from '@xylem/wire/admin';
@@ -198,7 +199,6 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
     session.downloadPath = downloadOffer.parse(JSON.parse(text)).downloads.path;
     return session.hasPresentedFactor ? WITH_FACTOR : WITHOUT_FACTOR;
   },
-  /** Logs out with a copy of the keys, so that the originals can be tried afterwards. */
   delegate({ people, nodes }, { login, to, target, only }) {
     const parsed = parseTarget(nodes.locate(target).text);
     if (!parsed.ok) throw new Error(`cannot parse the address of ${target}`);
@@ -208,6 +208,11 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
       createDelegation(people.session(login).directory, directory, wanted, () => undefined),
     );
   },
+  revokeDelegation({ people, registry }, { login }) {
+    const id = readDelegation(people.session(login).directory)?.delegation.id ?? '';
+    return registry.call(AdminService.revokeDelegation, { user: userNameOf(login), id });
+  },
+  /** Logs out with a copy of the keys, so that the originals can be tried afterwards. */
   async logOut({ people, directory }, { login }) {
     const copy = mkdtempSync(join(directory, 'copy-'));
     cpSync(people.session(login).directory, copy, { recursive: true, verbatimSymlinks: true });

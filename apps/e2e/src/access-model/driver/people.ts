@@ -1,6 +1,6 @@
 /** The secrets and logins of the users. It logs in with the CLI's library, because a process for each is too slow. */
 import { randomBytes } from 'node:crypto';
-import { mkdtempSync, readFileSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { DOMAIN } from '@xylem/harness';
@@ -39,6 +39,8 @@ export interface Session {
   readonly token: string;
   /** The flags with which `xylem` uses this login. */
   readonly flags: readonly string[];
+  /** For a delegated login, selects it in a home whose default profile is the full login. */
+  readonly besideFullLogin?: NodeJS.ProcessEnv;
   readonly startedAtMs: number;
   readonly hasPresentedFactor: boolean;
   downloadPath: string;
@@ -91,6 +93,9 @@ export class People {
     // A login is identified by the second in which it was issued.
     await sleep(Math.max(0, Math.ceil((person.lastLoginAtMs + 1) / 1_000) * 1_000 - Date.now()));
     const directory = mkdtempSync(join(this.#directory, 'login-'));
+    // On a real device, the new login is stored beside what the previous one has saved.
+    const saved = join(this.#sessions.get(login)?.directory ?? directory, 'logouts');
+    if (existsSync(saved)) cpSync(saved, join(directory, 'logouts'), { recursive: true });
     let hasPresentedFactor = false;
     const promptMfa: MfaPrompt = (...prompt) => ((hasPresentedFactor = true), this.#answer(person)(...prompt));
     const proof = isSignOn ? this.#signOnProof(user) : secretProof(user, person);
@@ -120,7 +125,21 @@ export class People {
     await create(directory);
     this.forget(login);
     const flags = ['--root', this.#root, '--identity-dir', directory];
-    this.#sessions.set(login, { ...this.session(parent), directory, token: 'none', flags, listeners: new Map() });
+    const [home, root] = [`${directory}-home`, [this.#root]];
+    mkdirSync(join(home, 'xylem'), { recursive: true });
+    writeFileSync(
+      join(home, 'xylem', 'client.yaml'),
+      JSON.stringify({ root, identityDir: this.session(parent).directory }),
+    );
+    const besideFullLogin = { XDG_CONFIG_HOME: home, XYLEM_IDENTITY_DIR: directory };
+    this.#sessions.set(login, {
+      ...this.session(parent),
+      besideFullLogin,
+      directory,
+      token: 'none',
+      flags,
+      listeners: new Map(),
+    });
   }
 
   /** Verifies a second factor for a login, after setting one up unless `hasFactor`. */

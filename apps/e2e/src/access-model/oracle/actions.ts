@@ -284,13 +284,21 @@ const LOGIN_EFFECTS = {
   },
   logOut: withdrawal({
     succeeds: (state, { login }) => when(isLoginValid(state, login) === true),
+    apply(state, { login }) {
+      Object.assign(state.logins.get(login) ?? {}, { isLoggedOut: true });
+      for (const each of state.logins.values()) if (each.delegatedOn === login) each.isLoggedOut = true;
+    },
+  }),
+  revokeDelegation: withdrawal({
+    succeeds: (state, { login }) =>
+      when(isLoginValid(state, login) === true && state.logins.get(login)?.scope !== undefined),
     apply: (state, { login }) => void Object.assign(state.logins.get(login) ?? {}, { isLoggedOut: true }),
   }),
   delegate: {
     succeeds: (state, action) => isLoginValid(state, action.login) && findScope(state, action) !== undefined,
     apply(state, action) {
       const [parent, scope] = [state.logins.get(action.login), findScope(state, action)];
-      if (parent && scope) state.logins.set(action.to, { ...parent, parent, scope });
+      if (parent && scope) state.logins.set(action.to, { ...parent, delegatedOn: action.login, scope });
     },
   },
   verify: {
@@ -503,5 +511,6 @@ function findScope(state: State, { login, target, only }: Actions['delegate']): 
   const rules = grantingRules(state, user, target).filter(({ delegate }) => delegate !== false);
   const privileges = rules.flatMap((rule) => entitlementsOfRule(rule, user, target));
   if (rules.length === 0 || (only !== undefined && !privileges.includes(only))) return undefined;
+  if (only !== undefined && target === 'web:echo') return undefined;
   return { target, privileges: only === undefined ? privileges : [only] };
 }

@@ -120,7 +120,8 @@ export interface Login extends Holder {
   isOrphaned?: true;
   /** Set for a delegated login. */
   readonly scope?: Scope;
-  readonly parent?: Login;
+  /** The device whose next logout ends this delegated login, even after the user has logged in there again. */
+  readonly delegatedOn?: string;
 }
 
 /** What is requested under a rule: nodes, labels, or with neither the whole rule. */
@@ -292,7 +293,7 @@ export function isLoginValid(state: State, name: string): Verdict {
   const login = state.logins.get(name);
   if (login === undefined) return undefined;
   if (login.isLoggedOut || login.age === 'lapsed' || findHolder(state, login) === undefined) return false;
-  if (login.issuedIn === 'distrusted' || login.parent?.isLoggedOut === true) return false;
+  if (login.issuedIn === 'distrusted') return false;
   return login.age === 'brief' || login.issuedIn === 'retired' || lacksActiveRoot(state, login) ? undefined : true;
 }
 

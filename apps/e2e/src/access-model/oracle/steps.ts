@@ -72,6 +72,8 @@ export interface Actions {
   logOut: OfLogin;
   /** Creates the login `to` with `xylem delegate`. Without `only`, it gets the user's current accounts or roles. */
   delegate: OfLogin & { readonly to: string; readonly target: Target; readonly only?: string };
+  /** An administrator revokes a delegated login. */
+  revokeDelegation: OfLogin;
   /** Verifies a second factor, after setting one up if the user has none. */
   verify: OfLogin;
   passwd: OfLogin;

@@ -41,6 +41,7 @@ const slow = (weight: number) => (source: Source) => (source.index < FIRST_SLOW_
 const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
   reset: [0, none],
   // Most actions do not apply to a delegated login, so it has its own openings.
+  revokeDelegation: [0, ofLogin],
   delegate: [0, (source) => ({ ...ofLogin(source), to: 'alice/script', target: 'web:echo' })],
   setPolicy: [
     30,

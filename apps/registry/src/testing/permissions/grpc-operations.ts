@@ -98,6 +98,7 @@ const REQUESTS: Readonly<Record<string, GrpcRequest | readonly GrpcRequest[]>> =
   UpdateUser: { fields: () => ({ name: 'user', addGroups: [newName()] }) },
   GetUser: { fields: () => ({ name: 'user' }) },
   RemoveUser: { fields: nobody },
+  RevokeDelegation: { fields: () => ({ user: 'user', id: '100000000000' }) },
   InviteUser: { fields: named },
   ResetUser: { fields: nobody, allowedAs: Status.FAILED_PRECONDITION },
   ResetUserMfa: { fields: nobody, allowedAs: Status.FAILED_PRECONDITION },

@@ -69,8 +69,13 @@ export function proxyHttp(deployment: ModelDeployment, attempt: Attempt): Promis
 }
 
 export function runConnect({ programs, people, nodes }: ModelDeployment, { as = '', target, isRespelled }: Attempt) {
-  const args = ['connect', nodes.locate(target, isRespelled).text, ...people.session(as).flags];
-  return awaitGreeting(programs.start(programs.xylem, args));
+  const { flags, besideFullLogin } = people.session(as);
+  const args = [
+    'connect',
+    nodes.locate(target, isRespelled).text,
+    ...(besideFullLogin ? ['--profile=default'] : flags),
+  ];
+  return awaitGreeting(programs.start(programs.xylem, args, besideFullLogin));
 }
 
 /** Deletes the saved certificates, each of which may stay valid for five minutes after its account is withdrawn. */
@@ -83,7 +88,7 @@ export function runSsh(
   { programs, people, nodes }: ModelDeployment,
   attempt: Attempt,
   userId: number,
-  env?: NodeJS.ProcessEnv,
+  env = people.session(attempt.as ?? '').besideFullLogin,
 ) {
   const { as = '', target, account } = attempt;
   const channel = channelOf(attempt) ?? 'command';
@@ -92,7 +97,8 @@ export function runSsh(
     nodes.locate(dialledFor(target, channel), attempt.isRespelled),
   ];
   forgetCertificates(session);
-  const destination = `${account}@${name}`;
+  // A full name asks for the profile, which holds the full login.
+  const destination = `${account}@${name}${session.besideFullLogin ? '.xylem.internal' : ''}`;
   const words = {
     terminal: ['-tt', destination],
     command: ['-T', destination],
