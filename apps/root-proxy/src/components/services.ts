@@ -71,6 +71,7 @@ export function buildServices(context: BuildContext, core: TunnelCore): ProxySer
     renewals: createRenewalQuota(),
     agentEvents: createAgentEventQuota(),
   };
+  recorder.onConnected = (leaf) => services.agentEvents.noteConnection(leaf);
   const guard: RoleGuard = { domain, roles: authorizer, denied: (denied) => recorder.requestDenied(denied) };
   const methods: ProxyServices['methods'] = {
     public: bindMethods(OPERATIONS, 'public', services, guard),

@@ -37,6 +37,8 @@ const MAX_FAILURES = 100;
  */
 export class ProxyRecorder {
   dialContext: DialContext = { labels: undefined, approvedRequests: [] };
+  /** Called for each connection that reaches a site. */
+  onConnected: ((leaf: string) => void) | undefined;
   readonly #dialDetails = new WeakMap<object, DialDetails>();
   readonly #telemetry: Telemetry;
   readonly #audit: AuditLog;
@@ -172,6 +174,7 @@ export class ProxyRecorder {
   ): void {
     if (order.hops === 0) this.#counters.dials.add(outcome);
     if (order.hops === 0 && outcome === 'connected') this.#counters.dialSeconds.record({ outcome }, durationMs / 1_000);
+    if (outcome === 'connected') this.onConnected?.(order.leaf);
     if (way.kind === 'peer') this.#counters.peerForwards.add(outcome);
     const fields = {
       ...dialFields(order),

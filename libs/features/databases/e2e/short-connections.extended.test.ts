@@ -1,11 +1,12 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { writeFileSync } from 'node:fs';
+import { globSync, readFileSync, writeFileSync } from 'node:fs';
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { startSshd } from '@xylem/testkit';
+import { eventually } from '@xylem/testkit/eventually';
 import { ORDERS, PostgresSite } from './access-site.ts';
 
 const [CLIENTS, CONNECTIONS] = [4, 50_000];
@@ -41,6 +42,12 @@ test(
       script,
       url,
     ]);
+    // The audit files have been rotated by now.
+    const countLogins = (): number =>
+      globSync(join(deployment.joined.directory, 'p[12].audit*'))
+        .map((file) => readFileSync(file, 'utf8').split('"database.login"').length - 1)
+        .reduce((sum, count) => sum + count);
+    await eventually(() => String(countLogins()), new RegExp(`^${CONNECTIONS}$`));
 
     writeFileSync(
       join(sshd.directory, 'authorities'),
