@@ -12,7 +12,7 @@ import { ACCESS_TOKEN_FILE, readLoginSignature, readMfaProof, storeLoginSignatur
 import { parseHostPort } from '@xylem/net';
 import { deleteIdentity, deleteInactiveKeys, hasIdentity, installIdentity } from '@xylem/pki';
 import { makePrivateDirectory, readIdentityDirectory, writeKeyFile } from '@xylem/pki';
-import { readForeignFile } from '@xylem/platform';
+import { readForeignFile, syncDirectory } from '@xylem/platform';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { clientFile, copyClientFile, peekSettings } from '@xylem/client/profiles/client-file';
 import { chooseUnusedProfile, copyDeploymentFiles, deleteDeploymentFiles } from '@xylem/client/profiles/deployment';
@@ -141,6 +141,7 @@ function partialDirectory(): string {
 function moveDefaultAside(): void {
   copyProfile(standardDirectory(), partialDirectory(), movedDefaultDirectory());
   renameSync(partialDirectory(), movedDefaultDirectory());
+  syncDirectory(join(movedDefaultDirectory(), '..'));
 }
 
 function moveDefaultBack(): void {

@@ -1,9 +1,9 @@
-import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { errorMessage } from '@xylem/base';
 import { restoreEmbeddedStore, restoreEtcdStore, revisionAfterRestore } from '@xylem/store';
 import type { Snapshot } from '@xylem/store';
 import { activeRoot, decodeTrust, TRUST_KEY } from '@xylem/pki';
+import { makeDirectory } from '@xylem/platform';
 import { markHistoryInterrupted } from '../access-report/history-records.ts';
 import { getRegistryDataDir } from '../config.ts';
 import type { RegistrySettings } from '../config.ts';
@@ -84,7 +84,7 @@ async function savePrevious(settings: RegistrySettings, snapshot: Snapshot): Pro
   const directory = getRegistryDataDir(settings);
   const path = join(directory, `before-restore-${backupFileName(settings.id, Date.now(), false)}`);
   const bytes = await encodeBackup(buildBackup(settings, snapshot, 'etcd'));
-  mkdirSync(directory, { recursive: true, mode: 0o700 });
+  makeDirectory(directory, 0o700);
   await writeBackupFile(path, bytes).catch((error: unknown) => {
     const problem = `cannot save the previous records to ${path}: ${errorMessage(error instanceof BackupError ? error.cause : error).split(',', 1)[0]}`;
     const remedy =

@@ -1,7 +1,7 @@
 /** Accepting a rollback is a restore whose backup is the rolled-back store itself. */
-import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { errorMessage } from '@xylem/base';
+import { makeDirectory } from '@xylem/platform';
 import { openEmbeddedStore, openEtcdStore, readSnapshot } from '@xylem/store';
 import type { RecordStore } from '@xylem/store';
 import { getRegistryDataDir } from '../config.ts';
@@ -56,7 +56,7 @@ export async function readRolledBackStore(
 export async function saveRolledBackStore(settings: RegistrySettings, backup: Backup): Promise<string> {
   const directory = getRegistryDataDir(settings);
   const path = join(directory, `rolled-back-${backupFileName(settings.id, backup.createdAtMs, false)}`);
-  mkdirSync(directory, { recursive: true, mode: 0o700 });
+  makeDirectory(directory, 0o700);
   await writeBackupFile(path, await encodeBackup(backup));
   return path;
 }

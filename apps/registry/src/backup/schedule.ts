@@ -1,10 +1,11 @@
-import { mkdir, readdir, rm } from 'node:fs/promises';
+import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { errorMessage } from '@xylem/base';
 import { EVENT, METRIC } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import { readSecret } from '@xylem/pki';
 import type { AuditLog } from '@xylem/audit';
+import { makeDirectoryAsync } from '@xylem/platform';
 import { encodeBackup } from './archive.ts';
 import type { Backup } from './archive.ts';
 import type { BackupSettings } from '../config/backup-settings.ts';
@@ -62,7 +63,7 @@ export class BackupSchedule {
     const { settings, telemetry } = this.#deps;
     let waitMs = Math.min(POLL_MS, settings.intervalMs);
     try {
-      await mkdir(settings.dir, { recursive: true, mode: 0o700 });
+      await makeDirectoryAsync(settings.dir, 0o700);
       // Ignore backups dated in the future by an incorrect clock, because they would suspend the schedule.
       this.#newestAtMs = (await this.#existing()).find(({ atMs }) => atMs <= Date.now())?.atMs ?? 0;
       if (Date.now() >= this.#newestAtMs + settings.intervalMs) await this.#prune(await this.#write());

@@ -2,7 +2,7 @@
 import { spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
 import { EnrolmentError, MAX_DELEGATED_TARGETS, createDelegation, logOut, requestDelegations } from '@xylem/api';
 import type { DelegationCreation } from '@xylem/api';
@@ -23,7 +23,8 @@ import type { JsonFlag } from '@xylem/client/terminal/json';
 import { readTarget } from '@xylem/client/terminal/parse-target';
 import { shellCommand } from '@xylem/client/terminal/quoting';
 import type { Terminal } from '@xylem/client/terminal/terminal';
-import { makePrivateDirectory } from '@xylem/pki';
+import { makePrivateDirectory, writeKeyFile } from '@xylem/pki';
+import { makeDirectory } from '@xylem/platform';
 import { describeDelegatedTarget, formatExpiry } from '@xylem/policy';
 import { formatColumns } from '@xylem/status';
 import type { Command } from 'commander';
@@ -125,7 +126,7 @@ async function delegate(words: readonly string[], self: Command, terminal: Termi
     return explain(error);
   });
   const { mode: transport } = loadTransportSettings(connectionFlags(self));
-  writeFileSync(clientFile(directory), stringify({ root: config.root, domain: config.domain, transport }));
+  writeKeyFile(clientFile(directory), stringify({ root: config.root, domain: config.domain, transport }));
   const watchdog = command.length > 0 ? startWatchdog(directory, terminal) : undefined;
   if (mfaUntilMs !== undefined)
     terminal.note(`xylem: your second factor lets it open connections only until ${formatTime(mfaUntilMs)}\n`);
@@ -217,7 +218,7 @@ async function readRequest(
 /** Refuses a directory with files, which may be another login. */
 function prepareDirectory(out: string | undefined): string {
   const directory = out === undefined ? mkdtempSync(join(findTemporaryDirectory(), 'xylem-delegate-')) : resolve(out);
-  mkdirSync(directory, { recursive: true, mode: 0o700 });
+  makeDirectory(directory, 0o700);
   if (readdirSync(directory).length > 0)
     throw new CommandError(STATUS.usage, `${directory} is not empty; delete it, or name another with --out`);
   makePrivateDirectory(directory);

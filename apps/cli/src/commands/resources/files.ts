@@ -1,11 +1,12 @@
 /** Reads and writes the files of `xylem apply`, `diff` and `export`. The registry parses them. */
-import { mkdirSync, readdirSync, realpathSync, statSync, writeFileSync } from 'node:fs';
+import { readdirSync, realpathSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { errorMessage } from '@xylem/base';
 import { TextFileError, expandHome } from '@xylem/pki';
 import type { resources } from '@xylem/wire/admin';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { readInputFile } from '@xylem/client/terminal/text-file';
+import { makeDirectory, syncDirectory } from '@xylem/platform';
 
 /** Leaves room for the rest of a request, which may have 16 MiB. */
 const MAX_BYTES = 15_000_000;
@@ -54,10 +55,11 @@ export function writeResourceFiles(directory: string, files: readonly resources.
     throw new CommandError(STATUS.protocol, 'the registry sent an invalid file name');
   const target = expandHome(directory);
   try {
-    mkdirSync(target, { recursive: true });
+    makeDirectory(target);
     const [existing] = listFiles(target, new Set());
     if (existing !== undefined) throw new Error(`it already contains ${existing}; choose an empty directory`);
-    for (const { path, text } of files) writeFileSync(join(target, path), text, { flag: 'wx' });
+    for (const { path, text } of files) writeFileSync(join(target, path), text, { flag: 'wx', flush: true });
+    syncDirectory(target);
   } catch (error) {
     throw new CommandError(STATUS.usage, `cannot export to ${directory}: ${errorMessage(error)}`, { cause: error });
   }

@@ -1,10 +1,10 @@
 import { execFile } from 'node:child_process';
-import { chownSync, existsSync, lstatSync, mkdirSync, readdirSync, realpathSync, statSync } from 'node:fs';
+import { chownSync, existsSync, lstatSync, readdirSync, realpathSync, statSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { basename, join } from 'node:path';
 import { promisify } from 'node:util';
 import { writeKeyFile } from '@xylem/pki';
-import { ForeignFileError, editForeignFile, readForeignFile } from '@xylem/platform';
+import { ForeignFileError, editForeignFile, makeDirectory, readForeignFile, syncDirectory } from '@xylem/platform';
 import { MAX_CONFIG_BYTES } from '@xylem/service';
 import { stringify } from 'yaml';
 import { CommandError, STATUS } from '../terminal/exit.ts';
@@ -74,12 +74,14 @@ export async function withDirectoryOwnership<T>(directory: string, work: () => P
     await (own.length === 0 ? Promise.resolve() : run('chown', ['-hR', `${owner.uid}:${owner.gid}`, ...own])).finally(
       () => chownSync(directory, owner.uid, owner.gid),
     );
+    // If a power failure left the directory to root, the service could not start.
+    syncDirectory(directory);
   }
 }
 
 /** Creates a directory with mode 0700 if it does not exist. */
 export function createServiceDirectory(directory: string): void {
-  mkdirSync(directory, { recursive: true, mode: 0o700 });
+  makeDirectory(directory, 0o700);
 }
 
 /** Returns a loopback address with the preferred port, or with a free port if that one is in use. */

@@ -1,17 +1,8 @@
 import { execFile } from 'node:child_process';
-import {
-  chmodSync,
-  existsSync,
-  mkdirSync,
-  readFileSync,
-  readdirSync,
-  rmSync,
-  rmdirSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs';
+import { chmodSync, existsSync, readFileSync, readdirSync, rmSync, rmdirSync, statSync } from 'node:fs';
 import { basename, dirname } from 'node:path';
 import { promisify } from 'node:util';
+import { makeDirectory, writeFileDurably } from '@xylem/platform';
 import { SYSTEM_STATE } from '../profiles/config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { systemdCommand } from '../terminal/quoting.ts';
@@ -122,9 +113,8 @@ export async function installUnit(unit: Unit): Promise<boolean> {
     const versions = configFiles ? `\n# Configuration files: ${configFiles.map(fileVersion).join(' ')}\n` : '';
     const text = `${renderUnitFile(unit, selfCommand())}${versions}`;
     const isChanged = !existsSync(path) || readFileSync(path, 'utf8') !== text;
-    if (isChanged) writeFileSync(path, text, { mode: 0o644 });
-    if (unit.isAgent === true)
-      writeFileSync(handoverSocketPath(directory), renderHandoverSocket(directory), { mode: 0o644 });
+    if (isChanged) writeFileDurably(path, text, 0o644);
+    if (unit.isAgent === true) writeFileDurably(handoverSocketPath(directory), renderHandoverSocket(directory), 0o644);
     if (socketDropIn !== undefined) writeDropIn(socketDropInPath(directory), socketDropIn);
     if (unit.hasTwoAccounts === true) endIdMapping(directory);
     await systemctl('daemon-reload');
@@ -213,8 +203,8 @@ function fileVersion(file: string): string {
 
 function writeDropIn(path: string, text: string): void {
   if (text === '') return rmSync(path, { force: true });
-  mkdirSync(dirname(path), { recursive: true });
-  writeFileSync(path, text, { mode: 0o644 });
+  makeDirectory(dirname(path));
+  writeFileDurably(path, text, 0o644);
 }
 
 export function isLowPort(port: number): boolean {

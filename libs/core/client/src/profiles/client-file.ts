@@ -1,9 +1,9 @@
-import { existsSync, mkdirSync, realpathSync, statSync } from 'node:fs';
+import { existsSync, realpathSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { findStrayCharacter, removeByteOrderMarks } from '@xylem/base/yaml-characters';
 import type { TransportMode } from '@xylem/net';
 import { expandHome } from '@xylem/pki';
-import { editForeignFile } from '@xylem/platform';
+import { editForeignFile, makeDirectory } from '@xylem/platform';
 import { domainName } from '@xylem/service';
 import { Document, isMap, parseDocument } from 'yaml';
 import * as z from 'zod';
@@ -79,7 +79,7 @@ export function writeClientFile(directory: string, login: RememberedLogin, path 
     if (value === undefined || value === false) document.delete(name);
     else document.set(name, value);
   }
-  mkdirSync(dirname(path), { recursive: true });
+  makeDirectory(dirname(path));
   writeClientDocument(path, document);
 }
 

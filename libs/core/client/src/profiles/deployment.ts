@@ -1,9 +1,9 @@
 /** Records which deployment a login directory belongs to. A deployment is identified by its root CAs, not its address. */
-import { cpSync, existsSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, readFileSync, readdirSync, rmSync, statSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { join } from 'node:path';
 import { foldCase } from '@xylem/base';
-import { certificateFingerprint, pemToDer, writeCertificateFile } from '@xylem/pki';
+import { certificateFingerprint, makePrivateDirectory, pemToDer, writeCertificateFile, writeKeyFile } from '@xylem/pki';
 import { clientFile, peekSettings } from './client-file.ts';
 import { DEFAULT_PROFILE, MAX_PROFILE_NAME, profileNamed } from './profiles.ts';
 import type { Profile } from './profiles.ts';
@@ -81,7 +81,14 @@ export function suggestProfileName(host: string): string {
 /** Copies what `deleteDeploymentFiles` deletes, except the SSH files, which are written again for each connection. */
 export function copyDeploymentFiles(from: string, to: string): void {
   for (const name of DEPLOYMENT_FILES.filter((each) => each !== 'ssh' && existsSync(join(from, each))))
-    cpSync(join(from, name), join(to, name), { recursive: true });
+    copyDurably(join(from, name), join(to, name));
+}
+
+/** The original may be deleted next. */
+function copyDurably(from: string, to: string): void {
+  if (!statSync(from).isDirectory()) return writeKeyFile(to, readFileSync(from, 'utf8'));
+  makePrivateDirectory(to);
+  for (const name of readdirSync(from)) copyDurably(join(from, name), join(to, name));
 }
 
 /** Deletes a directory's caches, SSH certificates and saved forwards and endpoints. Other files stay. */

@@ -1,11 +1,11 @@
 /** The loopback port and certificate with which kubectl connects to a site's helper. They are saved with the login. */
 import { randomInt } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { dirname, join } from 'node:path';
 import { connect } from 'node:tls';
-import { replaceFile } from '@xylem/platform';
+import { makeDirectory, replaceFile, syncDirectory } from '@xylem/platform';
 import { createLoopbackCertificate, hasIdentity } from '@xylem/pki';
 import * as z from 'zod';
 import { readDeploymentPins } from '@xylem/client/profiles/deployment';
@@ -61,9 +61,10 @@ export async function prepareHelperEndpoint(identityDir: string, site: string): 
     deployment: hasIdentity(identityDir) ? readDeploymentPins(identityDir)[0] : undefined,
   };
   const temporary = `${file}.${process.pid}`;
-  mkdirSync(dirname(file), { recursive: true, mode: 0o700 });
-  writeFileSync(temporary, JSON.stringify(endpoint), { mode: 0o600 });
+  makeDirectory(dirname(file), 0o700);
+  writeFileSync(temporary, JSON.stringify(endpoint), { mode: 0o600, flush: true });
   replaceFile(temporary, file);
+  syncDirectory(dirname(file));
   return endpoint;
 }
 

@@ -1,11 +1,12 @@
 /** Installs and removes the name helper as a service. Both need an administrator, and can be repeated. */
-import { existsSync, mkdirSync, realpathSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, realpathSync, rmSync, statSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { findBootServiceManager, routeDnsSuffixes } from '@xylem/platform/services';
 import type { BootServiceManager } from '@xylem/platform/services';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { selfCommand, SUPERVISE_COMMAND } from '@xylem/client/host/self-command';
+import { writeFileDurably } from '@xylem/platform';
 import { helperDirectory } from '../protocol/control-connection.ts';
 import { DNS_ADDRESS } from './dns-server.ts';
 import { writeHostsBlock } from './hosts-file.ts';
@@ -45,8 +46,8 @@ async function installUnits(program: readonly string[]): Promise<void> {
   }
   program.forEach(assertOnlyRootCanReplace);
   findSystemProgram('nft');
-  writeFileSync(unitFile(GUARD_UNIT), renderGuardUnit(findSystemProgram('ip')), { mode: 0o644 });
-  writeFileSync(unitFile(HELPER_UNIT), renderHelperUnit([...program, 'names', 'serve']), { mode: 0o644 });
+  writeFileDurably(unitFile(GUARD_UNIT), renderGuardUnit(findSystemProgram('ip')), 0o644);
+  writeFileDurably(unitFile(HELPER_UNIT), renderHelperUnit([...program, 'names', 'serve']), 0o644);
   await runSystemProgram('systemctl', 'enable', '--quiet', GUARD_UNIT, HELPER_UNIT);
   await runSystemProgram('systemctl', 'restart', GUARD_UNIT, HELPER_UNIT);
 }

@@ -1,8 +1,9 @@
-import { existsSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, rmSync } from 'node:fs';
 import { basename } from 'node:path';
 import { systemdCommand } from '@xylem/client/terminal/quoting';
 import { selfCommand } from '@xylem/client/host/self-command';
 import { systemctl, UNITS } from '@xylem/client/host/systemd';
+import { writeFileDurably } from '@xylem/platform';
 
 /*
  * An agent's unit has no privileges, so it cannot create or lock accounts. systemd starts a helper as root for each
@@ -57,8 +58,8 @@ export async function installAccountHelper(
     'create-account',
     ...options,
   ]);
-  writeFileSync(`${UNITS}/${name}.socket`, socket, { mode: 0o644 });
-  writeFileSync(`${UNITS}/${name}@.service`, service, { mode: 0o644 });
+  writeFileDurably(`${UNITS}/${name}.socket`, socket, 0o644);
+  writeFileDurably(`${UNITS}/${name}@.service`, service, 0o644);
   await systemctl('daemon-reload');
   await systemctl('enable', '--quiet', '--now', `${name}.socket`);
   return path;

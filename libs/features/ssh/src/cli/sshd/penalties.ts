@@ -1,5 +1,6 @@
-import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { writeFileDurably } from '@xylem/platform';
 import { effectiveSettings, findDirectives } from './config.ts';
 
 const KEYWORD = 'persourcepenaltyexemptlist';
@@ -35,7 +36,7 @@ export async function exemptAgentFromPenalties(configFile: string, program?: str
   const file = dropInPath(configFile);
   if (existsSync(file)) return byHand;
   try {
-    writeFileSync(file, DROP_IN, { mode: 0o644 });
+    writeFileDurably(file, DROP_IN, 0o644);
     if (coversLoopback(await effectiveSettings(configFile, program))) return { kind: 'added', file };
   } catch {
     // There is no drop-in directory, it is read-only, or sshd rejects the file.
