@@ -133,6 +133,13 @@ const keys = z.strictObject({
     .describe(
       "directory for the administrator's credentials; default: store.dataDir, or /var/lib/xylem/<id> with etcd",
     ),
+  maxUnexpiredDelegations: z
+    .int()
+    .min(1)
+    .optional()
+    .describe(
+      'delegated logins per user that have not expired, including revoked ones; default: only valid ones are limited',
+    ),
   stopAfterRollback: z
     .boolean()
     .optional()

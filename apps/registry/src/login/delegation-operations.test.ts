@@ -10,7 +10,11 @@ import { STORES } from '../testing/world.ts';
 
 async function openBench(t) {
   const store = await STORES[0].open(t);
-  const { r1 } = await openRestoreBench(t, { ...STORES[0], open: async () => store });
+  const { r1 } = await openRestoreBench(
+    t,
+    { ...STORES[0], open: async () => store },
+    { maxUnexpiredDelegations: 1_000 },
+  );
   const yaml = "rules: [{ name: all, allow: [everyone], sites: ['*'], nodes: ['*'] }]";
   await r1.call(AdminService.setPolicy, admin.SetPolicyRequest.fromPartial({ yaml }));
   const { request } = createCsr(generatePrivateKey());

@@ -34,8 +34,6 @@ import { findIsCluster, findReportedPorts } from '../policy/listed-nodes.ts';
 
 /** A list of the largest ones fits in one response. */
 const MAX_DELEGATIONS_PER_USER = 40;
-/** Includes those that have ended early, because every root proxy holds their revocations until they expire. */
-const MAX_UNEXPIRED_DELEGATIONS_PER_USER = 1_000;
 /** The certificate is part of every signed request, which may have 8 KiB. */
 const MAX_SCOPE_CHARACTERS = 2_000;
 
@@ -130,12 +128,14 @@ async function assertRoomFor(user: string, id: string, context: RegistryServices
   const valid = others.filter((each) => isValid(user, each, context)).length;
   if (valid >= MAX_DELEGATIONS_PER_USER)
     throw new RegistryRequestError('invalid', `you have ${valid} delegated logins`, 'revoke one: xylem delegate rm');
+  const { maxUnexpiredDelegations } = context.settings;
+  if (maxUnexpiredDelegations === undefined) return;
   const revocations = context.store.mirror.under(REVOCATIONS_PREFIX).filter((text) => {
     const [, name, revokedId = ''] = /"identity":"(login\/(\d{12})-[^"]*)"/.exec(text) ?? [];
     return name === delegationRevocationName(user, revokedId);
   });
   const unexpired = others.length + revocations.length;
-  if (unexpired >= MAX_UNEXPIRED_DELEGATIONS_PER_USER)
+  if (unexpired >= maxUnexpiredDelegations)
     throw new RegistryRequestError(
       'invalid',
       `you have ${unexpired} delegated logins that have not expired, including revoked ones`,

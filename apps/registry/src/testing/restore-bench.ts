@@ -45,11 +45,11 @@ export interface RestoreBench {
   restore(backup: Backup, logs: readonly string[]): Promise<BenchRegistry & { readonly report: RestoreReport }>;
 }
 
-export async function openRestoreBench(t: TestContext, kind: StoreKind): Promise<RestoreBench> {
+export async function openRestoreBench(t: TestContext, kind: StoreKind, keys: object = {}): Promise<RestoreBench> {
   const [store, logs] = [await kind.open(t), join(await createTempDir(t), 'logs')];
   mkdirSync(logs);
-  const r1 = await startBenchRegistry(t, 'r1', store, logs);
-  const r2 = await startBenchRegistry(t, 'r2', store, logs);
+  const r1 = await startBenchRegistry(t, 'r1', store, logs, keys);
+  const r2 = await startBenchRegistry(t, 'r2', store, logs, keys);
   // A restore cannot tell an empty log from a truncated one.
   await r2.logIn('nobody');
   return {
@@ -95,12 +95,14 @@ async function startBenchRegistry(
   id: string,
   store: Parameters<typeof startRegistryWithCa>[2],
   logs: string,
+  keys: object = {},
 ): Promise<BenchRegistry> {
   const dataDir = await createTempDir(t);
   const settings = {
     dataDir,
     audit: { file: join(logs, `${id}.audit`), required: false },
     root: 'root.example.com:443',
+    ...keys,
   };
   const registry = await startRegistryWithCa(t, id, store, settings, { passwordCost: { N: 1_024, r: 8, p: 1 } });
   await registry.ready();
