@@ -62,7 +62,7 @@ export function addLoginHooks(
 function assertAllowedIfDelegated(command: Command): void {
   const path = `${command.parent?.name()} ${command.name()}`;
   // This logout would end the delegated login in place of the profile's, and report success.
-  const logsOutProfile = path === 'xylem logout' && namesProfile(connectionFlags(command));
+  const logsOutProfile = command.name() === 'logout' && namesProfile(connectionFlags(command));
   const delegated = PROFILE_COMMANDS.includes(path) || logsOutProfile ? findDelegatedLogin() : undefined;
   if (delegated !== undefined) throw delegatedLoginError(delegated, `run ${path}`);
 }

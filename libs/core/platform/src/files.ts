@@ -36,9 +36,12 @@ export function syncDirectory(path: string, system = THIS_SYSTEM): void {
 /** Like `syncDirectory`, but does not block the event loop. */
 export async function syncDirectoryAsync(path: string, system = THIS_SYSTEM): Promise<void> {
   if (system.platform === 'win32') return;
-  await open(path, 'r')
-    .then((directory) => directory.sync().finally(() => directory.close()))
-    .catch(throwUnlessUnsupported);
+  try {
+    await using directory = await open(path, 'r');
+    await directory.sync();
+  } catch (error) {
+    throwUnlessUnsupported(error);
+  }
 }
 
 function throwUnlessUnsupported(error: unknown): void {

@@ -24,7 +24,8 @@ before(async () => {
     ],
   });
 }, LIMIT);
-after(() => deployment.close().finally(() => Promise.all([mariadb.dispose(), postgres.stop()])));
+after(() => deployment.close());
+after(() => Promise.all([mariadb.dispose(), postgres.stop()]));
 
 async function delegate(name: string, scope: string, parent = 'alice'): Promise<string> {
   const words = ['delegate', ...scope.split(' '), '--name', name, '--out', join(deployment.joined.directory, name)];
@@ -41,7 +42,8 @@ async function connect(port: number) {
     rowsAsArray: true,
   });
   client.on('error', () => undefined);
-  return (sql: string) => client.query(sql).then(([rows]) => (Array.isArray(rows) ? rows.join() : ''), String);
+  return (sql: string) =>
+    client.query(sql).then(([rows]) => (Array.isArray(rows) ? rows.map(String).join() : ''), String);
 }
 
 const openMariadb = async (login: string) => connect(await deployment.forward(login, 'maria.berlin:3306'));
@@ -142,7 +144,7 @@ test(
     agent.kill('SIGKILL');
     await agent.exited;
     await deployment.xylem('laptop', 'logout');
-    await deployment.joined.restart('berlin/a1');
+    deployment.joined.restart('berlin/a1');
     await eventually(() => readLocks('night'), /^$/);
     await eventually(() => postgres.sql("SELECT count(*) FROM pg_roles WHERE rolname ~ 'night'"), /^0$/);
     await eventually(countRunning, /^00$/);

@@ -123,9 +123,11 @@ test('full names and --profile use the delegated login, also while the backgroun
 test("the user's shared SSH connection is not reused", LIMIT, async () => {
   const ssh = 'ssh -o ControlPath=~/%C';
   await run(`${ssh} -MNf boss@web.berlin >/dev/null 2>&1`);
-  await fails(delegated(`${ssh} boss@web.berlin true`), ONLY_DEPLOY).finally(() =>
-    run(`${ssh} -O exit boss@web.berlin`),
-  );
+  try {
+    await fails(delegated(`${ssh} boss@web.berlin true`), ONLY_DEPLOY);
+  } finally {
+    await run(`${ssh} -O exit boss@web.berlin`);
+  }
 });
 
 test('other credentials, saved kubectl contexts and changes to the profiles are refused', LIMIT, async () => {

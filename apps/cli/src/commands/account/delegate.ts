@@ -160,7 +160,7 @@ async function delegate(words: readonly string[], self: Command, terminal: Termi
 
 /** Starts a process that ends the login when its input closes, which happens even if this process is killed. */
 function startWatchdog(directory: string, terminal: Terminal): ChildProcess {
-  const [program = '', ...args] = [...selfCommand(), WATCHDOG_COMMAND, `--identity-dir=${directory}`];
+  const [program, ...args] = [...selfCommand(), WATCHDOG_COMMAND, `--identity-dir=${directory}`];
   return spawn(program, args, { detached: true, windowsHide: true, stdio: ['pipe', 'ignore', 'ignore'] }).on(
     'error',
     (error) => terminal.note(`warning: the delegated login stays valid if xylem is killed: ${errorMessage(error)}\n`),

@@ -199,7 +199,11 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
     session.downloadPath = downloadOffer.parse(JSON.parse(text)).downloads.path;
     return session.hasPresentedFactor ? WITH_FACTOR : WITHOUT_FACTOR;
   },
-  delegate({ people, nodes }, { login, to, target, only }) {
+  async delegate({ people, nodes, registry }, { login, to, target, only }) {
+    await eventually("the registry to learn berlin's nodes", async () => {
+      const { agents } = await registry.call(AdminService.listAgents, { pageSize: 0, pageToken: '' });
+      return agents.some((agent) => agent.leaf === 'berlin' && agent.nodes.length > 0);
+    });
     const parsed = parseTarget(nodes.locate(target).text);
     if (!parsed.ok) throw new Error(`cannot parse the address of ${target}`);
     const scope = [{ ...parsed.target, privileges: only === undefined ? undefined : [only] }];

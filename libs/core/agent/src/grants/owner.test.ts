@@ -187,7 +187,7 @@ test('unsaved restrictions cut connections, outlast a reload and prevent upgrade
     [{ removed }, /is not listed/],
   ]) {
     const cuts = await open('web', signed());
-    bench.owner.setUnsaved({ ...NOTHING_UNSAVED, ...unsaved });
+    bench.owner.setUnsaved(Object.assign({}, NOTHING_UNSAVED, unsaved));
     assert.match(cuts.join(), cause);
     assert.throws(() => bench.owner.setUnsaved({ ...NOTHING_UNSAVED, revoked: 'typo' }), /expected a public key/);
     lock();

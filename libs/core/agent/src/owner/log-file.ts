@@ -2,6 +2,7 @@
 import { open, rename, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { errorMessage } from '@xylem/base';
+import { syncDirectoryAsync } from '@xylem/platform';
 
 const MAX_FILE_BYTES = 4 * 1_024 * 1_024;
 const MAX_PENDING_CHARACTERS = 4 * 1_024 * 1_024;
@@ -59,7 +60,8 @@ export class SiteLogFile {
     if (existing !== undefined && existing.size >= MAX_FILE_BYTES) await rename(this.#path, `${this.#path}.1`);
     await using file = await open(this.#path, 'a+', 0o600);
     const { size } = await file.stat();
-    if (size === 0 || !this.#isDirectorySynced) await this.#syncDirectory();
+    if (size === 0 || !this.#isDirectorySynced) await syncDirectoryAsync(dirname(this.#path));
+    this.#isDirectorySynced = true;
     // A power cut may have left part of a line.
     const { buffer: last } = await file.read(Buffer.from('\n'), 0, 1, Math.max(0, size - 1));
     try {
@@ -70,14 +72,6 @@ export class SiteLogFile {
       await file.truncate(size).catch(() => undefined);
       throw error;
     }
-  }
-
-  async #syncDirectory(): Promise<void> {
-    // Windows cannot sync a directory.
-    if (process.platform === 'win32') return;
-    await using directory = await open(dirname(this.#path), 'r');
-    await directory.sync();
-    this.#isDirectorySynced = true;
   }
 }
 
