@@ -65,3 +65,8 @@ test('the events of a request and of its extension can be told apart', () => {
     'request r1, which extends r0: over',
   );
 });
+
+test("an agent that disables a delegate's account is not shown as that delegate", () => {
+  const event = line('database.account-disabled', 'done', 'ann_job@db.berlin', { delegate: 'job' });
+  assert.equal(describeAuditEvent({ ...event, actor: 'berlin/a1' })[0], 'berlin/a1');
+});

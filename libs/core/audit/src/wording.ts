@@ -171,7 +171,9 @@ export function describeAuditEvent(line: AuditLine): readonly [actor: string, ac
       `${outcome === 'done' ? 'revoked' : 'failed to revoke'} the delegated login`,
       `${delegate} of ${shortened(line.subject)}`,
     ];
-  const actor = describeActor({ user, delegate: delegate?.toString(), publishedKey: publishedKey?.toString() });
+  // An agent disables an account, and the delegate only held it.
+  const actingDelegate = kind === 'database.account-disabled' ? undefined : delegate?.toString();
+  const actor = describeActor({ user, delegate: actingDelegate, publishedKey: publishedKey?.toString() });
   if (kind === 'identity.refused' && line.subject === line.actor)
     return [actor, 'was refused a certificate renewal', ''];
   if (kind === 'access.expired' && line.details['wasApproved'] === false)
