@@ -114,16 +114,16 @@ function Row({ connection, rate }: { readonly connection: LiveConnection; readon
   };
   return (
     <tr>
-      <td>{describeActor(connection)}</td>
+      <td class="wrapping">{describeActor(connection)}</td>
       <th scope="row">{targetOf(target)}</th>
-      <td class="dim extra">
+      <td class="dim extra wrapping">
         {source}
         {mayAudit() && ` via root proxy ${proxy}`}
       </td>
       <td class="extra">{formatApproximateDuration(Number(ageMs))}</td>
       <td class="extra">{formatSize(Number(upBytes))}</td>
       <td class="extra">{formatSize(Number(downBytes))}</td>
-      <td class="extra">{sealed === true ? 'end to end (sealed)' : unsealed}</td>
+      <td class="extra wrapping">{sealed === true ? 'end to end (sealed)' : unsealed}</td>
       <td>{rate < 1 ? <span class="dim">idle</span> : `${formatSize(rate)}/s`}</td>
       <td>
         {(session.value?.isAdmin === true || session.value?.user === user) && (
