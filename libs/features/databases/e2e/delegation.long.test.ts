@@ -150,3 +150,16 @@ test("it cannot read or end its user's statements, and leaves its objects but no
     await eventually(() => site.deployment.readAudit(), new RegExp(`account-disabled.*"delegate":"${name}"`));
   await eventually(() => site.server.sql("SELECT count(*) FROM pg_roles WHERE rolname ~ 'expiring'"), /^0$/);
 });
+
+test('its objects do not pass to a role that is a guess, or whose privileges they would lend', LIMIT, async () => {
+  for (const [name, sql] of [
+    ['definer', "CREATE FUNCTION lend() RETURNS bigint SECURITY DEFINER LANGUAGE sql AS 'SELECT count(*) FROM orders'"],
+    ['ambiguous', 'DO $$ BEGIN PERFORM lo_create(0); END $$'],
+  ]) {
+    await delegateTo(name, '--for 1h');
+    assert.equal(await (await site.connect('alice', name)).query(sql), '');
+    await alice(`delegate rm ${name}`);
+    await eventually(() => site.deployment.readAudit(), new RegExp(`account-disabled.*"delegate":"${name}"`));
+    assert.equal(await site.server.sql(`SELECT rolcanlogin FROM pg_roles WHERE rolname ~ '${name}'`), 'f');
+  }
+});

@@ -6,7 +6,8 @@
  * cannot grant that, or a cascade fires triggers as the owner, the table passes to the role that let the user create it.
  * A table that would then run a personal account's code with that role's privileges never does.
  *
- * A delegated login never returns, so all of its objects pass to that role. It could have given them to the role itself.
+ * A delegated login never returns, so all of its objects pass to that role, if there is only one and they would not lend
+ * its privileges to others.
  */
 import * as z from 'zod';
 import { DatabaseError } from '../types.ts';
@@ -71,7 +72,7 @@ const STEPS = `
     AND EXISTS (SELECT FROM roles r WHERE pg_has_role(r.oid, held.grantor, 'USAGE'))
   ORDER BY 1 DESC`;
 
-/** The roles that could have created everything that the account owns in this database. */
+/** The roles that could have created everything that the account owns in this database, unless it lends privileges. */
 const NEW_OWNERS = `
   SELECT r.rolname FROM account, roles r WHERE NOT EXISTS (
     SELECT FROM pg_database d JOIN pg_shdepend owned ON dbid = d.oid LEFT JOIN pg_depend used USING (classid, objid)
@@ -79,7 +80,12 @@ const NEW_OWNERS = `
     WHERE datname = current_database() AND owned.refobjid = account.oid AND owned.deptype = 'o'
       AND NOT CASE WHEN nspowner = account.oid THEN has_database_privilege(r.oid, d.oid, 'CREATE')
         ELSE has_schema_privilege(r.oid, n.oid, 'CREATE') AND has_schema_privilege(r.oid, n.oid, 'USAGE') END
-  ) ORDER BY 1`;
+  )
+  AND NOT EXISTS (SELECT FROM pg_proc WHERE proowner = account.oid AND prosecdef)
+  AND NOT EXISTS (
+    SELECT FROM pg_class c WHERE relowner = account.oid AND relhasrules
+      AND (relacl IS NOT NULL OR EXISTS (SELECT FROM pg_attribute WHERE attrelid = c.oid AND attacl IS NOT NULL))
+  )`;
 
 /** Rejects with the statements that only the server's administrator can run. */
 export async function detachAccount(
@@ -103,7 +109,8 @@ export async function detachAccount(
     ]);
   };
   const candidates = account.delegate === undefined ? [] : await connection.select(roleSchema, start + NEW_OWNERS);
-  const newOwner = candidates.find(({ rolname }) => rolname === account.sessionRole) ?? candidates[0];
+  // A guess among several roles could give a table to one that is meant only to read.
+  const newOwner = candidates.find(({ rolname }) => candidates.length === 1 || rolname === account.sessionRole);
   let postponed: ServerError | undefined;
   try {
     if (newOwner !== undefined)
