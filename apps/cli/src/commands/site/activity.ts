@@ -41,8 +41,8 @@ export async function printLog(flags: LogFlags, terminal: Terminal): Promise<voi
   const sinceMs = flags.since === undefined ? undefined : Date.now() - readDuration('--since', flags.since);
   // The agent writes its pending lines when it is asked. The files can be read without it.
   const report = await fetchSiteReport(config).catch(() => undefined);
-  const maxPerFile = sinceMs === undefined ? DEFAULT_ENTRIES : Infinity;
-  const { entries: all, omitted, damagedLines } = readSiteLog(config.identity.dir, maxPerFile);
+  const max = sinceMs === undefined ? DEFAULT_ENTRIES : Infinity;
+  const { entries: all, omitted, damagedLines } = readSiteLog(config.identity.dir, max);
   const entries = sinceMs === undefined ? all : all.filter(({ time }) => Date.parse(time) >= sinceMs);
   const rows = entries.map((each) => [
     truncateToSeconds(each.time),

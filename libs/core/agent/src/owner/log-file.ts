@@ -7,6 +7,7 @@ import { syncDirectoryAsync } from '@xylem/platform';
 const MAX_FILE_BYTES = 4 * 1_024 * 1_024;
 const MAX_PENDING_CHARACTERS = 4 * 1_024 * 1_024;
 const FLUSH_MS = 100;
+const RETRY_MS = 1_000;
 
 export class SiteLogFile {
   /** Set while lines cannot be written. They are kept for the next flush. */
@@ -50,6 +51,7 @@ export class SiteLogFile {
       this.#lostLines -= lost;
       this.problem = undefined;
     } catch (error) {
+      this.#timer ??= setTimeout(() => void this.flush(), RETRY_MS).unref();
       if (this.problem === undefined)
         this.#onProblem((this.problem = `cannot write ${this.#path}: ${errorMessage(error)}`));
     }

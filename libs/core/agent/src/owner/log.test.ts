@@ -27,7 +27,7 @@ test('floods of refusals and visitors stay bounded, and displace no line of a us
   const bytes = readdirSync(directory).reduce((sum, name) => sum + statSync(join(directory, name)).size, 0);
   assert.ok(bytes < 20 * 2 ** 20, `${bytes} bytes`);
   assert.deepEqual(
-    readSiteLog(directory, 1).entries.map(({ user }) => user),
+    readSiteLog(directory, 3).entries.map(({ user }) => user),
     ['alice', 'bob', undefined],
   );
 });

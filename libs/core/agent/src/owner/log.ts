@@ -81,16 +81,23 @@ export function logOfflineChange(
   replace(file, [...earlier, change].slice(-MAX_OFFLINE_CHANGES).map(formatLine).join(''));
 }
 
-/** Returns the latest entries of each file, oldest first, and counts the other lines. Throws if a file cannot be read. */
+/**
+ * Returns the latest entries, oldest first, and counts the other lines. The files share `max` equally, so that a flood in
+ * one does not hide the others. Throws if a file cannot be read.
+ */
 export function readSiteLog(
   directory: string,
-  maxPerFile = Infinity,
+  max = Infinity,
 ): { readonly entries: SiteLogEntry[]; readonly omitted: number; readonly damagedLines: number } {
   const files = Object.values(FILES).map((name) =>
     [join(directory, `${name}.1`), join(directory, name)].flatMap(readLines),
   );
   const parsed = files.map((lines) => lines.flatMap(parseLine));
-  const entries = parsed.flatMap((each) => each.slice(-maxPerFile));
+  let entries: SiteLogEntry[] = [];
+  for (const [index, each] of parsed.toSorted((a, b) => a.length - b.length).entries()) {
+    const share = Math.floor((max - entries.length) / (parsed.length - index));
+    entries = entries.concat(each.slice(Math.max(0, each.length - share)));
+  }
   entries.sort((a, b) => Date.parse(a.time) - Date.parse(b.time));
   const total = parsed.flat().length;
   return { entries, omitted: total - entries.length, damagedLines: files.flat().length - total };
