@@ -297,7 +297,7 @@ function findEnforcer(
 function warnOfLimit(target: Target, context: RegistryServices): readonly string[] {
   const [enforcer, name] = [findEnforcer(target, context), formatTarget(target)];
   if (enforcer === 'kubernetes') return [`on ${name}, the role bindings for your own user name also apply`];
-  return enforcer === 'unknown' ? [`the account limits nothing unless ${name} is an SSH server`] : [];
+  return enforcer === 'unknown' ? [`the limit to an account applies only if ${name} is an SSH server`] : [];
 }
 
 /** Throws unless the delegated login could connect now. Returns when its second factor becomes too old for that. */

@@ -148,7 +148,7 @@ test('other credentials, saved kubectl contexts and changes to the profiles are 
 
 test('a limit that the target cannot enforce is refused', LIMIT, async () => {
   await eventually(async () => (await attempt('xylem delegate deploy@web.berlin:8080 -- true')).err, /cannot limit/);
-  assert.match((await attempt('xylem delegate deploy@app.berlin -- true')).err, /limits nothing unless/);
+  assert.match((await attempt('xylem delegate deploy@app.berlin -- true')).err, /applies only if/);
 });
 
 test('views name the delegated login, and an administrator revokes it', LIMIT, async () => {
@@ -161,6 +161,7 @@ test('views name the delegated login, and an administrator revokes it', LIMIT, a
   );
   assert.ok((await session).hasFailed);
   assert.match(await run('xylem audit --sessions --profile default'), /alice \(delegate kept\)/);
+  assert.match(await run(`cat ${join(deployment.directory, 'r1.audit')}`), /"user.ssh".*"agent":"a1","delegate":/);
   assert.match(await run('xylem audit --profile default'), /revoked the delegated login +kept of alice/);
 });
 

@@ -11,6 +11,7 @@ import { formatColumns } from '@xylem/status';
 import { AdminService, fetchAllPages } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
+import { fetchUser } from '../../admin/admin-lists.ts';
 
 interface DelegationFlags extends JsonFlag {
   readonly user?: string;
@@ -50,6 +51,8 @@ async function fetchDelegations(
 ): Promise<readonly admin.Delegation[]> {
   // An unset shell variable must not select every user.
   if (user === '') throw new CommandError(STATUS.usage, '--user is empty; name a user, or leave the option out');
+  if (user !== undefined && (await fetchUser({ channel, deadlineMs }, user)) === undefined)
+    throw new CommandError(STATUS.noHost, `user ${user} not found; see: xylem users ls`);
   const pages = await fetchAllPages((page) =>
     channel.unary(AdminService.listDelegations, { ...page, user: user ?? '' }, deadlineMs),
   );

@@ -1,5 +1,5 @@
 /** Creates, lists and revokes delegated logins. See "Enrolment" in docs/reference/protocol.md. */
-import { isName } from '@xylem/base';
+import { errorMessage, isName } from '@xylem/base';
 import type { Delegation } from '@xylem/base';
 import {
   createCsr,
@@ -77,7 +77,11 @@ export async function createDelegation(
   const [certificate] = pemToDer(answer.certificate);
   if (identity.kind !== 'delegate' || certificate === undefined)
     throw new EnrolmentError('the registry issued a login that is not a delegated one', { stage: 'http' });
-  saveLogout(from, signLogout(parent));
+  try {
+    saveLogout(from, signLogout(parent));
+  } catch (error) {
+    answer.warnings.push(`${errorMessage(error)}; if you log in again, xylem logout will not end this delegated login`);
+  }
   const signature = readLoginSignature(from);
   storeLoginSignature(to, signature && endorseDelegation(certificate, parent.material.key, { notAfterMs, signature }));
   storeMfaProof(to, answer.mfaProof);

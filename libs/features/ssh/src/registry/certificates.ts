@@ -22,6 +22,8 @@ interface SshCertificateIssueRequest extends UserTarget {
   readonly isForRootProxy?: boolean;
   /** Set if an agent holds the key, to log in to `login` and record the session. */
   readonly agent?: string;
+  /** The name of the delegated login for which that agent acts. */
+  readonly delegate?: string | undefined;
   /** A delegated login gets only tickets, so that the agent decides each of its logins. */
   readonly delegation?: Delegation | undefined;
 }
@@ -110,10 +112,11 @@ export class SshCertificateIssuer {
         notBeforeMs: nowMs - CLOCK_TOLERANCE_MS,
         notAfterMs,
       });
-    const details =
-      agent === undefined
-        ? { logins: logins.join(' '), port, ...(delegation && { delegate: delegation.name }) }
-        : { logins: login ?? '', port, agent };
+    const delegate = delegation?.name ?? request.delegate;
+    const details = {
+      ...(agent === undefined ? { logins: logins.join(' '), port } : { logins: login ?? '', port, agent }),
+      ...(delegate !== undefined && { delegate }),
+    };
     audit.record({ kind: 'user.ssh', actor: `user/${user}`, subject: `${node}.${leaf}`, outcome: 'done', details });
     const issued = { ...keys, logins, notAfterMs, denial: '' };
     if (agent !== undefined)

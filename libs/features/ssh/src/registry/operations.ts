@@ -141,6 +141,7 @@ export const SSH_OPERATIONS: readonly Operation<SshServices>[] = [
           user,
           login,
           agent,
+          delegate: / delegate=([a-z0-9-]+)$/.exec(ticket)?.[1],
           key: readKey(request.key),
         });
         if (certificate === '') throw new RegistryRequestError('denied', denial);

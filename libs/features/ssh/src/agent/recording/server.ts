@@ -162,7 +162,10 @@ export class RecordingSshServer {
     login: string,
   ): Promise<LoginCertificate | undefined> {
     if (ticket === '' || !privileges.some(({ name }) => name === undefined || name === login)) return undefined;
-    return this.#certificates.get(formatTarget(request), ticket, login).catch((error: unknown) => {
+    // The comment of the ticket's line names the delegate for the audit log. Older registries refuse a new field.
+    const comment = request.delegation === undefined ? 'ticket' : `delegate=${request.delegation.name}`;
+    const line = [...ticket.split(' ', 2), comment].join(' ');
+    return this.#certificates.get(formatTarget(request), line, login).catch((error: unknown) => {
       const isUnreachable = error instanceof EnrolmentError && error.code === '';
       const cause = isUnreachable
         ? `no registry answered (${error.message}); try again when one is back`
