@@ -1,34 +1,55 @@
 /** The switch and the lock of berlin, and the SSH keys that sign logins. */
-import { existsSync, rmSync, symlinkSync } from 'node:fs';
+import assert from 'node:assert/strict';
+import { existsSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import type { LoginSigner } from '@xylem/api';
 import { writeCertificateFile } from '@xylem/pki';
 import { LOGIN_NAMESPACE, formatSignedLogin } from '@xylem/pki/signers';
 import { SshKeys } from '@xylem/testkit';
+import { SITE_REPORT_PATH, deriveSiteAuthorization } from '@xylem/agent/owner/report';
+import { NOTHING_UNSAVED, deriveUpdateAuthorization } from '@xylem/agent/owner/unsaved';
+import { parse } from 'yaml';
 import type { OwnerConditions } from '../oracle/state.ts';
 import { SIGNING_KEYS } from '../oracle/world.ts';
 import type { SigningKey } from '../oracle/world.ts';
+import { DEADLINE_MS } from './channel.ts';
+
+const KEY_FLAGS = { first: [], second: ['-t', 'ed25519-sk', '-O', 'no-touch-required'] } as const;
 
 export class SiteOwner {
   /** The `lock` section of the agent's configuration. */
   lock: object | undefined;
   readonly #keys = new SshKeys();
-  readonly #lines = new Map(SIGNING_KEYS.map((name) => [name, `* ${this.#keys.create(name)}\n`]));
+  readonly #lines = new Map(SIGNING_KEYS.map((name) => [name, `* ${this.#keys.create(name, ...KEY_FLAGS[name])}\n`]));
 
   signWith(key: SigningKey): LoginSigner {
     return (login) => Promise.resolve(this.#keys.sign(key, LOGIN_NAMESPACE, formatSignedLogin(login)));
   }
 
   /** Writes the files, each in one step, because a sequence of commands would pass through states that cut more. */
-  write(agentDirectory: string, { openOnly, lockedTo }: OwnerConditions): void {
+  write(agentDirectory: string, { openOnly, lockedTo, touchRequired }: OwnerConditions): void {
     const file = join(agentDirectory, 'site-closed');
     if (openOnly === undefined) rmSync(file, { force: true });
     else writeCertificateFile(file, JSON.stringify({ open: openOnly.map((node) => ({ node })) }));
     const signersFile = this.#keys.path('signers');
     if (lockedTo !== undefined) writeCertificateFile(signersFile, lockedTo.map((key) => this.#lines.get(key)).join(''));
-    this.lock = lockedTo && { signersFile, nodes: ['db'] };
+    this.lock = lockedTo && { signersFile, nodes: ['db'], touchRequired };
     const link = join(agentDirectory, 'leaf-agent.yaml');
     if (!existsSync(link)) symlinkSync(`${agentDirectory}.yaml`, link);
+  }
+
+  async closeInMemory(agentDirectory: string, isClosed: boolean): Promise<void> {
+    const { ops } = parse(readFileSync(`${agentDirectory}.yaml`, 'utf8')) as { ops: { listen: string } };
+    const [url, key] = [
+      `http://${ops.listen}${SITE_REPORT_PATH}`,
+      readFileSync(join(agentDirectory, 'key.pem'), 'utf8'),
+    ];
+    const signal = AbortSignal.timeout(DEADLINE_MS);
+    const report = await fetch(url, { headers: { authorization: deriveSiteAuthorization(key) }, signal });
+    const { challenge } = (await report.json()) as { challenge: string };
+    const headers = { authorization: deriveUpdateAuthorization(key, challenge) };
+    const body = JSON.stringify({ ...NOTHING_UNSAVED, isClosed });
+    assert.ok((await fetch(url, { method: 'POST', headers, body, signal })).ok);
   }
 
   close(): void {

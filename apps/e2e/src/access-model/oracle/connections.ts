@@ -116,9 +116,12 @@ function mayForward(state: State, user: User, connection: Connection, factor: Di
 }
 
 /** docs/operate/customer-sites.md. */
-function isAdmittedByOwner({ owner: { openOnly, lockedTo } }: State, { target, signedWith }: Connection): boolean {
+function isAdmittedByOwner({ owner }: State, { target, signedWith }: Connection): boolean {
   const host = hostOf(target);
   if (HOSTS[host].site !== 'berlin') return true;
+  const { openOnly, lockedTo, touchRequired, isClosedInMemory } = owner;
+  if (isClosedInMemory === true || (lockedTo !== undefined && touchRequired === true && signedWith === 'second'))
+    return false;
   return openOnly?.some((each) => each === host) !== false && lockedTo?.some((key) => key === signedWith) !== false;
 }
 

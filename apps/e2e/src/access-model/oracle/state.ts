@@ -212,6 +212,10 @@ export interface OwnerConditions {
   readonly openOnly?: readonly Extract<Host, 'web' | 'db'>[];
   /** Locks `db` to these keys. Every host of the site is on the same machine, and so is locked with it. */
   readonly lockedTo?: readonly SigningKey[];
+  /** The key `second` is a FIDO key that signs without a touch. */
+  readonly touchRequired?: boolean;
+  /** Closes the site as `xylem site close` does on an unwritable disk. The agent must not restart meanwhile. */
+  readonly isClosedInMemory?: boolean;
 }
 
 export interface State {

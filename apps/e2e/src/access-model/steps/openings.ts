@@ -71,6 +71,13 @@ function restrictSite(isIncluded: (attempt: Attempt) => boolean, ...more: readon
     open('proxy-socks', PHONE, 'db:echo', { keep: 'opened' }),
     { do: 'handOverAgent' },
     ...attempts('-closed'),
+    { do: 'restrictSite', owner: { lockedTo: ['first', 'second'] } },
+    open('proxy-socks', PHONE, 'db:echo', { keep: 'untouched' }),
+    { do: 'restrictSite', owner: { lockedTo: ['first', 'second'], touchRequired: true } },
+    open('proxy-socks', PHONE, 'db:echo'),
+    open('proxy-socks', ALICE, 'db:echo', { keep: 'until-closed' }),
+    { do: 'restrictSite', owner: { isClosedInMemory: true } },
+    open('proxy-socks', ALICE, 'db:echo'),
   ];
 }
 
