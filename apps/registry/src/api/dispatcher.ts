@@ -167,9 +167,10 @@ export class Dispatcher implements Relay {
     return this.answer({ method, path, address, origin: undefined, isReadableByRootProxy, body: read });
   }
 
-  async confirmChanges(caller: StreamPeer): Promise<object> {
+  confirmChange<Response>(caller: StreamPeer, change: Response | Promise<Response>): Promise<Response> {
     const { revoked, confirmations } = this.#services;
-    return { unconfirmed: await revoked.keepConnected(caller, confirmations.wait()) };
+    const confirm = async (): Promise<Response> => ({ ...(await change), unconfirmed: await confirmations.wait() });
+    return revoked.keepConnected(caller, confirm());
   }
 
   servesEnrolment(path: string): boolean {

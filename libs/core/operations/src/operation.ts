@@ -59,8 +59,8 @@ export interface Call {
 
 /** Runs the operations that a root proxy forwards, and asks root proxies for confirmations. */
 export interface Relay {
-  /** Waits briefly until the root proxies enforce every stored change. Returns the fields to add to the response. */
-  confirmChanges(caller: StreamPeer): Promise<object>;
+  /** Waits for a change and then briefly for the root proxies to enforce it. Adds `unconfirmed` to the response. */
+  confirmChange<Response>(caller: StreamPeer, change: Response | Promise<Response>): Promise<Response>;
   administer(call: { accessToken: string; method: string; request: Buffer }, proxy: StreamPeer): Promise<Buffer>;
   forward(path: string, body: string, address: string, isReadableByRootProxy: boolean): Promise<EnrolmentResponse>;
 }
@@ -113,12 +113,11 @@ export function operation<Request, Response, Services>(
     return {
       viaRootProxy: findRootProxyAccess(declared, request),
       async run(context) {
-        const response = await handle(request, context);
+        const response = handle(request, context);
         const mustConfirm = typeof mayRemoveAccess === 'function' ? mayRemoveAccess(request) : mayRemoveAccess === true;
-        return method.responseSerialize({
-          ...response,
-          ...(mustConfirm && (await context.relay.confirmChanges(context.peer))),
-        });
+        return method.responseSerialize(
+          await (mustConfirm ? context.relay.confirmChange(context.peer, response) : response),
+        );
       },
     };
   };
