@@ -44,7 +44,7 @@ elif [ "$ETCD_NAME" != etcd ]; then
 elif [ -e "$backup" ] && ! join_running_members; then
   echo "etcd.sh: no data and no other members; restoring the backup from $(date -r "$backup")" >&2
   rm -rf "$ETCD_DATA_DIR"
-  # Revisions must never decrease; see "etcd snapshots" in docs/operate/backup-and-restore.md.
+  # Revisions must never decrease; see "Snapshots of etcd or of a disk" in docs/operate/backup-and-restore.md.
   etcdutl snapshot restore "$backup" --data-dir "$ETCD_DATA_DIR" --bump-revision 1000000000 --mark-compacted \
     --name "$ETCD_NAME" --initial-cluster "$ETCD_INITIAL_CLUSTER" --initial-advertise-peer-urls "$url"
 fi
