@@ -29,7 +29,8 @@ async function compactAll(endpoint: string): Promise<void> {
   const { stdout } = await etcdctl(endpoint, ['get', '/xylem/v1/any', '-w', 'json']);
   const [, revision = ''] = /"revision":(\d+)/.exec(stdout) ?? [];
   const { code, stderr } = await etcdctl(endpoint, ['compact', revision]);
-  assert.equal(code, 0, stderr);
+  // A registry compacts a full store too, and may have been first.
+  assert.ok(code === 0 || stderr.includes('has been compacted'), stderr);
 }
 
 async function writeDirectly(endpoint: string, leaf: string): Promise<void> {

@@ -129,7 +129,7 @@ describe('policy check and the CONNECT proxy', { timeout: 240_000 }, () => {
     return true;
   }
 
-  it(`agree on ${POLICIES} random policies`, async (t) => {
+  it(`agree on ${POLICIES} random policies`, { timeout: 200_000 }, async (t) => {
     const asked = fc.array(question, { minLength: QUESTIONS, maxLength: QUESTIONS });
     const cases = fc.sample(fc.tuple(policies, asked), { numRuns: POLICIES, seed: SEED });
     const started = performance.now();

@@ -91,6 +91,8 @@ async function get(
 
 /** Asserts that a request fails with a gateway error, and that the response and the log both name the cause. */
 async function assertBadGateway(app: string, cause: string, message: RegExp, expected = 502): Promise<void> {
+  // The services share this process, so a flood in an earlier case can end the registry's session.
+  await eventually('the registry is connected', () => proxy.status().registry.state === 'connected');
   const start = proxy.log.length;
   const { status, headers, body } = await get(app);
   assert.deepEqual([status, headers['xylem-outcome']], [expected, cause], body);
