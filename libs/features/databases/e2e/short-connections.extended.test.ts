@@ -47,7 +47,8 @@ test(
       globSync(join(deployment.joined.directory, 'p[12].audit*'))
         .map((file) => readFileSync(file, 'utf8').split('"database.login"').length - 1)
         .reduce((sum, count) => sum + count);
-    await eventually(() => String(countLogins()), new RegExp(`^${CONNECTIONS}$`));
+    // pgbench connects once more, before its clients start.
+    await eventually(() => String(countLogins()), new RegExp(`^${CONNECTIONS + 1}$`));
 
     writeFileSync(
       join(sshd.directory, 'authorities'),
