@@ -102,7 +102,7 @@ export class RegistryUpdateHandler implements SessionHost {
     const newestRevision = revision > hello.newestRevision ? revision : hello.newestRevision;
     const detail = await session.run({ ...hello, newestRevision, checkpoint }, (message) => {
       if (message.kind?.$case === 'apiCall') void answerApiCall(message.kind.value, session, calls, onError);
-      // Updates are applied as they arrive, so all earlier ones are in force.
+      // Updates are applied synchronously, so this root proxy already enforces every earlier one.
       else if (message.kind?.$case === 'confirm') session.confirm(message.kind.value);
       else this.#received(number, session.registry, message);
     });
