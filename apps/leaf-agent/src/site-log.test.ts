@@ -58,5 +58,6 @@ test("the site's log has the outcome of each dial, and who made it", async (t) =
     'refused web:82 no-such-node',
     'started',
   ]);
-  assert.doesNotMatch(readFileSync(join(identity.directory, 'site.log'), 'utf8'), /visitor|refused/);
+  const countVisitors = (name) => readFileSync(join(identity.directory, name), 'utf8').match(/"visitor"/g)?.length;
+  assert.deepEqual(['site.log', 'site-refused.log'].map(countVisitors), [2, 1]);
 });

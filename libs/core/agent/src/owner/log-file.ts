@@ -1,7 +1,8 @@
 /** One file of the site log. Lines are written and synced in batches, off the event loop. */
-import { open, rename, stat } from 'node:fs/promises';
+import { open, readFile, rename, stat, writeFile } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { errorMessage } from '@xylem/base';
+import { errorMessage, parseJson } from '@xylem/base';
+import { isMissingFile } from '@xylem/pki';
 import { syncDirectoryAsync } from '@xylem/platform';
 
 const MAX_FILE_BYTES = 4 * 1_024 * 1_024;
@@ -27,7 +28,8 @@ export class SiteLogFile {
   }
 
   add(entry: object): void {
-    if (this.#pending.length >= MAX_PENDING_CHARACTERS) this.#lostLines += 1;
+    const limit = isAnonymous(entry) ? MAX_PENDING_CHARACTERS / 2 : MAX_PENDING_CHARACTERS;
+    if (this.#pending.length >= limit) this.#lostLines += 1;
     else this.#pending += formatLine(entry);
     this.#timer ??= setTimeout(() => void this.flush(), FLUSH_MS).unref();
   }
@@ -59,7 +61,11 @@ export class SiteLogFile {
 
   async #append(lines: string): Promise<void> {
     const existing = await stat(this.#path).catch(() => undefined);
-    if (existing !== undefined && existing.size >= MAX_FILE_BYTES) await rename(this.#path, `${this.#path}.1`);
+    if (existing !== undefined && existing.size >= MAX_FILE_BYTES) {
+      await this.#keepIdentifiedLines();
+      // During a handover, the other agent process may have rotated the file meanwhile.
+      if ((await stat(this.#path)).ino === existing.ino) await rename(this.#path, `${this.#path}.1`);
+    }
     await using file = await open(this.#path, 'a+', 0o600);
     const { size } = await file.stat();
     if (size === 0 || !this.#isDirectorySynced) await syncDirectoryAsync(dirname(this.#path));
@@ -75,6 +81,31 @@ export class SiteLogFile {
       throw error;
     }
   }
+
+  /** Saves all but the anonymous lines of the file that a rotation overwrites, so that visitors cannot displace them. */
+  async #keepIdentifiedLines(): Promise<void> {
+    const read = async (file: string): Promise<string> => (isMissingFile(file) ? '' : readFile(file, 'utf8'));
+    const lines = (await read(`${this.#path}.1`)).split('\n').filter((line) => {
+      const entry = parseJson(line);
+      return typeof entry === 'object' && entry !== null && !isAnonymous(entry);
+    });
+    const [file, added] = [`${this.#path}.kept`, dropOldestLines([...lines, ''].join('\n'))];
+    const kept = await read(file);
+    // An interrupted rotation may have saved them already.
+    if (kept.endsWith(added)) return;
+    await writeFile(`${file}.new`, dropOldestLines(kept + added), { mode: 0o600, flush: true });
+    await rename(`${file}.new`, file);
+    await syncDirectoryAsync(dirname(file));
+  }
+}
+
+function dropOldestLines(text: string): string {
+  return text.length <= MAX_FILE_BYTES ? text : text.slice(text.indexOf('\n', text.length - MAX_FILE_BYTES) + 1);
+}
+
+/** Whether someone without a login can cause this entry. */
+export function isAnonymous({ event, user, visitor }: { event?: unknown; user?: unknown; visitor?: unknown }): boolean {
+  return visitor === true || (event === 'refused' && user === undefined);
 }
 
 export function formatLine(entry: object): string {

@@ -25,11 +25,34 @@ test('floods of refusals and visitors stay bounded, and displace no line of a us
   await flood('connected', { user: 'carol', visitor: true });
   await flood('refused', {});
   const bytes = readdirSync(directory).reduce((sum, name) => sum + statSync(join(directory, name)).size, 0);
-  assert.ok(bytes < 20 * 2 ** 20, `${bytes} bytes`);
+  assert.ok(bytes < 24 * 2 ** 20, `${bytes} bytes`);
   assert.deepEqual(
     readSiteLog(directory, 3).entries.map(({ user }) => user),
     ['alice', 'bob', undefined],
   );
+});
+
+test('a rotation that is repeated after a crash keeps each line once', async () => {
+  const directory = mkdtempSync(join(root, 'crash'));
+  const line = (fields) => `${JSON.stringify({ time: new Date(0), event: 'connected', ...fields })}\n`;
+  for (const name of ['site.log.kept', 'site.log.1']) appendFileSync(join(directory, name), line({ user: 'alice' }));
+  appendFileSync(join(directory, 'site.log'), line({ user: 'bob', detail: 'x'.repeat(2 ** 22) }));
+  const log = new SiteLog(directory, (problem) => assert.fail(problem));
+  log.add('connected', { user: 'carol' });
+  await log.flush();
+  assert.deepEqual(
+    readSiteLog(directory).entries.map(({ user }) => user),
+    ['alice', 'bob', 'carol'],
+  );
+});
+
+test('visitors leave room for users among the lines that wait for the disk', async () => {
+  const directory = mkdtempSync(join(root, 'pending'));
+  const log = new SiteLog(directory, (problem) => assert.fail(problem));
+  for (let count = 0; count < 8; count += 1) log.add('connected', { visitor: true, detail: 'x'.repeat(2 ** 20) });
+  log.add('connected', { user: 'alice' });
+  await log.flush();
+  assert.ok(readSiteLog(directory).entries.some(({ user }) => user === 'alice'));
 });
 
 test('lines wait for a failed disk up to a bound, and a partial line spoils no other', async () => {

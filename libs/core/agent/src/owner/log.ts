@@ -6,7 +6,7 @@ import { withDeadline } from '@xylem/net';
 import { isMissingFile } from '@xylem/pki';
 import * as z from 'zod';
 import type { OwnerState } from './gate.ts';
-import { SiteLogFile, formatLine } from './log-file.ts';
+import { SiteLogFile, formatLine, isAnonymous } from './log-file.ts';
 
 const entrySchema = z.looseObject({
   time: z.string(),
@@ -31,7 +31,6 @@ export type SiteLogEntry = z.output<typeof entrySchema>;
 const FILES = {
   admitted: 'site.log',
   refused: 'site-refused.log',
-  anonymous: 'site-anonymous.log',
   /** Written by `xylem site`, which may run as another account than the agent. */
   offline: 'site-offline.log',
 } as const;
@@ -39,11 +38,11 @@ const MAX_OFFLINE_CHANGES = 1_000;
 const FLUSH_WAIT_MS = 1_000;
 
 export class SiteLog {
-  readonly #files: Readonly<Record<'admitted' | 'refused' | 'anonymous', SiteLogFile>>;
+  readonly #files: Readonly<Record<'admitted' | 'refused', SiteLogFile>>;
 
   constructor(directory: string, onProblem: (detail: string) => void) {
     const open = (name: string): SiteLogFile => new SiteLogFile(join(directory, name), onProblem);
-    this.#files = { admitted: open(FILES.admitted), refused: open(FILES.refused), anonymous: open(FILES.anonymous) };
+    this.#files = { admitted: open(FILES.admitted), refused: open(FILES.refused) };
   }
 
   get problems(): readonly string[] {
@@ -51,9 +50,7 @@ export class SiteLog {
   }
 
   add(event: string, fields: Partial<SiteLogEntry>): void {
-    const isAnonymous = fields.visitor === true || (event === 'refused' && fields.user === undefined);
-    const file = isAnonymous ? 'anonymous' : event === 'refused' ? 'refused' : 'admitted';
-    this.#files[file].add({ event, ...fields });
+    this.#files[event === 'refused' ? 'refused' : 'admitted'].add({ event, ...fields });
   }
 
   /** Resolves when the lines so far are durable, or the disk has failed or is slow. */
@@ -82,25 +79,26 @@ export function logOfflineChange(
 }
 
 /**
- * Returns the latest entries, oldest first, and counts the other lines. The files share `max` equally, so that a flood in
- * one does not hide the others. Throws if a file cannot be read.
+ * Returns the latest entries, oldest first, and counts the other lines. The anonymous entries and the rest of each file
+ * share `max` equally, so that a flood of one kind does not hide the others. Throws if a file cannot be read.
  */
 export function readSiteLog(
   directory: string,
   max = Infinity,
 ): { readonly entries: SiteLogEntry[]; readonly omitted: number; readonly damagedLines: number } {
   const files = Object.values(FILES).map((name) =>
-    [join(directory, `${name}.1`), join(directory, name)].flatMap(readLines),
+    ['.kept', '.1', ''].flatMap((suffix) => readLines(join(directory, name + suffix))),
   );
   const parsed = files.map((lines) => lines.flatMap(parseLine));
-  let entries: SiteLogEntry[] = [];
-  for (const [index, each] of parsed.toSorted((a, b) => a.length - b.length).entries()) {
-    const share = Math.floor((max - entries.length) / (parsed.length - index));
-    entries = entries.concat(each.slice(Math.max(0, each.length - share)));
+  const all = parsed.flat().sort((a, b) => Date.parse(a.time) - Date.parse(b.time));
+  const kinds = [...parsed.map((each) => each.filter((entry) => !isAnonymous(entry))), all.filter(isAnonymous)];
+  const shown = new Set<SiteLogEntry>();
+  for (const [index, each] of kinds.toSorted((a, b) => a.length - b.length).entries()) {
+    const share = Math.floor((max - shown.size) / (kinds.length - index));
+    for (const entry of each.slice(Math.max(0, each.length - share))) shown.add(entry);
   }
-  entries.sort((a, b) => Date.parse(a.time) - Date.parse(b.time));
-  const total = parsed.flat().length;
-  return { entries, omitted: total - entries.length, damagedLines: files.flat().length - total };
+  const entries = all.filter((entry) => shown.has(entry));
+  return { entries, omitted: all.length - shown.size, damagedLines: files.flat().length - all.length };
 }
 
 function readLines(file: string): readonly string[] {
