@@ -41,9 +41,12 @@ export async function printLog(flags: LogFlags, terminal: Terminal): Promise<voi
   const sinceMs = flags.since === undefined ? undefined : Date.now() - readDuration('--since', flags.since);
   // The agent writes its pending lines when it is asked. The files can be read without it.
   const report = await fetchSiteReport(config).catch(() => undefined);
-  const max = sinceMs === undefined ? DEFAULT_ENTRIES : Infinity;
-  const { entries: all, omitted, damagedLines } = readSiteLog(config.identity.dir, max);
-  const entries = sinceMs === undefined ? all : all.filter(({ time }) => Date.parse(time) >= sinceMs);
+  // Only the table shares its rows among the kinds of entry. Programs get the latest entries without gaps.
+  const max = sinceMs === undefined && flags.json !== true ? DEFAULT_ENTRIES : Infinity;
+  const { entries: all, omitted: unread, damagedLines } = readSiteLog(config.identity.dir, max);
+  const entries =
+    sinceMs === undefined ? all.slice(-DEFAULT_ENTRIES) : all.filter(({ time }) => Date.parse(time) >= sinceMs);
+  const omitted = sinceMs === undefined ? unread + all.length - entries.length : 0;
   const rows = entries.map((each) => [
     truncateToSeconds(each.time),
     each.event,

@@ -41,7 +41,7 @@ export function addSiteCommand(program: Command, terminal: Terminal): void {
     .action((node: string | undefined, flags: OpenFlags) => openSite(node, flags, terminal));
   command('sessions', 'list the open connections').action((flags: SiteFlags) => printSessions(flags, terminal));
   command('log', 'show who connected to what, and who was refused')
-    .option('--since <duration>', 'show every entry of this period, such as 7d (default: the last 100 of each kind)')
+    .option('--since <duration>', 'show every entry of this period, such as 7d (default: 100 recent entries)')
     .action((flags: LogFlags) => printLog(flags, terminal));
   command('lock [node...]', 'admit only logins that a listed SSH key has signed, to all nodes or to the hosts of some')
     .option('--signers <file>', "keys in OpenSSH's allowed_signers format (default: those of the present lock)")
