@@ -5,7 +5,7 @@ import { formatPort } from '@xylem/base';
 import { AgentStandbyChannel, SocketEndpoint } from '@xylem/connection';
 import type { Endpoint, ResumableSnapshot } from '@xylem/connection';
 import type { ParkedSocket, SocketParker } from '@xylem/net/node-internals';
-import { describeActor } from '../telemetry/site-observer.ts';
+import { toActorFields } from '../telemetry/site-observer.ts';
 import type { DialHandlerDeps } from '../tunnel/dial-handler.ts';
 import type { OpenConnection } from '../tunnel/open-connections.ts';
 import type { Predecessors } from './predecessors.ts';
@@ -113,7 +113,7 @@ export function restoreConnection(
   const since = new Date(issuedAtMs).toISOString();
   const target = `${request.node}:${formatPort(request.port)}`;
   const session = {
-    ...describeActor({ ...requester, delegation: request.delegation }),
+    ...toActorFields({ ...requester, delegation: request.delegation }),
     target,
     since,
     ...open.identity.session,

@@ -30,7 +30,7 @@ const MAX_LOGINS = 32;
 /** Bounds each text that the sender of a dial can influence. */
 const MAX_TEXT = 512;
 
-export function describeActor({
+export function toActorFields({
   user,
   delegation,
   only,
@@ -73,7 +73,7 @@ export class SiteObserver {
   ): SessionFacts | undefined {
     const requester = verdict?.requester;
     const facts = {
-      ...(requester && { ...describeActor(requester), signedBy: this.#owner.identifySigner(requester) }),
+      ...(requester && { ...toActorFields(requester), signedBy: this.#owner.identifySigner(requester) }),
       target: `${open.target?.node.slice(0, MAX_TEXT) ?? ''}:${formatPort(port)}`,
       account: verdict?.kind === 'granted' ? verdict.account : undefined,
     };

@@ -1,6 +1,7 @@
 /** `xylem site sessions` and `xylem site log`. */
 import { readSiteLog } from '@xylem/agent/owner/log';
 import type { SiteLogEntry } from '@xylem/agent/owner/log';
+import { describeActor } from '@xylem/audit/view';
 import { escapeUnprintable, truncateToSeconds } from '@xylem/base';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
@@ -66,8 +67,7 @@ export async function printLog(flags: LogFlags, terminal: Terminal): Promise<voi
 }
 
 function describeUser({ user = '', delegate, visitor }: Pick<SiteLogEntry, 'user' | 'delegate' | 'visitor'>): string {
-  if (visitor === true) return `visitor (published by ${user})`;
-  return delegate === undefined ? user : `${user} (delegate ${delegate})`;
+  return visitor === true ? `visitor (published by ${user})` : describeActor({ user, delegate });
 }
 
 function describeTarget({ account, target = '' }: Pick<SiteLogEntry, 'account' | 'target'>): string {

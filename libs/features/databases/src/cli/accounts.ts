@@ -1,6 +1,7 @@
 /** `xylem db accounts`, which runs on an agent's machine and changes nothing. */
 import { errorMessage, escapeUnprintable, foldCase } from '@xylem/base';
 import type { AgentConfig } from '@xylem/agent/config';
+import { describeActor } from '@xylem/audit/view';
 import { formatColumns } from '@xylem/status';
 import { findAgentDirectory, readAgentConfig } from '@xylem/client/host/installations';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
@@ -98,7 +99,7 @@ function formatTable(accounts: readonly AccountInventory[]): string {
   const rows = accounts.map((account) => {
     const { name, user, delegate, hasSessions, roles, sessionRole = '-', objects } = account;
     const state = describeState(account) + (hasSessions ? ', connected' : '');
-    const holder = delegate === undefined ? user : `${user} (delegate ${delegate.name})`;
+    const holder = describeActor({ user, delegate: delegate?.name });
     return [name, holder, state, roles.join(', '), sessionRole, String(objects.length)].map(escapeUnprintable);
   });
   return `${formatColumns([['ACCOUNT', 'USER', 'STATE', 'ROLES', 'SESSION ROLE', 'OBJECTS'], ...rows]).join('\n')}\n`;
