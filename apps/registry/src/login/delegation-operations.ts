@@ -13,6 +13,7 @@ import {
   AUTHORITY_PREFIX,
   CsrError,
   REVOCATIONS_PREFIX,
+  decodeRevocation,
   delegationRevocationName,
   delegationSchema,
   encodeDelegation,
@@ -131,7 +132,9 @@ async function assertRoomFor(user: string, id: string, context: RegistryServices
   const { maxUnexpiredDelegations } = context.settings;
   if (maxUnexpiredDelegations === undefined) return;
   const revocations = context.store.mirror.under(REVOCATIONS_PREFIX).filter((text) => {
-    const [, name, revokedId = ''] = /"identity":"(login\/(\d{12})-[^"]*)"/.exec(text) ?? [];
+    const name = decodeRevocation(text)?.identity ?? '';
+    // The IDs of ordinary logins are shorter.
+    const [, revokedId = ''] = /^login\/(\d{12})-/.exec(name) ?? [];
     return name === delegationRevocationName(user, revokedId);
   });
   const unexpired = others.length + revocations.length;
