@@ -2,7 +2,6 @@
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { AgentConfig } from '@xylem/agent/config';
 import { SITE_REPORT_PATH, deriveSiteAuthorization } from '@xylem/agent/owner/report';
 import type { SiteReport } from '@xylem/agent/owner/report';
 import { findSwitchFile } from '@xylem/agent/owner/switch';
@@ -16,6 +15,12 @@ import { editConfig } from '@xylem/client/host/service-directory';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { readInputFile } from '@xylem/client/terminal/text-file';
 import { YamlText } from '@xylem/client/yaml/yaml-text';
+
+export interface AgentLocation {
+  readonly ops: { readonly listen: string };
+  readonly identity: { readonly dir: string };
+  readonly tls?: { readonly key: string | undefined } | undefined;
+}
 
 /** The agent notices a change of its configuration within a second. */
 const CONFIRM_MS = 10_000;
@@ -53,17 +58,22 @@ export function setAgentKey(directory: string, key: 'lock' | 'switchDir', value:
   });
 }
 
+export function locateSiteReport({ ops, tls, identity }: AgentLocation): { url: string; keyFile: string } {
+  const { host, port } = readHostPort(ops.listen);
+  const url = `http://${formatHostPort({ host: localHostFor(host), port })}${SITE_REPORT_PATH}`;
+  return { url, keyFile: tls?.key ?? join(identity.dir, 'key.pem') };
+}
+
 /**
  * Resolves with the agent's report once `isApplied` accepts it, or with undefined if nothing listens at the agent's
  * address. Rejects with a CommandError if the agent gives no such report.
  */
 export async function fetchSiteReport(
-  { ops, tls, identity }: AgentConfig,
+  agent: AgentLocation,
   isApplied: (report: SiteReport) => boolean = () => true,
 ): Promise<SiteReport | undefined> {
-  const { host, port } = readHostPort(ops.listen);
-  const url = `http://${formatHostPort({ host: localHostFor(host), port })}${SITE_REPORT_PATH}`;
-  const [keyFile, signal] = [tls?.key ?? join(identity.dir, 'key.pem'), AbortSignal.timeout(CONFIRM_MS)];
+  const { url, keyFile } = locateSiteReport(agent);
+  const signal = AbortSignal.timeout(CONFIRM_MS);
   let problem = 'it does not respond';
   for (; !signal.aborted; await delay(RETRY_MS)) {
     // A renewal replaces the key.

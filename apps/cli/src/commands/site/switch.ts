@@ -13,10 +13,10 @@ import { AGENT_CONFIG_FILE, findAgentDirectory } from '@xylem/client/host/instal
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { setAgentKey, writeSwitch } from '../../host/site-files.ts';
+import type { AgentLocation } from '../../host/site-files.ts';
 import { findSite, printState, readDuration, readNodeName } from './state.ts';
 import type { SiteFlags } from './state.ts';
 import { enforceUnsaved, readUnsaved, releaseUnsaved } from './unsaved.ts';
-import type { AgentLocation } from './unsaved.ts';
 
 export interface OpenFlags extends SiteFlags {
   readonly for?: string;

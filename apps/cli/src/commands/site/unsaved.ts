@@ -1,19 +1,14 @@
 /** Gives the running agent the restrictions that cannot be written to its disk. */
-import { join } from 'node:path';
-import { SITE_REPORT_PATH, deriveSiteAuthorization } from '@xylem/agent/owner/report';
+import { deriveSiteAuthorization } from '@xylem/agent/owner/report';
 import type { SiteReport } from '@xylem/agent/owner/report';
 import { NOTHING_UNSAVED, deriveUpdateAuthorization } from '@xylem/agent/owner/unsaved';
 import type { UnsavedRestrictions } from '@xylem/agent/owner/unsaved';
 import { errorMessage } from '@xylem/base';
-import { directFetch, formatHostPort, localHostFor, readHostPort } from '@xylem/net';
+import { directFetch } from '@xylem/net';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { readInputFile } from '@xylem/client/terminal/text-file';
-
-export interface AgentLocation {
-  readonly ops: { readonly listen: string };
-  readonly identity: { readonly dir: string };
-  readonly tls?: { readonly key: string | undefined } | undefined;
-}
+import { locateSiteReport } from '../../host/site-files.ts';
+import type { AgentLocation } from '../../host/site-files.ts';
 
 type Edit = (present: UnsavedRestrictions) => Partial<UnsavedRestrictions>;
 
@@ -51,19 +46,16 @@ async function readReport(agent: AgentLocation): Promise<SiteReport> {
 }
 
 async function send(
-  { ops, tls, identity }: AgentLocation,
+  agent: AgentLocation,
   authorize: (keyPem: string) => string,
   unsaved?: UnsavedRestrictions,
 ): Promise<string> {
-  const { host, port } = readHostPort(ops.listen);
-  const response = await directFetch(
-    `http://${formatHostPort({ host: localHostFor(host), port })}${SITE_REPORT_PATH}`,
-    {
-      headers: { authorization: authorize(readInputFile(tls?.key ?? join(identity.dir, 'key.pem'))) },
-      signal: AbortSignal.timeout(TIMEOUT_MS),
-      ...(unsaved && { method: 'POST', body: JSON.stringify(unsaved) }),
-    },
-  );
+  const { url, keyFile } = locateSiteReport(agent);
+  const response = await directFetch(url, {
+    headers: { authorization: authorize(readInputFile(keyFile)) },
+    signal: AbortSignal.timeout(TIMEOUT_MS),
+    ...(unsaved && { method: 'POST', body: JSON.stringify(unsaved) }),
+  });
   const text = await response.text();
   if (!response.ok) throw new Error(`it answers with status ${response.status}`);
   return text;
