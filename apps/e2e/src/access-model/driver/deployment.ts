@@ -215,7 +215,7 @@ export class ModelDeployment {
     const directory = join(this.directory, 'berlin');
     this.owner.write(directory, conditions);
     await this.#reconfigure();
-    await this.owner.closeInMemory(directory, conditions.isClosedInMemory === true);
+    await this.owner.restrictInMemory(directory, conditions);
     await this.programs.run('site', 'status', '--dir', directory);
   }
 

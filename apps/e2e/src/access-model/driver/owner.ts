@@ -20,7 +20,9 @@ export class SiteOwner {
   /** The `lock` section of the agent's configuration. */
   lock: object | undefined;
   readonly #keys = new SshKeys();
-  readonly #lines = new Map(SIGNING_KEYS.map((name) => [name, `* ${this.#keys.create(name, ...KEY_FLAGS[name])}\n`]));
+  readonly #publicKeys = new Map(
+    SIGNING_KEYS.map((name) => [name, `${this.#keys.create(name, ...KEY_FLAGS[name])}\n`]),
+  );
 
   signWith(key: SigningKey): LoginSigner {
     return (login) => Promise.resolve(this.#keys.sign(key, LOGIN_NAMESPACE, formatSignedLogin(login)));
@@ -32,13 +34,14 @@ export class SiteOwner {
     if (openOnly === undefined) rmSync(file, { force: true });
     else writeCertificateFile(file, JSON.stringify({ open: openOnly.map((node) => ({ node })) }));
     const signersFile = this.#keys.path('signers');
-    if (lockedTo !== undefined) writeCertificateFile(signersFile, lockedTo.map((key) => this.#lines.get(key)).join(''));
+    if (lockedTo !== undefined)
+      writeCertificateFile(signersFile, lockedTo.map((key) => `* ${this.#publicKeys.get(key)}`).join(''));
     this.lock = lockedTo && { signersFile, nodes: ['db'], touchRequired };
     const link = join(agentDirectory, 'leaf-agent.yaml');
     if (!existsSync(link)) symlinkSync(`${agentDirectory}.yaml`, link);
   }
 
-  async closeInMemory(agentDirectory: string, isClosed: boolean): Promise<void> {
+  async restrictInMemory(agentDirectory: string, conditions: OwnerConditions): Promise<void> {
     const { ops } = parse(readFileSync(`${agentDirectory}.yaml`, 'utf8')) as { ops: { listen: string } };
     const [url, key] = [
       `http://${ops.listen}${SITE_REPORT_PATH}`,
@@ -48,7 +51,9 @@ export class SiteOwner {
     const report = await fetch(url, { headers: { authorization: deriveSiteAuthorization(key) }, signal });
     const { challenge } = (await report.json()) as { challenge: string };
     const headers = { authorization: deriveUpdateAuthorization(key, challenge) };
-    const body = JSON.stringify({ ...NOTHING_UNSAVED, isClosed });
+    const { isClosedInMemory: isClosed = false, revokedInMemory = [] } = conditions;
+    const revoked = revokedInMemory.map((name) => this.#publicKeys.get(name)).join('');
+    const body = JSON.stringify({ ...NOTHING_UNSAVED, isClosed, revoked });
     assert.ok((await fetch(url, { method: 'POST', headers, body, signal })).ok);
   }
 

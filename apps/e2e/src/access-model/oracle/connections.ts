@@ -119,7 +119,8 @@ function mayForward(state: State, user: User, connection: Connection, factor: Di
 function isAdmittedByOwner({ owner }: State, { target, signedWith }: Connection): boolean {
   const host = hostOf(target);
   if (HOSTS[host].site !== 'berlin') return true;
-  const { openOnly, lockedTo, touchRequired, isClosedInMemory } = owner;
+  const { openOnly, lockedTo, touchRequired, isClosedInMemory, revokedInMemory = [] } = owner;
+  if (lockedTo !== undefined && revokedInMemory.some((key) => key === signedWith)) return false;
   if (isClosedInMemory === true || (lockedTo !== undefined && touchRequired === true && signedWith === 'second'))
     return false;
   return openOnly?.some((each) => each === host) !== false && lockedTo?.some((key) => key === signedWith) !== false;

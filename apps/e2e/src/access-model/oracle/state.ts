@@ -216,6 +216,8 @@ export interface OwnerConditions {
   readonly touchRequired?: boolean;
   /** Closes the site as `xylem site close` does on an unwritable disk. The agent must not restart meanwhile. */
   readonly isClosedInMemory?: boolean;
+  /** Likewise for `xylem site lock --revoked`. */
+  readonly revokedInMemory?: readonly SigningKey[];
 }
 
 export interface State {
