@@ -106,13 +106,16 @@ export class ChangeConfirmations {
     return { rootProxies: unconfirmed.map(({ proxy }) => proxy), warning };
   }
 
-  problems(): access.HealthProblem[] {
-    return this.#listOverdue().map(({ proxy, cause }) => ({
-      component: 'confirmation',
-      detail:
+  /** Describes the root proxies that have missed the deadline of a change, and have not caught up since. */
+  describeOverdue(): access.UnconfirmedChange | undefined {
+    const overdue = this.#listOverdue();
+    if (overdue.length === 0) return undefined;
+    const warnings = overdue.map(
+      ({ proxy, cause }) =>
         `root proxy ${proxy} ${CAUSES[cause]}, so it may still allow access that was withdrawn; ` +
         `restart or reconnect it, or if it is gone for good, run: xylem identities revoke proxy/${proxy}`,
-    }));
+    );
+    return { rootProxies: overdue.map(({ proxy }) => proxy), warning: warnings.join('; ') };
   }
 
   close(): void {

@@ -38,6 +38,7 @@ export const ROOT_PROXY_OPERATIONS: readonly Operation[] = [
       storeSilentMs: BigInt(Math.ceil(store.mirror.behindMs)),
       agents: [...inventory.list()],
       problems: listProblems(services),
+      unconfirmed: services.confirmations.describeOverdue(),
       webCertificate: webCertificate(),
     }),
   }),
@@ -45,7 +46,11 @@ export const ROOT_PROXY_OPERATIONS: readonly Operation[] = [
     route: 'GET /v1/health',
     caller: 'auditor',
     viaRootProxy: 'any-login',
-    handle: (_request, services) => ({ registry: services.settings.id, problems: listProblems(services) }),
+    handle: (_request, services) => {
+      const detail = services.confirmations.describeOverdue()?.warning;
+      const overdue = detail === undefined ? [] : [{ component: 'confirmation', detail }];
+      return { registry: services.settings.id, problems: [...listProblems(services), ...overdue] };
+    },
   }),
   operation(RegistryService.searchAudit, {
     caller: 'root-proxy',
@@ -84,7 +89,6 @@ export const ROOT_PROXY_OPERATIONS: readonly Operation[] = [
 function listProblems({
   maintenance,
   rollbacks,
-  confirmations,
-}: Pick<RegistryServices, 'maintenance' | 'rollbacks' | 'confirmations'>): access.HealthProblem[] {
-  return [...rollbacks.problems(), ...confirmations.problems(), ...maintenance.problems()];
+}: Pick<RegistryServices, 'maintenance' | 'rollbacks'>): access.HealthProblem[] {
+  return [...rollbacks.problems(), ...maintenance.problems()];
 }

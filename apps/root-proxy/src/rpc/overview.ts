@@ -132,6 +132,7 @@ export class DeploymentOverview {
       registrySilentMs: BigInt(Math.ceil(silentMs)),
       storeSilentMs: answer?.storeSilentMs ?? 0n,
       problems: answer?.problems ?? [],
+      unconfirmed: answer?.unconfirmed,
       webCertificate: answer?.webCertificate,
       dialsForMs: BigInt(Math.round(tunnelServer.leafPolicies.validForMs())),
       clockAheadMs: answer === undefined ? 0n : answer.clockMs - BigInt(Date.now()),

@@ -33,8 +33,10 @@ export function findWriteFailures({ control, proxies }: access.GetStatusResponse
 export function describeRegistryProblems({
   registry,
   problems,
-}: Pick<access.ControlPlane, 'registry' | 'problems'>): readonly Finding[] {
-  return problems.map(({ component, detail }): Finding => {
+  unconfirmed,
+}: Pick<access.ControlPlane, 'registry' | 'problems' | 'unconfirmed'>): readonly Finding[] {
+  const overdue = unconfirmed === undefined ? [] : [{ component: 'confirmation', detail: unconfirmed.warning }];
+  return [...problems, ...overdue].map(({ component, detail }): Finding => {
     const text = escapeUnprintable(`registry ${registry}: ${detail}`);
     if (['backup', 'descriptors', 'confirmation'].includes(component)) return { state: 'warn', what: component, text };
     if (['storage', 'rollback'].includes(component)) return { state: 'fail', what: component, text };

@@ -220,6 +220,8 @@ export interface ControlPlane {
    * is connected, and in responses of earlier releases.
    */
   reason: string;
+  /** Set while root proxies are late in confirming a change. Release 0.5 would count it as a failure in `problems`. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2374,6 +2376,7 @@ function createBaseControlPlane(): ControlPlane {
     problems: [],
     webCertificate: undefined,
     reason: "",
+    unconfirmed: undefined,
     _unknownFields: {},
   };
 }
@@ -2418,6 +2421,9 @@ export const ControlPlane: MessageFns<ControlPlane> = {
     }
     if (message.reason !== "") {
       writer.uint32(74).string(message.reason);
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(82).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2515,6 +2521,14 @@ export const ControlPlane: MessageFns<ControlPlane> = {
             message.reason = reader.string();
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2559,6 +2573,9 @@ export const ControlPlane: MessageFns<ControlPlane> = {
       ? WebCertificateStatus.fromPartial(object.webCertificate)
       : undefined;
     message.reason = object.reason ?? "";
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+      : undefined;
     return message;
   },
 };

@@ -13,6 +13,7 @@ import {
   SearchAuditRequest,
   SearchAuditResponse,
   SiteLabels,
+  UnconfirmedChange,
   WebCertificateStatus,
 } from "../../access/v1/access.ts";
 import { Target } from "../../carry/v1/carry.ts";
@@ -606,7 +607,11 @@ export interface DescribeResponse {
   agents: KnownAgent[];
   problems: HealthProblem[];
   /** The ACME certificate, if this registry is configured to obtain one. */
-  webCertificate?: WebCertificateStatus | undefined;
+  webCertificate?:
+    | WebCertificateStatus
+    | undefined;
+  /** Set while root proxies are late in confirming a change. */
+  unconfirmed?: UnconfirmedChange | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5860,6 +5865,7 @@ function createBaseDescribeResponse(): DescribeResponse {
     agents: [],
     problems: [],
     webCertificate: undefined,
+    unconfirmed: undefined,
     _unknownFields: {},
   };
 }
@@ -5889,6 +5895,9 @@ export const DescribeResponse: MessageFns<DescribeResponse> = {
     }
     if (message.webCertificate !== undefined) {
       WebCertificateStatus.encode(message.webCertificate, writer.uint32(50).fork()).join();
+    }
+    if (message.unconfirmed !== undefined) {
+      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(58).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -5962,6 +5971,14 @@ export const DescribeResponse: MessageFns<DescribeResponse> = {
             message.webCertificate = WebCertificateStatus.decode(reader, reader.uint32());
             continue;
           }
+          case 7: {
+            if (tag !== 58) {
+              break;
+            }
+
+            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -5996,6 +6013,9 @@ export const DescribeResponse: MessageFns<DescribeResponse> = {
     message.problems = object.problems?.map((e) => HealthProblem.fromPartial(e)) || [];
     message.webCertificate = (object.webCertificate !== undefined && object.webCertificate !== null)
       ? WebCertificateStatus.fromPartial(object.webCertificate)
+      : undefined;
+    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
+      ? UnconfirmedChange.fromPartial(object.unconfirmed)
       : undefined;
     return message;
   },
