@@ -34,7 +34,7 @@ test('revocations on a real etcd', { timeout: 400_000 }, async (t) => {
   await t.test('a root proxy that hangs is named, also after its lease has expired', async () => {
     proxy.service.kill('SIGSTOP');
     const warning = /^0 .*policy is stored\nwarning: .*may not enforce it yet: p1 /s;
-    assert.match(await administer('policy', 'set', path('deny.yaml')), warning);
+    assert.match(await administer('policy', 'set', path('deny.yaml'), '--timeout-ms', '1500'), warning);
     await eventually(() => administer('doctor'), /root proxy p1 has no connection to a registry/, LONG_WAIT);
     assert.match(await administer('policy', 'set', path('allow.yaml')), warning);
     proxy.service.kill('SIGCONT');

@@ -1,9 +1,10 @@
 import type { StreamPeer } from '@xylem/connection';
-import { handleUnreadUnary } from '@xylem/grpc';
+import { TIMEOUT_HEADER, handleUnreadUnary } from '@xylem/grpc';
 import type { MethodBinding } from '@xylem/grpc';
 import type { EncodedCall, JsonResponse, JsonRoute } from '@xylem/grpc/json';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import type {
+  Call,
   EnrolmentCall,
   EnrolmentOperation,
   EnrolmentResponse,
@@ -27,6 +28,8 @@ import type { CallContext, Operation, RegistryServices } from './services.ts';
 
 /** Deadline for handling an enrolment request. Clients time out after 6 s. */
 export const RESPONSE_TIMEOUT_MS = 5_000;
+/** The wait for confirmations if a gRPC caller does not state its timeout. The CLI of 0.5 may have a short one. */
+const UNKNOWN_TIMEOUT_WAIT_MS = 250;
 
 export interface DispatcherHooks {
   /** Called with internal errors, which are never sent to clients. */
@@ -62,10 +65,11 @@ export class Dispatcher implements Relay {
     return this.#operations.flatMap((each) => {
       if (each.kind === 'enrolment' || (port === 'public' && each.caller === 'root-proxy')) return [];
       if (each.kind === 'stream') return this.#bindStream(each);
-      return handleUnreadUnary(each.path, each.maxBodyBytes, (read, { peer }) =>
+      return handleUnreadUnary(each.path, each.maxBodyBytes, (read, context) =>
         this.largeBodies.during(async (reserve) => {
+          const { peer } = context;
           // Nothing is read for a caller who is refused.
-          const call = this.open(each.path, peer);
+          const call = this.open(each.path, peer, limitWait(Number(context.metadata(TIMEOUT_HEADER))));
           return call(await read((bytes) => reserve(this.chooseQuota(each, peer), bytes)));
         }),
       );
@@ -95,7 +99,7 @@ export class Dispatcher implements Relay {
   }
 
   /** Authorizes a call of a unary method, and returns the function that makes it. Both fail with a StatusError. */
-  open(path: string, peer: StreamPeer): EncodedCall {
+  open(path: string, peer: StreamPeer, maxWaitMs?: () => number): EncodedCall {
     try {
       const operation = this.findUnary(path);
       const context = this.#authorize(operation, peer);
@@ -103,7 +107,7 @@ export class Dispatcher implements Relay {
         withStatusErrors(() => {
           // A client can hold its body back for minutes, and may have lost its access meanwhile.
           this.#authorizer.identify(operation, peer);
-          return operation.prepare(request).run(context);
+          return operation.prepare(request).run({ ...context, maxWaitMs });
         });
     } catch (error) {
       throw toStatusError(error);
@@ -167,10 +171,13 @@ export class Dispatcher implements Relay {
     return this.answer({ method, path, address, origin: undefined, isReadableByRootProxy, body: read });
   }
 
-  confirmChange<Response>(caller: StreamPeer, change: Response | Promise<Response>): Promise<Response> {
+  confirmChange<Response>({ peer, maxWaitMs }: Call, change: Response | Promise<Response>): Promise<Response> {
     const { revoked, confirmations } = this.#services;
-    const confirm = async (): Promise<Response> => ({ ...(await change), unconfirmed: await confirmations.wait() });
-    return revoked.keepConnected(caller, confirm());
+    const confirm = async (): Promise<Response> => ({
+      ...(await change),
+      unconfirmed: await confirmations.wait(maxWaitMs?.()),
+    });
+    return revoked.keepConnected(peer, confirm());
   }
 
   servesEnrolment(path: string): boolean {
@@ -288,4 +295,10 @@ async function withStatusErrors<T>(run: () => Promise<T>): Promise<T> {
   } catch (error) {
     throw toStatusError(error);
   }
+}
+
+/** Leaves half of the caller's remaining time for the response, so that a stored change is not reported as a timeout. */
+function limitWait(timeoutMs: number): () => number {
+  const endMs = performance.now() + timeoutMs;
+  return () => (timeoutMs > 0 ? Math.max(0, Math.floor((endMs - performance.now()) / 2)) : UNKNOWN_TIMEOUT_WAIT_MS);
 }

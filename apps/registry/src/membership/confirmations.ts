@@ -99,8 +99,8 @@ export class ChangeConfirmations {
   }
 
   /** Waits until every root proxy enforces what this registry has stored, or describes those that may not. */
-  async wait(): Promise<access.UnconfirmedChange | undefined> {
-    const unconfirmed = await this.#collect();
+  async wait(maxMs = Infinity): Promise<access.UnconfirmedChange | undefined> {
+    const unconfirmed = await this.#collect(Math.min(maxMs, CONFIRMATION_DEADLINE_MS));
     if (unconfirmed.length === 0) return undefined;
     const warning = `the change is stored, but these root proxies may not enforce it yet: ${describe(unconfirmed)}`;
     return { rootProxies: unconfirmed.map(({ proxy }) => proxy), warning };
@@ -123,10 +123,10 @@ export class ChangeConfirmations {
     this.#sessions.clear();
   }
 
-  async #collect(): Promise<readonly UnconfirmedProxy[]> {
+  async #collect(waitMs = CONFIRMATION_DEADLINE_MS): Promise<readonly UnconfirmedProxy[]> {
     if (this.#listUnconfirmed(undefined).length === 0) return [];
     const { store, flush } = this.#deps;
-    const deadline = AbortSignal.timeout(CONFIRMATION_DEADLINE_MS);
+    const deadline = AbortSignal.timeout(waitMs);
     const hasOwnWrites = store.mirror.trackOwnWrites();
     // Registries hold changes of the policy back until a large apply is complete.
     const isCurrent = (): boolean => hasOwnWrites() && store.mirror.get(APPLY_PROGRESS_KEY) === undefined;
@@ -142,7 +142,8 @@ export class ChangeConfirmations {
     }
     await this.#until(() => listAwaited().length === 0, deadline);
     const unconfirmed = this.#listUnconfirmed(revision);
-    if (revision >= this.#overdue.revision)
+    // A shortened wait must not raise the alert.
+    if (waitMs === CONFIRMATION_DEADLINE_MS && revision >= this.#overdue.revision)
       this.#overdue = { revision, proxies: unconfirmed.map(({ proxy }) => proxy) };
     return unconfirmed;
   }

@@ -16,6 +16,9 @@ import type { StreamCodec, StreamTransport } from './message-stream.ts';
 import { channelGrpcOptions, DEFAULTS } from './options.ts';
 import { Uploads } from './uploads.ts';
 
+/** Tells the server how long a unary call waits. Unlike `grpc-timeout`, it does not make the server cancel the call. */
+export const TIMEOUT_HEADER = 'xylem-timeout-ms';
+
 const unchanged = (bytes: Buffer): Buffer => bytes;
 const CLOSED = 'the channel is closed';
 const MAX_REASON = 256;
@@ -135,13 +138,22 @@ export class GrpcChannel {
     const client = this.#open?.client;
     if (client === undefined) throw new StatusError(Status.UNAVAILABLE, CLOSED);
     return new Promise((resolve, reject) => {
-      const call = client.makeUnaryRequest(path, requestSerialize, responseDeserialize, request, (error, response) => {
-        clearTimeout(timer);
-        const reason = error?.metadata.get(REASON_TRAILER)[0]?.toString();
-        if (error !== null) reject(new StatusError(error.code, error.details, { cause: error, reason }));
-        else if (response === undefined) reject(new StatusError(Status.INTERNAL, 'no response'));
-        else resolve(response);
-      });
+      const headers = new Metadata();
+      headers.set(TIMEOUT_HEADER, String(Math.ceil(deadlineMs)));
+      const call = client.makeUnaryRequest(
+        path,
+        requestSerialize,
+        responseDeserialize,
+        request,
+        headers,
+        (error, response) => {
+          clearTimeout(timer);
+          const reason = error?.metadata.get(REASON_TRAILER)[0]?.toString();
+          if (error !== null) reject(new StatusError(error.code, error.details, { cause: error, reason }));
+          else if (response === undefined) reject(new StatusError(Status.INTERNAL, 'no response'));
+          else resolve(response);
+        },
+      );
       const timer = setTimeout(() => {
         reject(new StatusError(Status.DEADLINE_EXCEEDED, `no response within ${deadlineMs} ms`));
         call.cancel();

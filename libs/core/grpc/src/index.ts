@@ -4,7 +4,7 @@
  */
 export type { SessionLifetimeOptions, MethodBinding, ServerFault, GrpcServerOptions, StreamEnd } from './api.ts';
 export { ArrivalWatch } from './arrivals.ts';
-export { GrpcChannel } from './channel.ts';
+export { GrpcChannel, TIMEOUT_HEADER } from './channel.ts';
 export { StatusError } from './errors.ts';
 export {
   decodeRequest,

@@ -55,12 +55,14 @@ export interface Call {
   /** The IP address of `peer`. */
   readonly address: string;
   readonly relay: Relay;
+  /** Returns how long the response may still be held for confirmations, if the caller's timeout limits that. */
+  readonly maxWaitMs?: (() => number) | undefined;
 }
 
 /** Runs the operations that a root proxy forwards, and asks root proxies for confirmations. */
 export interface Relay {
   /** Waits for a change and then briefly for the root proxies to enforce it. Adds `unconfirmed` to the response. */
-  confirmChange<Response>(caller: StreamPeer, change: Response | Promise<Response>): Promise<Response>;
+  confirmChange<Response>(call: Call, change: Response | Promise<Response>): Promise<Response>;
   administer(call: { accessToken: string; method: string; request: Buffer }, proxy: StreamPeer): Promise<Buffer>;
   forward(path: string, body: string, address: string, isReadableByRootProxy: boolean): Promise<EnrolmentResponse>;
 }
@@ -116,7 +118,7 @@ export function operation<Request, Response, Services>(
         const response = handle(request, context);
         const mustConfirm = typeof mayRemoveAccess === 'function' ? mayRemoveAccess(request) : mayRemoveAccess === true;
         return method.responseSerialize(
-          await (mustConfirm ? context.relay.confirmChange(context.peer, response) : response),
+          await (mustConfirm ? context.relay.confirmChange(context, response) : response),
         );
       },
     };
