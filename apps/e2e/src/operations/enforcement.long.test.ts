@@ -3,11 +3,15 @@ import assert from 'node:assert/strict';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { identityFiles } from '@xylem/client/cluster/root-proxy-client';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { setConfigKeys } from '@xylem/e2e-kit/machine';
-import { ECHO_PORT, EchoConnection, POLICY } from '@xylem/harness';
+import { GrpcChannel } from '@xylem/grpc';
+import { DOMAIN, ECHO_PORT, EchoConnection, POLICY } from '@xylem/harness';
+import { fileTlsSource } from '@xylem/pki';
 import { etcdctl, freeAddress } from '@xylem/testkit';
 import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
+import { AccessService } from '@xylem/wire/access';
 
 test('revocations on a real etcd', { timeout: 400_000 }, async (t) => {
   const deployment = await JoinedDeployment.create({ certificateTtlMs: 3_600_000, isAudited: true });
@@ -37,6 +41,16 @@ test('revocations on a real etcd', { timeout: 400_000 }, async (t) => {
     assert.match(await administer('policy', 'set', path('deny.yaml'), '--timeout-ms', '1500'), warning);
     await eventually(() => administer('doctor'), /root proxy p1 has no connection to a registry/, LONG_WAIT);
     assert.match(await administer('policy', 'set', path('allow.yaml')), warning);
+    const other = await deployment.startProxy('p2');
+    const login = ['--root', other.addresses.public, '--identity-dir', deployment.adminDir];
+    await eventually(() => run('doctor', ...login), /warn +confirmation: .*root proxy p1 /, LONG_WAIT);
+    // The doctor of 0.5 fails on any problem that it does not know.
+    const tls = fileTlsSource(identityFiles(deployment.adminDir));
+    const channel = new GrpcChannel({ address: other.addresses.public, tls, serverName: DOMAIN });
+    t.after(() => tls.close());
+    const { control } = await channel.unary(AccessService.getStatus, {}, 10_000).finally(() => channel.close());
+    assert.deepEqual([control.problems, control.unconfirmed.rootProxies], [[], ['p1']]);
+    await other.service.stop(10_000);
     proxy.service.kill('SIGCONT');
     await eventually(async () => !(await administer('doctor')).includes('root proxy p1'), LONG_WAIT);
   });

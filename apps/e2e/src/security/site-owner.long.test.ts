@@ -281,4 +281,7 @@ test('doctor names a missing list of keys, unlocking restores access, and closin
   assert.match(log, /refused +visitor \(published by alice\) +web:7 .*from 127\.0\.0\.1:/);
   assert.match(log, /refused +alice +web:7 .*is revoked; signed by SHA256:/);
   assert.match(log, /resumed +alice +web:7/);
+  const latest = `${JSON.stringify({ time: new Date(), event: 'connected', user: 'latest' })}\n`;
+  writeFileSync(join(agentDir, 'site.log'), latest.repeat(101), { flag: 'a' });
+  assert.equal((await site('log', '--json')).match(/"latest"/g).length, 100);
 });
