@@ -13,8 +13,7 @@ import { openAudit } from '@xylem/audit';
 import type { AuditLog } from '@xylem/audit';
 import type { EnrolmentAddress } from '@xylem/pki';
 import type { LeafStatus } from '@xylem/discovery';
-import { TransportSelector } from '@xylem/net';
-import { OperatingError, auditHooks, createLog, EVENT, serveOps, startTelemetry } from '@xylem/service';
+import { OperatingError, auditHooks, createLog, EVENT, METRIC, serveOps, startTelemetry } from '@xylem/service';
 import type { ConfigResult, RunningService, Telemetry, TelemetryOptions } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import { AuditReporter } from './audit/reporter.ts';
@@ -24,7 +23,8 @@ import { openAgentCredentials } from './credentials.ts';
 import type { DiscoveryAgent } from './discovery/agent.ts';
 import { resolveFleetIdentity } from './fleet-identity.ts';
 import type { FleetIdentityDeps } from './fleet-identity.ts';
-import { createTransportSelector, listRegistries, openHttpProxy } from './outbound.ts';
+import { listRegistries, openOutbound } from './outbound.ts';
+import type { Outbound } from './outbound.ts';
 import { AgentShutdown } from './shutdown.ts';
 import type { AgentUpgrader, UpgraderDeps } from './upgrade/upgrader.ts';
 
@@ -59,14 +59,14 @@ export async function start(config: AgentConfig, overrides: AgentOverrides = {})
 
 /** Determines the names of an agent that uses a fleet token. This precedes telemetry, which is labelled with them. */
 function resolveNames(config: AgentConfig, { logDestination, readHardware }: AgentOverrides): Promise<AgentConfig> {
-  const { identity, transport: mode } = config;
   const destination = logDestination && { destination: logDestination };
   const log = createLog({ service: 'leaf-agent', instance: config.agent, ...config.log, ...destination });
+  let outbound: Outbound | undefined;
   const addresses = async (): Promise<readonly EnrolmentAddress[]> => {
-    const transport = new TransportSelector({ mode, directory: identity.dir, toleratesOverload: true });
-    return listRegistries(config, { via: await openHttpProxy(config), transport });
+    outbound ??= await openOutbound(config, log);
+    return listRegistries(config, { via: outbound.proxy, transport: outbound.transport });
   };
-  return resolveFleetIdentity(config, { addresses, log, readHardware });
+  return resolveFleetIdentity(config, { addresses, log, readHardware }).finally(() => outbound?.finder?.close());
 }
 
 function startAgentTelemetry(config: AgentConfig, overrides: AgentOverrides): Promise<Telemetry> {
@@ -88,12 +88,12 @@ function startAgentTelemetry(config: AgentConfig, overrides: AgentOverrides): Pr
 async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): Promise<RunningAgent> {
   const telemetry = await startAgentTelemetry(config, overrides);
   const ownAudit = await openAgentAudit(config, telemetry);
-  const proxy = await openHttpProxy(config);
-  const transport = createTransportSelector(config, telemetry);
+  const { proxy, transport, finder } = await openOutbound(config, telemetry.log);
+  const isWebSocket = (): boolean => transport.choice(finder?.inUse ?? config.root).transport === 'websocket';
+  telemetry.metrics.observe(METRIC.webSocketTransport, () => Number(isWebSocket()));
   const tls = await openAgentCredentials(config, { via: proxy, transport }, telemetry);
   const audit: AuditReporter = createAuditReporter(config, ownAudit, () => agent, telemetry);
-  const shared = { telemetry, audit, proxy, transport };
-  const components = createAgent(config, overrides, shared, tls);
+  const components = createAgent(config, overrides, { telemetry, audit, proxy, transport, finder }, tls);
   const { agent, features, owner, site, tables } = components;
   tls.renewThrough((body) => agent.renew(body));
   const ops = await serveOps({
@@ -119,6 +119,7 @@ async function startNamedAgent(config: AgentConfig, overrides: AgentOverrides): 
   telemetry.log.info(EVENT.serviceReady, { root: config.root, nodes: config.nodes.map(({ name }) => name) });
   const prepare = (): Promise<void> => {
     upgrader?.stop();
+    finder?.close();
     return audit.flush();
   };
   const release = async (): Promise<void> => {

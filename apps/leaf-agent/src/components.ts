@@ -22,7 +22,6 @@ import { defaultLeafConfig } from '@xylem/discovery';
 import type { LeafConfig } from '@xylem/discovery';
 import { ResumableConnections } from '@xylem/connection';
 import { parseHostPort } from '@xylem/net';
-import type { HttpProxy, TransportSelector } from '@xylem/net';
 import type { Telemetry } from '@xylem/service';
 import { DiscoveryAgent } from './discovery/agent.ts';
 import { FEATURES } from './features.ts';
@@ -33,6 +32,7 @@ import { Retirement } from './handover/retirement.ts';
 import type { HandoverSocket } from './handover/socket.ts';
 import type { DeploymentIdentity } from './handover/state.ts';
 import { listRegistries } from './outbound.ts';
+import type { Outbound } from './outbound.ts';
 import { DialTelemetry } from './telemetry/dial-telemetry.ts';
 import { SiteObserver } from './telemetry/site-observer.ts';
 import type { AttachScheduler } from './tunnel/attach.ts';
@@ -62,11 +62,9 @@ export interface AgentComponents {
   readonly site: SiteObserver;
 }
 
-interface AgentServices {
+interface AgentServices extends Outbound {
   readonly telemetry: Telemetry;
   readonly audit: Pick<AuditLog, 'record' | 'healthy'>;
-  readonly proxy: HttpProxy | undefined;
-  readonly transport: TransportSelector;
 }
 
 function startFeatures(
@@ -137,8 +135,7 @@ export function createAgent(
     { ...defaultLeafConfig(leaf, agent), ...(config.metered && METERED_DISCOVERY), ...overrides.discovery },
     {
       ...route,
-      telemetry,
-      audit,
+      ...services,
       instance: randomUUID(),
       scheduleAttach: overrides.scheduleAttach,
       statements: verifier,

@@ -1,39 +1,79 @@
 /** How the agent connects to root proxies and registries: the addresses, the transport and the HTTP proxy. */
-import { basename } from 'node:path';
+import { readFile } from 'node:fs/promises';
+import { basename, join } from 'node:path';
+import { connect } from 'node:tls';
 import type { AgentConfig } from '@xylem/agent/config';
 import { errorMessage } from '@xylem/base';
-import { CredentialError } from '@xylem/api';
+import { CredentialError, connectVerified } from '@xylem/api';
 import { readSecret } from '@xylem/pki';
 import type { EnrolmentAddress } from '@xylem/pki';
-import { HttpProxy, parseHostPort, TransportSelector } from '@xylem/net';
-import { httpProxyFor, EVENT, METRIC } from '@xylem/service';
-import type { Telemetry } from '@xylem/service';
+import { HttpProxy, openTls, readHostPort, RootAddresses, TransportSelector } from '@xylem/net';
+import { httpProxyFor, EVENT } from '@xylem/service';
+import type { Log } from '@xylem/service';
+import { AddressFinder } from './discovery/address-finder.ts';
+
+const PROBE_TIMEOUT_MS = 10_000;
 
 export type OutboundRoute = Pick<EnrolmentAddress, 'via' | 'transport'>;
 
 /** Returns the addresses at which the agent reaches a registry. */
 export function listRegistries({ identity, root }: AgentConfig, route: OutboundRoute): readonly EnrolmentAddress[] {
-  return (identity.enrol ?? [root]).map((text) => {
-    const parsed = parseHostPort(text);
-    if (parsed === undefined) throw new Error('assertion failed: configuration was not validated');
-    return { ...parsed, ...route };
-  });
+  return (identity.enrol ?? [root]).map((text) => ({ ...readHostPort(text), ...route }));
 }
 
-/** Creates the selector that chooses between direct TLS and a WebSocket, and reports its choice. */
-export function createTransportSelector(config: AgentConfig, { log, metrics }: Telemetry): TransportSelector {
-  const selector = new TransportSelector({
-    mode: config.transport,
-    directory: config.identity.dir,
+export interface Outbound {
+  readonly proxy: HttpProxy | undefined;
+  /** Chooses between direct TLS and a WebSocket, and sends the dials for `root` to the address in use. */
+  readonly transport: TransportSelector;
+  /** Undefined if the owner has turned learning off. */
+  readonly finder: AddressFinder | undefined;
+}
+
+/** Rejects like `openHttpProxy`. The caller must close the finder. */
+export async function openOutbound(config: AgentConfig, log: Log): Promise<Outbound> {
+  const { root, identity, transport: mode } = config;
+  const proxy = await openHttpProxy(config);
+  // NO_PROXY can match one address and not another.
+  const proxyTo = (address: string): HttpProxy | undefined =>
+    address === root || config.proxyFile !== undefined ? proxy : httpProxyFor(address);
+  const probe = async (address: string): Promise<void> =>
+    probeAddress(config, address, { via: proxyTo(address), transport: new TransportSelector({ mode }) });
+  const addresses = new RootAddresses(identity.dir, root);
+  const finder = config.learnAddresses ? new AddressFinder({ addresses, probe, log }) : undefined;
+  const transport = new TransportSelector({
+    mode,
+    directory: identity.dir,
     toleratesOverload: true,
-    onChange: (root, choice) => log.info(EVENT.transportChanged, { root, ...choice }),
+    onChange: (address, choice) => log.info(EVENT.transportChanged, { root: address, ...choice }),
+    redirect: (given) => {
+      if (finder === undefined || given[0] !== root) return undefined;
+      const { inUse } = finder;
+      const onSettled = (answered: string | undefined): void => finder.dialled(inUse, answered !== undefined);
+      return { address: given.map(() => inUse), proxy: proxyTo(inUse), onSettled };
+    },
   });
-  metrics.observe(METRIC.webSocketTransport, () => Number(selector.choice(config.root).transport === 'websocket'));
-  return selector;
+  return { proxy, transport, finder };
+}
+
+/**
+ * Resolves if a server at the address has a certificate from this agent's CA. The enrolment service is asked where
+ * there is one, because that also works with an expired certificate and after a CA rotation.
+ */
+async function probeAddress(
+  { domain, identity, tls }: AgentConfig,
+  address: string,
+  route: OutboundRoute,
+): Promise<void> {
+  const ca = await readFile(tls?.ca ?? join(identity.dir, 'ca.pem'), 'utf8');
+  const dial = { address, proxy: route.via, transport: route.transport, timeoutMs: PROBE_TIMEOUT_MS };
+  const socket = await (tls === undefined
+    ? connectVerified({ ...readHostPort(address), ...route, timeoutMs: PROBE_TIMEOUT_MS }, domain, ca)
+    : openTls(dial, (tcp) => connect({ socket: tcp, ca, servername: domain, ALPNProtocols: ['h2'] })));
+  socket.destroy();
 }
 
 /** Returns the HTTP proxy to connect through, if any. Rejects with CredentialError or KeyFileError if it is invalid. */
-export async function openHttpProxy({ proxyFile, root }: AgentConfig): Promise<HttpProxy | undefined> {
+async function openHttpProxy({ proxyFile, root }: AgentConfig): Promise<HttpProxy | undefined> {
   const url = proxyFile === undefined ? undefined : await readSecret(proxyFile, 'URL of an HTTP proxy');
   // In release 0.2, `xylem join` added https:// to a proxy URL without a scheme when it wrote this file, even though
   // the proxy does not use TLS.

@@ -11,6 +11,7 @@ import { CertificateIssuer, createRootCa, loginRevocationName } from '@xylem/pki
 import type { Policy } from '@xylem/policy';
 import { carry } from '@xylem/wire';
 import type { tunnel } from '@xylem/wire';
+import { RootAddresses } from '@xylem/net';
 import { startTestAgent, startTestNode } from './testing/agent.ts';
 import type { TestAgent, TestNode } from './testing/agent.ts';
 import { makeIdentity, onlyProxy, proxyInfo, withinTestTimeout, startScriptedRoot } from './testing/root.ts';
@@ -312,6 +313,31 @@ describe('an agent with a malicious root proxy', { timeout: 60_000 }, () => {
     assert.equal((await outcomeFor(wanted('vault', 22))).code, OutcomeCode.OUTCOME_CODE_NO_SUCH_NODE);
     assert.equal((await outcomeFor(wanted('web', 22))).code, OutcomeCode.OUTCOME_CODE_NO_SUCH_NODE);
     assert.equal(node.connections, 0);
+  });
+
+  describe('forged addresses', () => {
+    const CASES = {
+      'that were altered': () => {
+        const [header, , signature] = root.registry.addresses('127.0.0.1:1').split('.');
+        return [header, root.registry.addresses('127.0.0.1:2').split('.')[1], signature].join('.');
+      },
+      'in a statement of another type': () => root.registry.statement(1n, []),
+      'that another authority signed': async () => {
+        const other = new CertificateIssuer({ domain: 'xylem.internal', root: await createRootCa('xylem.internal') });
+        return SigningRegistry.of(other).addresses('127.0.0.1:2');
+      },
+    };
+    for (const [what, make] of Object.entries(CASES)) {
+      test(`A248: learns no addresses ${what}`, async () => {
+        for (const addressStatement of [root.registry.addresses('127.0.0.1:1'), await make()])
+          tunnel.send({
+            $case: 'discoveryRequest',
+            value: { ...onlyProxy(root.registry, 'p1', 200n), addressStatement },
+          });
+        await withinTestTimeout(agent.log.has({ event: 'gossip.rejected', proxy: 'p1' }), 'the refusal');
+        assert.deepEqual(new RootAddresses(identity.directory).known.slice(1), ['127.0.0.1:1']);
+      });
+    }
   });
 
   describe('forged gossip', () => {

@@ -33,10 +33,11 @@ import { DeviceLoginService } from './login/device-logins.ts';
 import { openLogins } from './login/logins.ts';
 import { WorkloadLoginService } from './login/workload-logins.ts';
 import { RootProxyApiCalls } from './membership/api-calls.ts';
-import { MembershipSigner, startReattesting } from './membership/attestor.ts';
+import { MembershipSigner, announceAddresses, startReattesting } from './membership/attestor.ts';
 import { ChangeConfirmations } from './membership/confirmations.ts';
 import { RegistryInventory, describeKnownAgent } from './membership/inventory.ts';
 import type { ReplicaObserver } from './membership/observer.ts';
+import { PublicAddresses } from './membership/public-addresses.ts';
 import { startReplica } from './membership/replica.ts';
 import { RollbackDetector } from './membership/rollback-detector.ts';
 import { SecurityBroadcaster } from './membership/security-broadcaster.ts';
@@ -100,6 +101,10 @@ export async function openServices(
   );
   const replica = startReplica(buildCoreConfig(settings, backend, overrides.core), backend, attestor, observer);
   closers.push(() => replica.stop(), startReattesting(attestor, replica, tls));
+  const addresses = new PublicAddresses(store, audit, settings);
+  closers.push(() => addresses.close());
+  closers.push(announceAddresses(attestor, replica, { addresses, mirror: store.mirror, signer, issuer }));
+  await addresses.recordRoot();
   const inventory = new RegistryInventory(store);
   const { passwordCost } = overrides;
   const listAgents = (): ReturnType<RegistryInventory['list']> => inventory.list();
@@ -127,7 +132,13 @@ export async function openServices(
   });
   closers.push(() => accessReports.close());
   return {
-    services: { ...features, resources, accessReports, webCertificate: () => acme && encodeAcmeStatus(acme) },
+    services: {
+      ...features,
+      addresses,
+      resources,
+      accessReports,
+      webCertificate: () => acme && encodeAcmeStatus(acme),
+    },
     tls,
     acme,
   };
@@ -155,7 +166,7 @@ function openResources(
 async function openFeatures(
   context: Context,
   core: CoreServices,
-): Promise<Omit<RegistryServices, 'webCertificate' | 'resources' | 'accessReports'>> {
+): Promise<Omit<RegistryServices, 'webCertificate' | 'addresses' | 'resources' | 'accessReports'>> {
   const { settings, telemetry, audit, maintenance, closers } = context;
   const { store, caService, signer, verifier, access, callers } = core;
   const { domain, root = '', authority } = settings;

@@ -4,7 +4,7 @@
 
 import { randomBytes } from 'node:crypto';
 import type { AuditDirectoryOwner } from '@xylem/audit';
-import { CloserStack, isProxyId } from '@xylem/base';
+import { CloserStack, errorMessage, isProxyId } from '@xylem/base';
 import type { ProxyRegistrationInfo, RegistryLinkStatus, RootStatus } from '@xylem/discovery';
 import { formatHostPort, parseHostPort } from '@xylem/net';
 import { OperatingError, EVENT, serveOps } from '@xylem/service';
@@ -151,6 +151,11 @@ async function openListeners(
     ...(frontDoor && { frontDoor: await components.ports.public.listen(frontDoor.listen, 'frontDoor.listen') }),
     ...(http.listen !== undefined && { http: await components.ports.public.listenForHttp(http.listen) }),
   };
+  // An earlier port that another program has taken must not keep the current one closed.
+  for (const address of config.extraListen)
+    await components.ports.public
+      .listen(address, 'extraListen')
+      .catch((error: unknown) => telemetry.log.error(EVENT.extraListenFailed, { detail: errorMessage(error) }));
   const ops = await serveOps({
     listen: config.ops.listen,
     ready: () => readinessProblems(components),

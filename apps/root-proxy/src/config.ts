@@ -132,6 +132,10 @@ const schema = z.strictObject({
   listen: listenAddress('[::]:7200')
     .default('[::]:7200')
     .describe('public listen address for agents, users and enrolment, reached directly or through a load balancer'),
+  extraListen: z
+    .array(listenAddress('[::]:7200'))
+    .default([])
+    .describe('further public listen addresses, such as an earlier port that some machines still use'),
   access: extraListener('0.0.0.0:7202'),
   frontDoor: extraListener('127.0.0.1:7280'),
   balancers: z

@@ -71,7 +71,10 @@ test('invalid names are not cached, because scripts installed by earlier release
   t.after(() => rmSync(directory, { recursive: true }));
   const nodes = [...INVALID, 'web'].map((name) => ({ name, ports: [22], machine: '' }));
   const leaves = ['berlin', '$(touch ran)'].map((leaf) => ({ leaf, nodes }));
-  cacheNames(directory, { leaves, absent: [], rootProxies: [] });
+  cacheNames(
+    { identityDir: directory, domain: '', root: [], isRootGiven: false },
+    { leaves, absent: [], rootProxies: [] },
+  );
   assert.equal(readFileSync(join(directory, 'nodes'), 'utf8'), 'web.berlin\n');
 });
 

@@ -5,6 +5,7 @@ import { addFeatures, createBaseProgram, finishProgram } from './base-program.ts
 import type { AddCommand } from './base-program.ts';
 import { addAccessCommand } from './account/access.ts';
 import { addAccountCommands } from './account/account.ts';
+import { addAddressesCommand } from './admin/addresses.ts';
 import { addAgentsCommand } from './admin/agents.ts';
 import { addApiCommand } from './admin/api.ts';
 import { addApiKeysCommand } from './admin/api-keys.ts';
@@ -90,6 +91,7 @@ const GROUPS = new Map([
       'export',
       'identities',
       'ca',
+      'addresses',
       'backup',
       'restore',
       'audit',
@@ -104,6 +106,7 @@ const GROUPS = new Map([
 const COMMANDS: readonly AddCommand[] = [
   addAccessCommand,
   addAccountCommands,
+  addAddressesCommand,
   addAgentsCommand,
   addApiCommand,
   addApiKeysCommand,

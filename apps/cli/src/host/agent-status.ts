@@ -1,6 +1,6 @@
 /** Reads the state of an agent on this machine from its files and its `ops.listen` endpoints. */
 import type { AgentConfig } from '@xylem/agent/config';
-import { TransportSelector } from '@xylem/net';
+import { RootAddresses, TransportSelector } from '@xylem/net';
 import type { TransportChoice } from '@xylem/net';
 import { readServiceFiles, readServiceProcess } from './service-status.ts';
 import type { LocalServiceStatus, ServiceProcessStatus } from './service-status.ts';
@@ -19,12 +19,13 @@ export interface LocalAgentStatus extends LocalServiceStatus {
 }
 
 export async function readAgentStatus(directory: string, config: AgentConfig): Promise<LocalAgentStatus> {
-  const { leaf: site, agent: name, root, ops } = config;
+  const { leaf: site, agent: name, ops } = config;
+  const root = config.learnAddresses ? new RootAddresses(config.identity.dir, config.root).inUse : config.root;
   const process = await readServiceProcess(ops.listen, `${site}/${name}`, (metric) => {
     const pool = (state: string): number => metric(`xylem_pool_entries{state="${state}"}`);
     return {
       tunnels: { claimed: pool('claimed'), standby: pool('standby'), missing: pool('seeking') + pool('backoff') },
-      connection: describeConnection(config, metric('xylem_transport_websocket') === 1),
+      connection: describeConnection({ ...config, root }, metric('xylem_transport_websocket') === 1),
     };
   });
   return { directory, site, name, root, process, ...readServiceFiles(config) };

@@ -214,6 +214,8 @@ export const AUDIT_EVENTS: Readonly<Record<AuditEntry['kind'], Coverage>> = {
   'resources.applied': ['apply'],
   'labels.changed': ['label'],
   'upgrade.signed': { unmodelled: 'changes the program of an agent, and no access' },
+  'address.added': { unmodelled: 'an address is a hint, and grants nothing; the lifecycle model covers it' },
+  'address.removed': { unmodelled: 'an address is a hint, and grants nothing; the lifecycle model covers it' },
   'app.pinned': { unmodelled: 'concerns the certificate of an app, and no user' },
   'authority.rotated': ['rotateCa'],
   'authority.distrusted': ['distrustCa'],

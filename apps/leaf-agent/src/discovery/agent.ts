@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import type { OfferedNetwork } from '@xylem/agent/networks/schema';
 import { MAX_NETWORK_LIST_BYTES } from '@xylem/agent/networks/schema';
 import { describeHost } from '@xylem/agent/nodes/host-info';
@@ -32,6 +33,7 @@ import { PolicyReceiver } from '../trust/policy-receiver.ts';
 import type { PolicyMessage } from '../trust/policy-receiver.ts';
 import { PROTOCOL_VERSIONS } from '../version.ts';
 import { PoolReporter, buildPoolReport } from './pool-report.ts';
+import type { AddressFinder } from './address-finder.ts';
 
 export interface DiscoveryAgentDeps {
   readonly root: string;
@@ -39,6 +41,8 @@ export interface DiscoveryAgentDeps {
   readonly proxy: HttpProxy | undefined;
   /** Chooses between direct TLS and a WebSocket. Without it, connections are direct. */
   readonly transport?: TransportSelector | undefined;
+  /** Undefined if the agent uses no address but `root`. */
+  readonly finder?: AddressFinder | undefined;
   readonly domain: string;
   readonly tls: TlsSource;
   readonly telemetry: Telemetry;
@@ -46,7 +50,7 @@ export interface DiscoveryAgentDeps {
   /** Called when the trusted CAs may have changed, so that the agent can renew its certificate. */
   readonly trustChanged: (generation: number) => void;
   readonly dialDeps: DialHandlerDeps;
-  readonly statements: Pick<StatementVerifier, 'membership' | 'placement' | 'upgradeOrder'>;
+  readonly statements: Pick<StatementVerifier, 'membership' | 'placement' | 'addresses' | 'upgradeOrder'>;
   readonly policy: LeafPolicyCache;
   /** Random ID of this process, used to detect two agents that run under the same name. */
   readonly instance: string;
@@ -105,10 +109,16 @@ export class DiscoveryAgent implements AgentHost {
     this.#config = config;
     this.#deps = deps;
     deps.dialDeps.nodes.onChanged = () => this.#offerChanged();
+    if (deps.finder !== undefined) deps.finder.onChanged = () => this.#sendOffer();
     deps.policy.onUpdate(() => this.#refreshAddresses());
     const discovery = new GreedyDiscovery(config, SYSTEM_RANDOM, SYSTEM_CLOCK.now());
     this.runner = new AgentRunner(discovery, new DialFence(), SYSTEM_CLOCK, this);
-    this.#observer = new DiscoveryObserver(deps.telemetry, deps.audit, this.status(), deps.root);
+    this.#observer = new DiscoveryObserver(
+      deps.telemetry,
+      deps.audit,
+      this.status(),
+      () => deps.finder?.inUse ?? deps.root,
+    );
     this.#keepalive = new AdaptiveKeepalive({
       createChannel: () => createRootChannel(deps, '', PROBE_CONNECT_MS),
       onProbed: (result) => deps.telemetry.log.info(EVENT.keepaliveProbed, result),
@@ -146,18 +156,24 @@ export class DiscoveryAgent implements AgentHost {
     const { grants, nodes, owner } = this.#deps.dialDeps;
     grants.decideAll();
     nodes.setRestrictions(owner.describeNodes());
-    const offer = this.#describeOffer();
-    for (const tunnel of this.#tunnels.values()) tunnel.offer(offer);
+    this.#sendOffer();
     this.#refreshAddresses();
   }
 
+  #sendOffer(): void {
+    const offer = this.#describeOffer();
+    for (const tunnel of this.#tunnels.values()) tunnel.offer(offer);
+  }
+
   #describeOffer(): wire.Offer {
-    const { nodes, networks } = this.#deps.dialDeps;
+    const { root, finder, dialDeps } = this.#deps;
+    const { nodes, networks } = dialDeps;
     const report = nodes.reportAddresses(MAX_NETWORK_LIST_BYTES);
     return {
       nodes: nodes.offered,
       networks: networks.offered,
       addresses: { ...report, offersNetworks: networks.offered !== undefined },
+      root: finder?.report ?? { configured: root, inUse: root, known: [root], learns: false, acceptedPort: 0 },
     };
   }
 
@@ -291,7 +307,7 @@ export class DiscoveryAgent implements AgentHost {
     // A dial that did not connect says nothing about the link's rate.
     this.#wasDialSlow = tookMs > SLOW_DIAL_MS && (result.kind === 'attached' || result.error === undefined);
     const details = { target, tookMs, traceparent: span.traceparent };
-    this.#dialEnded(effect.dial, id, result, details, hello.nodes);
+    this.#dialEnded(effect.dial, id, result, details, hello);
     this.#resolveIfDrained();
   }
 
@@ -300,7 +316,7 @@ export class DiscoveryAgent implements AgentHost {
     id: string,
     result: AttachResult,
     details: DiscoveryDialDetails,
-    advertised: readonly wire.Node[],
+    advertised: wire.Offer,
   ): void {
     if (result.kind === 'failed') {
       const event: LeafEvent = { type: 'dialFailed', dial, reason: result.reason, retryAfterMs: result.retryAfterMs };
@@ -319,7 +335,8 @@ export class DiscoveryAgent implements AgentHost {
     tunnel.report(buildPoolReport(this.status()));
     // The status may have changed since the hello was sent.
     if (this.upgrades !== undefined) tunnel.reportUpgrade(this.upgrades.status);
-    if (this.#deps.dialDeps.nodes.offered !== advertised) tunnel.offer(this.#describeOffer());
+    const offer = this.#describeOffer();
+    if (offer.nodes !== advertised.nodes || !isDeepStrictEqual(offer.root, advertised.root)) tunnel.offer(offer);
     this.runner.feed(event);
     // The root proxy's certificate may have been revoked since the handshake.
     this.#dropIfRevoked(tunnel);
@@ -337,7 +354,7 @@ export class DiscoveryAgent implements AgentHost {
       tunnelId,
       replacesTunnelId: replaces ?? '',
       wantedProxy: target ?? '',
-      ...(isDeferred ? { nodes: [], networks: undefined, isOfferDeferred: true } : offer),
+      ...(isDeferred ? { nodes: [], networks: undefined, root: offer.root, isOfferDeferred: true } : offer),
       software: VERSION,
       host: describeHost(),
       upgrade: this.upgrades?.status ?? NOT_OPTED_IN,
@@ -374,7 +391,7 @@ export class DiscoveryAgent implements AgentHost {
 
   /** A list that has become invalid while the agent repeated it is not held against the root proxy. */
   async #gossip(tunnel: AgentTunnel, request: wire.DiscoveryRequest, isRepeat = false): Promise<void> {
-    const { statements } = this.#deps;
+    const { statements, finder } = this.#deps;
     const { id } = tunnel;
     const backoff = tunnel.gossipBackoff;
     if (backoff.ignores(performance.now())) return this.#observer.metrics.gossipRefused.add('ignored');
@@ -386,6 +403,10 @@ export class DiscoveryAgent implements AgentHost {
     backoff.accepted();
     this.#observer.gossip(event);
     this.runner.feed(event);
+    if (request.addressStatement === undefined || finder === undefined) return;
+    const addresses = await statements.addresses(request.addressStatement);
+    if (addresses.kind === 'verified') finder.learn(addresses.content);
+    else if (!isRepeat) this.#refuseGossip(tunnel, `cannot verify the signed addresses: ${addresses.detail}`);
   }
 
   /** Records forged or outdated gossip, and ignores the tunnel's gossip for a backoff period. */

@@ -62,8 +62,8 @@ export class DiscoveryObserver {
   #wantingSince: number | undefined;
   readonly #outage: OutageLogger;
 
-  /** @param root The load balancer's host:port. */
-  constructor(telemetry: Telemetry, audit: Pick<AuditLog, 'record'>, status: LeafStatus, root: string) {
+  /** @param root Returns the host:port that the agent dials. */
+  constructor(telemetry: Telemetry, audit: Pick<AuditLog, 'record'>, status: LeafStatus, root: () => string) {
     this.#telemetry = telemetry;
     this.#outage = new OutageLogger(telemetry.log, root);
     this.#audit = audit;
@@ -262,14 +262,14 @@ const REMEDY: Partial<Readonly<Record<DialFailure, string>>> = {
 /** Logs periods without any tunnel at a decreasing rate, and logs the first connection and each recovery. */
 export class OutageLogger {
   readonly #log: Log;
-  readonly #root: string;
+  readonly #root: () => string;
   #failures = 0;
   #nextLogAt = 1;
   #hasReached = false;
   #hasLoggedPacketSize = false;
 
-  /** @param root The load balancer's host:port. */
-  constructor(log: Log, root: string) {
+  /** @param root Returns the host:port that the agent dials. */
+  constructor(log: Log, root: () => string) {
     this.#log = log;
     this.#root = root;
   }
@@ -289,12 +289,13 @@ export class OutageLogger {
     else if (!isNews) return;
     const attempts = this.#failures;
     const remedy = error?.hint === undefined ? REMEDY[reason] : undefined;
-    this.#log.error(EVENT.rootUnreachable, { root: this.#root, attempts, detail, remedy });
+    this.#log.error(EVENT.rootUnreachable, { root: this.#root(), attempts, detail, remedy });
   }
 
   over(): void {
     const attempts = this.#failures || undefined;
-    if (!this.#hasReached || attempts !== undefined) this.#log.info(EVENT.rootReached, { root: this.#root, attempts });
+    if (!this.#hasReached || attempts !== undefined)
+      this.#log.info(EVENT.rootReached, { root: this.#root(), attempts });
     this.#hasReached = true;
     this.#failures = 0;
     this.#nextLogAt = 1;

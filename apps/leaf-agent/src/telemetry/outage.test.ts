@@ -13,7 +13,7 @@ test('logs an outage with a remedy on the 1st, 10th and 100th failure, and logs 
     logLevel: 'warn',
     logDestination,
   } as const;
-  const outage = new OutageLogger((await startTelemetry(options)).log, 'root.example:7200');
+  const outage = new OutageLogger((await startTelemetry(options)).log, () => 'root.example:7200');
   outage.over();
   outage.over();
   for (let count = 0; count < 150; count += 1) outage.dialFailed('unreachable', 'connection refused');

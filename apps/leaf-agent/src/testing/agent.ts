@@ -63,6 +63,7 @@ export async function startTestAgent(options: TestAgentOptions): Promise<TestAge
     kubernetes: { serviceAccountDir: '' },
     drain: { deadlineMs: 300 },
     transport: 'auto',
+    learnAddresses: true,
     metered: false,
     upgrade: { enabled: false, sessionDeadlineMs: 0 },
     maxConnectionsPerTunnel: 900,

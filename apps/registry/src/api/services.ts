@@ -28,6 +28,7 @@ import type { RegistryStore } from '../store/registry-store.ts';
 import type { CallerChecker } from '../users/callers.ts';
 import type { ChangeConfirmations } from '../membership/confirmations.ts';
 import type { RollbackDetector } from '../membership/rollback-detector.ts';
+import type { PublicAddresses } from '../membership/public-addresses.ts';
 
 /** Everything that the handler of an operation may use. `open-services.ts` creates it. */
 export interface RegistryServices {
@@ -50,6 +51,7 @@ export interface RegistryServices {
   readonly verifier: StatementVerifier;
   readonly replica: RegistryRunner;
   readonly inventory: RegistryInventory;
+  readonly addresses: PublicAddresses;
   readonly apiCalls: RootProxyApiCalls;
   readonly broadcaster: SecurityBroadcaster;
   readonly confirmations: ChangeConfirmations;

@@ -12,6 +12,7 @@ import { TOKEN_OPERATIONS } from '../join/token-operations.ts';
 import { LABEL_OPERATIONS } from '../labels/operations.ts';
 import { DEVICE_LOGIN_OPERATIONS } from '../login/device-operations.ts';
 import { LOGIN_OPERATIONS } from '../login/operations.ts';
+import { ADDRESS_OPERATIONS } from '../membership/address-operations.ts';
 import { ROOT_PROXY_OPERATIONS } from '../membership/operations.ts';
 import { SESSION } from '../membership/session-operations.ts';
 import { SITE_OPERATIONS } from '../membership/site-operations.ts';
@@ -43,6 +44,7 @@ export const OPERATIONS: readonly Operation[] = [
   ...LABEL_OPERATIONS,
   ...DEVICE_LOGIN_OPERATIONS,
   ...LOGIN_OPERATIONS,
+  ...ADDRESS_OPERATIONS,
   ...ROOT_PROXY_OPERATIONS,
   SESSION,
   ...SITE_OPERATIONS,

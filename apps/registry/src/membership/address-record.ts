@@ -1,5 +1,6 @@
-/** Validates what an agent says about the addresses of its nodes. */
+/** Validates what an agent says about the addresses of its nodes and of the root cluster. */
 import { isName, isPort, MAX_PORTS_PER_NODE, parseAddressLabel } from '@xylem/base';
+import { MAX_ROOT_ADDRESSES } from '@xylem/net';
 import * as z from 'zod';
 
 const MAX_HOSTS = 1_024;
@@ -21,3 +22,17 @@ export const addressReportSchema = z
   .object({ hosts: z.array(host).max(MAX_HOSTS), machineAddresses: addresses, offersNetworks: z.boolean().optional() })
   .catch({ hosts: [], machineAddresses: [] })
   .optional();
+
+const rootAddress = z.string().regex(/^[\x21-\x7e]{0,260}$/);
+
+/** An invalid report counts as missing, so that the agent is listed as one that may depend on any address. */
+export const rootReportSchema = z
+  .object({
+    configured: rootAddress,
+    inUse: rootAddress,
+    known: z.array(rootAddress).max(4 * MAX_ROOT_ADDRESSES),
+    learns: z.boolean(),
+    acceptedPort: z.int(),
+  })
+  .optional()
+  .catch(undefined);

@@ -2,12 +2,16 @@ import { errorMessage } from '@xylem/base';
 import { derivePlacement, joinStatement, serializeProxyRecords, normaliseProxyRecords } from '@xylem/discovery';
 import type { Member, RegistryRunner } from '@xylem/discovery';
 import { membershipDigest } from '@xylem/pki/statements';
-import type { StatementSigner } from '@xylem/pki/statements';
+import type { StatementKey, StatementSigner } from '@xylem/pki/statements';
 import type { TlsSource } from '@xylem/pki';
 import { onClockJump } from '@xylem/platform';
+import type { StoreMirror } from '../store/mirror.ts';
+import type { PublicAddresses } from './public-addresses.ts';
 
 /** Signs member lists for agents. Each revision is signed once and shared by all root proxies. */
 export class MembershipSigner {
+  /** Returns the signed addresses of the deployment, which travel with the member list. */
+  signAddresses: () => string | undefined = () => undefined;
   readonly #signer: Pick<StatementSigner, 'membership' | 'placement'>;
   readonly #lifetimeMs: number;
   readonly #onProblem: (detail: string) => void;
@@ -36,6 +40,7 @@ export class MembershipSigner {
       const statement = joinStatement({
         statement: this.#signer.membership({ revision, sha256 }, this.#lifetimeMs),
         placementStatement: placement && this.#signer.placement({ revision, ...placement }, this.#lifetimeMs),
+        addressStatement: this.signAddresses(),
       });
       this.#last = { revision, sha256, statement };
       return statement;
@@ -75,4 +80,41 @@ export function startReattesting(
     stopWatchingClock();
     clearInterval(timer);
   };
+}
+
+export interface AddressSource {
+  readonly addresses: PublicAddresses;
+  readonly mirror: StoreMirror;
+  readonly signer: StatementSigner;
+  readonly issuer: () => StatementKey;
+}
+
+const DAY_MS = 86_400_000;
+
+/**
+ * Adds the addresses to the member list. Every new signature is sent to all agents at once, so an unchanged list is
+ * signed only daily and when the key changes. Returns a stop function.
+ */
+export function announceAddresses(
+  attestor: MembershipSigner,
+  replica: Pick<RegistryRunner, 'attestAgain'>,
+  { addresses, mirror, signer, issuer }: AddressSource,
+): () => void {
+  let list = addresses.mirrored;
+  let signed: { readonly by: StatementKey; readonly atMs: number; readonly text: string } | undefined;
+  attestor.signAddresses = () => {
+    if (list.current.length === 0) return undefined;
+    const [by, atMs] = [issuer(), Date.now()];
+    const isSameKey = signed?.by.signingKey.equals(by.signingKey) === true && signed.by.x5c?.[0] === by.x5c?.[0];
+    if (signed === undefined || !isSameKey || atMs < signed.atMs || atMs > signed.atMs + DAY_MS)
+      signed = { by, atMs, text: signer.addresses(list) };
+    return signed.text;
+  };
+  return mirror.onChange(() => {
+    if (addresses.mirrored.revision === list.revision) return;
+    list = addresses.mirrored;
+    signed = undefined;
+    attestor.renewed();
+    replica.attestAgain();
+  });
 }

@@ -4,7 +4,7 @@ import { isName, parseAddressLabel } from '@xylem/base';
 import type { access } from '@xylem/wire/access';
 import * as z from 'zod';
 import type { RegistryStore } from '../store/registry-store.ts';
-import { addressReportSchema } from './address-record.ts';
+import { addressReportSchema, rootReportSchema } from './address-record.ts';
 import { ASSUMED_CERTIFICATE_TTL_MS, MAX_AGENTS, recordUnknownAgent } from './unknown-agents.ts';
 import { jsonDecoder } from '../store/collection.ts';
 
@@ -23,6 +23,7 @@ const record = z.object({
   ),
   /** Absent if the agent, or the root proxy that reported it, is of an older release. */
   addresses: addressReportSchema,
+  root: rootReportSchema,
   /** When the agent was last known to be connected, and to which root proxy. */
   seenAtMs: z.int(),
   proxy: z.string(),
@@ -130,9 +131,13 @@ export class RegistryInventory {
     const detail =
       absentMs === 0 ? '' : reported.detail.slice(0, MAX_DETAIL).replaceAll(/[^\x20-\x7e]/g, '?') || 'disconnected';
     const addresses = addressReportSchema.parse(reported.addresses);
-    const entry = { leaf, agent, nodes, addresses, seenAtMs: Date.now() - absentMs, proxy, detail };
+    const root = rootReportSchema.parse(reported.root);
+    // The root proxy at the end of a relayed tunnel does not know the port.
+    if (root?.acceptedPort === 0) root.acceptedPort = known?.root?.acceptedPort ?? 0;
+    const entry = { leaf, agent, nodes, addresses, root, seenAtMs: Date.now() - absentMs, proxy, detail };
     const isSame =
-      known !== undefined && JSON.stringify([known.nodes, known.addresses]) === JSON.stringify([nodes, addresses]);
+      known !== undefined &&
+      JSON.stringify([known.nodes, known.addresses, known.root]) === JSON.stringify([nodes, addresses, root]);
     if (isSame && absentMs === 0 && known.detail === '') return undefined;
     if (isSame && absentMs > 0 && known.detail !== '' && entry.seenAtMs < known.seenAtMs + SAME_DEPARTURE_MS) {
       return undefined;
@@ -158,7 +163,7 @@ export function describeKnownAgent(mirror: RegistryStore['mirror'], identity: Id
   const text = mirror.get(inventoryKey(identity.identity));
   const entry = text === undefined ? undefined : decodeInventoryEntry(text);
   if (entry === undefined) return neverAttached(identity);
-  const known = toKnownAgent(entry, identity.issuedAtMs);
+  const known = { ...toKnownAgent(entry, identity.issuedAtMs), ...(entry.root && { root: entry.root }) };
   // A running agent renews its certificate. If the certificate has expired, the agent is offline, even if no root proxy
   // reported the disconnect.
   return entry.detail === '' && identity.notAfterMs > Date.now() ? { ...known, absentMs: 0n } : known;

@@ -70,7 +70,8 @@ export class MtlsAcceptor {
       const relayed = await lanes.serve(lane, peer, via !== undefined);
       return relayed && this.#acceptRelayed(relayed);
     }
-    if (isAgent(peer, domain)) tunnelServer.expect(peer, { socket, via });
+    const localPort = via === undefined ? incoming.socket.localPort : undefined;
+    if (isAgent(peer, domain)) tunnelServer.expect(peer, { socket, via, port: localPort });
     servers[port].serve(secured);
   }
 

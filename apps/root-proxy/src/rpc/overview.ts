@@ -21,6 +21,7 @@ import { readNetworkList, toNetworksField } from '../tunnels/offered-networks.ts
 import { proxyToWire } from '../tunnels/tunnel.ts';
 import type { TunnelServer } from '../tunnels/tunnel-server.ts';
 import type { ProxyFeature } from '@xylem/proxy/feature';
+import { splitStatement } from '@xylem/discovery';
 
 /** Timeout for a peer's status. A peer that misses it is reported as unresponsive. */
 const DESCRIBE_MS = 1_000;
@@ -169,7 +170,8 @@ export class DeploymentOverview {
         .map((agent) => ({ ...agent, nodes: agent.nodes.filter(({ name }) => !leaves.get(agent.leaf)?.has(name)) }))
         .filter(({ nodes }) => nodes.length > 0),
     );
-    if (fitsInResponse(listed)) return { leaves: listed, absent, rootProxies: this.#rootProxies() };
+    const { addressStatement } = splitStatement(this.#deps.link.view()?.snapshot().statement ?? '');
+    if (fitsInResponse(listed)) return { leaves: listed, absent, rootProxies: this.#rootProxies(), addressStatement };
     throw new StatusError(
       Status.RESOURCE_EXHAUSTED,
       'the node list is too large for one response; request a single site',

@@ -242,6 +242,7 @@ export class World {
         discover: { kubernetes: { enabled: false, namespaces: [] }, docker: { enabled: false, socket: '' } },
         kubernetes: { serviceAccountDir: '' },
         transport: 'auto',
+        learnAddresses: true,
         metered: false,
         leaf,
         agent,

@@ -14,7 +14,7 @@ export interface AgentInventoryDeps {
 }
 
 interface PendingReport {
-  readonly hello: Pick<AcceptedHello, 'leaf' | 'agent' | 'nodes' | 'addresses' | 'isOfferDeferred'>;
+  readonly hello: Pick<AcceptedHello, 'leaf' | 'agent' | 'nodes' | 'addresses' | 'root' | 'isOfferDeferred'>;
   /** When and why the agent disconnected, or undefined if it connected. */
   readonly left: { readonly at: number; readonly why: string } | undefined;
 }
@@ -146,13 +146,14 @@ export class AgentInventory {
     return { ...known, absentMs: upMs, detail: 'no root proxy observed the disconnect' };
   }
 
-  #message({ hello: { leaf, agent, nodes, addresses }, left }: PendingReport): access.KnownAgent | undefined {
+  #message({ hello: { leaf, agent, nodes, addresses, root }, left }: PendingReport): access.KnownAgent | undefined {
     if (left !== undefined && this.#deps.isAttached(leaf, agent)) return undefined;
     return {
       leaf,
       agent,
       nodes: [...nodes],
       ...(addresses && { addresses }),
+      ...(root && { root }),
       absentMs: left === undefined ? 0n : BigInt(Math.max(1, Math.round(now() - left.at))),
       lastProxy: '',
       detail: left?.why ?? '',

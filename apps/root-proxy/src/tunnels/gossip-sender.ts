@@ -29,8 +29,13 @@ export class GossipSender {
     const sent = this.#sent.get(tunnel);
     if (sent === snapshot) return false;
     const [previous, next] = [sent?.statement ?? '', snapshot.statement ?? ''];
+    const addressesIn = (statement: string): string | undefined =>
+      tunnel.hello.root?.learns === true ? splitStatement(statement).addressStatement : undefined;
+    const addressStatement = addressesIn(next);
     const isSame =
-      sent !== undefined && isDeepStrictEqual([sent.proxies, sent.placement], [snapshot.proxies, snapshot.placement]);
+      sent !== undefined &&
+      addressStatement === addressesIn(previous) &&
+      isDeepStrictEqual([sent.proxies, sent.placement], [snapshot.proxies, snapshot.placement]);
     // A higher revision can outrank a list from another tunnel, which a metered agent does not have.
     const isNews = sent?.revision !== snapshot.revision && tunnel.hello.metered !== true;
     if (isSame && !isNews && !this.#needsRenewal(previous, next)) return false;
@@ -41,7 +46,7 @@ export class GossipSender {
     else
       tunnel.send({
         $case: 'discoveryRequest',
-        value: { ...gossipToWire(snapshot), ...(isSentOnce && { isSentOnce }) },
+        value: { ...gossipToWire(snapshot), addressStatement, ...(isSentOnce && { isSentOnce }) },
       });
     return true;
   }

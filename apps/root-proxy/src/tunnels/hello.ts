@@ -41,6 +41,8 @@ export interface AcceptedHello {
   readonly networks?: readonly NetworkPorts[];
   /** Only registries read and validate it. Absent for older agents. */
   readonly addresses?: wire.AddressReport | undefined;
+  /** Like `addresses`. */
+  readonly root?: wire.RootAddressReport | undefined;
   /** Set until an offer has brought the nodes. */
   readonly isOfferDeferred?: boolean;
   readonly software: string;
@@ -169,6 +171,7 @@ function accepted(hello: wire.AgentHello, version: number, nodes: readonly wire.
     replaces: hello.replacesTunnelId === '' ? undefined : tunnelName(hello, hello.replacesTunnelId),
     nodes,
     ...(hello.addresses && { addresses: hello.addresses }),
+    ...(hello.root && { root: hello.root }),
     ...(hello.isOfferDeferred === true && { isOfferDeferred: true }),
     software: toPrintableAscii(hello.software, MAX_TEXT),
     host: hello.host && sanitizeHost(hello.host),

@@ -304,7 +304,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
       value: { version: hello.version, proxy, incarnation, pingIntervalMs, deadAfterMs, maxIdleMs, via, software },
     });
     this.#deps.recorder.tunnelAttached(tunnel.summary);
-    this.inventory.agentConnected(hello);
+    this.inventory.agentConnected(withAcceptedPort(tunnel));
     const { leaf, agent, nonce, replaces } = hello;
     this.#deps.lanePool.tunnelOpened(tunnel);
     this.emit('opened', tunnel);
@@ -348,7 +348,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
   }
 
   offered(tunnel: Tunnel): void {
-    this.inventory.agentConnected(tunnel.hello);
+    this.inventory.agentConnected(withAcceptedPort(tunnel));
   }
 
   policyNeeded(tunnel: Tunnel, isRequested: boolean): void {
@@ -383,7 +383,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
     this.#deps.lanePool.tunnelClosed(tunnel);
     this.emit('closed', tunnel, end);
     this.#deps.recorder.tunnelClosed(tunnel.summary, end);
-    this.inventory.agentDisconnected(tunnel.hello, end);
+    this.inventory.agentDisconnected(withAcceptedPort(tunnel), end);
     this.#runner.feed({ type: 'tunnelClosed', tunnel: tunnel.id });
   }
 
@@ -424,6 +424,11 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
         return unreachable(effect);
     }
   }
+}
+
+/** The port is all that shows which address an agent of 0.5 or earlier uses. */
+function withAcceptedPort({ hello, connection: { port = 0 } }: Tunnel): AcceptedHello {
+  return { ...hello, root: { configured: '', inUse: '', known: [], learns: false, ...hello.root, acceptedPort: port } };
 }
 
 /** Formats a reason for logs, for example `REASON_CLAIM_HELD` as `claim-held`. */

@@ -27,6 +27,8 @@ export interface TunnelConnection {
   readonly socket: Socket;
   /** The root proxy that relays the tunnel. Undefined for a direct tunnel. */
   readonly via: ProxyId | undefined;
+  /** The local port of a direct tunnel. */
+  readonly port?: number | undefined;
 }
 
 /** The callbacks through which a tunnel reports to the server that owns it. */
@@ -232,7 +234,8 @@ export class Tunnel implements PingHost {
         if (typeof nodes === 'string') return this.#observer.rejected(this, nodes);
         const networks = parseOfferedNetworks(message.value.networks);
         if (typeof networks === 'string') return this.#observer.rejected(this, networks);
-        this.#hello = { ...this.#hello, nodes, networks, addresses: message.value.addresses, isOfferDeferred: false };
+        const { addresses, root } = message.value;
+        this.#hello = { ...this.#hello, nodes, networks, addresses, root, isOfferDeferred: false };
         return this.#observer.offered(this);
       }
       case 'upgradeStatus':

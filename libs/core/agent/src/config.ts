@@ -65,6 +65,10 @@ const schema = z.strictObject({
     .enum(TRANSPORT_MODES)
     .default('auto')
     .describe('how to connect to root: direct TLS, TLS inside a WebSocket, or auto, which falls back to a WebSocket'),
+  learnAddresses: z
+    .boolean()
+    .default(true)
+    .describe('learn the other addresses of the deployment, and use them if it leaves root or root fails'),
   metered: z
     .boolean()
     .default(false)

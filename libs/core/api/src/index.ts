@@ -5,7 +5,7 @@
 
 export { EnrolmentError } from './joining/enrolment-error.ts';
 export type { LoginMethods } from './joining/enrolment-exchange.ts';
-export { CA_HANDOVERS_PATH } from './joining/enrolment-connection.ts';
+export { CA_HANDOVERS_PATH, connectVerified } from './joining/enrolment-connection.ts';
 export { RENEW_PATH, joinByToken, renewIdentity } from './joining/enrolment.ts';
 export type { JoinIdentity } from './joining/enrolment.ts';
 export {

@@ -100,6 +100,10 @@ export type AuditKind =
   | 'upgrade.signed'
   /** The certificate that an HTTPS app presented on first use was stored as trusted. */
   | 'app.pinned'
+  /** An administrator announced a public address of the deployment, or listed it as an earlier one (`isEarlier`). */
+  | 'address.added'
+  /** An administrator stopped announcing a public address. */
+  | 'address.removed'
   /** A root CA rotation moved to another phase. */
   | 'authority.rotated'
   /** The key of a root CA was declared compromised. */

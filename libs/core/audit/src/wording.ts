@@ -94,6 +94,8 @@ const WORDING: Readonly<Partial<Record<string, Wording>>> = {
   'access.revoked': { done: 'revoked temporary access to', failed: 'failed to revoke temporary access to' },
   'access.expired': { done: 'reached the end of temporary access to' },
   'access.refused': { denied: 'was not allowed to request or decide on access to' },
+  'address.added': { done: 'added the address', failed: 'failed to add the address' },
+  'address.removed': { done: 'removed the address', failed: 'failed to remove the address' },
   'app.pinned': { done: 'trusted the first certificate of', failed: 'failed to store the certificate of' },
   'resources.applied': { done: 'applied the files of', failed: 'failed to apply the files of' },
   'policy.set': { done: 'set the', failed: 'failed to set the' },

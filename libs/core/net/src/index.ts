@@ -64,3 +64,5 @@ export { encodeWebSocketFrame, WEBSOCKET_OPCODE } from './websocket/frames.ts';
 export { TLS_RECORD_BYTES, WebSocketStream } from './websocket/stream.ts';
 export { acceptWebSocket, UPGRADE_REQUIRED_STATUS, WEBSOCKET_TRANSPORT_PATH } from './websocket/upgrade.ts';
 export { Preconnector } from './preconnector.ts';
+export { MAX_ROOT_ADDRESSES, ROOT_ADDRESSES_FILE, RootAddresses } from './root-addresses.ts';
+export type { DialRedirect } from './transport-selector.ts';

@@ -86,8 +86,11 @@ export async function openTls<Started extends Socket>(
   startTls: StartTls<Started>,
   verify?: (socket: Started) => void,
 ): Promise<Started> {
-  const { address, proxy, timeoutMs = TIMEOUT_MS, silentMs = SILENT_MS } = options;
-  const addresses = (typeof address === 'string' ? [address] : address).map(readHostPort);
+  const given = [options.address].flat();
+  const redirect = options.transport?.redirect(given);
+  const { proxy, timeoutMs = TIMEOUT_MS, silentMs = SILENT_MS } = { ...options, ...redirect };
+  const addresses = (redirect?.address ?? given).map(readHostPort);
+  let answered: string | undefined;
   const done = new AbortController();
   const deadline = setTimeout(() => done.abort(), timeoutMs);
   const signal = options.signal === undefined ? done.signal : AbortSignal.any([done.signal, options.signal]);
@@ -124,6 +127,7 @@ export async function openTls<Started extends Socket>(
       const name = formatHostPort(named);
       const socket = await (options.transport?.open(name, open, options.isSingleUse) ??
         open('direct', () => undefined));
+      answered ??= name;
       options.onConnected?.(name);
       return socket;
     };
@@ -133,6 +137,7 @@ export async function openTls<Started extends Socket>(
   } finally {
     clearTimeout(deadline);
     done.abort();
+    if (options.signal?.aborted !== true) redirect?.onSettled(answered);
   }
 }
 

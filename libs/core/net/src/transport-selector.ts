@@ -4,6 +4,7 @@ import { ConnectError } from './connect-error.ts';
 import { formatHostPort, readHostPort } from './host-port.ts';
 import { raceConnections } from './race-connections.ts';
 import { TransportMemory } from './transport-memory.ts';
+import type { HttpProxy } from './http-proxy.ts';
 
 export const TRANSPORT_MODES = ['auto', 'direct', 'websocket'] as const;
 export type TransportMode = (typeof TRANSPORT_MODES)[number];
@@ -13,6 +14,15 @@ export type Transport = Exclude<TransportMode, 'auto'>;
 export interface TransportChoice {
   readonly transport: Transport;
   readonly reason: string;
+}
+
+/** Where a dial goes instead of the configured address, because the deployment may have moved. */
+export interface DialRedirect {
+  readonly address: readonly string[];
+  /** Replaces the dial's HTTP proxy if the key is present. */
+  readonly proxy?: HttpProxy | undefined;
+  /** Called with the address that answered, or with undefined if none did. */
+  readonly onSettled: (address: string | undefined) => void;
 }
 
 export interface TransportSelectorOptions {
@@ -26,6 +36,8 @@ export interface TransportSelectorOptions {
   readonly toleratesOverload?: boolean;
   /** Returns the selector that is responsible for an address instead, in a process that serves several deployments. */
   readonly delegate?: (address: string) => TransportSelector | undefined;
+  /** Returns undefined to dial the given addresses (host:port). */
+  readonly redirect?: ((addresses: readonly string[]) => DialRedirect | undefined) | undefined;
   /** Called when the automatic choice for an address changes. */
   readonly onChange?: (address: string, choice: TransportChoice) => void;
 }
@@ -65,6 +77,11 @@ export class TransportSelector {
     this.mode = options.mode;
     this.#options = options;
     this.#memory = new TransportMemory(options.directory);
+  }
+
+  redirect(addresses: readonly string[]): DialRedirect | undefined {
+    const { delegate, redirect } = this.#options;
+    return delegate?.(addresses[0] ?? '')?.redirect(addresses) ?? redirect?.(addresses);
   }
 
   /** Returns the mode for an address (host:port). */

@@ -28,6 +28,7 @@ export {
 } from './statements/types.ts';
 export type {
   AccessToken,
+  AddressStatement,
   LeafPolicy,
   MfaStatement,
   LeafPolicyForm,

@@ -2,7 +2,7 @@
 import { spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { copyFileSync, existsSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { basename, join, resolve } from 'node:path';
 import { EnrolmentError, MAX_DELEGATED_TARGETS, createDelegation, logOut, requestDelegations } from '@xylem/api';
 import type { DelegationCreation } from '@xylem/api';
@@ -33,6 +33,7 @@ import { findTemporaryDirectory } from '@xylem/client/host/temporary-directory';
 import { readControlEndpoint } from '@xylem/client/background/control';
 import { selfCommand } from '@xylem/client/host/self-command';
 import { DELEGATED_VARIABLE, holdsDelegatedLogin } from '@xylem/client/profiles/delegated-login';
+import { ROOT_ADDRESSES_FILE } from '@xylem/net';
 
 interface DelegateFlags extends JsonFlag {
   readonly role?: readonly string[];
@@ -127,6 +128,8 @@ async function delegate(words: readonly string[], self: Command, terminal: Termi
   });
   const { mode: transport } = loadTransportSettings(connectionFlags(self));
   writeKeyFile(clientFile(directory), stringify({ root: config.root, domain: config.domain, transport }));
+  const learned = join(config.identityDir, ROOT_ADDRESSES_FILE);
+  if (existsSync(learned)) copyFileSync(learned, join(directory, ROOT_ADDRESSES_FILE));
   const watchdog = command.length > 0 ? startWatchdog(directory, terminal) : undefined;
   if (mfaUntilMs !== undefined)
     terminal.note(`xylem: your second factor lets it open connections only until ${formatTime(mfaUntilMs)}\n`);

@@ -103,7 +103,7 @@ async function loginUser(
 
 /** Refreshes the cache of node names, and returns a line that lists some, or nothing if no root proxy answers. */
 function describeNodes(identityDir: string, root: readonly string[], domain: string): Promise<string> {
-  return fetchNames({ root, isRootGiven: true, domain, identityDir, timeoutMs: LIST_TIMEOUT_MS }).then(
+  return fetchNames({ root, isRootGiven: false, domain, identityDir, timeoutMs: LIST_TIMEOUT_MS }).then(
     (names) => `${names.nodes.length === 0 ? describeWithoutNodes(names) : nodesText(names.nodes)}\n`,
     () => '',
   );

@@ -49,7 +49,7 @@ async function listNodes(
   const selection = readSelection(flags);
   const config = loadClientConfig(connectionFlags(command));
   const response = await fetchNodes(config, leaf);
-  if (leaf === '') cacheNames(config.identityDir, response);
+  if (leaf === '') cacheNames(config, response);
   if (flags.requestable === true) return listRequestable(response, selection.selector, flags, terminal);
   const { nodes, notice } = selectNodes(response, selection);
   if (format !== undefined) {

@@ -13,6 +13,7 @@ import type { access } from '@xylem/wire/access';
 import { Option } from 'commander';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
+import type { AdminFlags } from '@xylem/client/admin/admin-client';
 import { identityFiles, rootProxyRemedy, proxyTo, fetchNames } from '@xylem/client/cluster/root-proxy-client';
 import { loadClientConfig } from '@xylem/client/profiles/config';
 import type { ClientConfig, ConnectionFlags } from '@xylem/client/profiles/config';
@@ -40,6 +41,7 @@ import { diagnoseRootProxy } from './root-proxy.ts';
 import { describeTransport } from './transport.ts';
 import { LOCAL_DIR_OPTION, selectLocalServices } from '../host/local-services.ts';
 import type { LocalServices } from '../host/local-services.ts';
+import { diagnoseAddresses } from './addresses.ts';
 
 /** Warn when less than this fraction of the certificate lifetime remains. */
 const EXPIRY_WARNING_RATIO = 0.1;
@@ -139,8 +141,10 @@ async function checkRoot(
   found: (finding: Finding) => void,
 ): Promise<Answer | undefined> {
   const what = `root ${address}`;
+  const answered: string[] = [];
   const channel = new GrpcChannel({
     address,
+    onConnected: (at) => answered.push(at),
     proxy: proxyTo(address),
     transport: clientTransport(),
     tls,
@@ -159,7 +163,20 @@ async function checkRoot(
       what,
       text: `${escapeUnprintable(status.answeredBy)} is reachable, connected in ${formatApproximateDuration(connected)}`,
     });
-    const choice = clientTransport()?.choice(address);
+    const [reached = address] = answered;
+    if (config.root.includes(reached) && reached !== address)
+      found({
+        state: 'fail',
+        what,
+        text: `the answer came from ${reached}; check it with: xylem doctor --root ${address}`,
+      });
+    else if (reached !== address)
+      found({
+        state: 'warn',
+        what,
+        text: `the answer came from ${reached}; to save that address, run: xylem login --root ${reached}`,
+      });
+    const choice = clientTransport()?.choice(reached);
     if (choice !== undefined) found(describeTransport(choice));
     return { status, aheadMs };
   } catch (error) {
@@ -224,6 +241,13 @@ async function checkBalancer(
   found({ state: 'warn', what, text });
 }
 
+function diagnoseServer(flags: AdminFlags, found: (finding: Finding) => void): Promise<void> {
+  return withRegistry(flags, async (registry) => {
+    await diagnoseRegistry(registry, Date.now(), found);
+    (await diagnoseAddresses(registry, flags.adminDir ?? '')).forEach(found);
+  });
+}
+
 /** Checks the services on this machine. If a service cannot be inspected, reports a finding instead of throwing. */
 async function diagnoseLocalServices(
   { servers, agents, rootProxies }: LocalServices,
@@ -235,9 +259,7 @@ async function diagnoseLocalServices(
     found({ state: 'fail', what, text: error.message });
   };
   for (const { adminDir, config } of servers) {
-    await withRegistry({ adminDir }, (registry) => diagnoseRegistry(registry, Date.now(), found)).catch(
-      reportAs('registry'),
-    );
+    await diagnoseServer({ adminDir }, found).catch(reportAs('registry'));
     if (config !== undefined) await diagnose(config, Date.now(), found);
   }
   for (const file of rootProxies) {
@@ -262,8 +284,7 @@ async function runChecks(
 ): Promise<void> {
   const admin = adminFlags(command);
   if (command.getOptionValue('production') === true) return (await diagnoseProduction(admin)).forEach(found);
-  if (admin.adminDir !== undefined)
-    return withRegistry(admin, (registry) => diagnoseRegistry(registry, Date.now(), found));
+  if (admin.adminDir !== undefined) return diagnoseServer(admin, found);
   const local = selectLocalServices(command);
   if (local !== undefined) return diagnoseLocalServices(local, features, found);
   await diagnose(loadDoctorConfig(connectionFlags(command)), Date.now(), found);

@@ -25,6 +25,8 @@ import type { Note } from '@xylem/client/terminal/terminal';
 import { AdminService } from '@xylem/wire/admin';
 import { awaitReady } from '../../host/readiness.ts';
 import { chooseRunMode } from '../../host/run-mode.ts';
+import { finishMove, planMove } from '../../host/server/move.ts';
+import type { ServerMove } from '../../host/server/move.ts';
 import { RegistryLink } from '../../host/server/registry-link.ts';
 import { loadOwnProxy, loadServer, serverAdminFlags } from '../../host/server/settings.ts';
 import type { ServerSettings } from '../../host/server/settings.ts';
@@ -41,6 +43,7 @@ export interface ServerFlags extends ServerAddresses {
   readonly user?: string;
   readonly passwordFile?: string;
   readonly yes?: boolean;
+  readonly force?: boolean;
   /** Suppresses the setup instructions. Set in the systemd unit, because the installing command prints them. */
   readonly quiet?: boolean;
   /** Set in a unit that runs the registry under another account. */
@@ -65,19 +68,26 @@ export async function runServer(flags: ServerFlags, isInteractive: boolean, note
   }
   const directory = resolve(flags.dir ?? join(stateDirectory(), 'server'));
   const files = serverFiles(directory);
-  if (flags.registrySocket !== undefined) return serve(files, flags, isInteractive, note);
+  if (flags.registrySocket !== undefined) return serve(files, flags, note);
   const { quiet = false, yes = false } = flags;
+  const move = await planMove(files, flags, flags.force);
+  const instruct = async (): Promise<void> => note(await setupInstructions(files, flags, move, isInteractive));
   const isNew = await withDirectoryOwnership(directory, () => applyFlags(files, flags));
   const mayInstall = !quiet && (isNew || yes || hasUnit(directory));
   const runner = mayInstall ? await chooseRunMode({ directory, yes, start: true }, note) : 'terminal';
   if (runner === 'unit') {
     await install(files, note);
-    return note(await setupInstructions(loadServerOrThrow(files), files, flags, isInteractive));
+    return instruct();
   }
-  await serve(files, flags, isInteractive, note);
+  await serve(files, flags, note, quiet ? undefined : instruct);
 }
 
-async function serve(files: ServerFiles, flags: ServerFlags, isInteractive: boolean, note: Note): Promise<void> {
+async function serve(
+  files: ServerFiles,
+  flags: ServerFlags,
+  note: Note,
+  onStarted?: () => Promise<void>,
+): Promise<void> {
   disableProgress();
   const registry = new RegistryLink(files.directory, flags.registrySocket, note);
   const hasOwnAccount = flags.registrySocket !== undefined;
@@ -89,7 +99,7 @@ async function serve(files: ServerFiles, flags: ServerFlags, isInteractive: bool
     async start(config) {
       const [, { runOwnProxy }] = await Promise.all([registry.start(), import('../../host/server/own-proxy.ts')]);
       const server = await runOwnProxy({ config, files, registry, hasOwnAccount, note });
-      if (flags.quiet !== true) note(await setupInstructions(loadServerOrThrow(files), files, flags, isInteractive));
+      await onStarted?.();
       return server;
     },
     isConfiguration: isCredentialProblem,
@@ -125,7 +135,7 @@ async function install(files: ServerFiles, note: Note): Promise<void> {
   const { proxy } = loadServerOrThrow(files);
   const { directory } = files;
   const args = ['server', '--quiet', '--dir', directory];
-  const listeners = [proxy.listen, proxy.http.listen ?? proxy.listen];
+  const listeners = [proxy.listen, ...proxy.extraListen, proxy.http.listen ?? proxy.listen];
   const needsLowPort = listeners.some((address) => isLowPort(parseHostPort(address)?.port ?? 0));
   const configFiles = [files.registry, files.proxy];
   const hasTwoAccounts = prepareAccounts(proxy, files, note);
@@ -162,17 +172,18 @@ function loadServerOrThrow(files: ServerFiles): ServerSettings {
 
 /** Returns the setup instructions, with the commands to run on other machines. */
 async function setupInstructions(
-  settings: ServerSettings,
   files: ServerFiles,
   { leaf, ...flags }: ServerFlags,
+  move: ServerMove,
   isInteractive: boolean,
 ): Promise<string> {
+  const settings = loadServerOrThrow(files);
   const root = settings.registry.root ?? '';
   const admin = dirname(files.directory) === stateDirectory() ? '' : ` --admin-dir ${shellCommand([files.admin])}`;
   const { web, http } = settings.proxy;
   const hasOwn = settings.registry.acme === undefined && web.cert === undefined && http.listen === undefined;
   const warning = hasOwn
-    ? ' (browsers will warn about its certificate; get a trusted one with xylem server --acme EMAIL)'
+    ? ' (browsers will warn about its certificate; get a trusted one with xylem server --acme EMAIL --address NAME --port 443)'
     : '';
   return withRegistry(serverAdminFlags(settings.registry, files), async (registry) => {
     const { problems } = await registry.channel.unary(AdminService.getHealth, {}, registry.deadlineMs);
@@ -182,6 +193,7 @@ async function setupInstructions(
     const joins = isFirst || leaf !== undefined ? await joinInstructions(registry, leaf ?? FIRST_LEAF) : [];
     const lines = [
       `the server is reachable at ${root}${isLocal(root) ? ', from this network only; set a public address with --address NAME' : ''}`,
+      ...(await finishMove(registry, move, settings, files.directory)),
       ...joins,
       '',
       'on your own machine:',

@@ -17,6 +17,8 @@ import {
   writeConfig,
 } from '@xylem/client/host/service-directory';
 import { readInputFile } from '@xylem/client/terminal/text-file';
+import { portOf } from '../../admin/address-usage.ts';
+import { readListeners, setEarlierListeners } from './ports.ts';
 
 /**
  * Paths in the data directory of `xylem server`. The layout matches that of a standalone registry and root proxy, so
@@ -37,6 +39,9 @@ export interface ServerAddresses {
   readonly address?: string;
   /** The public port. */
   readonly port?: string;
+  /** Further ports to serve, and earlier ones to stop serving. */
+  readonly keepPort?: readonly string[];
+  readonly closePort?: readonly string[];
   /** Address at which root proxies on other machines reach this server. */
   readonly private?: string;
   /** Contact email address for the ACME account. */
@@ -75,6 +80,31 @@ export async function prepareFiles(files: ServerFiles, flags: ServerAddresses): 
   if (Object.keys(keys).length > 0) change(files.proxy, { http: keys });
   if (flags.acme !== undefined) change(files.registry, { acme: { contact: flags.acme } });
   if (flags.private !== undefined) exposeToPeers(files, readPrivateHost(flags.private));
+  applyEarlierPorts(files.proxy, flags);
+}
+
+/** Changes the main port and keeps the previous one, in one write, so that an interrupted command loses neither. */
+function setMainPort(proxyFile: string, port: number): void {
+  edit(proxyFile, (yaml) => {
+    const { main, earlier } = readListeners(proxyFile);
+    const kept = [...earlier, main].filter((address) => portOf(address) !== port);
+    return setEarlierListeners(yaml, kept).merge([], { listen: `[::]:${port}` });
+  });
+}
+
+function applyEarlierPorts(proxyFile: string, { keepPort = [], closePort = [], httpListen }: ServerAddresses): void {
+  if (keepPort.length + closePort.length === 0 && httpListen === undefined) return;
+  const { main, http, earlier } = readListeners(proxyFile);
+  const closed = closePort.map((text) => readPort(text, '--close-port'));
+  if (closed.includes(portOf(main)))
+    throw new CommandError(
+      STATUS.usage,
+      `cannot close ${portOf(main)}, which is the main port; choose another with --port`,
+    );
+  const added = keepPort.map((text) => `[::]:${readPort(text, '--keep-port')}`);
+  const byPort = new Map([...earlier, ...added].map((address) => [portOf(address), address]));
+  for (const port of [...closed, portOf(main), portOf(http)]) byPort.delete(port);
+  edit(proxyFile, (yaml) => setEarlierListeners(yaml, [...byPort.values()]));
 }
 
 /** Refuses a path in a new address. A server that already has the address must still start with the same command. */
@@ -96,7 +126,7 @@ async function applyOwnAddress(files: ServerFiles, flags: ServerAddresses): Prom
     const host = publicHost ?? known?.host ?? reachableHost('0.0.0.0:0');
     change(files.registry, { root: hostPort(host, port ?? known?.port ?? PUBLIC_PORT) });
   }
-  if (port !== undefined) change(files.proxy, { listen: `[::]:${port}` });
+  if (port !== undefined) setMainPort(files.proxy, port);
   else if (publicHost !== undefined && !isIPv4(publicHost)) addIpv6Listener(files.proxy);
 }
 
@@ -108,7 +138,7 @@ async function applyBalancerAddress(files: ServerFiles, flags: ServerAddresses, 
     throw new CommandError(STATUS.usage, '--http-listen requires --address with the host name of the load balancer');
   if (!existsSync(files.registry)) await writeFirst(files, port ?? PUBLIC_PORT);
   if (balancer !== undefined) change(files.registry, { root: hostPort(balancer.host, balancer.port || HTTPS_PORT) });
-  if (port !== undefined) change(files.proxy, { listen: `[::]:${port}` });
+  if (port !== undefined) setMainPort(files.proxy, port);
 }
 
 /** Validates `--http-listen` and `--http-balancer`, and returns the keys of the root proxy's `http` section. */
@@ -185,9 +215,13 @@ function readText(file: string, path: readonly string[]): string {
 
 /** Merges keys into a YAML file, preserving comments and other keys. The file is written only if a value changes. */
 function change(file: string, keys: Readonly<Record<string, unknown>>): void {
+  edit(file, (yaml) => yaml.merge([], keys));
+}
+
+function edit(file: string, apply: (yaml: YamlText) => YamlText): void {
   editConfig(file, (text) => {
     try {
-      return new YamlText(text).merge([], keys).text;
+      return apply(new YamlText(text)).text;
     } catch (error) {
       throw new CommandError(STATUS.usage, `cannot edit ${file}: ${errorMessage(error)}; correct the file by hand`, {
         cause: error,
@@ -219,10 +253,10 @@ function readHost(text: string, flag: string): { readonly host: string; readonly
   throw new CommandError(STATUS.usage, `invalid ${flag} ${JSON.stringify(text)}; write a host name or an IP address`);
 }
 
-function readPort(text: string): number {
+export function readPort(text: string, flag = '--port'): number {
   const port = parsePort(text.replace(/^0+/, ''));
   if (port !== undefined && !isUdp(port)) return port;
-  throw new CommandError(STATUS.usage, `--port ${JSON.stringify(text)} is not a port; write for example 443`);
+  throw new CommandError(STATUS.usage, `${flag} ${JSON.stringify(text)} is not a port; write for example 443`);
 }
 
 function hostPort(host: string, port: number): string {

@@ -19,7 +19,11 @@ export function loadOwnRegistry(files: ServerFiles): ConfigResult<RegistrySettin
 }
 
 export function loadOwnProxy(files: ServerFiles): ConfigResult<ProxyConfig> {
-  return readConfig({ argv: ['--config', files.proxy], env: {} });
+  const outcome = readConfig({ argv: ['--config', files.proxy], env: {} });
+  if (outcome.kind !== 'loaded' || outcome.config.access === undefined) return outcome;
+  // `access.listen` holds an earlier port, without which the server must still start.
+  const { access, ...config } = outcome.config;
+  return { ...outcome, config: { ...config, extraListen: [access.listen, ...config.extraListen] } };
 }
 
 /** Loads both configuration files. Each process prints the warnings of its own. */

@@ -79,6 +79,8 @@ const TOPICS = {
   'backup.restored': [],
 
   // These change no record that controls access.
+  'address.added': [],
+  'address.removed': [],
   'identity.refused': [],
   'identity.rivals': [],
   'identity.locked': [],

@@ -108,6 +108,8 @@ const REQUESTS: Readonly<Record<string, GrpcRequest | readonly GrpcRequest[]>> =
   GetAccessReport: { fields: () => ({ user: 'user' }) },
   Revoke: { fields: () => ({ identity: 'leaf/oslo/agent/none', reason: 'test' }) },
   Unlock: { fields: () => ({ identity: 'leaf/lima/agent/none' }) },
+  AddAddress: { fields: () => ({ address: '127.0.0.1:1' }) },
+  RemoveAddress: { fields: () => ({ address: '127.0.0.1:2' }) },
   RemoveSite: { fields: () => ({ leaf: 'nowhere' }) },
   UpdateLabels: { fields: () => ({ leaf: 'berlin', set: ['env=prod'] }) },
   DistrustAuthority: { fields: () => ({ fingerprint: '0'.repeat(64) }), allowedAs: ABSENT },

@@ -66,6 +66,10 @@ export class SigningRegistry {
     return this.#signer.membership({ revision, sha256: membershipDigest(list) }, HOUR_MS);
   }
 
+  addresses(...current: readonly string[]): string {
+    return this.#signer.addresses({ revision: 1, current, earlier: [] });
+  }
+
   /** Signs a policy that allows everything, with `changes` applied. */
   leafPolicy(changes: Partial<LeafPolicy> = {}, lifetimeMs = 900_000): string {
     return this.#signer.leafPolicy(

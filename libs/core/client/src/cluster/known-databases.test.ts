@@ -20,7 +20,10 @@ test('a database is never reached unsealed, whatever a root proxy lists later, u
     {},
   ]) {
     const leaves = [{ leaf: 'berlin', nodes: [{ name: 'orders', ...listed }] }];
-    cacheNames(directory, access.ListNodesResponse.fromPartial({ leaves }));
+    cacheNames(
+      { identityDir: directory, domain: '', root: [], isRootGiven: false },
+      access.ListNodesResponse.fromPartial({ leaves }),
+    );
     for (const port of [5432, 0])
       await assert.rejects(guard.allow({ ...target, port }), { status: 77, message: /which a database always needs/ });
   }

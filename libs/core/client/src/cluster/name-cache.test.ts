@@ -21,7 +21,7 @@ test('caches node names, including those of offline nodes', (t) => {
   const nodes = [{ name: 'web', ports: [80], machine: '' }];
   const away = { leaf: 'tokyo', agent: 'a1', nodes, absentMs: 5n, lastProxy: '', detail: '' };
   const answer = { leaves: [{ leaf: 'berlin', nodes }], absent: [away], rootProxies: ['10.0.0.1:7200'] };
-  const { ports, ...names } = cacheNames(directory, answer);
+  const { ports, ...names } = cacheNames({ identityDir: directory, domain: '', root: [], isRootGiven: false }, answer);
   assert.deepEqual(ports.get('web.tokyo'), [80]);
   assert.deepEqual(names, { nodes: ['web.berlin', 'web.tokyo'], networks: [], rootProxies: ['10.0.0.1:7200'] });
   assert.deepEqual(readCachedNames(directory), { ...names, ports: new Map() });

@@ -13,6 +13,8 @@ import type { access } from '@xylem/wire/access';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { listDatabases, rememberDatabases } from './known-databases.ts';
 import { listProfiles } from '../profiles/profiles.ts';
+import { learnAddresses } from '../profiles/learned-addresses.ts';
+import type { LoginLocation } from '../profiles/learned-addresses.ts';
 
 /** Holds one `<node>.<site>` per line. Shell completion reads this file. */
 const NODES_FILE = 'nodes';
@@ -62,8 +64,12 @@ export function readCachedNames(directory: string): CachedNames {
 }
 
 /** Caches the names in a ListNodes response, which must cover all leaf clusters. */
-export function cacheNames(directory: string, response: access.ListNodesResponse): CachedNames {
-  const { leaves, absent, rootProxies, requestable } = response;
+export function cacheNames(login: LoginLocation, response: access.ListNodesResponse): CachedNames {
+  const { leaves, absent, rootProxies, requestable, addressStatement } = response;
+  const directory = login.identityDir;
+  // This fails only if the user has logged out meanwhile.
+  if (addressStatement !== undefined && !login.isRootGiven)
+    learnAddresses(login, addressStatement).catch(() => undefined);
   const ports = new Map(
     [...leaves, ...absent].flatMap(({ leaf, nodes: own }) =>
       // Validate the names, because they are later used in shells and in ssh_config.

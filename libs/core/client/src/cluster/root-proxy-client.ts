@@ -154,7 +154,7 @@ export async function withRootProxy<T>(config: ClientConfig, run: (channel: Grpc
 /** Fetches the node names and root proxy addresses, and updates the cache. Rejects with a CommandError. */
 export async function fetchNames(config: ClientConfig): Promise<CachedNames> {
   return withRootProxy(config, async (root) =>
-    cacheNames(config.identityDir, await root.unary(AccessService.listNodes, { leaf: '' }, config.timeoutMs)),
+    cacheNames(config, await root.unary(AccessService.listNodes, { leaf: '' }, config.timeoutMs)),
   );
 }
 

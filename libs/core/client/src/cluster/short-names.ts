@@ -23,7 +23,7 @@ export async function completeNodeName(
   const name = foldCase(host);
   if (!isName(name)) return host;
   const response = await fetchNodes(config, '');
-  const { nodes, ports } = cacheNames(config.identityDir, response);
+  const { nodes, ports } = cacheNames(config, response);
   const isMatch = (node: string): boolean => node.startsWith(`${name}.`);
   const isReachable = among === 'reachable-first' && nodes.some(isMatch);
   const candidates = isReachable ? nodes : [...new Set([...nodes, ...selectRequestable(response).map(formatNodeName)])];

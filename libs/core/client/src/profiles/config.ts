@@ -3,7 +3,7 @@ import { homedir, userInfo } from 'node:os';
 import { delimiter, join, resolve } from 'node:path';
 import { isSystemAdministrator, systemStateDirectory, userStateDirectory } from '@xylem/platform';
 import { TRANSPORT_MODES } from '@xylem/net';
-import type { TransportMode } from '@xylem/net';
+import type { DialRedirect, TransportMode } from '@xylem/net';
 import { address, domainName, durationMs, loadConfig } from '@xylem/service';
 import { VERSION } from '@xylem/service/version';
 import { expandHome } from '@xylem/pki';
@@ -16,6 +16,7 @@ import { warnOnce } from '../terminal/warn-once.ts';
 import { clientFile, peekSettings } from './client-file.ts';
 import { DEFAULT_PROFILE, listProfiles, missingProfileError, permanentDirectory, selectLogin } from './profiles.ts';
 import type { Profile, ProfileFlags } from './profiles.ts';
+import { addLearnedAddresses } from './learned-addresses.ts';
 
 /** Options shared by all commands that connect to a root proxy. */
 export interface ConnectionFlags extends ProfileFlags {
@@ -135,12 +136,13 @@ function loadSettings(flags: ConnectionFlags, env: NodeJS.ProcessEnv): ClientCon
 }
 
 /**
- * Returns the transport mode and the directory that remembers fallbacks. Unlike `loadClientConfig`, this works before
- * the first login. Throws a CommandError if the mode is invalid.
+ * Returns the options of the TransportSelector for a login. Unlike `loadClientConfig`, this works before the first
+ * login. Throws a CommandError if the mode is invalid.
  */
 export function loadTransportSettings(flags: ConnectionFlags): {
   readonly mode: TransportMode;
   readonly directory: string;
+  readonly redirect: (addresses: readonly string[]) => DialRedirect | undefined;
 } {
   const { file, identityDir: directory } = selectLogin(flags);
   const [given, source] =
@@ -148,7 +150,9 @@ export function loadTransportSettings(flags: ConnectionFlags): {
       ? [peekSettings(file).transport, `transport in ${file}`]
       : [variable('XYLEM_TRANSPORT'), 'XYLEM_TRANSPORT'];
   const mode = flags.transport ?? TRANSPORT_MODES.find((each) => each === (given ?? 'auto').trim().toLowerCase());
-  if (mode !== undefined) return { mode, directory };
+  const redirect = (addresses: readonly string[]): DialRedirect | undefined =>
+    flags.root === undefined ? addLearnedAddresses(directory, addresses) : undefined;
+  if (mode !== undefined) return { mode, directory, redirect };
   throw new CommandError(STATUS.usage, `invalid ${source}: ${JSON.stringify(given)}; write auto, direct or websocket`);
 }
 

@@ -15,6 +15,7 @@ const PIN = /^sha256:[0-9a-f]{64}$/;
 /** What the client stores beside a login, all of which is valid only for one deployment. */
 const DEPLOYMENT_FILES = [
   'added-names',
+  'addresses.json',
   'databases',
   'forwards.json',
   'kubernetes',

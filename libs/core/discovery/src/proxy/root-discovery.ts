@@ -1,4 +1,5 @@
 import { assert, unreachable, randomDelayMs, Deadlines, Queue, roundDown } from '@xylem/base';
+import { splitStatement } from '../shared/gossip.ts';
 import type { MembershipSnapshot } from '../shared/gossip.ts';
 import { serializeProxyRecords, normaliseProxyRecords } from '../shared/gossip-view.ts';
 import type { InstanceNonce, LeafId, TunnelId, Instant, Random } from '@xylem/base';
@@ -342,16 +343,20 @@ export class RootDiscovery {
     const before = this.#membership;
     if (before !== undefined && snapshot.revision < before.revision) return;
     const after: MembershipSnapshot = { ...snapshot, proxies: normaliseProxyRecords(snapshot.proxies) };
-    if (snapshot.revision === before?.revision) return this.#signedAnew(after);
+    if (snapshot.revision === before?.revision) return this.#signedAnew(after, now);
     this.#membership = after;
     for (const tunnel of this.#tunnels.sorted()) this.#sendSnapshot(tunnel, now);
   }
 
-  /** Stores a refreshed statement for an unchanged member list. It is sent with the next periodic gossip. */
-  #signedAnew(snapshot: MembershipSnapshot): void {
+  /** Stores a refreshed statement for an unchanged member list. Only new addresses are sent before the next gossip. */
+  #signedAnew(snapshot: MembershipSnapshot, now: Instant): void {
     const before = this.#membership;
     if (before === undefined || snapshot.statement === undefined) return;
-    if (serializeProxyRecords(before.proxies) === serializeProxyRecords(snapshot.proxies)) this.#membership = snapshot;
+    if (serializeProxyRecords(before.proxies) !== serializeProxyRecords(snapshot.proxies)) return;
+    this.#membership = snapshot;
+    const [from, to] = [splitStatement(before.statement ?? ''), splitStatement(snapshot.statement)];
+    if (from.addressStatement === to.addressStatement) return;
+    for (const tunnel of this.#tunnels.sorted()) this.#sendSnapshot(tunnel, now);
   }
 
   // ---- drain, timeouts, status -------------------------------------------------------------------------------------

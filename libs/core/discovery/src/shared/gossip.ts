@@ -19,15 +19,20 @@ export type Statement = string;
 interface StatementFields {
   readonly statement: string;
   readonly placementStatement?: string | undefined;
+  readonly addressStatement?: string | undefined;
 }
 
-export function joinStatement({ statement, placementStatement }: StatementFields): Statement {
-  return placementStatement === undefined ? statement : `${statement} ${placementStatement}`;
+export function joinStatement({ statement, placementStatement, addressStatement }: StatementFields): Statement {
+  return [statement, placementStatement, addressStatement].join(' ').trimEnd();
 }
 
 export function splitStatement(joined: Statement): StatementFields {
-  const [statement = '', placementStatement] = joined.split(' ');
-  return { statement, ...(placementStatement !== undefined && { placementStatement }) };
+  const [statement = '', placementStatement, addressStatement] = joined.split(' ');
+  return {
+    statement,
+    ...(placementStatement && { placementStatement }),
+    ...(addressStatement && { addressStatement }),
+  };
 }
 
 /**

@@ -7,6 +7,7 @@ import { isName } from '@xylem/base';
 import { decodeLegacyPolicy, encodeLegacyClaims, isRevocation } from '../compat/leaf-policy.ts';
 import type {
   AccessToken,
+  AddressStatement,
   LeafPolicy,
   LeafPolicyForm,
   MembershipStatement,
@@ -70,6 +71,10 @@ const placementClaims = z
     frame: pickTimes(times),
     content: { revision, tunnels, zones } satisfies PlacementStatement,
   }));
+
+const addressClaims = z
+  .object({ ...timed, revision: version, current: z.array(z.string()), earlier: z.array(z.string()) })
+  .transform(({ iat, exp, ...content }) => ({ frame: { iat, exp }, content: content satisfies AddressStatement }));
 
 /** A deflated, base64-encoded string. Policies are repetitive and compress to about a third. */
 const packed = z.base64().transform((value, context): string => {
@@ -177,6 +182,7 @@ const upgradeClaims = upgradeOrderSchema
 export const CLAIM_SCHEMAS = {
   membership: membershipClaims,
   placement: placementClaims,
+  addresses: addressClaims,
   access: accessClaims,
   policy: policyClaims,
   revocations: revocationClaims,

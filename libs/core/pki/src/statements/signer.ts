@@ -12,6 +12,7 @@ import {
 } from './types.ts';
 import type {
   AccessToken,
+  AddressStatement,
   LeafPolicy,
   LeafPolicyForm,
   MembershipStatement,
@@ -106,6 +107,10 @@ export class StatementSigner {
       CLAIM_ENCODERS.revocations(list),
       checkLifetime(lifetimeMs, MAX_POLICY_LIFETIME_MS),
     );
+  }
+
+  addresses(statement: AddressStatement): string {
+    return this.#sign('addresses', statement, MAX_ACCESS_LIFETIME_MS);
   }
 
   upgradeOrder(order: UpgradeOrderStatement): string {

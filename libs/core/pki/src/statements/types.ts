@@ -4,6 +4,7 @@ import type { Policy } from '@xylem/policy';
 export const STATEMENT_TYPE = {
   membership: 'xylem-membership+jwt',
   placement: 'xylem-placement+jwt',
+  addresses: 'xylem-addresses+jwt',
   access: 'xylem-access+jwt',
   policy: 'xylem-leaf-policy+jwt',
   revocations: 'xylem-revocations+jwt',
@@ -45,6 +46,13 @@ export interface PlacementStatement {
   readonly tunnels: number;
   /** The zone of each root proxy, in the order of their IDs. */
   readonly zones: readonly number[];
+}
+
+/** The public addresses (host:port) of a deployment. Agents leave an earlier one as soon as a current one works. */
+export interface AddressStatement {
+  readonly revision: number;
+  readonly current: readonly string[];
+  readonly earlier: readonly string[];
 }
 
 /** How a leaf policy is encoded. `legacy` is for agents that lack the capability `rule-requirements`. */

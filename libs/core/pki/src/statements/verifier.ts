@@ -16,6 +16,7 @@ import {
 } from './types.ts';
 import type {
   AccessToken,
+  AddressStatement,
   LeafPolicy,
   MembershipStatement,
   MfaStatement,
@@ -98,6 +99,12 @@ export class StatementVerifier {
     parse: (claims) => CLAIM_SCHEMAS.placement.safeParse(claims).data,
     cache: new BoundedMap(MAX_CACHED_MEMBERSHIPS),
   };
+  readonly #addresses: Kind<AddressStatement> = {
+    name: 'addresses',
+    maxLifetimeMs: MAX_ACCESS_LIFETIME_MS,
+    parse: (claims) => CLAIM_SCHEMAS.addresses.safeParse(claims).data,
+    cache: new BoundedMap(MAX_CACHED_MEMBERSHIPS),
+  };
   readonly #policy: Kind<LeafPolicy> = {
     name: 'policy',
     maxLifetimeMs: MAX_POLICY_LIFETIME_MS,
@@ -151,6 +158,10 @@ export class StatementVerifier {
 
   placement(text: string): Promise<VerifiedStatement<PlacementStatement> | RefusedStatement> {
     return this.#verify(this.#placement, text);
+  }
+
+  addresses(text: string): Promise<VerifiedStatement<AddressStatement> | RefusedStatement> {
+    return this.#verify(this.#addresses, text);
   }
 
   /** Verifies an upgrade order. The caller must check that it names this agent and its current nonce. */

@@ -540,6 +540,10 @@ export const EVENT = {
   dialFailed: 'discovery.dial_failed',
   /** The agent switched between direct TLS and the WebSocket transport. */
   transportChanged: 'transport.changed',
+  /** A root proxy runs without one of its `extraListen` addresses, because it cannot listen there. */
+  extraListenFailed: 'listen.failed',
+  /** The agent now connects to another address of its deployment. */
+  rootAddressChanged: 'root.address_changed',
   /** A metered agent tested whether its network keeps a connection that is idle for `idleMs`. */
   keepaliveProbed: 'keepalive.probed',
   /** The agent is connected to every known root proxy. */

@@ -49,7 +49,7 @@ export async function connectToDatabase(
 ): Promise<number> {
   const note: Note = (text) => terminal.note(nameProfileInRemedies(text, config.identityDir));
   const response = await fetchNodes(config, '');
-  const { nodes } = cacheNames(config.identityDir, response);
+  const { nodes } = cacheNames(config, response);
   const { protocol, ...target } = selectDatabase(request.name, listDatabases(response), nodes);
   const program = request.client ?? findClientProgram(protocol, variable('PATH') ?? '');
   const dialler = new Dialler(config, note, { mustSeal: true, isWatched: true, hooks: [DIAL_HOOKS] });

@@ -34,7 +34,7 @@ export async function refreshProfiles(): Promise<ReadonlyMap<string, readonly st
     const config = { ...loadProfileConfig(profile), timeoutMs: SSH_LOOKUP_TIMEOUT_MS };
     useTransportOf(profile);
     const response = await fetchNodes(config, '');
-    cacheNames(config.identityDir, response);
+    cacheNames(config, response);
     requestable.set(profile.name, selectRequestable(response).map(formatNodeName));
   });
   await Promise.race([Promise.allSettled(refreshes), sleep(SSH_LOOKUP_TIMEOUT_MS, undefined, { ref: false })]);

@@ -16,6 +16,7 @@ import {
   Node,
   PoolReport,
   ProxyInfo,
+  RootAddressReport,
 } from "../../tunnel/v1/tunnel.ts";
 
 export const protobufPackage = "xylem.access.v1";
@@ -45,7 +46,11 @@ export interface ListNodesResponse {
     | RequestableNodes
     | undefined;
   /** `labels` omits the labels that older clients reject. These complete entries replace those of the affected sites. */
-  extendedLabels?: SiteLabelsList | undefined;
+  extendedLabels?:
+    | SiteLabelsList
+    | undefined;
+  /** The signed public addresses of the deployment, as agents receive them with the gossip. */
+  addressStatement?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -192,7 +197,11 @@ export interface KnownAgent {
   /** Short description of why its last tunnel closed. */
   detail: string;
   /** Set only in a root proxy's report to a registry, and absent for older agents. */
-  addresses?: AddressReport | undefined;
+  addresses?:
+    | AddressReport
+    | undefined;
+  /** Set only in a root proxy's report to a registry, and in AdminService.ListAgents. */
+  root?: RootAddressReport | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -683,6 +692,7 @@ function createBaseListNodesResponse(): ListNodesResponse {
     labels: undefined,
     requestable: undefined,
     extendedLabels: undefined,
+    addressStatement: undefined,
     _unknownFields: {},
   };
 }
@@ -706,6 +716,9 @@ export const ListNodesResponse: MessageFns<ListNodesResponse> = {
     }
     if (message.extendedLabels !== undefined) {
       SiteLabelsList.encode(message.extendedLabels, writer.uint32(98).fork()).join();
+    }
+    if (message.addressStatement !== undefined) {
+      writer.uint32(106).string(message.addressStatement);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -779,6 +792,14 @@ export const ListNodesResponse: MessageFns<ListNodesResponse> = {
             message.extendedLabels = SiteLabelsList.decode(reader, reader.uint32());
             continue;
           }
+          case 13: {
+            if (tag !== 106) {
+              break;
+            }
+
+            message.addressStatement = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -816,6 +837,7 @@ export const ListNodesResponse: MessageFns<ListNodesResponse> = {
     message.extendedLabels = (object.extendedLabels !== undefined && object.extendedLabels !== null)
       ? SiteLabelsList.fromPartial(object.extendedLabels)
       : undefined;
+    message.addressStatement = object.addressStatement ?? undefined;
     return message;
   },
 };
@@ -2217,6 +2239,7 @@ function createBaseKnownAgent(): KnownAgent {
     lastProxy: "",
     detail: "",
     addresses: undefined,
+    root: undefined,
     _unknownFields: {},
   };
 }
@@ -2246,6 +2269,9 @@ export const KnownAgent: MessageFns<KnownAgent> = {
     }
     if (message.addresses !== undefined) {
       AddressReport.encode(message.addresses, writer.uint32(58).fork()).join();
+    }
+    if (message.root !== undefined) {
+      RootAddressReport.encode(message.root, writer.uint32(66).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2327,6 +2353,14 @@ export const KnownAgent: MessageFns<KnownAgent> = {
             message.addresses = AddressReport.decode(reader, reader.uint32());
             continue;
           }
+          case 8: {
+            if (tag !== 66) {
+              break;
+            }
+
+            message.root = RootAddressReport.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2360,6 +2394,9 @@ export const KnownAgent: MessageFns<KnownAgent> = {
     message.detail = object.detail ?? "";
     message.addresses = (object.addresses !== undefined && object.addresses !== null)
       ? AddressReport.fromPartial(object.addresses)
+      : undefined;
+    message.root = (object.root !== undefined && object.root !== null)
+      ? RootAddressReport.fromPartial(object.root)
       : undefined;
     return message;
   },

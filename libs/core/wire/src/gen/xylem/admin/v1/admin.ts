@@ -860,6 +860,43 @@ export interface ListIdentitiesResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
+export interface GetAddressesRequest {
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface GetAddressesResponse {
+  /** The `root` of this registry, as host:port. Empty if it has none. */
+  root: string;
+  /** The `root` of every registry, followed by the announced addresses. */
+  current: string[];
+  /** The addresses that agents leave as soon as a current one works, newest first. */
+  earlier: string[];
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface AddAddressRequest {
+  /** As host:port. */
+  address: string;
+  /** Lists the address as an earlier one. */
+  isEarlier: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface AddAddressResponse {
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RemoveAddressRequest {
+  address: string;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface RemoveAddressResponse {
+  /** False if the address was not listed. */
+  removed: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
 export interface ListAgentsRequest {
   /** Maximum number of entries; a page may be shorter. Over gRPC, 0 returns the whole list in one response. */
   pageSize: number;
@@ -8918,6 +8955,444 @@ export const ListIdentitiesResponse: MessageFns<ListIdentitiesResponse> = {
   },
 };
 
+function createBaseGetAddressesRequest(): GetAddressesRequest {
+  return { _unknownFields: {} };
+}
+
+export const GetAddressesRequest: MessageFns<GetAddressesRequest> = {
+  encode(message: GetAddressesRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetAddressesRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetAddressesRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<GetAddressesRequest>, I>>(base?: I): GetAddressesRequest {
+    return GetAddressesRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<GetAddressesRequest>, I>>(_: I): GetAddressesRequest {
+    const message = createBaseGetAddressesRequest();
+    return message;
+  },
+};
+
+function createBaseGetAddressesResponse(): GetAddressesResponse {
+  return { root: "", current: [], earlier: [], _unknownFields: {} };
+}
+
+export const GetAddressesResponse: MessageFns<GetAddressesResponse> = {
+  encode(message: GetAddressesResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.root !== "") {
+      writer.uint32(10).string(message.root);
+    }
+    for (const v of message.current) {
+      writer.uint32(18).string(v!);
+    }
+    for (const v of message.earlier) {
+      writer.uint32(26).string(v!);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): GetAddressesResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseGetAddressesResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.root = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.current.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 26) {
+              break;
+            }
+
+            message.earlier.push(reader.string());
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<GetAddressesResponse>, I>>(base?: I): GetAddressesResponse {
+    return GetAddressesResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<GetAddressesResponse>, I>>(object: I): GetAddressesResponse {
+    const message = createBaseGetAddressesResponse();
+    message.root = object.root ?? "";
+    message.current = object.current?.map((e) => e) || [];
+    message.earlier = object.earlier?.map((e) => e) || [];
+    return message;
+  },
+};
+
+function createBaseAddAddressRequest(): AddAddressRequest {
+  return { address: "", isEarlier: false, _unknownFields: {} };
+}
+
+export const AddAddressRequest: MessageFns<AddAddressRequest> = {
+  encode(message: AddAddressRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.address !== "") {
+      writer.uint32(10).string(message.address);
+    }
+    if (message.isEarlier !== false) {
+      writer.uint32(16).bool(message.isEarlier);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AddAddressRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAddAddressRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.address = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.isEarlier = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<AddAddressRequest>, I>>(base?: I): AddAddressRequest {
+    return AddAddressRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<AddAddressRequest>, I>>(object: I): AddAddressRequest {
+    const message = createBaseAddAddressRequest();
+    message.address = object.address ?? "";
+    message.isEarlier = object.isEarlier ?? false;
+    return message;
+  },
+};
+
+function createBaseAddAddressResponse(): AddAddressResponse {
+  return { _unknownFields: {} };
+}
+
+export const AddAddressResponse: MessageFns<AddAddressResponse> = {
+  encode(message: AddAddressResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): AddAddressResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseAddAddressResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<AddAddressResponse>, I>>(base?: I): AddAddressResponse {
+    return AddAddressResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<AddAddressResponse>, I>>(_: I): AddAddressResponse {
+    const message = createBaseAddAddressResponse();
+    return message;
+  },
+};
+
+function createBaseRemoveAddressRequest(): RemoveAddressRequest {
+  return { address: "", _unknownFields: {} };
+}
+
+export const RemoveAddressRequest: MessageFns<RemoveAddressRequest> = {
+  encode(message: RemoveAddressRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.address !== "") {
+      writer.uint32(10).string(message.address);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemoveAddressRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemoveAddressRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.address = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<RemoveAddressRequest>, I>>(base?: I): RemoveAddressRequest {
+    return RemoveAddressRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<RemoveAddressRequest>, I>>(object: I): RemoveAddressRequest {
+    const message = createBaseRemoveAddressRequest();
+    message.address = object.address ?? "";
+    return message;
+  },
+};
+
+function createBaseRemoveAddressResponse(): RemoveAddressResponse {
+  return { removed: false, _unknownFields: {} };
+}
+
+export const RemoveAddressResponse: MessageFns<RemoveAddressResponse> = {
+  encode(message: RemoveAddressResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.removed !== false) {
+      writer.uint32(8).bool(message.removed);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RemoveAddressResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRemoveAddressResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.removed = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<RemoveAddressResponse>, I>>(base?: I): RemoveAddressResponse {
+    return RemoveAddressResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<RemoveAddressResponse>, I>>(object: I): RemoveAddressResponse {
+    const message = createBaseRemoveAddressResponse();
+    message.removed = object.removed ?? false;
+    return message;
+  },
+};
+
 function createBaseListAgentsRequest(): ListAgentsRequest {
   return { pageSize: 0, pageToken: "", _unknownFields: {} };
 }
@@ -11105,6 +11580,38 @@ export const AdminServiceService = {
       Buffer.from(ListIdentitiesResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): ListIdentitiesResponse => ListIdentitiesResponse.decode(value),
   },
+  /** Returns the public addresses that agents and clients learn. */
+  getAddresses: {
+    path: "/xylem.admin.v1.AdminService/GetAddresses" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: GetAddressesRequest): Buffer => Buffer.from(GetAddressesRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): GetAddressesRequest => GetAddressesRequest.decode(value),
+    responseSerialize: (value: GetAddressesResponse): Buffer =>
+      Buffer.from(GetAddressesResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): GetAddressesResponse => GetAddressesResponse.decode(value),
+  },
+  /** Announces a public address. It need not work yet. */
+  addAddress: {
+    path: "/xylem.admin.v1.AdminService/AddAddress" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: AddAddressRequest): Buffer => Buffer.from(AddAddressRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): AddAddressRequest => AddAddressRequest.decode(value),
+    responseSerialize: (value: AddAddressResponse): Buffer => Buffer.from(AddAddressResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): AddAddressResponse => AddAddressResponse.decode(value),
+  },
+  /** Stops announcing an address. Agents that use it keep it until another one has worked. */
+  removeAddress: {
+    path: "/xylem.admin.v1.AdminService/RemoveAddress" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: RemoveAddressRequest): Buffer => Buffer.from(RemoveAddressRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): RemoveAddressRequest => RemoveAddressRequest.decode(value),
+    responseSerialize: (value: RemoveAddressResponse): Buffer =>
+      Buffer.from(RemoveAddressResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): RemoveAddressResponse => RemoveAddressResponse.decode(value),
+  },
   /** Lists the agents that have joined and are not revoked, sorted by leaf cluster. */
   listAgents: {
     path: "/xylem.admin.v1.AdminService/ListAgents" as const,
@@ -11273,6 +11780,12 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
   unlock: handleUnaryCall<UnlockRequest, UnlockResponse>;
   /** Lists the holders of certificates: registries, root proxies, agents and users. */
   listIdentities: handleUnaryCall<ListIdentitiesRequest, ListIdentitiesResponse>;
+  /** Returns the public addresses that agents and clients learn. */
+  getAddresses: handleUnaryCall<GetAddressesRequest, GetAddressesResponse>;
+  /** Announces a public address. It need not work yet. */
+  addAddress: handleUnaryCall<AddAddressRequest, AddAddressResponse>;
+  /** Stops announcing an address. Agents that use it keep it until another one has worked. */
+  removeAddress: handleUnaryCall<RemoveAddressRequest, RemoveAddressResponse>;
   /** Lists the agents that have joined and are not revoked, sorted by leaf cluster. */
   listAgents: handleUnaryCall<ListAgentsRequest, ListAgentsResponse>;
   /**

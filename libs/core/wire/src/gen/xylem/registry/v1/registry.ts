@@ -299,7 +299,11 @@ export interface View {
   /** The signed membership as of `revision`, for agents (docs/reference/protocol.md). Empty if the membership is unchanged. */
   statement: string;
   /** The signed number of tunnels per agent and the members' zones. Absent if agents connect to every root proxy. */
-  placementStatement?: string | undefined;
+  placementStatement?:
+    | string
+    | undefined;
+  /** The signed public addresses of the deployment. Absent if the registry knows none. */
+  addressStatement?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -313,7 +317,11 @@ export interface ViewDelta {
   /** The signed membership as of `to`. See the same field of View. */
   statement: string;
   /** The signed number of tunnels per agent and the members' zones. Absent if agents connect to every root proxy. */
-  placementStatement?: string | undefined;
+  placementStatement?:
+    | string
+    | undefined;
+  /** The signed public addresses of the deployment. Absent if the registry knows none. */
+  addressStatement?: string | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3009,7 +3017,15 @@ export const Claim: MessageFns<Claim> = {
 };
 
 function createBaseView(): View {
-  return { revision: 0n, members: [], claims: [], statement: "", placementStatement: undefined, _unknownFields: {} };
+  return {
+    revision: 0n,
+    members: [],
+    claims: [],
+    statement: "",
+    placementStatement: undefined,
+    addressStatement: undefined,
+    _unknownFields: {},
+  };
 }
 
 export const View: MessageFns<View> = {
@@ -3031,6 +3047,9 @@ export const View: MessageFns<View> = {
     }
     if (message.placementStatement !== undefined) {
       writer.uint32(122).string(message.placementStatement);
+    }
+    if (message.addressStatement !== undefined) {
+      writer.uint32(130).string(message.addressStatement);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3096,6 +3115,14 @@ export const View: MessageFns<View> = {
             message.placementStatement = reader.string();
             continue;
           }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.addressStatement = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3126,6 +3153,7 @@ export const View: MessageFns<View> = {
     message.claims = object.claims?.map((e) => Claim.fromPartial(e)) || [];
     message.statement = object.statement ?? "";
     message.placementStatement = object.placementStatement ?? undefined;
+    message.addressStatement = object.addressStatement ?? undefined;
     return message;
   },
 };
@@ -3140,6 +3168,7 @@ function createBaseViewDelta(): ViewDelta {
     removedClaims: [],
     statement: "",
     placementStatement: undefined,
+    addressStatement: undefined,
     _unknownFields: {},
   };
 }
@@ -3175,6 +3204,9 @@ export const ViewDelta: MessageFns<ViewDelta> = {
     }
     if (message.placementStatement !== undefined) {
       writer.uint32(122).string(message.placementStatement);
+    }
+    if (message.addressStatement !== undefined) {
+      writer.uint32(130).string(message.addressStatement);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3264,6 +3296,14 @@ export const ViewDelta: MessageFns<ViewDelta> = {
             message.placementStatement = reader.string();
             continue;
           }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.addressStatement = reader.string();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3297,6 +3337,7 @@ export const ViewDelta: MessageFns<ViewDelta> = {
     message.removedClaims = object.removedClaims?.map((e) => ClaimKey.fromPartial(e)) || [];
     message.statement = object.statement ?? "";
     message.placementStatement = object.placementStatement ?? undefined;
+    message.addressStatement = object.addressStatement ?? undefined;
     return message;
   },
 };

@@ -185,7 +185,26 @@ export interface AgentHello {
     | AddressReport
     | undefined;
   /** The nodes, networks and addresses follow in an Offer, because the link is slow. */
-  isOfferDeferred?: boolean | undefined;
+  isOfferDeferred?:
+    | boolean
+    | undefined;
+  /** Older agents omit it. */
+  root?: RootAddressReport | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+/** The addresses (host:port) at which an agent looks for the root cluster. It says nothing about failed attempts. */
+export interface RootAddressReport {
+  /** The address at which the agent opens connections. Empty if its release does not report one. */
+  inUse: string;
+  /** The configured address and the learned ones. */
+  known: string[];
+  /** Whether the agent learns addresses from the gossip. */
+  learns: boolean;
+  /** The port on which the root proxy accepted the tunnel, or 0 if it was relayed. The root proxy sets it. */
+  acceptedPort: number;
+  /** The `root` in the agent's configuration. */
+  configured: string;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -316,7 +335,11 @@ export interface Offer {
     | NetworkList
     | undefined;
   /** Older agents omit it. */
-  addresses?: AddressReport | undefined;
+  addresses?:
+    | AddressReport
+    | undefined;
+  /** Older agents omit it. */
+  root?: RootAddressReport | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -369,6 +392,10 @@ export interface DiscoveryRequest {
   statement: string;
   /** The signed number of tunnels per agent and the members' zones. Absent if agents connect to every root proxy. */
   placementStatement?:
+    | string
+    | undefined;
+  /** The signed public addresses of the deployment. Absent if the registry knows none. */
+  addressStatement?:
     | string
     | undefined;
   /** The root proxy does not repeat this list. It holds until the next one, or until its statement expires. */
@@ -1793,6 +1820,7 @@ function createBaseAgentHello(): AgentHello {
     metered: undefined,
     addresses: undefined,
     isOfferDeferred: undefined,
+    root: undefined,
     _unknownFields: {},
   };
 }
@@ -1858,6 +1886,9 @@ export const AgentHello: MessageFns<AgentHello> = {
     }
     if (message.isOfferDeferred !== undefined) {
       writer.uint32(336).bool(message.isOfferDeferred);
+    }
+    if (message.root !== undefined) {
+      RootAddressReport.encode(message.root, writer.uint32(346).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2035,6 +2066,14 @@ export const AgentHello: MessageFns<AgentHello> = {
             message.isOfferDeferred = reader.bool();
             continue;
           }
+          case 43: {
+            if (tag !== 346) {
+              break;
+            }
+
+            message.root = RootAddressReport.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2087,6 +2126,128 @@ export const AgentHello: MessageFns<AgentHello> = {
       ? AddressReport.fromPartial(object.addresses)
       : undefined;
     message.isOfferDeferred = object.isOfferDeferred ?? undefined;
+    message.root = (object.root !== undefined && object.root !== null)
+      ? RootAddressReport.fromPartial(object.root)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseRootAddressReport(): RootAddressReport {
+  return { inUse: "", known: [], learns: false, acceptedPort: 0, configured: "", _unknownFields: {} };
+}
+
+export const RootAddressReport: MessageFns<RootAddressReport> = {
+  encode(message: RootAddressReport, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.inUse !== "") {
+      writer.uint32(10).string(message.inUse);
+    }
+    for (const v of message.known) {
+      writer.uint32(18).string(v!);
+    }
+    if (message.learns !== false) {
+      writer.uint32(24).bool(message.learns);
+    }
+    if (message.acceptedPort !== 0) {
+      writer.uint32(32).uint32(message.acceptedPort);
+    }
+    if (message.configured !== "") {
+      writer.uint32(42).string(message.configured);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): RootAddressReport {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseRootAddressReport();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.inUse = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.known.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.learns = reader.bool();
+            continue;
+          }
+          case 4: {
+            if (tag !== 32) {
+              break;
+            }
+
+            message.acceptedPort = reader.uint32();
+            continue;
+          }
+          case 5: {
+            if (tag !== 42) {
+              break;
+            }
+
+            message.configured = reader.string();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<RootAddressReport>, I>>(base?: I): RootAddressReport {
+    return RootAddressReport.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<RootAddressReport>, I>>(object: I): RootAddressReport {
+    const message = createBaseRootAddressReport();
+    message.inUse = object.inUse ?? "";
+    message.known = object.known?.map((e) => e) || [];
+    message.learns = object.learns ?? false;
+    message.acceptedPort = object.acceptedPort ?? 0;
+    message.configured = object.configured ?? "";
     return message;
   },
 };
@@ -3131,7 +3292,7 @@ export const ExtendedNetworkList: MessageFns<ExtendedNetworkList> = {
 };
 
 function createBaseOffer(): Offer {
-  return { nodes: [], networks: undefined, addresses: undefined, _unknownFields: {} };
+  return { nodes: [], networks: undefined, addresses: undefined, root: undefined, _unknownFields: {} };
 }
 
 export const Offer: MessageFns<Offer> = {
@@ -3144,6 +3305,9 @@ export const Offer: MessageFns<Offer> = {
     }
     if (message.addresses !== undefined) {
       AddressReport.encode(message.addresses, writer.uint32(26).fork()).join();
+    }
+    if (message.root !== undefined) {
+      RootAddressReport.encode(message.root, writer.uint32(34).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3193,6 +3357,14 @@ export const Offer: MessageFns<Offer> = {
             message.addresses = AddressReport.decode(reader, reader.uint32());
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.root = RootAddressReport.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3224,6 +3396,9 @@ export const Offer: MessageFns<Offer> = {
       : undefined;
     message.addresses = (object.addresses !== undefined && object.addresses !== null)
       ? AddressReport.fromPartial(object.addresses)
+      : undefined;
+    message.root = (object.root !== undefined && object.root !== null)
+      ? RootAddressReport.fromPartial(object.root)
       : undefined;
     return message;
   },
@@ -3721,6 +3896,7 @@ function createBaseDiscoveryRequest(): DiscoveryRequest {
     proxies: [],
     statement: "",
     placementStatement: undefined,
+    addressStatement: undefined,
     isSentOnce: undefined,
     _unknownFields: {},
   };
@@ -3742,6 +3918,9 @@ export const DiscoveryRequest: MessageFns<DiscoveryRequest> = {
     }
     if (message.placementStatement !== undefined) {
       writer.uint32(122).string(message.placementStatement);
+    }
+    if (message.addressStatement !== undefined) {
+      writer.uint32(130).string(message.addressStatement);
     }
     if (message.isSentOnce !== undefined) {
       writer.uint32(400).bool(message.isSentOnce);
@@ -3802,6 +3981,14 @@ export const DiscoveryRequest: MessageFns<DiscoveryRequest> = {
             message.placementStatement = reader.string();
             continue;
           }
+          case 16: {
+            if (tag !== 130) {
+              break;
+            }
+
+            message.addressStatement = reader.string();
+            continue;
+          }
           case 50: {
             if (tag !== 400) {
               break;
@@ -3839,6 +4026,7 @@ export const DiscoveryRequest: MessageFns<DiscoveryRequest> = {
     message.proxies = object.proxies?.map((e) => ProxyInfo.fromPartial(e)) || [];
     message.statement = object.statement ?? "";
     message.placementStatement = object.placementStatement ?? undefined;
+    message.addressStatement = object.addressStatement ?? undefined;
     message.isSentOnce = object.isSentOnce ?? undefined;
     return message;
   },

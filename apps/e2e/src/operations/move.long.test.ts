@@ -1,0 +1,89 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { createServer } from 'node:net';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { Machine, setConfigKeys } from '@xylem/e2e-kit/machine';
+import { xylemCommand } from '@xylem/harness';
+import { findRelease, freeAddress, shippedReleaseCommand } from '@xylem/testkit';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
+
+const STEP = { timeout: 180_000 };
+const portOf = (address: string) => address.split(':')[1] ?? '';
+
+test('machines and logins follow a server to another port', { timeout: 400_000 }, async (t) => {
+  const machine = new Machine(t);
+  const dir = join(machine.home, 'server');
+  const admin = (...args: string[]) => machine.run([...args, '--admin-dir', join(dir, 'admin')]);
+  const untilListed = (pattern: RegExp) => eventually(() => admin('addresses', 'ls'), pattern, LONG_WAIT);
+  const restart = async (...flags: string[]) => {
+    await server.stop();
+    server = machine.start(['server', '--dir', dir, ...flags]);
+    return server.until(/more machines/);
+  };
+  // The server is upgraded and moved in one step, so its store has no record of the first address.
+  machine.program = await shippedReleaseCommand(findRelease('0.5'));
+  let server = await machine.server(dir);
+  const first = /reachable at ([\d.:]+)/.exec(server.text())?.[1] ?? '';
+  await machine.agent(dir, 'old');
+  machine.program = xylemCommand();
+  const agent = await machine.agent(dir, 'new');
+  await (
+    await machine.agent(dir, 'fixed', ['--no-start'])
+  ).exited;
+  const config = (name: string) => join(machine.home, name, 'leaf-agent.yaml');
+  setConfigKeys(config('fixed'), { learnAddresses: false, ops: { listen: await freeAddress() } });
+  machine.start(['leaf-agent', '--config', config('fixed')]);
+  for (const name of ['old', 'new']) await machine.waitUntilReachable(name);
+  const configured = readFileSync(config('new'), 'utf8');
+  const second = await freeAddress();
+
+  await t.test('the earlier port stays open, and the machines that need it are listed', STEP, async () => {
+    assert.match(await restart('--port', portOf(second)), new RegExp(`port ${portOf(first)} stays open`));
+    await agent.until(/root.address_changed/);
+    await untilListed(
+      /current +1\n.*earlier +2\n[^]*fixed: .*turned learning off.*\n.*old: uses port \d+; its release/,
+    );
+    for (const name of ['old', 'new', 'fixed']) await machine.waitUntilReachable(name);
+    const refusal = await machine.run(['server', '--dir', dir, '--close-port', portOf(first)]);
+    assert.match(refusal, /^1 .*still need port \d+:\n +berlin\/fixed.*\n +berlin\/old.*\nnothing was changed/);
+    assert.match(await admin('addresses', 'rm', first), /^1 .*still need/);
+    assert.match(await admin('addresses', 'rm', second), /is the address of this server/);
+  });
+
+  await t.test(
+    'A249: an address at which another service answers strands nobody and reveals nothing',
+    STEP,
+    async () => {
+      const wrong = `127.0.0.2:${portOf(await freeAddress())}`;
+      const service = createServer((socket) => socket.on('error', () => undefined).end('private banner\r\n'));
+      t.after(() => service.close());
+      const probed = once(service.listen(Number(portOf(wrong)), '127.0.0.2'), 'connection');
+      setConfigKeys(join(dir, 'registry.yaml'), { root: wrong });
+      await restart();
+      await probed;
+      await machine.waitUntilReachable('new');
+      await untilListed(new RegExp(`berlin/new: uses ${second}; it knows ${wrong}, but has not connected there\n`));
+      assert.match(await machine.run(['ls']), /^0 /);
+    },
+  );
+
+  await t.test('once the port is closed, a login works and doctor says how to get the others back', STEP, async () => {
+    await restart('--address', second, '--close-port', portOf(first), '--force');
+    await machine.waitUntilReachable('new');
+    assert.match(await machine.run(['login', '--password-file', join(machine.home, 'password')]), /^0 /);
+    assert.match(await machine.run(['ls', '--root', first]), /^69 /);
+    assert.equal(readFileSync(config('new'), 'utf8'), configured);
+    const pattern = /berlin\/fixed, berlin\/old .*closed port \d+; to open it again, run: xylem server (.*)/;
+    const [, remedy = ''] = await eventually(() => admin('doctor'), pattern, LONG_WAIT);
+    await restart(...remedy.split(' '));
+    await machine.waitUntilReachable('old');
+  });
+
+  await t.test('release 0.5 serves both ports after a rollback', STEP, async () => {
+    machine.program = await shippedReleaseCommand(findRelease('0.5'));
+    await restart();
+    for (const name of ['old', 'new']) await machine.waitUntilReachable(name);
+  });
+});

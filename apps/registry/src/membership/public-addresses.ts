@@ -1,0 +1,129 @@
+import type { AuditLog } from '@xylem/audit';
+import { MAX_ROOT_ADDRESSES, formatHostPort, parseAddress, quoteAddress } from '@xylem/net';
+import { RegistryRequestError } from '@xylem/operations/errors';
+import { AUTHORITY_PREFIX } from '@xylem/pki';
+import type { AddressStatement } from '@xylem/pki/statements';
+import * as z from 'zod';
+import type { RegistrySettings } from '../config.ts';
+import { Collection, jsonDecoder } from '../store/collection.ts';
+import type { RegistryStore } from '../store/registry-store.ts';
+import type { ChangeEntry } from '../store/transaction.ts';
+
+const addressRecord = z.object({
+  revision: z.int(),
+  /** The `root` of each registry, by its ID. */
+  roots: z.record(z.string(), z.string()),
+  announced: z.array(z.string()),
+  /** Newest first. */
+  earlier: z.array(z.string()),
+});
+
+type AddressRecord = z.output<typeof addressRecord>;
+
+const ID = 'addresses';
+const EMPTY: AddressRecord = { revision: 0, roots: {}, announced: [], earlier: [] };
+const RETRY_MS = 10_000;
+
+/** The addresses that agents and clients learn. A registry's previous `root` stays listed, in case the new one is wrong. */
+export class PublicAddresses {
+  readonly #records: Collection<AddressRecord>;
+  readonly #audit: AuditLog;
+  readonly #settings: Pick<RegistrySettings, 'id' | 'root'>;
+  #isClosed = false;
+
+  constructor(store: RegistryStore, audit: AuditLog, settings: Pick<RegistrySettings, 'id' | 'root'>) {
+    this.#records = new Collection(store, AUTHORITY_PREFIX, jsonDecoder(addressRecord));
+    this.#audit = audit;
+    this.#settings = settings;
+  }
+
+  /** The list in the mirror, which may lag. */
+  get mirrored(): AddressStatement {
+    return toStatement(this.#records.peek(ID));
+  }
+
+  async read(): Promise<AddressStatement> {
+    return toStatement((await this.#records.read(ID)).record);
+  }
+
+  /** Records this registry's `root`. If the store is unwritable, it resolves and keeps trying. */
+  async recordRoot(): Promise<void> {
+    const { id, root } = this.#settings;
+    if (root === undefined || this.#isClosed) return;
+    await this.#update(undefined, (record) => {
+      const previous = record.roots[id];
+      if (previous === root) return undefined;
+      const announced = record.announced.filter((each) => each !== root);
+      const earlier = [previous ?? [], record.earlier].flat();
+      return { ...record, roots: { ...record.roots, [id]: root }, announced, earlier };
+    }).catch(() => setTimeout(() => void this.recordRoot(), RETRY_MS).unref());
+  }
+
+  async add(text: string, isEarlier: boolean, actor: string): Promise<void> {
+    const address = this.#readAddress(text);
+    await this.#update({ kind: 'address.added', actor, subject: address, details: { isEarlier } }, (record) => {
+      if (toStatement(record)[isEarlier ? 'earlier' : 'current'].includes(address)) return undefined;
+      const rest = without(record, address);
+      if (isEarlier) return { ...rest, earlier: [address, ...rest.earlier] };
+      if (toStatement(rest).current.length < MAX_ROOT_ADDRESSES)
+        return { ...rest, announced: [...rest.announced, address] };
+      const problem = `the deployment already has ${MAX_ROOT_ADDRESSES} current addresses`;
+      throw new RegistryRequestError('invalid', problem, 'remove one: xylem addresses rm ADDRESS');
+    });
+  }
+
+  /** Resolves with false if the address is not listed. */
+  async remove(text: string, actor: string): Promise<boolean> {
+    const address = this.#readAddress(text);
+    return this.#update({ kind: 'address.removed', actor, subject: address }, (record) => {
+      const { current, earlier } = toStatement(record);
+      return [...current, ...earlier].includes(address) ? without(record, address) : undefined;
+    });
+  }
+
+  close(): void {
+    this.#isClosed = true;
+  }
+
+  #readAddress(text: string): string {
+    const parsed = parseAddress(text);
+    if (parsed === undefined || parsed.port === 0) {
+      const remedy = 'write host:port, for example root.example.com:443';
+      throw new RegistryRequestError('invalid', `invalid address ${quoteAddress(text)}`, remedy);
+    }
+    const address = formatHostPort(parsed);
+    if (address !== this.#settings.root) return address;
+    const remedy = "to change it, run xylem server --address, or edit root in the registry's configuration";
+    throw new RegistryRequestError('invalid', `${address} is the address of this server`, remedy);
+  }
+
+  /** Resolves with whether `change` returned a record. */
+  #update(
+    entry: ChangeEntry | undefined,
+    change: (record: AddressRecord) => AddressRecord | undefined,
+  ): Promise<boolean> {
+    return this.#records.update(
+      ID,
+      (record = EMPTY) => {
+        const changed = change(record);
+        if (changed === undefined) return { result: false };
+        // The time keeps the revision rising after a restore.
+        const revision = Math.max(record.revision + 1, Date.now());
+        return { result: true, entry, record: { ...changed, revision, earlier: [...toStatement(changed).earlier] } };
+      },
+      this.#audit,
+    );
+  }
+}
+
+function without({ revision, roots, announced, earlier }: AddressRecord, address: string): AddressRecord {
+  const isOther = (each: string): boolean => each !== address;
+  const otherRoots = Object.fromEntries(Object.entries(roots).filter(([, root]) => isOther(root)));
+  return { revision, roots: otherRoots, announced: announced.filter(isOther), earlier: earlier.filter(isOther) };
+}
+
+function toStatement({ revision, roots, announced, earlier }: AddressRecord = EMPTY): AddressStatement {
+  const current = new Set([...Object.values(roots), ...announced]);
+  const left = [...new Set(earlier)].filter((address) => !current.has(address));
+  return { revision, current: [...current], earlier: left.slice(0, MAX_ROOT_ADDRESSES) };
+}

@@ -1,0 +1,43 @@
+/** Lets a login follow its deployment to a new address. client.yaml is never rewritten. */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { RootAddresses } from '@xylem/net';
+import type { DialRedirect } from '@xylem/net';
+
+export interface LoginLocation {
+  readonly identityDir: string;
+  readonly domain: string;
+  readonly root: readonly string[];
+  readonly isRootGiven: boolean;
+}
+
+/** Stores the addresses in a statement that the login's CA vouches for. Rejects if the CA file cannot be read. */
+export async function learnAddresses({ identityDir, domain, root }: LoginLocation, statement: string): Promise<void> {
+  const { StatementVerifier } = await import('@xylem/pki/statements');
+  const trust = (): string => readFileSync(join(identityDir, 'ca.pem'), 'utf8');
+  const verdict = await new StatementVerifier({ domain, trust, hasExternalCa: true }).addresses(statement);
+  if (verdict.kind === 'refused') return;
+  const addresses = new RootAddresses(identityDir, root[0]);
+  addresses.learn(verdict.content);
+  // The next connection tries the configured address again, unless the deployment has left it.
+  if (addresses.preferred.includes(addresses.configured)) addresses.use(addresses.configured);
+  addresses.save();
+}
+
+/** Adds the learned addresses to a dial to the configured one, and remembers which of them answers. */
+export function addLearnedAddresses(directory: string, given: readonly string[]): DialRedirect | undefined {
+  const addresses = new RootAddresses(directory);
+  const { configured, known, inUse, preferred } = addresses;
+  if (given[0] !== configured || known.length === 1) return undefined;
+  const others = known.filter((each) => each !== inUse && !given.includes(each));
+  const hasMoved = inUse !== configured || preferred.length > 0;
+  return {
+    // The second attempt at the address in use may reach another root proxy behind its load balancer.
+    address: hasMoved ? [inUse, ...others, inUse, ...given] : [...given, ...others],
+    onSettled: (answered = inUse) => {
+      if (!known.includes(answered)) return;
+      addresses.use(answered);
+      addresses.save();
+    },
+  };
+}

@@ -1,0 +1,121 @@
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import { writeFileDurably } from '@xylem/platform';
+import { parseHostPort } from './host-port.ts';
+
+export const ROOT_ADDRESSES_FILE = 'addresses.json';
+/** The most addresses that a deployment announces. */
+export const MAX_ROOT_ADDRESSES = 8;
+const MAX_EARLIER = 2 * MAX_ROOT_ADDRESSES;
+
+/** A list of addresses (host:port) whose signature has been verified. */
+interface AddressList {
+  readonly revision: number;
+  readonly current: readonly string[];
+  readonly earlier: readonly string[];
+}
+
+/** The content of the file. `earlier` also holds the addresses that are no longer announced. */
+interface StoredAddresses extends AddressList {
+  readonly configured: string;
+  readonly inUse: string;
+}
+
+/**
+ * The addresses at which an agent or client looks for its deployment. Like the root proxies, they are learned greedily:
+ * the configured address is never forgotten, and a learned one only after a current address has worked. An address is
+ * only a hint, because every connection is verified against the pinned CA.
+ */
+export class RootAddresses {
+  readonly #file: string;
+  #state: StoredAddresses;
+  #saved: StoredAddresses;
+
+  /** @param configured Defaults to the address that was configured when the file was written. */
+  constructor(directory: string, configured?: string) {
+    this.#file = join(directory, ROOT_ADDRESSES_FILE);
+    const stored = readStoredAddresses(this.#file);
+    const isEdited = configured !== undefined && configured !== stored.configured;
+    this.#state = isEdited ? { ...stored, configured, inUse: configured } : stored;
+    this.#saved = this.#state;
+  }
+
+  get configured(): string {
+    return this.#state.configured;
+  }
+
+  /** The address that worked last, or the configured one. */
+  get inUse(): string {
+    return this.#state.inUse;
+  }
+
+  /** Every address, the most preferred first. */
+  get known(): readonly string[] {
+    const { configured, current, earlier, inUse } = this.#state;
+    const all = new Set([configured, ...current, ...earlier, inUse]);
+    return [...all].toSorted((a, b) => this.#rank(a) - this.#rank(b));
+  }
+
+  /** The addresses that are worth leaving a working one for. */
+  get preferred(): readonly string[] {
+    return this.known.filter((address) => this.#rank(address) < this.#rank(this.inUse));
+  }
+
+  /** Merges a list that arrived through the address in use. Returns whether anything changed. */
+  learn(list: AddressList): boolean {
+    const before = this.#state;
+    // A restored store can send an older list, which adds addresses but neither reorders nor removes any.
+    const [newer, older] = list.revision >= before.revision ? [list, before] : [before, list];
+    const current = selectValid(newer.current);
+    const mayForget = newer === list && current.includes(before.inUse);
+    const omitted = [...older.current, ...older.earlier].filter((each) => !mayForget || each === before.configured);
+    const others = [...new Set([...newer.earlier, ...omitted])].filter((each) => !current.includes(each));
+    const earlier = selectValid(others, MAX_EARLIER);
+    this.#state = { ...before, revision: newer.revision, current, earlier };
+    return !isDeepStrictEqual(this.#state, before);
+  }
+
+  use(address: string): void {
+    this.#state = { ...this.#state, inUse: address };
+  }
+
+  /** Writes what has changed. Returns false if the disk is full or read-only, and the next call then tries again. */
+  save(): boolean {
+    if (isDeepStrictEqual(this.#state, this.#saved)) return true;
+    try {
+      writeFileDurably(this.#file, `${JSON.stringify(this.#state)}\n`, 0o600);
+    } catch {
+      return false;
+    }
+    this.#saved = this.#state;
+    return true;
+  }
+
+  /** A configured address that the deployment has not left comes first, because it may be a private route. */
+  #rank(address: string): number {
+    const { configured, current, earlier } = this.#state;
+    if (address === configured && !earlier.includes(address)) return 0;
+    return current.includes(address) ? 1 : 2;
+  }
+}
+
+function selectValid(addresses: unknown, limit = MAX_ROOT_ADDRESSES): string[] {
+  const isValid = (each: unknown): each is string => typeof each === 'string' && parseHostPort(each) !== undefined;
+  return Array.isArray(addresses) ? addresses.filter(isValid).slice(0, limit) : [];
+}
+
+/** A missing or damaged file counts as empty, so that the configured address still works. */
+function readStoredAddresses(file: string): StoredAddresses {
+  try {
+    const stored = JSON.parse(readFileSync(file, 'utf8')) as Record<keyof StoredAddresses, unknown>;
+    const [configured = '', inUse = configured] = selectValid([stored.configured, stored.inUse]);
+    const lists = {
+      current: selectValid(stored.current),
+      earlier: selectValid(stored.earlier, MAX_EARLIER),
+    };
+    return { configured, inUse, revision: Number(stored.revision) || 0, ...lists };
+  } catch {
+    return { configured: '', inUse: '', revision: 0, current: [], earlier: [] };
+  }
+}
