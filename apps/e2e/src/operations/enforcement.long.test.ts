@@ -88,7 +88,7 @@ test('revocations on a real etcd', { timeout: 400_000 }, async (t) => {
       const accepted = await run(...accept);
       assert.match(accepted, /^0 accepted the rollback.*user\/tester: disabled/s);
       assert.doesNotMatch(accepted, /UNDECIDED/);
-      assert.match(await run(...accept), /^2 .*no registry has recorded a rollback/s);
+      assert.match(await run(...accept), /^2 .*has already been restored; start or restart/s);
       registry = await deployment.startRegistry();
       await eventually(() => administer('policy', 'set', path('allow.yaml')), /is now active\n$/, LONG_WAIT);
       assert.equal(await connects(), false);

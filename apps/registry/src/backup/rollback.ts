@@ -36,8 +36,10 @@ export async function readRolledBackStore(
   const lost = !isRestored && (seen?.atMs ?? 0) > (lastWriteMs ?? 0) ? seen : undefined;
   if (recorded === undefined && lost === undefined && !force && snapshotAtMs === undefined)
     throw new BackupError(
-      'no registry has recorded a rollback in this store; if you restored it from a snapshot and have started no registry since, ' +
-        'add --force; otherwise give the time of the snapshot with --snapshot-time',
+      isRestored
+        ? 'this store has already been restored; start or restart every registry'
+        : 'no registry has recorded a rollback in this store; if you restored it from a snapshot and have started no registry since, ' +
+            'add --force; otherwise give the time of the snapshot with --snapshot-time',
     );
   // A time that is too late would skip withdrawals.
   const sinceMs = Math.min(snapshotAtMs ?? Infinity, lastWriteMs ?? Infinity);

@@ -100,10 +100,11 @@ export async function prepareBackup(
 function withoutChangesSinceRollback(store: RestoredStore, history: History, fromMs: number, untilMs: number): History {
   const isStored = ({ kind, atMs }: History['events'][number]): boolean =>
     atMs > fromMs && atMs < untilMs && !kind.startsWith('identity.');
-  const actors = new Set(history.events.filter(isStored).map(({ actor }) => actor));
+  const changes = history.events.filter((event) => isStored(event) && event.kind !== 'backup.created');
+  const actors = new Set(changes.map(({ actor }) => actor));
   if (actors.size > 0)
     store.undecided.push({
-      text: `what was granted on the rolled-back store stays; check what these did: ${[...actors].join(', ')}`,
+      text: `what was granted on the rolled-back store stays; after the start, log in as an administrator and check what these did: ${[...actors].join(', ')}`,
       command: xylem('audit', '--since', new Date(fromMs).toISOString()),
     });
   return { ...history, events: history.events.filter((event) => !isStored(event)) };
