@@ -65,7 +65,15 @@ export function describeAppFailure(error: unknown, request: AppRequest | undefin
   const problem = DIAL_PROBLEMS[error.outcome];
   if (problem !== undefined) return upstreamFailure(status, error.outcome, `${problem} (${reason})`, request);
   const headers: HeaderList = [['Xylem-Outcome', error.outcome]];
-  return { status, text: `${reason}\n`, headers, cause: error.outcome, detail: reason };
+  // A refusal names the node, and its remedy is of no use to an anonymous visitor.
+  const isHidden = request?.published !== undefined && error.outcome === 'denied';
+  return {
+    status,
+    text: `${isHidden ? 'Access to this app is restricted. Ask its publisher.' : reason}\n`,
+    headers,
+    cause: error.outcome,
+    detail: reason,
+  };
 }
 
 function upstreamFailure(
