@@ -31,7 +31,7 @@ import { formatIdentityPath } from '../ca/enrolments.ts';
 import { ADMIN_PREFIX } from '../ca/own-identity.ts';
 import { Collection, jsonDecoder } from '../store/collection.ts';
 import { runAudited } from '../store/audited-change.ts';
-import { findIsCluster, findReportedPorts } from '../policy/listed-nodes.ts';
+import { findIsCluster, findReportedPorts, isOfferedByOlderAgent } from '../policy/listed-nodes.ts';
 
 /** A list of the largest ones fits in one response. */
 const MAX_DELEGATIONS_PER_USER = 40;
@@ -223,7 +223,10 @@ async function issue(wanted: DelegationCreation, parent: SignedLogin, context: E
     ...buildEnrolmentResponse(enrolled, domain),
     ...(mfaAtMs > 0 && { mfaProof: logins.mfa.prove(user, issuedAtMs, certificate.keyFingerprint, mfaAtMs) }),
     ...(mfaUntilMs < untilMs && { mfaUntilMs }),
-    warnings: scope.flatMap((target, at) => (wanted.scope[at]?.privileges ? warnOfLimit(target, context) : [])),
+    warnings: scope.flatMap((target, at) => [
+      ...(wanted.scope[at]?.privileges ? warnOfLimit(target, context) : []),
+      ...warnOfSharedAccount(target, context),
+    ]),
   };
 }
 
@@ -270,7 +273,9 @@ function resolveTarget(
     throw new RegistryRequestError(
       'denied',
       `no rule lets you delegate ${escapeUnprintable(missing)} on ${name}`,
-      remedy,
+      only === undefined
+        ? `${remedy}; no agent has reported this node, so check its name, or try again in a minute`
+        : remedy,
     );
   }
   if (databases !== undefined && !policy.isDatabase(wanted))
@@ -301,6 +306,13 @@ function warnOfLimit(target: Target, context: RegistryServices): readonly string
   const [enforcer, name] = [findEnforcer(target, context), formatTarget(target)];
   if (enforcer === 'kubernetes') return [`on ${name}, the role bindings for your own user name also apply`];
   return enforcer === 'unknown' ? [`the limit to an account applies only if ${name} is an SSH server`] : [];
+}
+
+function warnOfSharedAccount(target: Target, { access, store }: RegistryServices): readonly string[] {
+  if (!access.activePolicy.isDatabase(target) || !isOfferedByOlderAgent(store.mirror, target)) return [];
+  return [
+    `on ${formatTarget(target)}, it shares your database account and can affect your sessions; upgrade that agent`,
+  ];
 }
 
 /** Throws unless the delegated login could connect now. Returns when its second factor becomes too old for that. */

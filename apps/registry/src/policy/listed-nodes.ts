@@ -5,7 +5,7 @@ import { INVENTORY_PREFIX } from '@xylem/pki';
 import { HostIndex, KUBERNETES_NODE, slicePolicyForLeaf } from '@xylem/policy';
 import type { Policy, ReportedPorts, SiteFacts } from '@xylem/policy';
 import * as z from 'zod';
-import { addressReportSchema } from '../membership/address-record.ts';
+import { addressReportSchema, rootReportSchema } from '../membership/address-record.ts';
 import type { StoreMirror } from '../store/mirror.ts';
 
 type Host = Pick<Target, 'leaf' | 'node'>;
@@ -21,6 +21,7 @@ const inventoryEntry = z.object({
   leaf: z.string(),
   nodes: z.array(reportedNode),
   addresses: addressReportSchema,
+  root: rootReportSchema,
   detail: z.string().default(''),
 });
 
@@ -74,6 +75,13 @@ export function findReportedPorts(mirror: Pick<StoreMirror, 'under'>, host: Host
   if (nodes.length === 0) return undefined;
   const sshPorts = nodes.flatMap((node) => node.sshPorts?.ports ?? []);
   return { ports: [...nodes.flatMap(({ ports }) => ports), ...sshPorts], sshPorts };
+}
+
+/** Reports whether an agent of 0.5 or earlier offers the node. Those releases do not report the address that they use. */
+export function isOfferedByOlderAgent(mirror: Pick<StoreMirror, 'under'>, { leaf, node }: Host): boolean {
+  return listEntries(mirror, leaf, node).some(
+    ({ nodes, root }) => root?.inUse === '' && nodes.some(({ name }) => name === node),
+  );
 }
 
 /** Returns whether a node is a Kubernetes API server, or undefined if no agent has said. */

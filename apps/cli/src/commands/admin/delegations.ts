@@ -18,6 +18,9 @@ interface DelegationFlags extends JsonFlag {
   readonly all?: boolean;
 }
 
+const UNLISTED =
+  'a delegated login that is newer than a restored backup is not listed; to end it, run: xylem identities revoke user/NAME\n';
+
 export function addDelegationsCommand(users: Command, terminal: Terminal): void {
   const group = addCommandGroup(users, 'delegations', 'list and revoke the delegated logins of all users');
   const add = (usage: string, description: string): Command =>
@@ -28,7 +31,7 @@ export function addDelegationsCommand(users: Command, terminal: Terminal): void 
     printFromRegistry(terminal, self, async (registry) => format(await fetchDelegations(registry, flags), flags)),
   );
   add('rm [id]', 'revoke delegated logins, and close their connections')
-    .option('--all', 'revoke every delegated login, or with --user those of one user')
+    .option('--all', 'revoke every listed delegated login, or with --user those of one user')
     .action((text: string | undefined, flags: DelegationFlags, self: Command) => {
       if ((text !== undefined) === (flags.all === true))
         throw new CommandError(STATUS.usage, 'give either an ID or --all; see: xylem users delegations ls');
@@ -40,6 +43,7 @@ export function addDelegationsCommand(users: Command, terminal: Terminal): void 
         const selected = all.filter(({ id }) => wanted.includes(id));
         for (const { user, id } of selected)
           await registry.channel.unary(AdminService.revokeDelegation, { user, id }, registry.deadlineMs);
+        if (flags.all === true) terminal.note(UNLISTED);
         return format(selected, flags, 'revoked:\n');
       });
     });
