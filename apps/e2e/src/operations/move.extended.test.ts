@@ -55,7 +55,7 @@ xylem server --address 192.0.2.10 --user root --password-file /run/password --ye
 $(grep -o 'xylem login .*' banner) --password-file /run/password
 xylem tokens add --site berlin | xylem join --name a1 --node web=127.0.0.1:22 --ssh --yes
 for site in lima oslo; do
-  xylem tokens add --site $site | xylem join --name a1 --node web=127.0.0.1:22 --no-ssh --dir /var/lib/xylem/$site --yes
+  xylem tokens add --site $site | xylem join --name a1 --node web=127.0.0.1:22 --dir /var/lib/xylem/$site --yes
 done
 reach berlin lima oslo
 `;
