@@ -193,6 +193,7 @@ export class World {
       id,
       registries: [`127.0.0.1:${changes.registryPort ?? this.registryPort}`],
       listen: `127.0.0.1:${changes.ports?.public ?? 0}`,
+      extraListen: [],
       http: changes.http ?? { balancers: [] },
       balancers: changes.balancers ?? [],
       ...(changes.auditFile !== undefined && { audit: { file: changes.auditFile, required: true } }),
