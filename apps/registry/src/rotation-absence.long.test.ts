@@ -232,7 +232,7 @@ test('A163: a retired root renews only the key on record, and no revoked agent',
   const { request } = createCsr(new Secret(material.key));
   const extended = await retired.sign({ kind: 'agent', leaf: 'berlin', agent: 'a1' }, request, 400 * DAY_MS);
   assert.equal(await world.renewAs({ ...material, cert: extended.cert }), 'replaced');
-  assert.equal(await world.renewAs(agent.stored.material), 'replaced');
+  assert.equal(await world.renewAs(agent.stored.material), 'approval-pending');
   assert.equal(await world.renewAs(revoked.stored.material), 'revoked');
   assert.equal(await world.renewAs(material), 'ok');
 });

@@ -77,7 +77,7 @@ export class CaService {
       onError: (error) => options.onEvent({ kind: 'tending-failed', detail: errorMessage(error) }),
     });
     const now = (): number => Date.now();
-    this.returns = new ReturnQueue({ store, audit, now });
+    this.returns = new ReturnQueue({ store, audit, now, absenceMs });
     this.enrolments = new EnrolmentService({
       returns: this.returns,
       domain,

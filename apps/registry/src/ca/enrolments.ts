@@ -23,6 +23,9 @@ import {
   parseIdentity,
   csrKeyFingerprint,
   isLogin,
+  getRevocationCutoff,
+  putRevocation,
+  toCertificateTime,
 } from '@xylem/pki';
 import type {
   CertificateGrant,
@@ -33,12 +36,13 @@ import type {
   VersionedRecord,
   EnrolmentRejection,
   Identity,
-  PresentedCertificate,
   SignedCertificate,
 } from '@xylem/pki';
 import type { Keyring } from './keyring.ts';
 import { readPruningCutoff } from './prune-identities.ts';
-import type { ReturnQueue } from './returns.ts';
+import type { LateRenewal, ReturnQueue } from './returns.ts';
+import { decideJoinSuccession, decideReturnSuccession, describeSuperseded } from './succession.ts';
+import type { RenewedCertificate, Succession } from './succession.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { listPlannedLabels, planTokenLabels } from './token-labels.ts';
 import { checkTokenSource } from './token-sources.ts';
@@ -61,6 +65,8 @@ export interface JoinRequest {
   readonly name: string;
   /** PKCS #10 PEM. */
   readonly request: string;
+  /** The fingerprint of a certified key that the machine has proven to hold. */
+  readonly heldKey?: string | undefined;
 }
 
 /** A certificate for a workload that the caller has authenticated. */
@@ -76,6 +82,7 @@ export interface WorkloadIssuance {
   readonly chooseIssueTime?: () => Promise<number>;
   /** For an agent, the key's fingerprint, or a value that prevents renewal. See `WORKLOAD_KEY_PREFIX`. */
   readonly recordedKey?: string;
+  readonly succession?: Succession;
   readonly details: Readonly<Record<string, string | number>>;
   /**
    * Returns the conditions and writes to commit with the certificate, or rejects to refuse it. It is called for each
@@ -113,6 +120,8 @@ export interface DuplicateIdentity {
 
 const MS_PER_SECOND = 1_000;
 const MAX_CLOCK_WAIT_MS = 2_000;
+/** A timer can fire slightly before the wall clock has advanced by its delay. */
+const TIMER_SLACK_MS = 10;
 
 /** Issues certificates for joins, renewals and logins. Each decision is committed atomically with its record. */
 export class EnrolmentService {
@@ -153,8 +162,9 @@ export class EnrolmentService {
       }
       const labels = decision.repeat ? undefined : record?.labels;
       const labelling = await planTokenLabels(store, record?.leaf ?? '', labels, record?.createdAtMs ?? 0);
+      const heldKey = decision.repeat ? key : joinRequest.heldKey;
       return this.#issue(
-        decision,
+        { ...decision, succession: record && decideJoinSuccession(record, identity.record, heldKey) },
         joinRequest.request,
         address,
         (issued) => mergeTransactions(planJoin(decision, token, identity, issued), labelling),
@@ -169,11 +179,11 @@ export class EnrolmentService {
   }
 
   /**
-   * Renews a certificate. Rejects like `join`, and reports a duplicate identity if the key has been superseded. After
-   * more than `absenceMs`, it rejects with `approval-pending` until an administrator has decided.
+   * Renews a certificate. Rejects like `join`, and reports a duplicate identity if the key has been superseded. For
+   * such a key, and after more than `absenceMs`, it rejects with `approval-pending` until an administrator has decided.
    */
   async renew(
-    certificate: PresentedCertificate & { readonly isFormat1?: boolean; readonly isFromRetiredRoot?: boolean },
+    certificate: RenewedCertificate,
     generation: number,
     request: string,
     address: string,
@@ -201,25 +211,26 @@ export class EnrolmentService {
         decideRenewal(renewal, identity, revocation.record, now(), gracePeriodMs);
       const decision = decide(Math.min(absenceMs, now() - cutoffMs));
       // Without a record, nothing shows that the key was not revoked or superseded, so there is nothing to approve.
-      const late = decision.kind === 'refused' && decision.code === 'absent' && !isUnknown && decide(Infinity);
-      if (late !== false && late.kind === 'granted' && identity.record !== undefined) {
-        const approval = await returns.admit(identity.record, { presented: certificate, key, address });
-        if (approval === undefined) return undefined;
-        const buildPlan = (issued: IssuanceDetails): TransactionPlan =>
-          mergeTransactions(planRenewal(late, identity, certificate.key, issued), approval.plan);
-        // A restore replays the key of a join, so the old key cannot come back with a backup.
-        const line = { kind: 'identity.joined', actor: address, details: approval.details } as const;
-        return this.#issue(late, request, address, buildPlan, line);
+      const { record } = identity;
+      if (decision.kind === 'refused' && record !== undefined && !isUnknown) {
+        const superseded = decision.code === 'replaced' ? describeSuperseded(certificate, record) : undefined;
+        const next = { kind: 'granted', identity: name, generation: record.generation + 1, repeat: false } as const;
+        const grant = superseded === undefined ? decide(Infinity) : next;
+        const revokedBeforeMs = getRevocationCutoff(record, revocation.record);
+        const late = { presented: certificate, key, request, address, superseded, revokedBeforeMs };
+        if (grant.kind === 'granted') return this.#readmit(grant, { ...identity, record }, late);
       }
       if (decision.kind === 'refused') {
         if (decision.code === 'replaced') this.#reportDuplicate(identity.record, address);
         return this.#refuse(decision, name, name);
       }
+      // A machine that finds the key of its last renewal again no longer needs approval.
+      const withdrawal = decision.repeat ? await returns.planWithdrawal(name) : [];
       return this.#issue(
         decision,
         request,
         address,
-        (issued) => planRenewal(decision, identity, certificate.key, issued),
+        (issued) => mergeTransactions(planRenewal(decision, identity, certificate.key, issued), ...withdrawal),
         {
           kind: 'identity.renewed',
           actor: name,
@@ -227,6 +238,25 @@ export class EnrolmentService {
         },
       );
     });
+  }
+
+  /** Issues the certificate of a returning machine once the queue admits it. */
+  async #readmit(
+    grant: CertificateGrant,
+    identity: VersionedRecord<IdentityRecord> & { readonly record: IdentityRecord },
+    renewal: Omit<LateRenewal, 'onDuplicate'> & { readonly request: string; readonly revokedBeforeMs: number },
+  ): Promise<EnrolmentResult | undefined> {
+    const { presented, request, address, superseded, revokedBeforeMs } = renewal;
+    const onDuplicate = (): void => this.#reportDuplicate(identity.record, address);
+    const approval = await this.#deps.returns.admit(identity.record, { ...renewal, onDuplicate });
+    if (approval === undefined) return undefined;
+    const displaces = superseded !== undefined && approval.details.unattended !== true;
+    const succession = decideReturnSuccession(identity.record, presented.key, revokedBeforeMs, displaces);
+    const buildPlan = (issued: IssuanceDetails): TransactionPlan =>
+      mergeTransactions(planRenewal(grant, identity, presented.key, issued), approval.plan);
+    // A restore replays the key of a join, so the old key cannot come back with a backup.
+    const line = { kind: 'identity.joined', actor: address, details: approval.details, change: {} } as const;
+    return this.#issue({ ...grant, succession }, request, address, buildPlan, line);
   }
 
   /**
@@ -267,7 +297,7 @@ export class EnrolmentService {
 
   /** Issues a certificate to a workload. Rejects like `join`, or with the errors of `authorize`. */
   async issueToWorkload(issuance: WorkloadIssuance): Promise<EnrolmentResult> {
-    const { identity: name, request, address, ttlMs, chooseIssueTime, recordedKey } = issuance;
+    const { identity: name, request, address, ttlMs, chooseIssueTime, recordedKey, succession } = issuance;
     const key = await this.fingerprintRequest(request);
     const details = { ...issuance.details, address };
     return retryOnConflict(async () => {
@@ -287,13 +317,14 @@ export class EnrolmentService {
       const kind = recordedKey === undefined ? 'user.login' : agentKind;
       const actor = kind === 'identity.joined' ? address : name;
       const line = { kind, actor, details, change: { key: recordedKey } } as const;
-      return this.#issue({ ...grant, ttlMs, chooseIssueTime }, request, address, buildPlan, line);
+      return this.#issue({ ...grant, ttlMs, chooseIssueTime, succession }, request, address, buildPlan, line);
     });
   }
 
   async #issue(
     grant: CertificateGrant & {
       readonly ttlMs?: number | undefined;
+      readonly succession?: Succession | undefined;
       readonly chooseIssueTime?: WorkloadIssuance['chooseIssueTime'];
     },
     request: string,
@@ -302,7 +333,7 @@ export class EnrolmentService {
     line: {
       readonly kind: 'identity.joined' | 'identity.renewed' | 'user.login';
       readonly actor: string;
-      readonly details: Readonly<Record<string, string | number>>;
+      readonly details: Readonly<Record<string, string | number | boolean>>;
       readonly change?: object;
     },
   ): Promise<EnrolmentResult | undefined> {
@@ -311,12 +342,21 @@ export class EnrolmentService {
     if (identity.kind === 'problem') throw new RegistryRequestError('invalid', 'invalid name', '');
     const ttlMs = grant.ttlMs ?? (identity.kind === 'user' ? this.#deps.userTtlMs : this.#deps.certificateTtlMs);
     await this.#waitPastRevocation(grant.identity);
+    const { cut, buildLineage } = grant.succession ?? {};
+    // A revocation can separate two certificates only if they were issued in different seconds.
+    const waitMs =
+      cut === undefined ? 0 : toCertificateTime(cut.issuedAtMs) + MS_PER_SECOND + TIMER_SLACK_MS - this.#deps.now();
+    if (waitMs > 0) await sleep(Math.min(waitMs, MAX_CLOCK_WAIT_MS));
     const chosenAtMs = await grant.chooseIssueTime?.();
     const trust = keyring.trust.generation;
     const certificate = await keyring.issuer.sign(identity, request, ttlMs, chosenAtMs);
     const { keyFingerprint: key, issuedAtMs, notAfterMs, root } = certificate;
     const follows = announcesHandovers(request) && { followsHandovers: true as const };
-    const plan = buildPlan({ key, issuedAtMs, notAfterMs, root, trust, address, ...follows });
+    const issuance = { key, issuedAtMs, notAfterMs, root, trust, address, ...follows };
+    const lineage = buildLineage && { lineage: buildLineage(issuance) };
+    const revocation = cut && { identity: grant.identity, beforeMs: toCertificateTime(issuedAtMs), reason: cut.reason };
+    const steps = revocation === undefined ? [] : [putRevocation(revocation, this.#deps.now())];
+    const plan = mergeTransactions(buildPlan({ ...issuance, ...lineage }), { compares: [], steps });
     if (!(await store.commit(plan))) return undefined;
     // A restore needs these to tell which key holds a name, and which key an ID token is bound to.
     const isKeyLogged = line.kind !== 'user.login' || 'idToken' in line.details;
@@ -327,7 +367,12 @@ export class EnrolmentService {
       subject: grant.identity,
       outcome: 'done',
       details: { ...line.details, generation: grant.generation, repeat: grant.repeat, ...issued },
-      change: line.change && { ...line.change, labels: listPlannedLabels(plan) },
+      change: line.change && {
+        ...line.change,
+        labels: listPlannedLabels(plan),
+        ...lineage,
+        ...(cut && { cut: cut.reason }),
+      },
     });
     return { identity: grant.identity, generation: grant.generation, certificate, trustGeneration: trust };
   }

@@ -33,6 +33,7 @@ export interface JoinTokenOptions {
   readonly sources?: readonly string[];
   /** Trusted labels for the agent's leaf cluster, each written as `key=value`. */
   readonly labels?: readonly string[];
+  readonly unattendedReturn?: boolean | undefined;
 }
 
 export interface CreatedJoinToken {
@@ -92,6 +93,7 @@ export class JoinTokenStore {
     const ttlMs = (options.ttlSeconds === 0 ? DEFAULT_TTL_S : options.ttlSeconds) * MS_PER_SECOND;
     const { role, leaf, name } = options;
     const expiresAtMs = now() + ttlMs;
+    const mark = options.unattendedReturn === true && { unattendedReturn: true as const };
     const record: TokenRecord = {
       hash,
       role,
@@ -101,6 +103,7 @@ export class JoinTokenStore {
       createdBy: actor,
       used: undefined,
       ...restriction,
+      ...mark,
       ...(labels && { labels, createdAtMs: now() }),
     };
     const fingerprint = hash.slice(0, FINGERPRINT_LENGTH);
@@ -113,6 +116,7 @@ export class JoinTokenStore {
         leaf,
         name,
         expiresAtMs,
+        ...mark,
         ...(restriction && { sources: ranges.join(',') }),
         ...(labels && { labels: formatLabels(labels).join(',') }),
       },
@@ -174,12 +178,14 @@ function readTokenLabels({ role, labels = [] }: JoinTokenOptions): Labels | unde
   throw new RegistryRequestError('invalid', 'only agent join tokens can have labels', 'omit the labels');
 }
 
-function validateTokenOptions({ role, leaf, name, ttlSeconds }: JoinTokenOptions): void {
+function validateTokenOptions({ role, leaf, name, ttlSeconds, unattendedReturn }: JoinTokenOptions): void {
   const invalid = (detail: string, remedy: string): RegistryRequestError =>
     new RegistryRequestError('invalid', detail, remedy);
   const names = 'use 1 to 63 lowercase letters, digits or hyphens, with no hyphen at the start or end';
   if (role === 'agent' && !isName(leaf)) throw invalid('an agent join token requires a valid site name', names);
   if (role !== 'agent' && leaf !== '') throw invalid('only agent join tokens can specify a site', 'omit the site');
+  if (role !== 'agent' && unattendedReturn === true)
+    throw invalid('only agents can return unattended', 'omit --unattended-return');
   if (name !== '' && !isName(name)) throw invalid('invalid name', names);
   if (role === 'proxy' && name !== '' && !isProxyName(name)) {
     throw invalid('invalid root proxy name: enrol, registry and join are reserved', 'choose another name');

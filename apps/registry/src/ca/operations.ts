@@ -108,6 +108,7 @@ function identityToWire(record: IdentityRecord): admin.IdentityRecord {
     notAfterMs: BigInt(notAfterMs),
     state: revoked === undefined ? 'active' : 'revoked',
     detail: revoked?.reason ?? '',
+    ...(record.lineage?.isUnattended === true && { unattendedReturn: true }),
   };
 }
 

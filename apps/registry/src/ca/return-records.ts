@@ -1,8 +1,9 @@
 /**
- * The stored requests of agents and root proxies that return after more than `authority.absenceMs`. They have a key
- * prefix of their own, because earlier releases delete a device record that has no fleet token.
+ * The stored requests of agents and root proxies that return after more than `authority.absenceMs`, or with a
+ * superseded key. They have a key prefix of their own, because earlier releases delete a device record that has no
+ * fleet token.
  */
-import { AUTHORITY_PREFIX } from '@xylem/pki';
+import { AUTHORITY_PREFIX, getLineage } from '@xylem/pki';
 import type { IdentityRecord } from '@xylem/pki';
 import * as z from 'zod';
 import { jsonDecoder } from '../store/collection.ts';
@@ -21,6 +22,8 @@ const returnRequest = z.object({
   address: z.string(),
   requestedAtMs: z.int(),
   expiresAtMs: z.int(),
+  /** Describes the presented certificate if a newer one exists. See `SupersededKey.unverified`. */
+  superseded: z.object({ issuedAtMs: z.int(), isVerified: z.boolean() }).optional(),
 });
 
 const returnRecord = z.object({
@@ -42,12 +45,21 @@ export function returnKey(identity: string): string {
   return `${RETURNS_PREFIX}${identity}`;
 }
 
-/** Returns the requests that have not expired, or none if the identity has been revoked, replaced or renewed since. */
+/**
+ * Returns the requests that have not expired, or none if the identity has been revoked or replaced since. A renewal
+ * voids all but those of superseded keys, so that a clone cannot undo an approval by renewing.
+ */
 export function listValidRequests(
   record: ReturnRecord | undefined,
   identity: IdentityRecord | undefined,
   nowMs: number,
 ): readonly ReturnRequest[] {
-  if (record === undefined || identity?.key !== record.recordedKey || identity.revoked !== undefined) return [];
-  return record.requests.filter(({ expiresAtMs }) => nowMs < expiresAtMs);
+  if (record === undefined || identity === undefined || identity.revoked !== undefined) return [];
+  return record.requests
+    .filter(({ expiresAtMs }) => nowMs < expiresAtMs)
+    .filter(({ superseded }) =>
+      superseded === undefined
+        ? identity.key === record.recordedKey
+        : superseded.issuedAtMs >= getLineage(identity).sinceMs,
+    );
 }

@@ -88,7 +88,7 @@ test('an agent and a root proxy that were away for a year wait for approval, and
   ]);
 });
 
-test('A165: a revoked, removed, superseded or unknown key is never offered for approval', async (t) => {
+test('A165: a revoked, removed, replaced or unknown key is never offered for approval', async (t) => {
   const world = await startRegistry(t);
   const revoked = await world.leave('leaf/berlin/agent/a1', 30.5, {
     revoked: { atMs: 1, reason: '' },
@@ -100,8 +100,8 @@ test('A165: a revoked, removed, superseded or unknown key is never offered for a
   const removed = await world.leave('leaf/oslo/agent/a1', 40);
   await world.channel.unary(AdminService.removeSite, { leaf: 'oslo', agent: '', checkOnly: false }, DEADLINE_MS);
   await assert.rejects(removed(), { code: 'revoked' });
-  const superseded = await world.leave('leaf/rome/agent/a1', 40);
-  await assert.rejects(superseded(newRequest(), { key: 'older' }), { code: 'replaced' });
+  const replaced = await world.leave('leaf/rome/agent/a1', 40, { previousKey: '' });
+  await assert.rejects(replaced(newRequest(), { key: 'older', issuedAtMs: 1 }), { code: 'replaced' });
   const foundAfterRestore = await world.leave('leaf/kyiv/agent/a1', 40, { generation: 0, key: '', issuedAtMs: 0 });
   await assert.rejects(foundAfterRestore(), { code: 'absent' });
   assert.deepEqual(await world.devices(false), []);
@@ -145,7 +145,7 @@ test('A167: a copy of the old key cannot use the approval of the real machine, a
   await world.decide((await world.devices())[0], DEVICE_DECISION_DENY);
   await assert.rejects(renew(copy), { code: 'denied' });
   await renew();
-  await assert.rejects(renew(copy), { code: 'replaced' });
+  await assert.rejects(renew(copy), PENDING);
 });
 
 test('A168: repeating a renewal whose response was lost long ago needs approval too', async (t) => {

@@ -1,10 +1,11 @@
 import { createHash } from 'node:crypto';
+import { formatNewestKeyReason } from '@xylem/api';
 import type { AuditLog } from '@xylem/audit';
-import { RegistryRequestError } from '@xylem/operations/errors';
-import { compareUnchanged, decodeIdentity, identityKey } from '@xylem/pki';
+import { RegistryRequestError, notFoundError } from '@xylem/operations/errors';
+import { compareUnchanged, decodeIdentity, getLineage, identityKey } from '@xylem/pki';
 import type { IdentityRecord, PresentedCertificate, TransactionPlan, VersionedRecord } from '@xylem/pki';
 import type { RegistryStore } from '../store/registry-store.ts';
-import { commitAudited, planWrite, retryOnConflict } from '../store/transaction.ts';
+import { commitAudited, mergeTransactions, planWrite, retryOnConflict } from '../store/transaction.ts';
 import {
   PROXY_ID_PREFIX,
   RETURNS_PREFIX,
@@ -22,11 +23,16 @@ export interface ReturningMachine extends ReturnRequest {
   readonly awayMs: number;
   /** Whether another request was signed with the same old key. */
   readonly isKeyCopied: boolean;
+  /** Whether a machine is connected under this name, which the approval of a superseded key would disconnect. */
+  readonly isNameConnected: boolean;
 }
 
-/** A renewal that would be granted if the certificate had expired more recently. */
+/** A renewal that would be granted if the certificate had expired more recently, or were the newest. */
 export interface LateRenewal {
-  readonly presented: Pick<PresentedCertificate, 'issuedAtMs'>;
+  readonly presented: Pick<PresentedCertificate, 'issuedAtMs' | 'key'>;
+  readonly superseded: ReturnRequest['superseded'];
+  /** Called when a superseded key is queued, unless that is expected of this machine. */
+  readonly onDuplicate: () => void;
   /** The fingerprint of the key to certify. */
   readonly key: string;
   readonly address: string;
@@ -35,12 +41,13 @@ export interface LateRenewal {
 /** An approval. `plan` spends it, and must be committed with the certificate. */
 export interface ReturnApproval {
   readonly plan: TransactionPlan;
-  readonly details: { readonly device: string; readonly awayMs: number };
+  readonly details: { readonly device: string; readonly awayMs: number; readonly unattended?: true };
 }
 
 export interface ReturnQueueDeps {
   readonly store: RegistryStore;
   readonly audit: AuditLog;
+  readonly absenceMs: number;
   /** Returns the wall-clock time in milliseconds. */
   readonly now: () => number;
 }
@@ -50,13 +57,23 @@ const ID_LENGTH = 12;
 export const MAX_RETURNING_MACHINES = 1_000;
 const MAX_REQUESTS_PER_IDENTITY = 3;
 const POLL_AFTER_S = 5;
+/** After this time a request makes room for another, because a disk that forgets asks with a new key at every boot. */
+const DISPLACEABLE_AFTER_MS = 15_000;
+/** How long the newer key has to reconnect, as after an outage of the servers, before an unattended return. */
+const UNATTENDED_DELAY_MS = 45_000;
+/** A waiting agent asks at least twice in this time, so a longer pause may have been an outage. */
+const MAX_POLL_GAP_MS = 60_000;
 
 /**
- * Holds the machines that return after more than `authority.absenceMs` until an administrator decides. Methods reject
- * with a RegistryRequestError, a StoreDownError or an AuditError.
+ * Holds the machines that return after more than `authority.absenceMs`, or with a superseded key, until an
+ * administrator decides. Methods reject with a RegistryRequestError, a StoreDownError or an AuditError.
  */
 export class ReturnQueue {
+  /** Reports whether the newest key may be connected. It is set once the registry knows its root proxies. */
+  isConnected: (identity: IdentityRecord) => boolean = () => true;
   readonly #deps: ReturnQueueDeps;
+  /** For each marked machine that waits, the monotonic times between which its newest key was not connected. */
+  readonly #absences = new Map<string, { readonly key: string; readonly from: number; readonly to: number }>();
 
   constructor(deps: ReturnQueueDeps) {
     this.#deps = deps;
@@ -70,22 +87,15 @@ export class ReturnQueue {
     const { store, now } = this.#deps;
     const read = await store.read(returnKey(identity.identity), decodeReturn);
     const requests = listValidRequests(read.record, identity, now());
-    const request =
-      requests.find(({ key }) => key === renewal.key) ?? (await this.#enqueue(read, requests, identity, renewal));
+    const unattended = this.#checkUnattended(identity, renewal);
+    const known = requests.find(({ key }) => key === renewal.key);
+    const request = known ?? (await this.#enqueue(read, requests, identity, renewal));
     if (request === undefined) return undefined;
-    const { id, state } = request;
-    const command = `xylem machines approve ${id}`;
-    if (state === 'denied') {
-      const remedy = `an administrator can still approve it (${command}); then restart this service`;
-      throw new RegistryRequestError('denied', `an administrator denied the return of device ${id}`, remedy);
-    }
-    if (state === 'pending') {
-      const detail = `device ${id} is waiting for approval, because its certificate expired too long ago`;
-      const where = id.startsWith(PROXY_ID_PREFIX) ? ' on a registry' : '';
-      const remedy = `an administrator can run${where}: ${command}`;
-      throw new RegistryRequestError('approval-pending', detail, remedy, { retryAfter: POLL_AFTER_S });
-    }
-    return { plan: planWrite(read, undefined), details: { device: id, awayMs: now() - renewal.presented.issuedAtMs } };
+    if (known === undefined && renewal.superseded !== undefined && unattended === undefined) renewal.onDuplicate();
+    const isUnattended = known?.state === 'pending' && unattended === 'due';
+    if (request.state !== 'approved' && !isUnattended) throw explainWait(request, identity, renewal);
+    const details = { device: request.id, awayMs: now() - renewal.presented.issuedAtMs };
+    return { plan: planWrite(read, undefined), details: { ...details, ...(isUnattended && { unattended: true }) } };
   }
 
   /** Returns the requests that can still be decided, sorted by identity. */
@@ -94,7 +104,7 @@ export class ReturnQueue {
     return (await store.list(RETURNS_PREFIX, decodeReturn)).flatMap(({ record }) => {
       if (record === undefined) return [];
       const identity = decodeIdentity(store.mirror.get(identityKey(record.identity)) ?? '');
-      return describeRequests({ ...record, requests: [...listValidRequests(record, identity, now())] });
+      return this.#describe({ ...record, requests: [...listValidRequests(record, identity, now())] }, identity);
     });
   }
 
@@ -115,11 +125,19 @@ export class ReturnQueue {
         each.id === id ? { ...each, state, expiresAtMs: now() + RETURN_TTL_MS } : each,
       );
       const record = read.record && { ...read.record, requests };
-      const machine = record && describeRequests(record).find((each) => each.id === id);
+      const machine = record && this.#describe(record, identity.record).find((each) => each.id === id);
       if (machine === undefined) return { machine };
       const kept = requests.filter((each) => decision !== 'removed' || each.id !== id);
       const write = planWrite(read, kept.length === 0 ? undefined : { ...record, requests: kept }, RETURN_TTL_MS);
-      const plan = { ...write, compares: [...write.compares, compareUnchanged(identity)] };
+      // A denied machine could otherwise return unattended by asking with another key.
+      const unmarked =
+        decision === 'denied' &&
+        identity.record?.lineage?.isUnattended === true &&
+        markUnattended(identity.record, false);
+      const plan = mergeTransactions(
+        write,
+        unmarked === false ? { compares: [compareUnchanged(identity)], steps: [] } : planWrite(identity, unmarked),
+      );
       const { awayMs, key: keyFingerprint, address, requestedAtMs } = machine;
       const removed = decision === 'removed' && { removed: true };
       const details = { identity: name, awayMs, keyFingerprint, address, requestedAtMs, ...removed };
@@ -129,13 +147,64 @@ export class ReturnQueue {
     return decided.machine;
   }
 
+  /** Sets whether an agent returns with a superseded key without approval. */
+  async setUnattended(name: string, unattendedReturn: boolean, actor: string): Promise<void> {
+    await retryOnConflict(async () => {
+      const read = await this.#deps.store.read(identityKey(name), decodeIdentity);
+      if (read.record === undefined || read.record.revoked !== undefined)
+        throw notFoundError('invalid', 'the machine has not joined, or was removed', 'see: xylem machines ls');
+      const plan = planWrite(read, markUnattended(read.record, unattendedReturn));
+      const entry = { kind: 'machine.changed', actor, subject: name, details: { unattendedReturn } } as const;
+      return (await commitAudited(this.#deps, plan, entry)) || undefined;
+    });
+  }
+
+  /** Plans to drop an identity's requests if none is decided. A machine that still waits asks again. */
+  async planWithdrawal(name: string): Promise<readonly TransactionPlan[]> {
+    const read = await this.#deps.store.read(returnKey(name), decodeReturn);
+    return read.record?.requests.every(({ state }) => state === 'pending') === true ? [planWrite(read, undefined)] : [];
+  }
+
+  /** Returns undefined if the renewal needs approval, and otherwise whether the newest key has been away long enough. */
+  #checkUnattended(record: IdentityRecord, { superseded }: LateRenewal): 'due' | 'early' | undefined {
+    const { identity, key, issuedAtMs, notAfterMs } = record;
+    if (superseded?.isVerified !== true) return undefined;
+    const last = this.#absences.get(identity);
+    this.#absences.delete(identity);
+    const isLate = this.#deps.now() > notAfterMs + this.#deps.absenceMs;
+    if (!getLineage(record).isUnattended || isLate || this.isConnected(record)) return undefined;
+    const to = performance.now();
+    const from = last?.key === key && to - last.to < MAX_POLL_GAP_MS ? last.from : to;
+    if (to - from >= Math.min(UNATTENDED_DELAY_MS, (notAfterMs - issuedAtMs) / 4)) return 'due';
+    this.#absences.set(identity, { key, from, to });
+    return 'early';
+  }
+
+  #describe(
+    { identity, renewedAtMs, requests }: ReturnRecord,
+    holder: IdentityRecord | undefined,
+  ): readonly ReturningMachine[] {
+    return requests.map((request) => ({
+      ...request,
+      identity,
+      awayMs: Math.max(1, request.requestedAtMs - (request.superseded?.issuedAtMs ?? renewedAtMs)),
+      isKeyCopied: requests.length > 1,
+      isNameConnected: request.superseded !== undefined && holder !== undefined && this.isConnected(holder),
+    }));
+  }
+
   async #enqueue(
     read: VersionedRecord<ReturnRecord>,
-    others: readonly ReturnRequest[],
+    queued: readonly ReturnRequest[],
     { identity, key: recordedKey }: IdentityRecord,
-    { presented, key, address }: LateRenewal,
+    { presented, key, address, superseded }: LateRenewal,
   ): Promise<ReturnRequest | undefined> {
     const { store, audit, now } = this.#deps;
+    const old = queued.filter(({ requestedAtMs }) => now() - requestedAtMs >= DISPLACEABLE_AFTER_MS);
+    const displaced = queued.some(({ state }) => state === 'pending')
+      ? old.find(({ state }) => state === 'pending')
+      : old[0];
+    const others = queued.filter((each) => queued.length < MAX_REQUESTS_PER_IDENTITY || each !== displaced);
     if (others.length >= MAX_REQUESTS_PER_IDENTITY) {
       const detail = `${others.length} other machines have asked to return with this key, so it was copied`;
       throw new RegistryRequestError('too-many', detail, 'an administrator can see them: xylem devices ls');
@@ -149,7 +218,7 @@ export class ReturnQueue {
     const hash = createHash('sha256').update(`return ${identity} ${key}`).digest('hex').slice(0, ID_LENGTH);
     const id = isProxy ? `${PROXY_ID_PREFIX}${hash}` : hash;
     const times = { requestedAtMs: now(), expiresAtMs: now() + RETURN_TTL_MS };
-    const request: ReturnRequest = { id, key, state: 'pending', address, ...times };
+    const request: ReturnRequest = { id, key, state: 'pending', address, superseded, ...times };
     const record = { identity, recordedKey, renewedAtMs: presented.issuedAtMs, requests: [...others, request] };
     if (!(await store.commit(planWrite(read, record, RETURN_TTL_MS)))) return undefined;
     const details = { identity, awayMs: request.requestedAtMs - record.renewedAtMs };
@@ -158,11 +227,23 @@ export class ReturnQueue {
   }
 }
 
-function describeRequests({ identity, renewedAtMs, requests }: ReturnRecord): readonly ReturningMachine[] {
-  return requests.map((request) => ({
-    ...request,
-    identity,
-    awayMs: Math.max(1, request.requestedAtMs - renewedAtMs),
-    isKeyCopied: requests.length > 1,
-  }));
+export function markUnattended(record: IdentityRecord, isUnattended: boolean): IdentityRecord {
+  return { ...record, lineage: { ...getLineage(record), isUnattended } };
+}
+
+function explainWait(
+  { id, state }: ReturnRequest,
+  record: IdentityRecord,
+  { presented, superseded }: LateRenewal,
+): RegistryRequestError {
+  const where = id.startsWith(PROXY_ID_PREFIX) ? ' on a registry' : '';
+  const remedy = `an administrator can run${where}: xylem machines approve ${id}`;
+  const denial = `an administrator denied the return of device ${id}`;
+  // Agents of 0.5 stop asking after `denied`, so a superseded key never gets that code.
+  if (state === 'denied' && superseded === undefined)
+    return new RegistryRequestError('denied', denial, `${remedy}; then restart this service if it has stopped`);
+  const cause = superseded ? 'a newer certificate of this identity exists' : 'its certificate expired too long ago';
+  const detail = state === 'denied' ? denial : `device ${id} is waiting for approval, because ${cause}`;
+  const hint = presented.key === record.previousKey && { reason: formatNewestKeyReason(record.key) };
+  return new RegistryRequestError('approval-pending', detail, remedy, { retryAfter: POLL_AFTER_S, ...hint });
 }

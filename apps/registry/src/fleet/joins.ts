@@ -15,6 +15,7 @@ import {
   identityKey,
   isClonedDevice,
   joinTokenHash,
+  startLineage,
 } from '@xylem/pki';
 import type { IdentityRecord, TransactionPlan } from '@xylem/pki';
 import type { CaService } from '../ca/ca-service.ts';
@@ -120,6 +121,7 @@ export class FleetJoinService {
       request: request.request,
       address,
       recordedKey: key,
+      succession: { buildLineage: (issued) => startLineage(issued, token.unattendedReturn) },
       details: { token: fleetTokenFingerprint(hash), device: id, labels: token.labels.join(',') },
       authorize: (_key, existing) => this.#planAdmission(id, name, token, existing),
     });

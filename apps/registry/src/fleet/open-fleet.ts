@@ -7,6 +7,7 @@ import type { ActivePolicy } from '../policy/active-policy.ts';
 import type { CaService } from '../ca/ca-service.ts';
 import { IdentityStore } from '../ca/identities.ts';
 import type { RegistrySettings } from '../config.ts';
+import { describeKnownAgent } from '../membership/inventory.ts';
 import { FleetJoinService } from './joins.ts';
 import { FleetNameChecker } from './names.ts';
 import { FleetSweeper } from './sweeper.ts';
@@ -38,6 +39,12 @@ export function openFleet(deps: FleetServicesDeps): FleetServices {
   const onError = (error: unknown): void => telemetry.log.warn(EVENT.fleetSweepFailed, { detail: errorMessage(error) });
   const actor = `registry/${settings.id}`;
   const sweeper = new FleetSweeper({ store, audit, actor, longestTtlMs, replica, onError });
+  caService.returns.isConnected = (identity) => {
+    if (!identity.identity.startsWith('leaf/')) return false;
+    const { leaf, agent, absentMs } = describeKnownAgent(store.mirror, identity);
+    // A spare agent holds no claim, and one root proxy may report a disconnect while another has a tunnel.
+    return absentMs === 0n || (identity.notAfterMs > Date.now() && replica.holdsClaim(leaf, agent));
+  };
   return {
     tokens: new FleetTokenStore(caService, audit),
     joins: new FleetJoinService({ caService, identities, names, audit }),

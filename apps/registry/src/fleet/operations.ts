@@ -1,3 +1,4 @@
+import { isName } from '@xylem/base';
 import { RegistryRequestError } from '@xylem/operations/errors';
 import { operation } from '@xylem/operations/operation';
 import { decodeIdentity, identityKey } from '@xylem/pki';
@@ -70,6 +71,22 @@ export const FLEET_OPERATIONS: readonly Operation[] = [
       };
     },
   }),
+  operation(AdminService.updateMachine, {
+    route: 'POST /v1/machines/update',
+    caller: 'admin',
+    viaRootProxy: 'recent-login',
+    needsBuiltInCa: true,
+    handle: async ({ leaf, agent, unattendedReturn }, { caService, actor }) => {
+      if (!isName(leaf) || !isName(agent) || unattendedReturn === undefined)
+        throw new RegistryRequestError(
+          'invalid',
+          'invalid change of a machine',
+          'specify leaf, agent and unattendedReturn',
+        );
+      await caService.returns.setUnattended(`leaf/${leaf}/agent/${agent}`, unattendedReturn, actor);
+      return {};
+    },
+  }),
 ];
 
 async function listDevices(
@@ -120,7 +137,15 @@ function returningToWire(machine: ReturningMachine): admin.Device {
     ephemeral: false,
     reflashed: false,
     nameTaken: false,
-    returning: { identity, awayMs: BigInt(machine.awayMs), keyCopied: machine.isKeyCopied },
+    returning: {
+      identity,
+      awayMs: BigInt(machine.awayMs),
+      keyCopied: machine.isKeyCopied,
+      superseded: machine.superseded && {
+        unverified: !machine.superseded.isVerified,
+        nameConnected: machine.isNameConnected,
+      },
+    },
   };
 }
 
@@ -133,6 +158,7 @@ export function fleetTokenToWire(record: FleetTokenRecord): admin.Token {
     name: '',
     expiresAtMs: BigInt(record.expiresAtMs),
     createdBy,
+    unattendedReturn: record.unattendedReturn,
     sourceRanges: sources.length === 0 ? undefined : { ranges: sources },
     labels: labels.length === 0 ? undefined : { pairs: labels },
     fleet: {

@@ -28,6 +28,8 @@ const tokenRecord = z.strictObject({
   requiresApproval: z.boolean(),
   /** How long a device may be offline before it is removed, or 0 to keep it. */
   ephemeralMs: z.int(),
+  /** Marks each device for unattended return. */
+  unattendedReturn: z.literal(true).optional(),
 });
 
 const deviceRecord = z.object({

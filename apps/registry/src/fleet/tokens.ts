@@ -31,6 +31,7 @@ export interface FleetTokenOptions {
   readonly requiresApproval: boolean;
   /** How long a device may be offline before it is removed, or 0 to keep it. */
   readonly ephemeralSeconds: number;
+  readonly unattendedReturn?: boolean | undefined;
 }
 
 const MAX_USES = 1_000_000;
@@ -67,7 +68,8 @@ export class FleetTokenStore {
     const labels = formatLabels(parsedLabels);
     const expiresAtMs = Date.now() + options.ttlSeconds * 1_000;
     const ephemeralMs = options.ephemeralSeconds * 1_000;
-    const terms = { leaf, isShared, maxUses, expiresAtMs, requiresApproval, ephemeralMs };
+    const mark = options.unattendedReturn === true && { unattendedReturn: true as const };
+    const terms = { leaf, isShared, maxUses, expiresAtMs, requiresApproval, ephemeralMs, ...mark };
     const record = { ...terms, hash, uses: 0, createdBy: actor, sources, labels };
     const details = { ...terms, role: 'agent', sources: sources.join(','), labels: labels.join(',') };
     const entry = { kind: 'token.added', actor, subject: fleetTokenFingerprint(hash), details } as const;

@@ -1,4 +1,4 @@
-import { CA_HANDOVERS_PATH, RENEW_PATH, isFleetSecret } from '@xylem/api';
+import { CA_HANDOVERS_PATH, JOIN_PATH, RENEW_PATH, isFleetSecret } from '@xylem/api';
 import { upgradeRequiredMessage } from '@xylem/base';
 import { parseHostPort } from '@xylem/net';
 import { RegistryRequestError } from '@xylem/operations/errors';
@@ -20,6 +20,8 @@ const SECRET = /^[A-Za-z0-9_-]{43}$/;
 
 const certificateRequest = z.string().min(1).max(MAX_REQUEST_TEXT);
 
+const signature = z.base64().min(1).max(MAX_SIGNATURE_TEXT);
+
 const joinBody = z
   .strictObject({
     secret: z.string().regex(SECRET),
@@ -27,6 +29,8 @@ const joinBody = z
     leaf: nameField.optional(),
     name: nameField,
     request: certificateRequest,
+    /** The machine's present certificate, and its signature of `request`. */
+    holder: z.strictObject({ certificate: z.string().min(1).max(MAX_REQUEST_TEXT), signature }).optional(),
   })
   .refine(({ role, leaf }) => role === 'agent' || leaf === undefined);
 
@@ -34,7 +38,7 @@ const renewBody = z.strictObject({
   generation: z.int().nonnegative(),
   certificate: z.string().min(1).max(MAX_REQUEST_TEXT),
   request: certificateRequest,
-  signature: z.base64().min(1).max(MAX_SIGNATURE_TEXT),
+  signature,
 });
 
 /** Release 0.1 authenticated renewals by a TLS client certificate. */
@@ -43,16 +47,19 @@ const format1RenewBody = z.strictObject({ generation: z.int(), request: certific
 /** Joining with a token, and renewal. See "Enrolment" in docs/reference/protocol.md. */
 export const JOIN_OPERATIONS: readonly Operation[] = [
   enrolmentOperation(
-    { path: '/v1/join', body: joinBody },
+    { path: JOIN_PATH, body: joinBody },
     {
       caller: 'anyone',
       viaRootProxy: 'never',
-      handle: async (body, context) => {
+      handle: async ({ holder, ...body }, context) => {
         // Older clients send fleet tokens here.
         if (isFleetSecret(body.secret)) return joinFleet(parseBody(fleetJoinBody, body), context);
         const { caService, address, origin, domain, settings } = context;
+        const proof = holder && { ...holder, request: body.request };
+        const held = proof && verifySignedRequest(JOIN_PATH, proof, caService.keyring.issuer.ca, domain);
+        const heldKey = held?.kind === 'problem' ? undefined : held?.key;
         const joined = buildEnrolmentResponse(
-          await caService.enrolments.join({ ...body, leaf: body.leaf }, address, origin),
+          await caService.enrolments.join({ ...body, leaf: body.leaf, heldKey }, address, origin),
           domain,
         );
         return body.role === 'proxy' ? { ...joined, registryPort: parseHostPort(settings.listen)?.port ?? 0 } : joined;

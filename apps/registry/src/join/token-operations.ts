@@ -29,20 +29,28 @@ export const TOKEN_OPERATIONS: readonly Operation[] = [
     },
     handle: async (request, { caService, actor }) => {
       const sources = [...(request.sourceRanges?.ranges ?? []), ...format1TokenSources(request)];
-      const { leaf, name, ttlSeconds } = request;
+      const { leaf, name, ttlSeconds, unattendedReturn } = request;
       const terms = {
         role: roleFromWire(request.role),
         leaf,
         name,
         ttlSeconds,
         sources,
+        unattendedReturn,
         labels: request.labels?.pairs ?? [],
       };
       const made = await caService.tokens.add(terms, actor);
       const { fingerprint, expiresAtMs, ranges } = made;
       const sourceRanges = ranges.length === 0 ? undefined : { ranges: [...ranges] };
       const labels = made.labels && { pairs: formatLabels(made.labels) };
-      return { token: made.text.reveal(), fingerprint, expiresAtMs: BigInt(expiresAtMs), sourceRanges, labels };
+      return {
+        token: made.text.reveal(),
+        fingerprint,
+        expiresAtMs: BigInt(expiresAtMs),
+        sourceRanges,
+        labels,
+        unattendedReturn,
+      };
     },
   }),
   operation(AdminService.listTokens, {
@@ -86,6 +94,7 @@ function tokenToWire(record: TokenRecord): admin.Token {
     name: record.name,
     expiresAtMs: BigInt(record.expiresAtMs),
     createdBy: record.createdBy,
+    unattendedReturn: record.unattendedReturn,
     sourceRanges: record.sources && { ranges: [...record.sources.ranges] },
     labels: record.labels && { pairs: formatLabels(record.labels) },
   };

@@ -68,7 +68,7 @@ function PendingDevice({ device }: { readonly device: admin.Device }) {
     consequences: [
       returning === undefined
         ? 'The device is refused and stops trying to join. Its token stays valid for other devices.'
-        : `The machine is refused and stops asking. It stays listed as offline until you remove ${name}.`,
+        : `The machine is refused, and ${name} cannot return unattended. The name stays listed until you remove it.`,
     ],
   };
   return (
@@ -78,6 +78,9 @@ function PendingDevice({ device }: { readonly device: admin.Device }) {
         {id}
         <span class="dim">{`${note}, from ${address}, ${age} ago`}</span>
         {returning?.keyCopied && <span class="bad"> Another machine has a copy of its key.</span>}
+        {returning?.superseded && <span> It has an earlier key, so its disk was rolled back or copied.</span>}
+        {returning?.superseded?.unverified && <span class="bad"> That key may be another machine's.</span>}
+        {returning?.superseded?.nameConnected && <span class="bad"> Approval disconnects the current {name}.</span>}
         {isProxy && <span class="dim">. To approve it, run xylem machines approve on a registry.</span>}
       </span>
       {session.value?.isAdmin && !isProxy && (

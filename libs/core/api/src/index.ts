@@ -6,7 +6,7 @@
 export { EnrolmentError } from './joining/enrolment-error.ts';
 export type { LoginMethods } from './joining/enrolment-exchange.ts';
 export { CA_HANDOVERS_PATH, connectVerified } from './joining/enrolment-connection.ts';
-export { RENEW_PATH, joinByToken, renewIdentity } from './joining/enrolment.ts';
+export { JOIN_PATH, RENEW_PATH, formatNewestKeyReason, joinByToken, renewIdentity } from './joining/enrolment.ts';
 export type { JoinIdentity } from './joining/enrolment.ts';
 export {
   FLEET_JOIN_PATH,

@@ -10,6 +10,7 @@ export type AuditKind =
   | 'device.approved'
   /** An administrator denied a device. */
   | 'device.denied'
+  | 'machine.changed'
   /** An agent or root proxy joined and received its first certificate. */
   | 'identity.joined'
   /** The registry rejected a join or renewal request. */

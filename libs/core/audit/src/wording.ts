@@ -23,6 +23,7 @@ const WORDING: Readonly<Partial<Record<string, Wording>>> = {
   'device.requested': { done: 'asked for approval to join as device' },
   'device.approved': { done: 'approved device', failed: 'failed to approve device' },
   'device.denied': { done: 'denied device', failed: 'failed to deny device' },
+  'machine.changed': { done: 'changed machine', failed: 'failed to change machine' },
   'identity.joined': { done: 'joined as' },
   'identity.refused': { denied: 'was not allowed to join with token' },
   'identity.renewed': { done: 'renewed its certificate' },

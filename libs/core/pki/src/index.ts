@@ -14,6 +14,7 @@ export type {
   EnrolmentRejection,
   EnrolmentRejectionCode,
 } from './authority/join.ts';
+export { getLineage, interruptLineage, startLineage, toCertificateTime } from './authority/lineage.ts';
 export {
   RevocationSet,
   decodeIdentity,
@@ -22,6 +23,7 @@ export {
   decodeTrust,
   encodeRecord,
   compareUnchanged,
+  decodeLineage,
 } from './authority/records.ts';
 export type { TransactionPlan, TransactionStep, VersionedRecord } from './authority/records.ts';
 export {
@@ -31,6 +33,7 @@ export {
   formatTokenCommand,
   planRenewal,
   planRevocation,
+  getRevocationCutoff,
 } from './authority/renew.ts';
 export { MAX_CREDENTIAL_LIFETIME_MS, getLatestExpiry, putRevocation } from './authority/retention.ts';
 export {
@@ -75,6 +78,7 @@ export type {
   TokenRecord,
   TrustRecord,
   TrustRoot,
+  Lineage,
 } from './authority/types.ts';
 export { deriveP256Key, deriveSecret } from './certificates/derived-key.ts';
 export { isFormat1Certificate, findTrustedIntermediate } from './compat/format-1.ts';

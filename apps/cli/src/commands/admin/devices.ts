@@ -53,13 +53,16 @@ export function formatDeviceTable(devices: readonly admin.Device[]): string {
   return `${formatColumns([['DEVICE', 'STATE', 'SITE', 'AGENT', 'ADDRESS', 'TOKEN', 'AGE', 'NOTES'], ...rows]).join('\n')}\n`;
 }
 
-function describeNotes({ leaf, reflashed, nameTaken, ephemeral, returning }: admin.Device): string {
+export function describeNotes({ leaf, reflashed, nameTaken, ephemeral, returning }: admin.Device): string {
   const notes = [
     reflashed && 're-flashed',
     nameTaken && 'name taken',
     ephemeral && 'ephemeral',
     leaf === '' && 'root proxy',
     returning !== undefined && `returning after ${formatApproximateDuration(Number(returning.awayMs))}`,
+    returning?.superseded !== undefined && 'earlier key',
+    returning?.superseded?.unverified === true && 'UNVERIFIED',
+    returning?.superseded?.nameConnected === true && 'NAME CONNECTED',
     returning?.keyCopied === true && 'KEY COPIED',
   ];
   return notes.filter((note) => note !== false).join(', ') || '-';
@@ -69,10 +72,12 @@ function describeDecision(
   { leaf, agent, shared, nameTaken, returning }: admin.Device,
   decision: admin.DeviceDecision,
 ): string {
-  if (decision === admin.DeviceDecision.DEVICE_DECISION_DENY) return 'denied';
+  if (decision === admin.DeviceDecision.DEVICE_DECISION_DENY)
+    return returning?.superseded === undefined ? 'denied' : 'denied; unattended return is off for that name';
   if (decision === admin.DeviceDecision.DEVICE_DECISION_REMOVE) return 'removed from the list';
+  const cut = returning?.superseded === undefined ? '' : ', and any other holder of that name is disconnected';
   if (returning !== undefined)
-    return `approved; it returns as ${leaf === '' ? `root proxy ${agent}` : `machine ${leaf}/${agent}`}`;
+    return `approved; it returns as ${leaf === '' ? `root proxy ${agent}` : `machine ${leaf}/${agent}`}${cut}`;
   const name = shared ? `agent ${agent} of site ${leaf}` : `site ${leaf}`;
   // Approval does not reserve the name, so of two approved devices with one host name, only the first to join gets it.
   if (!nameTaken) return `approved; it joins as ${name}, with a suffix if another device takes that name first`;
@@ -97,6 +102,7 @@ async function expandIds(registry: Registry, ids: readonly string[]): Promise<re
 function explainSkip({ id, reflashed, returning }: admin.Device): string | undefined {
   if (reflashed) return `re-flashed device ${id}; approve it by ID, with --replace to give it its site back`;
   if (returning?.keyCopied === true) return `device ${id}, whose key was copied; approve the right one by ID`;
+  if (returning?.superseded !== undefined) return `device ${id}, which has an earlier key; approve it by ID`;
   return undefined;
 }
 

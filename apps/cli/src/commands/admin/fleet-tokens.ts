@@ -17,6 +17,7 @@ export interface FleetTokenFlags {
   readonly uses?: string;
   readonly shared?: boolean;
   readonly requireApproval?: boolean;
+  readonly unattendedReturn?: boolean;
   /** The offline duration, or true if the flag has no value. */
   readonly ephemeral?: string | true;
 }
@@ -56,6 +57,7 @@ export function fleetTokenRequest(flags: FleetTokenFlags): admin.AddFleetTokenRe
     sources: [...(flags.source ?? [])],
     labels: formatLabels(readLabelInput(() => parseLabels(flags.label ?? []))),
     requireApproval,
+    ...(flags.unattendedReturn === true && { unattendedReturn: true }),
     ephemeralSeconds:
       ephemeral === undefined ? 0 : readSeconds('--ephemeral', ephemeral === true ? DEFAULT_EPHEMERAL : ephemeral),
   };
@@ -67,6 +69,8 @@ export async function addFleetToken(
 ): Promise<AddedToken> {
   const { token, details } = await channel.unary(AdminService.addFleetToken, request, deadlineMs);
   const [fingerprint, expiresAtMs] = [details?.fingerprint ?? '', Number(details?.expiresAtMs ?? 0)];
+  if (request.unattendedReturn === true && details?.unattendedReturn !== true)
+    await withdrawToken({ channel, deadlineMs }, fingerprint, 'apply --unattended-return');
   const { maxUses, leaf, shared, requireApproval } = request;
   const who = maxUses === 1 ? '1 device' : `${maxUses} devices`;
   const where = shared ? `the shared site ${leaf}` : `as sites named ${leaf}`;
@@ -76,13 +80,24 @@ export async function addFleetToken(
   return { token: escapeUnprintable(token), fingerprint, expiresAtMs, explanation };
 }
 
+/** Removes a new token whose option an older registry has ignored, and rejects with a CommandError. */
+export async function withdrawToken(
+  { channel, deadlineMs }: Registry,
+  fingerprint: string,
+  action: string,
+): Promise<never> {
+  await channel.unary(AdminService.removeToken, { fingerprint }, deadlineMs);
+  throw new CommandError(STATUS.failed, `no token was created: this registry cannot ${action}; upgrade it`);
+}
+
 /** Formats the USES column of `xylem tokens ls`, such as `12/500 (approval)`. */
-export function formatTokenUses({ fleet }: admin.Token): string {
-  if (fleet === undefined) return '0/1';
+export function formatTokenUses({ fleet, unattendedReturn }: admin.Token): string {
+  if (fleet === undefined) return unattendedReturn === true ? '0/1 (unattended return)' : '0/1';
   const notes = [
     fleet.shared && 'shared',
     fleet.requireApproval && 'approval',
     fleet.ephemeralSeconds > 0 && 'ephemeral',
+    unattendedReturn === true && 'unattended return',
   ];
   const text = notes.filter((note) => note !== false).join(', ');
   return `${fleet.uses}/${fleet.maxUses}${text === '' ? '' : ` (${text})`}`;

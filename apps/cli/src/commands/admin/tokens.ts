@@ -12,7 +12,7 @@ import { addCommandGroup, adminFlags, append, printFromRegistry, withAdminOption
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
 import { fetchTokens } from '../../admin/admin-lists.ts';
-import { addFleetToken, fleetTokenRequest, formatTokenUses } from './fleet-tokens.ts';
+import { addFleetToken, fleetTokenRequest, formatTokenUses, withdrawToken } from './fleet-tokens.ts';
 import type { AddedToken, FleetTokenFlags } from './fleet-tokens.ts';
 import { printRegistryToken } from '../compat/registry-token.ts';
 
@@ -24,6 +24,7 @@ interface AddTokenOptions {
   readonly ttl: string;
   readonly source?: readonly string[];
   readonly label?: readonly string[];
+  readonly unattendedReturn?: boolean;
 }
 
 const ROLES: ReadonlyMap<string, admin.Role> = new Map([
@@ -32,7 +33,8 @@ const ROLES: ReadonlyMap<string, admin.Role> = new Map([
 ]);
 
 /** Validates the options and builds the request. Throws a CommandError if they are invalid. */
-export function tokenRequest({ role, leaf, name, ttl, source, label }: AddTokenOptions): admin.AddTokenRequest {
+export function tokenRequest(options: AddTokenOptions): admin.AddTokenRequest {
+  const { role, leaf, name, ttl, source, label, unattendedReturn } = options;
   const usage = (text: string): CommandError => new CommandError(STATUS.usage, text);
   const code = ROLES.get(role);
   if (code === undefined) throw usage(`invalid role ${JSON.stringify(role)}; use agent or proxy`);
@@ -60,6 +62,7 @@ export function tokenRequest({ role, leaf, name, ttl, source, label }: AddTokenO
     leaf: leaf ?? '',
     name: name ?? '',
     ttlSeconds,
+    ...(unattendedReturn === true && { unattendedReturn }),
     ...(source && { sourceRanges: { ranges: [...source] } }),
     ...(label && { labels: { pairs: formatLabels(readLabelInput(() => parseLabels(label))) } }),
   };
@@ -67,14 +70,10 @@ export function tokenRequest({ role, leaf, name, ttl, source, label }: AddTokenO
 
 export async function addToken({ channel, deadlineMs }: Registry, request: admin.AddTokenRequest): Promise<AddedToken> {
   const made = await channel.unary(AdminService.addToken, request, deadlineMs);
-  if (request.sourceRanges !== undefined && made.sourceRanges === undefined) {
-    await channel.unary(AdminService.removeToken, { fingerprint: made.fingerprint }, deadlineMs);
-    throw new CommandError(STATUS.failed, 'no token was created: this registry cannot enforce --source; upgrade it');
-  }
-  if (request.labels !== undefined && made.labels === undefined) {
-    await channel.unary(AdminService.removeToken, { fingerprint: made.fingerprint }, deadlineMs);
-    throw new CommandError(STATUS.failed, 'no token was created: this registry cannot apply --label; upgrade it');
-  }
+  const withdraw = (action: string): Promise<never> => withdrawToken({ channel, deadlineMs }, made.fingerprint, action);
+  if (request.sourceRanges !== undefined && made.sourceRanges === undefined) await withdraw('enforce --source');
+  if (request.labels !== undefined && made.labels === undefined) await withdraw('apply --label');
+  if (request.unattendedReturn === true && made.unattendedReturn !== true) await withdraw('apply --unattended-return');
   const expiresAtMs = Number(made.expiresAtMs);
   const role = roleName(request.role);
   const holder = request.leaf === '' ? `a ${role}` : `an agent of site ${request.leaf}`;
@@ -103,7 +102,7 @@ async function listTokens(registry: Registry, json: boolean, now: number): Promi
   }
   if (tokens.length === 0) return 'no unused join tokens\n';
   const hasLabels = tokens.some(({ labels }) => labels !== undefined);
-  const hasFleet = tokens.some(({ fleet }) => fleet !== undefined);
+  const hasFleet = tokens.some(({ fleet, unattendedReturn }) => fleet !== undefined || unattendedReturn === true);
   const rows = tokens.map((token) => {
     const { fingerprint, role, leaf, name, createdBy, sources } = describeToken(token);
     const end = formatApproximateDuration(Math.max(0, tokenExpiry(token).getTime() - now));
@@ -143,7 +142,8 @@ async function removeToken({ channel, deadlineMs }: Registry, text: string): Pro
   throw new CommandError(STATUS.noHost, `token ${escapeUnprintable(fingerprint)} not found; see: xylem tokens ls`);
 }
 
-function describeToken({ fingerprint, role, leaf, name, createdBy, sourceRanges, labels, fleet }: admin.Token) {
+function describeToken(token: admin.Token) {
+  const { fingerprint, role, leaf, name, createdBy, sourceRanges, labels, fleet, unattendedReturn } = token;
   return {
     fingerprint,
     role: roleName(role),
@@ -155,6 +155,7 @@ function describeToken({ fingerprint, role, leaf, name, createdBy, sourceRanges,
     uses: 0,
     maxUses: 1,
     ...fleet,
+    unattendedReturn,
   };
 }
 
@@ -201,6 +202,7 @@ export function addTokensCommand(program: Command, terminal: Terminal): Command 
     )
     .option('--source <cidr>', 'accept the token only from this IP address or network (repeatable)', append)
     .option('--label <key=value>', 'give the site this label, which the policy trusts (repeatable)', append)
+    .option('--unattended-return', 'let the machine return without approval after its disk went back in time')
     .option('--uses <count>', 'create a fleet token, with which this many devices can join, each as its own site')
     .option('--require-approval', 'with --uses, make each device wait for xylem machines approve')
     .option('--ephemeral [duration]', 'with --uses, remove a device after it has been offline this long (default: 10m)')

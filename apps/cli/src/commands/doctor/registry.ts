@@ -7,6 +7,7 @@ import type { Registry } from '@xylem/client/admin/admin-client';
 import { isUnimplemented } from '@xylem/client/cluster/status-error';
 import type { Finding } from '@xylem/client/terminal/finding';
 import { fetchDevices, fetchIdentities } from '../../admin/admin-lists.ts';
+import { describeNotes } from '../admin/devices.ts';
 import { checkWebCertificate } from './web-certificate.ts';
 import { describeRegistryProblems } from './writes.ts';
 
@@ -52,6 +53,21 @@ export async function diagnoseRegistry(
   if (pending.length === 0) return;
   const subject = pending.length === 1 ? '1 machine is' : `${pending.length} machines are`;
   found({ state: 'warn', what: 'approvals', text: `${subject} ${WAITING}` });
+  // A machine that forgets its key asks anew at every boot, so its latest request is the one that counts.
+  for (const device of pending.toSorted((a, b) => Number(b.requestedAtMs - a.requestedAtMs)))
+    found(approvalFinding(device, now));
+}
+
+function approvalFinding(device: admin.Device, now: number): Finding {
+  const { id, leaf, agent, address, requestedAtMs, reflashed, returning } = device;
+  const age = formatApproximateDuration(Math.max(0, now - Number(requestedAtMs)));
+  const notes = describeNotes(device);
+  const request = `${leaf || 'proxy'}/${agent} asked from ${address} ${age} ago${notes === '-' ? '' : ` (${notes})`}`;
+  const risk =
+    returning?.superseded?.nameConnected === true ? '; approval disconnects the machine that has this name' : '';
+  const command = `xylem machines approve ${id}${reflashed ? ' --replace' : ''}`;
+  const text = `${request}${risk}; if this is your machine, run: ${command}`;
+  return { state: 'warn', what: 'approval', text: escapeUnprintable(text) };
 }
 
 function rotationFinding({ phase, behind }: admin.GetAuthorityResponse): Finding {

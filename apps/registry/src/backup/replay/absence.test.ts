@@ -74,7 +74,7 @@ test('machines that renewed or joined after the backup follow a rotation that th
   assert.deepEqual(outcomes, ['follows', 'follows']);
 });
 
-test('a renewal whose response was lost can be repeated after a restore, and the key before it is replaced', async (t) => {
+test('a renewal whose response was lost can be repeated after a restore, and the key before it needs approval', async (t) => {
   const bench = await openBench(t);
   const { stored } = await joinAgent(t, bench.r1, 'a1');
   const { record } = await bench.r1.registry.authority.store.read(identityKey('leaf/berlin/agent/a1'), decodeIdentity);
@@ -86,7 +86,7 @@ test('a renewal whose response was lost can be repeated after a restore, and the
   await send(bench.r1, request);
   await bench.stop();
   const restored = await bench.restore(backup, [bench.logs]);
-  await assert.rejects(send(restored, newRequest()), { code: 'replaced' });
+  await assert.rejects(send(restored, newRequest()), { code: 'approval-pending' });
   assert.equal((await send(restored, request)).generation, 2);
 });
 

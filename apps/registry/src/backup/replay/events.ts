@@ -20,6 +20,7 @@ const TOPICS = {
   'device.denied': ['fleet', 'returns'],
   // It only ends an earlier denial.
   'device.approved': ['returns'],
+  'machine.changed': ['returns'],
   'identity.joined': ['machines', 'fleet', 'labels', 'workloads'],
   'identity.renewed': ['machines', 'labels', 'workloads'],
   'identity.revoked': ['machines', 'users', 'labels'],

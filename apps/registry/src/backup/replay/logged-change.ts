@@ -18,6 +18,7 @@ const FLAGS = [
   'keysOnly',
   'removed',
   'serviceAccount',
+  'unattendedReturn',
 ] as const;
 const INTEGERS = [
   'awayMs',

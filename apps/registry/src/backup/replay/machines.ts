@@ -6,7 +6,12 @@ import {
   activeRoot,
   createUnknownIdentity,
   decodeIdentity,
+  decodeLineage,
   encodeRecord,
+  getLineage,
+  interruptLineage,
+  startLineage,
+  toCertificateTime,
   identityKey,
   inventoryKey,
 } from '@xylem/pki';
@@ -25,6 +30,7 @@ const ISSUE_DELAY_MS = 10_000;
 
 /** What the identity record has as its key. The details of a workload may be too short to derive it. */
 const keyChange = z.object({ key: z.string() });
+const successionChange = z.object({ lineage: z.unknown().transform(decodeLineage), cut: z.string().optional() });
 
 /** Returns the names in an agent's identity, or undefined for any other text. */
 export function parseAgent(identity: string): { readonly leaf: string; readonly agent: string } | undefined {
@@ -56,7 +62,7 @@ function replayMachine(store: RestoredStore, identity: string, all: readonly Mac
   const origin = { root: activeRoot(trust).fingerprint, trust: trust.generation };
   let record = saved ?? { ...createUnknownIdentity(identity, 0), ...origin };
   for (const event of events) {
-    if (event.kind !== 'identity.revoked') record = applyIssuance(record, event);
+    if (event.kind !== 'identity.revoked') record = applySuccession(store, record, event);
     else {
       const reason = event.reason;
       record = { ...record, revoked: { atMs: event.atMs, reason } };
@@ -82,7 +88,20 @@ function replayMachine(store: RestoredStore, identity: string, all: readonly Mac
 /** Notes that any machine may hold a newer key than its record. It is for logs that may have missed a renewal. */
 export function markKeysUnverified(store: RestoredStore): void {
   for (const [key, record] of store.list(IDENTITIES_PREFIX, decodeIdentity))
-    if (!record.identity.startsWith('user/')) store.put(key, encodeRecord({ ...record, isKeyUnverified: true }));
+    if (!record.identity.startsWith('user/'))
+      store.put(key, encodeRecord({ ...record, isKeyUnverified: true, lineage: interruptLineage(record) }));
+}
+
+/** Applies an issuance together with what it meant for the earlier certificates of the name. */
+function applySuccession(store: RestoredStore, before: IdentityRecord, event: MachineEvent): IdentityRecord {
+  const record = applyIssuance(before, event);
+  const { lineage, cut: reason } = successionChange.safeParse(event.change).data ?? {};
+  const beforeMs = toCertificateTime(record.issuedAtMs);
+  if (reason !== undefined && store.revoke({ identity: record.identity, beforeMs, reason }))
+    store.withdrawn.add(`${record.identity}: revoked the certificates from before it joined again`);
+  // Earlier releases log no lineage.
+  const isJoin = event.kind === 'identity.joined' && event.values.awayMs === undefined;
+  return { ...record, lineage: lineage ?? (isJoin ? startLineage(record) : getLineage(before)) };
 }
 
 /** Records the logged key, so that the holder of an earlier one cannot renew. Any newer certificate can. */

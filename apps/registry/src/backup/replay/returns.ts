@@ -2,6 +2,7 @@
 import { decodeIdentity, identityKey } from '@xylem/pki';
 import { RETURNS_PREFIX, RETURN_TTL_MS, decodeReturn, listValidRequests, returnKey } from '../../ca/return-records.ts';
 import type { ReturnRecord, ReturnRequest } from '../../ca/return-records.ts';
+import { markUnattended } from '../../ca/returns.ts';
 import type { ReplayEvent } from './events.ts';
 import type { RestoredStore } from './restored-store.ts';
 
@@ -20,6 +21,8 @@ export function replayReturns(store: RestoredStore, events: readonly ReplayEvent
   const saved = new Set(denials.keys());
   for (const event of events) {
     const denial = readDenial(event);
+    const unmarked = event.values.unattendedReturn === false ? event.subject : denial?.identity;
+    if (unmarked !== undefined && !store.includes(event)) endUnattendedReturn(store, unmarked);
     if (denial === undefined) denials.delete(event.subject);
     else denials.set(event.subject, denial);
   }
@@ -38,6 +41,13 @@ export function replayReturns(store: RestoredStore, events: readonly ReplayEvent
     store.put(returnKey(identity), JSON.stringify(restored), RETURN_TTL_MS);
     for (const { id } of requests) if (!saved.has(id)) store.withdrawn.add(`device ${id}: denied`);
   }
+}
+
+function endUnattendedReturn(store: RestoredStore, identity: string): void {
+  const record = store.get(identityKey(identity), decodeIdentity);
+  if (record?.lineage?.isUnattended !== true) return;
+  store.put(identityKey(identity), JSON.stringify(markUnattended(record, false)));
+  store.withdrawn.add(`${identity}: no longer returns unattended`);
 }
 
 /** Returns undefined for an approval, for the removal of a request, and for a device with a fleet token. */

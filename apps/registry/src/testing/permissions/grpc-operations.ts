@@ -94,6 +94,7 @@ const REQUESTS: Readonly<Record<string, GrpcRequest | readonly GrpcRequest[]>> =
     fields: () => ({ id, decision: admin.DeviceDecision.DEVICE_DECISION_DENY }),
     allowedAs: ABSENT,
   })),
+  UpdateMachine: { fields: () => ({ leaf: 'none', agent: 'none', unattendedReturn: false }), allowedAs: ABSENT },
   PutUser: { fields: named },
   UpdateUser: { fields: () => ({ name: 'user', addGroups: [newName()] }) },
   GetUser: { fields: () => ({ name: 'user' }) },

@@ -8,6 +8,7 @@ import {
   installIdentity,
   getOrCreateNextKey,
   prepareIdentityDirectory,
+  readIdentityDirectory,
   derivePublicKey,
   createCsr,
   identityUri,
@@ -32,6 +33,7 @@ import type { EnrolmentResponse } from './enrolment-exchange.ts';
 
 /** HTTP path for certificate renewal. */
 export const RENEW_PATH = '/v1/renew';
+export const JOIN_PATH = '/v1/join';
 
 /** Time for which an address may be silent before the other addresses are tried. */
 const SILENT_MS = 1_000;
@@ -66,13 +68,35 @@ export async function joinByToken(options: JoinOptions): Promise<JoinByTokenResu
   prepareIdentityDirectory(directory);
   const csr = createCsr(await getOrCreateNextKey(directory));
   const body = { secret: token.secret.reveal(), ...as, request: csr.request };
+  const holder = as.role === 'agent' ? proveHolder(directory, as.name, csr.request) : undefined;
   const granted = await tryEachAddress(addresses, async (address) => {
     const ca = await fetchRoot(address, domain, { pins: token.pins, by: 'token' });
-    return requestCertificate(address, domain, ca, '/v1/join', body);
+    return requestCertificate(address, domain, ca, JOIN_PATH, { ...body, holder }).catch((error: unknown) => {
+      // Registries up to 0.5 refuse the unknown field, before they spend the token.
+      if (holder === undefined || !(error instanceof EnrolmentError) || error.code !== 'invalid') throw error;
+      return requestCertificate(address, domain, ca, JOIN_PATH, body);
+    });
   });
   const identity = verifyIssuedCertificate(granted, csr, domain);
   if (!matchesRequest(identity, as)) throw invalidResponse(`the certificate is for ${granted.identity}`);
   return { ...storeIssuedCertificate(directory, addresses, granted, csr), registryPort: granted.registryPort };
+}
+
+/** Signs a join with the agent's present key, if it is usable, so that the registry does not disconnect this machine. */
+function proveHolder(directory: string, name: string, request: string): object | undefined {
+  try {
+    const { facts, material } = readIdentityDirectory(directory);
+    const { certificate, signature } = signRequest(JOIN_PATH, material, request);
+    return facts.identity.endsWith(`/agent/${name}`) ? { certificate, signature } : undefined;
+  } catch (error) {
+    if (error instanceof KeyFileError) return undefined;
+    throw error;
+  }
+}
+
+/** Returns the `reason` with which `approval-pending` tells the holder of the previous key which key followed it. */
+export function formatNewestKeyReason(fingerprint: string): string {
+  return `newest-key:${fingerprint}`;
 }
 
 /** Sends a renewal request (JSON) to RenewalService over an existing connection. Rejects if there is none. */

@@ -5,10 +5,11 @@ import {
   derivePublicKey,
   beginRenewal,
   installIdentity,
+  keyFingerprint,
   readIdentityDirectory,
   Secret,
 } from '@xylem/pki';
-import { assertSameIdentity, requestRenewal } from '../joining/enrolment.ts';
+import { assertSameIdentity, formatNewestKeyReason, requestRenewal } from '../joining/enrolment.ts';
 import type { RenewalTransport } from '../joining/enrolment.ts';
 import { EnrolmentError } from '../joining/enrolment-error.ts';
 import type { EnrolmentAddress, IdentityMetadata, StoredIdentity } from '@xylem/pki';
@@ -116,8 +117,7 @@ export class Renewer {
     this.#mayHaveUsedFallback ||= isFallback;
     const current = await renew(stored, key).catch((error: unknown) => {
       // The disk is writable again but has no record of an earlier renewal with the fallback key.
-      if (isFallback || !this.#mayHaveUsedFallback || !(error instanceof EnrolmentError) || error.code !== 'replaced')
-        throw error;
+      if (isFallback || !this.#mayHaveUsedFallback || !mayBeNewest(fallback, error)) throw error;
       return renew(stored, fallback);
     });
     this.#mayHaveUsedFallback = false;
@@ -126,6 +126,14 @@ export class Renewer {
 }
 
 type RenewFunction = (stored: StoredIdentity, key: Secret<string>) => Promise<StoredIdentity>;
+
+/** Whether a refusal suggests that the registry has `key` on record. Registries up to 0.5 do not name the key. */
+function mayBeNewest(key: Secret<string>, error: unknown): boolean {
+  if (!(error instanceof EnrolmentError)) return false;
+  const { code, body } = error;
+  const reason = typeof body === 'object' && body !== null && 'reason' in body && body.reason;
+  return code === 'replaced' || reason === formatNewestKeyReason(keyFingerprint(derivePublicKey(key)));
+}
 
 function fallbackKey({ material }: StoredIdentity): Secret<string> {
   const { d = '' } = createPrivateKey(material.key).export({ format: 'jwk' });

@@ -59,6 +59,11 @@ export class ClusterView {
     return this.#claimsPerLeaf.get(leaf) ?? 0;
   }
 
+  /** Whether the agent holds a claim on any root proxy. It scans all claims, unless the leaf cluster has none. */
+  holdsClaim(leaf: LeafId, agent: string): boolean {
+    return this.claimsOf(leaf) > 0 && this.#claims.values().some((each) => each.leaf === leaf && each.agent === agent);
+  }
+
   /** Replaces everything with a complete list as of `revision`. */
   replace(kvs: readonly KeyValue[], revision: bigint): ViewChanges {
     const listed = new Set(kvs.map(({ key }) => key));

@@ -97,6 +97,10 @@ export class RegistryCore {
     return this.#view.claimsOf(leaf as LeafId);
   }
 
+  holdsClaim(leaf: string, agent: string): boolean {
+    return this.#view.holdsClaim(leaf as LeafId, agent);
+  }
+
   /** Why the replica has stopped serving after a rollback of the store, or an empty string. */
   get rollbackError(): string {
     return this.#reactor.rollbackError;

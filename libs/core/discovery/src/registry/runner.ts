@@ -114,6 +114,10 @@ export class RegistryRunner {
     return this.#core.claimsOf(leaf);
   }
 
+  holdsClaim(leaf: string, agent: string): boolean {
+    return this.#core.holdsClaim(leaf, agent);
+  }
+
   /** Redirects all sessions to other replicas and stops. The root proxies' leases remain valid. */
   shutDown(): void {
     this.feed({ type: 'shutdownRequested' });

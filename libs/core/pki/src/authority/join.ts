@@ -2,7 +2,7 @@ import { identityKey } from './store-keys.ts';
 import { compareUnchanged, encodeRecord } from './records.ts';
 import type { TransactionPlan, VersionedRecord } from './records.ts';
 import { getLatestExpiry } from './retention.ts';
-import type { IdentityRecord, JoinRole, TokenRecord } from './types.ts';
+import type { IdentityRecord, JoinRole, Lineage, TokenRecord } from './types.ts';
 
 /** Error codes of the enrolment protocol (docs/reference/protocol.md, "Enrolment"). */
 export type EnrolmentRejectionCode =
@@ -50,6 +50,8 @@ export interface IssuanceDetails {
   /** Generation of the trust bundle sent with the certificate. */
   readonly trust: number;
   readonly followsHandovers?: true;
+  /** Set by a join or a return. Any other renewal continues the lineage on record. */
+  readonly lineage?: Lineage;
   /** Address of the requesting client. */
   readonly address: string;
 }

@@ -5,6 +5,7 @@ import type {
   IdentityRecord,
   IdentityRevocation,
   JoinRole,
+  Lineage,
   RevocationRecord,
   RotationPhase,
   TokenRecord,
@@ -46,7 +47,17 @@ export function decodeToken(text: string): TokenRecord | undefined {
   if (ranges === undefined || labels === 'malformed') return undefined;
   const createdAtMs = asInteger(fields?.['createdAtMs']);
   const optional = { ...(labels && { labels }), ...(createdAtMs !== undefined && { createdAtMs }) };
-  const token = { hash, role, leaf, name, createdBy, expiresAtMs, used, ...optional };
+  const token = {
+    hash,
+    role,
+    leaf,
+    name,
+    createdBy,
+    expiresAtMs,
+    used,
+    ...optional,
+    ...(fields?.['unattendedReturn'] === true && { unattendedReturn: true as const }),
+  };
   const matchesRelay = restricted === undefined || restricted['matchesRelay'] === true;
   return ranges.length === 0 ? token : { ...token, sources: { ranges, matchesRelay } };
 }
@@ -67,6 +78,7 @@ export function decodeIdentity(text: string): IdentityRecord | undefined {
   if (identity === undefined || key === undefined || previousKey === undefined || root === undefined) return undefined;
   if (generation === undefined || issuedAtMs === undefined || notAfterMs === undefined) return undefined;
   if (trust === undefined || revoked === 'malformed') return undefined;
+  const lineage = decodeLineage(fields?.['lineage']);
   const follows = fields?.['followsHandovers'] === true && { followsHandovers: true as const };
   const record = {
     identity,
@@ -80,10 +92,19 @@ export function decodeIdentity(text: string): IdentityRecord | undefined {
     address,
     revoked,
     ...follows,
+    ...(lineage && { lineage }),
     ...(fields?.['isKeyUnverified'] === true && { isKeyUnverified: true as const }),
   };
   const latestExpiryMs = asInteger(fields?.['latestExpiryMs']);
   return latestExpiryMs === undefined ? record : { ...record, latestExpiryMs };
+}
+
+export function decodeLineage(value: unknown): Lineage | undefined {
+  const fields = asObject(value) ?? {};
+  const [sinceMs, cutAtMs, key] = [asInteger(fields['sinceMs']), asInteger(fields['cutAtMs']), asString(fields['key'])];
+  if (sinceMs === undefined || cutAtMs === undefined || key === undefined) return undefined;
+  const [isComplete, isUnattended] = [fields['isComplete'] === true, fields['isUnattended'] === true];
+  return { sinceMs, isComplete, key, cutAtMs, isUnattended };
 }
 
 export function decodeRevocation(text: string): RevocationRecord | undefined {

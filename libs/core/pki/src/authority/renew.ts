@@ -1,5 +1,6 @@
 import { rejectEnrolment } from './join.ts';
 import type { CertificateGrant, IssuanceDetails, EnrolmentRejection } from './join.ts';
+import { getLineage, interruptLineage } from './lineage.ts';
 import { identityKey, inventoryKey } from './store-keys.ts';
 import { compareUnchanged, encodeRecord } from './records.ts';
 import type { TransactionPlan, VersionedRecord } from './records.ts';
@@ -54,9 +55,16 @@ export function decideRenewal(
   const { record } = identity;
   const { presented } = request;
   const rejoin = `create a token for this name (${formatTokenCommand(request.identity)}) and join again`;
-  if (record?.revoked !== undefined || (revocation !== undefined && presented.issuedAtMs < revocation.beforeMs)) {
+  const isCovered = presented.issuedAtMs < getRevocationCutoff(record, revocation);
+  if (record?.revoked !== undefined || (isCovered && revocation?.beforeMs !== record?.lineage?.sinceMs)) {
     return rejectEnrolment('revoked', 'the identity was revoked by an administrator', rejoin);
   }
+  if (isCovered)
+    return rejectEnrolment(
+      'replaced',
+      'another machine has joined under this name, and has a newer certificate',
+      rejoin,
+    );
   if (record?.key.startsWith(WORKLOAD_KEY_PREFIX) === true) {
     const detail = 'this agent joined with an ID token, so its certificate cannot be renewed';
     return rejectEnrolment('invalid', detail, 'set identity.idTokenFile, so that it can present a new ID token');
@@ -92,6 +100,14 @@ export function decideRenewal(
   return granted(request, known + 1, false);
 }
 
+/** Returns the time before which certificates are revoked for good. A return only disconnects their holders. */
+export function getRevocationCutoff(
+  record: IdentityRecord | undefined,
+  revocation: RevocationRecord | undefined,
+): number {
+  return revocation === undefined || revocation.beforeMs === record?.lineage?.cutAtMs ? 0 : revocation.beforeMs;
+}
+
 export function planRenewal(
   grant: CertificateGrant,
   identity: VersionedRecord<IdentityRecord>,
@@ -101,11 +117,14 @@ export function planRenewal(
   // A key without a record was certified by a registry whose records were lost.
   const unrecordedMs = presentedKey === '' ? 0 : issued.issuedAtMs + MAX_CREDENTIAL_LIFETIME_MS;
   const earlierMs = identity.record === undefined ? unrecordedMs : getLatestExpiry(identity.record);
+  const before = presentedKey === '' ? undefined : identity.record;
+  const isOnRecord = presentedKey === before?.key || grant.repeat;
   const record: IdentityRecord = {
     identity: grant.identity,
     generation: grant.generation,
     previousKey: presentedKey,
     revoked: undefined,
+    ...(before && { lineage: isOnRecord ? getLineage(before) : interruptLineage(before) }),
     ...issued,
     latestExpiryMs: Math.max(issued.notAfterMs, earlierMs),
   };

@@ -21,6 +21,8 @@ export interface TokenRecord {
   readonly labels?: Labels;
   /** Creation time in Unix milliseconds. Only a token with labels has it, and not one from an earlier release. */
   readonly createdAtMs?: number;
+  /** Marks the agent for unattended return. */
+  readonly unattendedReturn?: true;
   /** Set once the token is used. The record lasts until expiry, so that the client can retry after a lost response. */
   readonly used: TokenUse | undefined;
 }
@@ -66,10 +68,26 @@ export interface IdentityRecord {
   readonly followsHandovers?: true;
   /** Set by a restore that cannot tell whether `key` is still the newest. The next certificate clears it. */
   readonly isKeyUnverified?: true;
+  /** An older registry drops it. Read it with `getLineage`. */
+  readonly lineage?: Lineage;
   /** Client address that requested the newest certificate, or empty if unknown. */
   readonly address: string;
   /** Set by an administrator, cleared by joining again. */
   readonly revoked: IdentityRevocation | undefined;
+}
+
+/** Tells the earlier keys of the machine that holds a name from those of the machines that held it before. */
+export interface Lineage {
+  /** A certificate that was issued earlier was revoked, or replaced on purpose. */
+  readonly sinceMs: number;
+  /** False if another machine may have taken the name after `sinceMs` without a record. */
+  readonly isComplete: boolean;
+  /** The key with which the machine joined or last returned, or empty. A read-only disk presents it at every boot. */
+  readonly key: string;
+  /** The cutoff of the revocation that disconnected other holders at a return. It does not prevent another return. */
+  readonly cutAtMs: number;
+  /** Whether a superseded key returns without approval while no newer key is connected. */
+  readonly isUnattended: boolean;
 }
 
 export interface IdentityRevocation {

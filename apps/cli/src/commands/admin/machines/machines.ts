@@ -1,9 +1,11 @@
 /** `xylem machines`, which gathers what `sites`, `devices`, `agents`, `labels` and `identities` do for a machine. */
+import { escapeUnprintable } from '@xylem/base';
 import { formatLabels, parseLabels } from '@xylem/policy/labels';
+import { AdminService } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
-import { JSON_OPTION } from '@xylem/client/terminal/json';
+import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import { readLabelInput } from '@xylem/client/terminal/label-input';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addCommandGroup, adminFlags, append, withAdminOptions } from '@xylem/client/options/common';
@@ -55,6 +57,25 @@ async function labelMachine(
   await updateLabels({ ...target, set: formatLabels(labels), remove }, command, terminal);
 }
 
+async function setMachine(text: string, command: Command, terminal: Terminal): Promise<void> {
+  const name = parseMachineName(text);
+  const { unattendedReturn, json } = command.opts<{ readonly unattendedReturn?: boolean; readonly json?: boolean }>();
+  if (unattendedReturn === undefined)
+    throw new CommandError(STATUS.usage, 'nothing to change; add --unattended-return or --no-unattended-return');
+  await withRegistry(adminFlags(command), async (registry) => {
+    // The list of agents is cached, so it may lack a machine that has just joined.
+    const agents = name.agent === undefined ? await fetchAgents(registry) : [];
+    const { leaf, agent } = findMachine(agents, name) ?? name;
+    if (agent === undefined) throw unknownMachineError(agents, name);
+    await registry.channel.unary(AdminService.updateMachine, { leaf, agent, unattendedReturn }, registry.deadlineMs);
+    if (json === true) return terminal.out(formatJsonOutput({ leaf, agent, unattendedReturn }));
+    const effect = unattendedReturn
+      ? 'returns with an earlier key without approval; so can a copy of its disk, while the machine is offline'
+      : 'needs approval to return with an earlier key';
+    terminal.out(`machine ${escapeUnprintable(`${leaf}/${agent}`)} ${effect}\n`);
+  });
+}
+
 /** Registers `xylem machines`. */
 export function addMachinesCommand(program: Command, terminal: Terminal): void {
   const machines = addCommandGroup(program, 'machines', 'list, approve, label, upgrade and remove machines');
@@ -70,6 +91,12 @@ export function addMachinesCommand(program: Command, terminal: Terminal): void {
     .option(...JSON_OPTION)
     .action((name: string, _: unknown, self: Command) => showMachine(name, self, terminal));
   addDecisionCommands(machines, terminal);
+  withAdminOptions(machines.command('set <machine>'))
+    .description('change the settings of one machine; give site/agent, or a site that has one machine')
+    .option('--unattended-return', 'let the machine return without approval after its disk went back in time')
+    .option('--no-unattended-return', 'make the machine wait for approval in that case')
+    .option(...JSON_OPTION)
+    .action((name: string, _: unknown, self: Command) => setMachine(name, self, terminal));
   withLabelUpdateOptions(machines.command('label <site-or-node> [key=value...]'))
     .description('set or remove labels of a site, such as berlin, or of a node, such as web.berlin')
     .option('--remove <key>', 'remove the label with this key (repeatable)', append)

@@ -55,6 +55,7 @@ function detailsJson(details: MachineDetails): object {
     upgrades: connected === undefined ? null : { obstacle, lastUpgrade },
     identity: identityOf(details.known),
     certificateNotAfter: identity === undefined ? null : new Date(Number(identity.notAfterMs)).toISOString(),
+    unattendedReturn: identity?.unattendedReturn === true,
     device: device === undefined ? null : deviceJson(device),
     networks: live?.machine?.networks?.entries ?? [],
     tunnels: listTunnels(details).map(({ proxy, state, via, ageMs, openConnections, roundTripMs, ...idle }) => ({
@@ -97,6 +98,7 @@ function detailsText(details: MachineDetails): string {
     ],
     ['identity', identityOf(known)],
     ['certificate', identity && describeCertificate(identity)],
+    ['unattended return', identity?.unattendedReturn === true ? 'allowed' : ''],
     ['device', device && `${device.id}, joined with token ${device.token}`],
   ].flatMap(([name = '', value]) => (value ? [[`${name}:`, escapeUnprintable(value)]] : []));
   const nodes = known.nodes.map(({ name, ports }) => [

@@ -85,7 +85,11 @@ export interface AddTokenRequest {
     | SourceRanges
     | undefined;
   /** Trusted labels for the agent's leaf cluster. Older registries ignore this field, so check that the response repeats it. */
-  labels?: LabelList | undefined;
+  labels?:
+    | LabelList
+    | undefined;
+  /** See UpdateMachineRequest. Older registries ignore this field, so check that the response repeats it. */
+  unattendedReturn?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -110,7 +114,11 @@ export interface AddTokenResponse {
     | SourceRanges
     | undefined;
   /** The labels that the registry applies. Absent if there are none. */
-  labels?: LabelList | undefined;
+  labels?:
+    | LabelList
+    | undefined;
+  /** Whether the token marks its machine for unattended return. */
+  unattendedReturn?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -126,7 +134,11 @@ export interface Token {
     | LabelList
     | undefined;
   /** Set only for fleet tokens, whose `leaf` may be a template. They follow all other tokens. */
-  fleet?: FleetTokenDetails | undefined;
+  fleet?:
+    | FleetTokenDetails
+    | undefined;
+  /** Whether the token marks its machines for unattended return. */
+  unattendedReturn?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -157,6 +169,8 @@ export interface AddFleetTokenRequest {
   requireApproval: boolean;
   /** A device is removed after it has been offline for this long. 0 keeps devices. */
   ephemeralSeconds: number;
+  /** See UpdateMachineRequest. Older registries ignore this field, so check that the response repeats it. */
+  unattendedReturn?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -192,8 +206,8 @@ export interface Device {
   /** The requested name is in use or reserved, so the device gets another one unless it is approved as a replacement. */
   nameTaken: boolean;
   /**
-   * Set if this is an agent or root proxy that returns after more than `authority.absenceMs`, and has proven that it
-   * holds the newest key of its identity. Approval gives it back its name. It has no token, and a root proxy has no leaf.
+   * Set if this is an agent or root proxy that returns after more than `authority.absenceMs`, or with a
+   * superseded key of its identity. Approval gives it back its name. It has no token, and a root proxy has no leaf.
    */
   returning?: DeviceReturn | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
@@ -206,6 +220,28 @@ export interface DeviceReturn {
   awayMs: bigint;
   /** Another request was signed with the same key. Only the first approved one to renew gets the identity. */
   keyCopied: boolean;
+  /** Set if a newer certificate exists, as after a disk was rolled back or copied. Approval revokes that certificate. */
+  superseded?: SupersededKey | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface SupersededKey {
+  /** The registry cannot rule out that the key was replaced on purpose, or certified with the key of a retired root. */
+  unverified: boolean;
+  /** An agent is connected under this name. It may be the returning one, if its certificate was still valid. */
+  nameConnected: boolean;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface UpdateMachineRequest {
+  leaf: string;
+  agent: string;
+  /** Lets the machine return with a superseded key without approval, while no newer key is connected. */
+  unattendedReturn?: boolean | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface UpdateMachineResponse {
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -842,6 +878,8 @@ export interface IdentityRecord {
   /** Either `active` or `revoked`. A user may also be `disabled` or `removed`. */
   state: string;
   detail: string;
+  /** See UpdateMachineRequest. */
+  unattendedReturn?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -1089,7 +1127,16 @@ export interface GetHealthResponse {
 }
 
 function createBaseAddTokenRequest(): AddTokenRequest {
-  return { role: 0, leaf: "", name: "", ttlSeconds: 0, sourceRanges: undefined, labels: undefined, _unknownFields: {} };
+  return {
+    role: 0,
+    leaf: "",
+    name: "",
+    ttlSeconds: 0,
+    sourceRanges: undefined,
+    labels: undefined,
+    unattendedReturn: undefined,
+    _unknownFields: {},
+  };
 }
 
 export const AddTokenRequest: MessageFns<AddTokenRequest> = {
@@ -1111,6 +1158,9 @@ export const AddTokenRequest: MessageFns<AddTokenRequest> = {
     }
     if (message.labels !== undefined) {
       LabelList.encode(message.labels, writer.uint32(58).fork()).join();
+    }
+    if (message.unattendedReturn !== undefined) {
+      writer.uint32(64).bool(message.unattendedReturn);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1184,6 +1234,14 @@ export const AddTokenRequest: MessageFns<AddTokenRequest> = {
             message.labels = LabelList.decode(reader, reader.uint32());
             continue;
           }
+          case 8: {
+            if (tag !== 64) {
+              break;
+            }
+
+            message.unattendedReturn = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1219,6 +1277,7 @@ export const AddTokenRequest: MessageFns<AddTokenRequest> = {
     message.labels = (object.labels !== undefined && object.labels !== null)
       ? LabelList.fromPartial(object.labels)
       : undefined;
+    message.unattendedReturn = object.unattendedReturn ?? undefined;
     return message;
   },
 };
@@ -1301,6 +1360,7 @@ function createBaseAddTokenResponse(): AddTokenResponse {
     fingerprint: "",
     sourceRanges: undefined,
     labels: undefined,
+    unattendedReturn: undefined,
     _unknownFields: {},
   };
 }
@@ -1324,6 +1384,9 @@ export const AddTokenResponse: MessageFns<AddTokenResponse> = {
     }
     if (message.labels !== undefined) {
       LabelList.encode(message.labels, writer.uint32(42).fork()).join();
+    }
+    if (message.unattendedReturn !== undefined) {
+      writer.uint32(48).bool(message.unattendedReturn);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1389,6 +1452,14 @@ export const AddTokenResponse: MessageFns<AddTokenResponse> = {
             message.labels = LabelList.decode(reader, reader.uint32());
             continue;
           }
+          case 6: {
+            if (tag !== 48) {
+              break;
+            }
+
+            message.unattendedReturn = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1425,6 +1496,7 @@ export const AddTokenResponse: MessageFns<AddTokenResponse> = {
     message.labels = (object.labels !== undefined && object.labels !== null)
       ? LabelList.fromPartial(object.labels)
       : undefined;
+    message.unattendedReturn = object.unattendedReturn ?? undefined;
     return message;
   },
 };
@@ -1440,6 +1512,7 @@ function createBaseToken(): Token {
     sourceRanges: undefined,
     labels: undefined,
     fleet: undefined,
+    unattendedReturn: undefined,
     _unknownFields: {},
   };
 }
@@ -1475,6 +1548,9 @@ export const Token: MessageFns<Token> = {
     }
     if (message.fleet !== undefined) {
       FleetTokenDetails.encode(message.fleet, writer.uint32(82).fork()).join();
+    }
+    if (message.unattendedReturn !== undefined) {
+      writer.uint32(88).bool(message.unattendedReturn);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1572,6 +1648,14 @@ export const Token: MessageFns<Token> = {
             message.fleet = FleetTokenDetails.decode(reader, reader.uint32());
             continue;
           }
+          case 11: {
+            if (tag !== 88) {
+              break;
+            }
+
+            message.unattendedReturn = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1614,6 +1698,7 @@ export const Token: MessageFns<Token> = {
     message.fleet = (object.fleet !== undefined && object.fleet !== null)
       ? FleetTokenDetails.fromPartial(object.fleet)
       : undefined;
+    message.unattendedReturn = object.unattendedReturn ?? undefined;
     return message;
   },
 };
@@ -1747,6 +1832,7 @@ function createBaseAddFleetTokenRequest(): AddFleetTokenRequest {
     labels: [],
     requireApproval: false,
     ephemeralSeconds: 0,
+    unattendedReturn: undefined,
     _unknownFields: {},
   };
 }
@@ -1776,6 +1862,9 @@ export const AddFleetTokenRequest: MessageFns<AddFleetTokenRequest> = {
     }
     if (message.ephemeralSeconds !== 0) {
       writer.uint32(64).uint32(message.ephemeralSeconds);
+    }
+    if (message.unattendedReturn !== undefined) {
+      writer.uint32(72).bool(message.unattendedReturn);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -1865,6 +1954,14 @@ export const AddFleetTokenRequest: MessageFns<AddFleetTokenRequest> = {
             message.ephemeralSeconds = reader.uint32();
             continue;
           }
+          case 9: {
+            if (tag !== 72) {
+              break;
+            }
+
+            message.unattendedReturn = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -1898,6 +1995,7 @@ export const AddFleetTokenRequest: MessageFns<AddFleetTokenRequest> = {
     message.labels = object.labels?.map((e) => e) || [];
     message.requireApproval = object.requireApproval ?? false;
     message.ephemeralSeconds = object.ephemeralSeconds ?? 0;
+    message.unattendedReturn = object.unattendedReturn ?? undefined;
     return message;
   },
 };
@@ -2212,7 +2310,7 @@ export const Device: MessageFns<Device> = {
 };
 
 function createBaseDeviceReturn(): DeviceReturn {
-  return { identity: "", awayMs: 0n, keyCopied: false, _unknownFields: {} };
+  return { identity: "", awayMs: 0n, keyCopied: false, superseded: undefined, _unknownFields: {} };
 }
 
 export const DeviceReturn: MessageFns<DeviceReturn> = {
@@ -2228,6 +2326,9 @@ export const DeviceReturn: MessageFns<DeviceReturn> = {
     }
     if (message.keyCopied !== false) {
       writer.uint32(24).bool(message.keyCopied);
+    }
+    if (message.superseded !== undefined) {
+      SupersededKey.encode(message.superseded, writer.uint32(34).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2277,6 +2378,14 @@ export const DeviceReturn: MessageFns<DeviceReturn> = {
             message.keyCopied = reader.bool();
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.superseded = SupersededKey.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -2305,6 +2414,246 @@ export const DeviceReturn: MessageFns<DeviceReturn> = {
     message.identity = object.identity ?? "";
     message.awayMs = (object.awayMs !== undefined && object.awayMs !== null) ? BigInt(object.awayMs) : 0n;
     message.keyCopied = object.keyCopied ?? false;
+    message.superseded = (object.superseded !== undefined && object.superseded !== null)
+      ? SupersededKey.fromPartial(object.superseded)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseSupersededKey(): SupersededKey {
+  return { unverified: false, nameConnected: false, _unknownFields: {} };
+}
+
+export const SupersededKey: MessageFns<SupersededKey> = {
+  encode(message: SupersededKey, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.unverified !== false) {
+      writer.uint32(8).bool(message.unverified);
+    }
+    if (message.nameConnected !== false) {
+      writer.uint32(16).bool(message.nameConnected);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): SupersededKey {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseSupersededKey();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 8) {
+              break;
+            }
+
+            message.unverified = reader.bool();
+            continue;
+          }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.nameConnected = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<SupersededKey>, I>>(base?: I): SupersededKey {
+    return SupersededKey.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<SupersededKey>, I>>(object: I): SupersededKey {
+    const message = createBaseSupersededKey();
+    message.unverified = object.unverified ?? false;
+    message.nameConnected = object.nameConnected ?? false;
+    return message;
+  },
+};
+
+function createBaseUpdateMachineRequest(): UpdateMachineRequest {
+  return { leaf: "", agent: "", unattendedReturn: undefined, _unknownFields: {} };
+}
+
+export const UpdateMachineRequest: MessageFns<UpdateMachineRequest> = {
+  encode(message: UpdateMachineRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message.leaf !== "") {
+      writer.uint32(10).string(message.leaf);
+    }
+    if (message.agent !== "") {
+      writer.uint32(18).string(message.agent);
+    }
+    if (message.unattendedReturn !== undefined) {
+      writer.uint32(24).bool(message.unattendedReturn);
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): UpdateMachineRequest {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseUpdateMachineRequest();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.leaf = reader.string();
+            continue;
+          }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.agent = reader.string();
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.unattendedReturn = reader.bool();
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<UpdateMachineRequest>, I>>(base?: I): UpdateMachineRequest {
+    return UpdateMachineRequest.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<UpdateMachineRequest>, I>>(object: I): UpdateMachineRequest {
+    const message = createBaseUpdateMachineRequest();
+    message.leaf = object.leaf ?? "";
+    message.agent = object.agent ?? "";
+    message.unattendedReturn = object.unattendedReturn ?? undefined;
+    return message;
+  },
+};
+
+function createBaseUpdateMachineResponse(): UpdateMachineResponse {
+  return { _unknownFields: {} };
+}
+
+export const UpdateMachineResponse: MessageFns<UpdateMachineResponse> = {
+  encode(message: UpdateMachineResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): UpdateMachineResponse {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseUpdateMachineResponse();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<UpdateMachineResponse>, I>>(base?: I): UpdateMachineResponse {
+    return UpdateMachineResponse.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<UpdateMachineResponse>, I>>(_: I): UpdateMachineResponse {
+    const message = createBaseUpdateMachineResponse();
     return message;
   },
 };
@@ -8644,7 +8993,16 @@ export const UnlockResponse: MessageFns<UnlockResponse> = {
 };
 
 function createBaseIdentityRecord(): IdentityRecord {
-  return { identity: "", generation: 0n, issuedAtMs: 0n, notAfterMs: 0n, state: "", detail: "", _unknownFields: {} };
+  return {
+    identity: "",
+    generation: 0n,
+    issuedAtMs: 0n,
+    notAfterMs: 0n,
+    state: "",
+    detail: "",
+    unattendedReturn: undefined,
+    _unknownFields: {},
+  };
 }
 
 export const IdentityRecord: MessageFns<IdentityRecord> = {
@@ -8675,6 +9033,9 @@ export const IdentityRecord: MessageFns<IdentityRecord> = {
     }
     if (message.detail !== "") {
       writer.uint32(50).string(message.detail);
+    }
+    if (message.unattendedReturn !== undefined) {
+      writer.uint32(56).bool(message.unattendedReturn);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -8748,6 +9109,14 @@ export const IdentityRecord: MessageFns<IdentityRecord> = {
             message.detail = reader.string();
             continue;
           }
+          case 7: {
+            if (tag !== 56) {
+              break;
+            }
+
+            message.unattendedReturn = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8785,6 +9154,7 @@ export const IdentityRecord: MessageFns<IdentityRecord> = {
       : 0n;
     message.state = object.state ?? "";
     message.detail = object.detail ?? "";
+    message.unattendedReturn = object.unattendedReturn ?? undefined;
     return message;
   },
 };
@@ -11369,6 +11739,17 @@ export const AdminServiceService = {
       Buffer.from(DecideDeviceResponse.encode(value).finish()),
     responseDeserialize: (value: Buffer): DecideDeviceResponse => DecideDeviceResponse.decode(value),
   },
+  /** Changes the settings of a machine. */
+  updateMachine: {
+    path: "/xylem.admin.v1.AdminService/UpdateMachine" as const,
+    requestStream: false as const,
+    responseStream: false as const,
+    requestSerialize: (value: UpdateMachineRequest): Buffer => Buffer.from(UpdateMachineRequest.encode(value).finish()),
+    requestDeserialize: (value: Buffer): UpdateMachineRequest => UpdateMachineRequest.decode(value),
+    responseSerialize: (value: UpdateMachineResponse): Buffer =>
+      Buffer.from(UpdateMachineResponse.encode(value).finish()),
+    responseDeserialize: (value: Buffer): UpdateMachineResponse => UpdateMachineResponse.decode(value),
+  },
   /** Creates a user, or replaces one. */
   putUser: {
     path: "/xylem.admin.v1.AdminService/PutUser" as const,
@@ -11733,6 +12114,8 @@ export interface AdminServiceServer extends UntypedServiceImplementation {
   listDevices: handleUnaryCall<ListDevicesRequest, ListDevicesResponse>;
   /** Approves or denies a device that has not joined yet. */
   decideDevice: handleUnaryCall<DecideDeviceRequest, DecideDeviceResponse>;
+  /** Changes the settings of a machine. */
+  updateMachine: handleUnaryCall<UpdateMachineRequest, UpdateMachineResponse>;
   /** Creates a user, or replaces one. */
   putUser: handleUnaryCall<PutUserRequest, PutUserResponse>;
   /** Changes some fields of an existing user in one transaction, and leaves the others alone. */

@@ -1,0 +1,58 @@
+/** Decides what a join or a return means for the earlier certificates of a name. */
+import { getLineage, startLineage, toCertificateTime } from '@xylem/pki';
+import type { IdentityRecord, IssuanceDetails, Lineage, PresentedCertificate, TokenRecord } from '@xylem/pki';
+import type { ReturnRequest } from './return-records.ts';
+
+export type RenewedCertificate = PresentedCertificate & {
+  readonly isFormat1?: boolean;
+  readonly isFromRetiredRoot?: boolean;
+};
+
+export interface Succession {
+  readonly buildLineage: (issued: IssuanceDetails) => Lineage;
+  /** If set, all earlier certificates are revoked. The newest of them was issued at `issuedAtMs`. */
+  readonly cut?: { readonly reason: string; readonly issuedAtMs: number };
+}
+
+/** @param heldKey A key that the joining machine has proven to hold. With the newest one, it replaces nobody. */
+export function decideJoinSuccession(
+  token: TokenRecord,
+  record: IdentityRecord | undefined,
+  heldKey: string | undefined,
+): Succession {
+  const holder = record?.revoked === undefined ? record : undefined;
+  const isUnattended = token.unattendedReturn ?? (token.name !== '' && holder?.lineage?.isUnattended === true);
+  if (holder !== undefined && heldKey === holder.key)
+    return { buildLineage: () => ({ ...getLineage(holder), isUnattended }) };
+  const isReplacement = holder !== undefined && token.role === 'agent' && token.name !== '';
+  return {
+    buildLineage: (issued) => startLineage(issued, isUnattended),
+    ...(isReplacement && { cut: { reason: 'another machine joined under this name', issuedAtMs: holder.issuedAtMs } }),
+  };
+}
+
+/** Describes a certificate that is not the newest, or returns undefined if it must not be offered for approval. */
+export function describeSuperseded(
+  { key, issuedAtMs, isFormat1, isFromRetiredRoot }: RenewedCertificate,
+  record: IdentityRecord,
+): ReturnRequest['superseded'] {
+  const lineage = getLineage(record);
+  if (isFormat1 === true || issuedAtMs < lineage.sinceMs || issuedAtMs > record.issuedAtMs) return undefined;
+  // Whoever kept the key of a retired root can sign a certificate with any date.
+  return { issuedAtMs, isVerified: key === lineage.key || (lineage.isComplete && isFromRetiredRoot !== true) };
+}
+
+/** @param displaces Whether the holder of the newest key may be connected, and must make way. */
+export function decideReturnSuccession(
+  record: IdentityRecord,
+  key: string,
+  revokedBeforeMs: number,
+  displaces: boolean,
+): Succession {
+  const before = getLineage(record);
+  // The cut overwrites the revocation on record, so the lineage takes over its cutoff.
+  const lineage = { ...before, key, sinceMs: Math.max(before.sinceMs, revokedBeforeMs) };
+  if (!displaces) return { buildLineage: () => lineage };
+  const cut = { reason: 'an administrator approved the return of an earlier key', issuedAtMs: record.issuedAtMs };
+  return { buildLineage: ({ issuedAtMs }) => ({ ...lineage, cutAtMs: toCertificateTime(issuedAtMs) }), cut };
+}

@@ -1,0 +1,27 @@
+import { roundDown } from '@xylem/base';
+import type { IdentityRecord, Lineage } from './types.ts';
+
+const UNKNOWN: Lineage = { sinceMs: 0, isComplete: false, key: '', cutAtMs: 0, isUnattended: false };
+
+/** Returns an issue time as the certificate states it, in whole seconds. */
+export function toCertificateTime(issuedAtMs: number): number {
+  return roundDown(issuedAtMs, 1_000);
+}
+
+/** Returns the lineage of a machine that joins with this certificate. */
+export function startLineage(
+  { key, issuedAtMs }: Pick<IdentityRecord, 'key' | 'issuedAtMs'>,
+  isUnattended = false,
+): Lineage {
+  return { sinceMs: toCertificateTime(issuedAtMs), isComplete: key !== '', key, cutAtMs: 0, isUnattended };
+}
+
+/** The record of an earlier release shows a join only until the first renewal. */
+export function getLineage(record: IdentityRecord): Lineage {
+  return record.lineage ?? (record.previousKey === '' && record.key !== '' ? startLineage(record) : UNKNOWN);
+}
+
+/** Returns the lineage after a time in which a replacement may have been missed. */
+export function interruptLineage(record: IdentityRecord): Lineage {
+  return { ...getLineage(record), isComplete: false, key: '' };
+}
