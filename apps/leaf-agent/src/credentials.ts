@@ -3,6 +3,7 @@ import type { AgentConfig } from '@xylem/agent/config';
 import { openCredentials, openFileCredentials } from '@xylem/api';
 import type { ServiceCredentials } from '@xylem/api';
 import { openWorkloadCredentials } from '@xylem/api/workloads';
+import { readDeviceFile } from '@xylem/pki';
 import { credentialHooks, observeFileCredentials } from '@xylem/service';
 import type { Telemetry } from '@xylem/service';
 import { listRegistries } from './outbound.ts';
@@ -35,6 +36,8 @@ export async function openAgentCredentials(
   const credentials = await openCredentials({
     domain,
     identity: { kind: 'agent', leaf, agent },
+    // An ephemeral device joins anew at its next start, and a token on standard input is read only after giving up.
+    retriesRefusal: identity.tokenFile !== '-' && readDeviceFile(identity.dir)?.isEphemeral !== true,
     folder: {
       directory: identity.dir,
       tokenFile: identity.tokenFile,

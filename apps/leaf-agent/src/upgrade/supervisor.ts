@@ -4,7 +4,7 @@
  */
 import type { ChildProcess } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { createReadStream, existsSync, statSync } from 'node:fs';
+import { createReadStream, statSync } from 'node:fs';
 import { dirname, resolve as resolvePath } from 'node:path';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
@@ -56,7 +56,11 @@ export class AgentSupervisor implements RunningService {
     this.#options = options;
     this.#directory = new UpgradeDirectory(options.identityDirectory);
     for (const path of [dirname(this.#directory.path), this.#directory.path]) assertOwned(path);
-    makeDirectory(this.#directory.path, 0o700);
+    try {
+      makeDirectory(this.#directory.path, 0o700);
+    } catch (error) {
+      options.warn(`cannot create ${this.#directory.path}, which upgrades need: ${errorMessage(error)}`);
+    }
     this.#socket = new SupervisorSocket(options, options.suspension?.ended?.isSocketInherited === false);
     this.#finished = this.#supervise().catch((error: unknown) => {
       options.warn(`cannot supervise the agent: ${errorMessage(error)}`);
@@ -246,9 +250,13 @@ export class AgentSupervisor implements RunningService {
 
   async #isIntact(build: StoredBuild): Promise<boolean> {
     const path = this.#directory.executable(build);
-    if (!existsSync(path)) return false;
     const hash = createHash('sha256');
-    for await (const chunk of createReadStream(path)) hash.update(chunk as Buffer);
+    try {
+      for await (const chunk of createReadStream(path)) hash.update(chunk as Buffer);
+    } catch {
+      // A build that cannot be read is as useless as a missing one.
+      return false;
+    }
     return hash.digest('hex') === build.sha256;
   }
 

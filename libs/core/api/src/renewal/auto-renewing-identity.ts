@@ -16,7 +16,7 @@ export type IdentityEvent =
   | { readonly kind: 'renewal-failed'; readonly detail: string }
   /** The certificate expired too long ago. The renewal is repeated until an administrator approves it. */
   | { readonly kind: 'approval-pending'; readonly detail: string }
-  /** The identity was revoked or replaced, and stops working when its certificate expires. */
+  /** The identity was revoked or replaced, and its certificate will expire unless the server undoes that. */
   | { readonly kind: 'renewal-refused'; readonly detail: string }
   /** The renewal is overdue or was refused. Reported once per certificate. */
   | { readonly kind: 'alarm-raised'; readonly detail: string; readonly remainingMs: number }
@@ -61,6 +61,8 @@ const ALARM_FRACTION = 1 / 3;
 const ALARM_GRACE_MS = 10_000;
 /** Initial and maximum delay of the exponential backoff after a failed renewal. */
 const RETRY = { minMs: 500, maxMs: 30_000 } as const;
+/** The backoff after a refusal, which an approval or a restore can still undo. */
+export const REFUSAL_RETRY = { minMs: 1_000, growth: 1.5, maxMs: 300_000 } as const;
 /**
  * Minimum interval and jitter for renewals triggered by a trust change, so that a malicious peer cannot force constant
  * renewals.
@@ -82,13 +84,15 @@ export class AutoRenewingIdentity implements TlsSource {
   readonly #stopWatchingClock: () => void;
   #stored: StoredIdentity;
   #state: CertificateState;
-  /** Time of the next renewal. Undefined during a renewal and after a permanent rejection. */
+  /** Time of the next renewal. Undefined during a renewal. */
   #renewAt: number | undefined;
   #isRenewing = false;
   /** Whether a trust change was reported during a renewal, whose response may predate the change. */
   #isTrustChangePending = false;
   /** Number of consecutive failed renewals of this certificate. */
   #failures = 0;
+  /** After a refusal the registry is asked directly, because a root proxy could have made it up. */
+  #wasRefused = false;
   #timer: NodeJS.Timeout | undefined;
   #transport: RenewalTransport | undefined;
   #lastProblem = '';
@@ -155,6 +159,7 @@ export class AutoRenewingIdentity implements TlsSource {
     const endsAt = takenAt + Math.min(Math.max(0, notAfterMs - Date.now()), lifetimeMs);
     const share = 0.5 + JITTER * (Math.random() - 0.5);
     this.#renewAt = endsAt - lifetimeMs * share;
+    this.#wasRefused = false;
     this.#failures = 0;
     return { lifetimeMs, loadedAt: takenAt, expiresAt: endsAt, isExpired: false, isAlarmed: false, failure: undefined };
   }
@@ -239,7 +244,11 @@ export class AutoRenewingIdentity implements TlsSource {
     this.#renewAt = undefined;
     this.#isRenewing = true;
     try {
-      this.#stored = await this.#renewer.renew(addresses(), this.#stored.facts, this.#transport);
+      this.#stored = await this.#renewer.renew(
+        addresses(),
+        this.#stored.facts,
+        this.#wasRefused ? undefined : this.#transport,
+      );
     } catch (error) {
       this.#isRenewing = false;
       if (!this.#closed) this.#failed(error);
@@ -271,8 +280,11 @@ export class AutoRenewingIdentity implements TlsSource {
     const isRepeated = this.#state.failure === detail;
     this.#state.failure = detail;
     if (error instanceof EnrolmentError && error.final) {
-      onEvent({ kind: 'renewal-refused', detail });
+      if (!isRepeated) onEvent({ kind: 'renewal-refused', detail });
       this.#raiseAlarm();
+      this.#wasRefused = true;
+      const ceilingMs = this.#capDelay(backoffMs(this.#failures, REFUSAL_RETRY));
+      this.#renewAt = performance.now() + equalJitterMs(ceilingMs, Math.random());
     } else {
       const isPending = error instanceof EnrolmentError && error.code === 'approval-pending';
       if (!isPending || !isRepeated) onEvent({ kind: isPending ? 'approval-pending' : 'renewal-failed', detail });
@@ -281,8 +293,8 @@ export class AutoRenewingIdentity implements TlsSource {
       const requestedMs =
         error instanceof EnrolmentError ? this.#capDelay(Math.min(error.retryAfterMs, RETRY.maxMs)) : 0;
       this.#renewAt = performance.now() + Math.max(pauseMs, requestedMs);
-      this.#failures += 1;
     }
+    this.#failures += 1;
     this.#poll();
   }
 

@@ -180,6 +180,24 @@ describe('credentials of a service', { timeout: 120_000 }, () => {
     assert.ok(refused.kind === 'renewal-refused' && refused.detail === 'a newer one; join');
     assert.equal(events.at(-1)?.kind, 'alarm-raised', 'a refusal raises the alarm immediately');
     await waitForEvent('expired');
+    registry.reply = undefined;
+    await waitForEvent('renewed');
+  });
+
+  it('outlast a refusal at startup that the server later undoes', async () => {
+    const directory = await joined();
+    const { facts, material } = readIdentityDirectory(directory);
+    installIdentity(directory, { facts: { ...facts, notAfterMs: Date.now() - 1 }, material });
+    const codes = ['denied', 'revoked'];
+    registry.reply = (granted) => {
+      const code = codes.shift();
+      return code === undefined ? { status: 200, json: granted } : { status: 403, json: { code, error: 'no' } };
+    };
+    await open(directory, { retriesRefusal: true });
+    assert.deepEqual(
+      events.map(({ kind }) => kind),
+      ['renewal-refused', 'renewed'],
+    );
   });
 
   it('raise the alarm at two thirds of the lifetime, and clear it with the renewal', async () => {

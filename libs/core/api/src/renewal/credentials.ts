@@ -17,7 +17,7 @@ import {
   readUriSansFromPem,
 } from '@xylem/pki';
 import type { EnrolmentAddress, StoredIdentity, Identity, Secret } from '@xylem/pki';
-import { AutoRenewingIdentity } from './auto-renewing-identity.ts';
+import { AutoRenewingIdentity, REFUSAL_RETRY } from './auto-renewing-identity.ts';
 import type { IdentityEvent } from './auto-renewing-identity.ts';
 import { Renewer } from './renewer.ts';
 
@@ -45,6 +45,8 @@ export interface CredentialOptions {
   /** The identity that the configuration expects. */
   readonly identity: Identity;
   readonly folder: CredentialDirectory;
+  /** Keeps asking after the renewal of an expired certificate is refused, for a service that nobody can restart. */
+  readonly retriesRefusal?: boolean;
   readonly onEvent: (event: CredentialEvent) => void;
 }
 
@@ -137,6 +139,7 @@ async function joinIfNeeded(options: CredentialOptions, renewer: Renewer): Promi
 async function renewExpired(options: CredentialOptions, renewer: Renewer): Promise<boolean> {
   const { onEvent, folder } = options;
   let awaited: string | undefined;
+  let refusals = 0;
   const refused: RefusedToken = { text: undefined };
   for (let failures = 0; ; failures += 1) {
     try {
@@ -148,18 +151,17 @@ async function renewExpired(options: CredentialOptions, renewer: Renewer): Promi
       const detail = error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`;
       const isFormat1 = !error.final && isFormat1Certificate(readIdentityDirectory(folder.directory).material.cert);
       const hint = isFormat1 ? '; this identity is from release 0.1: upgrade the registry first' : '';
-      const isPending = error.code === 'approval-pending';
+      const isWaiting = error.final ? options.retriesRefusal === true : error.code === 'approval-pending';
       // Without a hand-over, only the pin in a new token can make the registry trusted again.
-      if (error.reason === 'untrusted-ca' && (await tryJoinToken(options, refused))) return true;
-      if (!isPending) onEvent({ kind: error.final ? 'renewal-refused' : 'renewal-failed', detail: `${detail}${hint}` });
-      else if (detail !== awaited) {
-        if (await tryJoinToken(options, refused)) return true;
-        onEvent({ kind: 'approval-pending', detail });
-      }
-      awaited = isPending ? detail : undefined;
-      if (error.final) return false;
+      const mayJoin = isWaiting || error.reason === 'untrusted-ca';
+      if (mayJoin && (await tryJoinToken(options, refused, error.final))) return true;
+      const kind = error.final ? 'renewal-refused' : isWaiting ? 'approval-pending' : 'renewal-failed';
+      if (detail !== awaited) onEvent({ kind, detail: isWaiting ? detail : `${detail}${hint}` });
+      awaited = isWaiting ? detail : undefined;
+      if (error.final && !isWaiting) return false;
+      refusals = error.final ? refusals + 1 : 0;
     }
-    await backOff(failures);
+    await (refusals > 0 ? backOff(refusals - 1, REFUSAL_RETRY) : backOff(failures));
   }
 }
 
@@ -172,6 +174,7 @@ interface RefusedToken {
 async function tryJoinToken(
   { folder, domain, identity, onEvent }: CredentialOptions,
   refused: RefusedToken,
+  isNameLost = false,
 ): Promise<boolean> {
   const { directory, tokenFile } = folder;
   // Reading standard input could block for ever.
@@ -182,7 +185,7 @@ async function tryJoinToken(
     if (text.reveal() === refused.text?.reveal()) return false;
     const token = parseJoinToken(text.reveal());
     // A fleet token would register a new device under another name.
-    if (token === undefined || isFleetSecret(token.secret.reveal())) return false;
+    if (token === undefined || (isFleetSecret(token.secret.reveal()) && !isNameLost)) return false;
     const { facts } = await joinByToken({
       directory,
       domain,
@@ -238,7 +241,7 @@ function tokenCommand(identity: Identity): string {
   return formatTokenCommand(as.role === 'agent' ? `leaf/${as.leaf}/agent/${as.name}` : `${as.role}/${as.name}`);
 }
 
-function backOff(failures: number): Promise<void> {
-  const ms = equalJitterMs(backoffMs(failures, RETRY), Math.random());
+function backOff(failures: number, retry: typeof RETRY | typeof REFUSAL_RETRY = RETRY): Promise<void> {
+  const ms = equalJitterMs(backoffMs(failures, retry), Math.random());
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
