@@ -11,6 +11,7 @@ import { SITE_REPORT_PATH } from '@xylem/agent/owner/report';
 import { errorMessage } from '@xylem/base';
 import { openAudit } from '@xylem/audit';
 import type { AuditLog } from '@xylem/audit';
+import { repairIdentityDirectory } from '@xylem/pki';
 import type { EnrolmentAddress } from '@xylem/pki';
 import type { LeafStatus } from '@xylem/discovery';
 import { OperatingError, auditHooks, createLog, EVENT, METRIC, serveOps, startTelemetry } from '@xylem/service';
@@ -61,6 +62,8 @@ export async function start(config: AgentConfig, overrides: AgentOverrides = {})
 function resolveNames(config: AgentConfig, { logDestination, readHardware }: AgentOverrides): Promise<AgentConfig> {
   const destination = logDestination && { destination: logDestination };
   const log = createLog({ service: 'leaf-agent', instance: config.agent, ...config.log, ...destination });
+  const repair = config.tls === undefined ? repairIdentityDirectory(config.identity.dir) : undefined;
+  if (repair !== undefined) log.error(EVENT.identityFolderBroken, { detail: repair });
   let outbound: Outbound | undefined;
   const addresses = async (): Promise<readonly EnrolmentAddress[]> => {
     outbound ??= await openOutbound(config, log);

@@ -138,6 +138,7 @@ export {
   getOrCreateNextKey,
   prepareIdentityDirectory,
   deleteInactiveKeys,
+  repairIdentityDirectory,
 } from './credentials/identity-directory.ts';
 export type { EnrolmentAddress, StoredIdentity, IdentityMetadata } from './credentials/identity-directory.ts';
 export {

@@ -3,7 +3,7 @@ import { explainDescriptorError } from '@xylem/net';
 import { assertSameIdentity } from '../joining/enrolment.ts';
 import type { RenewalTransport } from '../joining/enrolment.ts';
 import { EnrolmentError } from '../joining/enrolment-error.ts';
-import { readIdentityMetadata, readIdentityDirectory } from '@xylem/pki';
+import { readIdentityMetadata, readIdentityDirectory, repairIdentityDirectory } from '@xylem/pki';
 import type { EnrolmentAddress, IdentityMetadata, StoredIdentity, TlsMaterial, TlsSource } from '@xylem/pki';
 import { onClockJump } from '@xylem/platform';
 import { Renewer } from './renewer.ts';
@@ -244,6 +244,8 @@ export class AutoRenewingIdentity implements TlsSource {
     this.#renewAt = undefined;
     this.#isRenewing = true;
     try {
+      const repair = wasUnsaved ? undefined : repairIdentityDirectory(this.#options.directory, this.#stored);
+      if (repair !== undefined) onEvent({ kind: 'folder-broken', detail: repair });
       this.#stored = await this.#renewer.renew(
         addresses(),
         this.#stored.facts,

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { after, afterEach, before, describe, it } from 'node:test';
 import { openCredentials } from './credentials.ts';
 import type { CredentialEvent, CredentialOptions } from './credentials.ts';
-import { joinByToken, requestRenewal } from '../joining/enrolment.ts';
+import { joinByToken, renewIdentity, requestRenewal } from '../joining/enrolment.ts';
 import { generatePrivateKey, installIdentity, readIdentityDirectory, formatJoinToken } from '@xylem/pki';
 import type { EnrolmentAddress, Identity } from '@xylem/pki';
 import type { AutoRenewingIdentity } from './auto-renewing-identity.ts';
@@ -138,6 +138,55 @@ describe('credentials of a service', { timeout: 120_000 }, () => {
       for (const each of [closed, directory]) rmSync(each, { recursive: true, force: true });
     });
     await assert.rejects(open(directory, { tokenFile: path }), /token: cannot be read: permission denied/);
+  });
+
+  for (const file of ['key.pem', 'cert.pem', 'ca.pem', 'identity.json']) {
+    it(`recover from an empty ${file} with an earlier version, and give the remedy without one`, async () => {
+      const [directory, lost] = [await joined(), await joined()];
+      const first = readIdentityDirectory(directory);
+      const second = await renewIdentity(directory, [registry.address]);
+      for (const path of [join(directory, file), join(directory, 'next-key.pem'), join(lost, file)])
+        writeFileSync(path, '');
+      await open(directory);
+      assert.deepEqual(
+        events.map(({ kind }) => kind),
+        ['folder-broken', 'renewed'],
+      );
+      const expected = file === 'key.pem' || file === 'cert.pem' ? first : second;
+      assert.equal(registry.seen.at(-1)?.body.certificate, expected.material.cert);
+      await assert.rejects(open(lost), /is empty or incomplete.*xylem tokens add.*run xylem join/);
+      const as = { role: 'agent', leaf: 'berlin', name: 'a1' } as const;
+      await joinByToken({
+        directory: lost,
+        addresses: [registry.address],
+        domain: DOMAIN,
+        token: registry.token(),
+        as,
+      });
+    });
+  }
+
+  it('restore a key that is emptied while the service runs', async () => {
+    registry.ttlMs = 3_000;
+    const directory = await joined();
+    const credentials = await open(directory);
+    writeFileSync(join(directory, 'key.pem'), '');
+    await waitForEvent('renewed');
+    assert.deepEqual(readIdentityDirectory(directory).material, credentials.current());
+  });
+
+  it('join again at a registry that does not know the proof of the present key', async () => {
+    const directory = await joined();
+    registry.reply = (granted) =>
+      registry.seen.at(-1)?.body.holder === undefined
+        ? { status: 200, json: granted }
+        : { status: 400, json: { code: 'invalid', error: 'unknown field' } };
+    const as = { role: 'agent', leaf: 'berlin', name: 'a1' } as const;
+    await joinByToken({ directory, addresses: [registry.address], domain: DOMAIN, token: registry.token(), as });
+    assert.deepEqual(
+      registry.seen.map(({ body }) => 'holder' in body),
+      [false, true, false],
+    );
   });
 
   it('reject a directory that contains another identity', async () => {

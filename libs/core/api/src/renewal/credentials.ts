@@ -14,6 +14,7 @@ import {
   parseJoinToken,
   KeyFileError,
   readSecret,
+  repairIdentityDirectory,
   readUriSansFromPem,
 } from '@xylem/pki';
 import type { EnrolmentAddress, StoredIdentity, Identity, Secret } from '@xylem/pki';
@@ -73,6 +74,8 @@ const RETRY = { minMs: 500, growth: 1.5, maxMs: 10_000 } as const;
 export async function openCredentials(options: CredentialOptions): Promise<AutoRenewingIdentity> {
   const { folder } = options;
   const renewer = new Renewer(folder.directory);
+  const repair = repairIdentityDirectory(folder.directory);
+  if (repair !== undefined) options.onEvent({ kind: 'folder-broken', detail: repair });
   await joinIfNeeded(options, renewer);
   const renewing = new AutoRenewingIdentity({
     renewer,

@@ -16,6 +16,7 @@ import { errorMessage } from '@xylem/base';
 import type { HttpProxy, TransportSelector } from '@xylem/net';
 import { canUseSymlinks, syncDirectory } from '@xylem/platform';
 import * as z from 'zod';
+import { formatTokenCommand } from '../authority/renew.ts';
 import { generatePrivateKey, derivePublicKey } from '../certificates/keys.ts';
 import { identityUri } from '../certificates/identity.ts';
 import type { Identity } from '../certificates/identity.ts';
@@ -136,6 +137,68 @@ function readVersion(version: string): StoredIdentity {
   const cert = readCertificateFile(files.cert);
   const { material } = verifyTlsMaterial({ ca, cert, key: readKeyFile(files.key) }, files);
   return { material, facts: readMetadata(join(version, METADATA_FILE)) };
+}
+
+/**
+ * Replaces the files of a service's identity that are empty or cut short, as after a power failure, and describes what
+ * it did. Throws a KeyFileError if there is nothing to replace them with.
+ *
+ * @param inMemory The version that a running service holds. It defaults to the newest intact one on disk.
+ */
+export function repairIdentityDirectory(directory: string, inMemory?: StoredIdentity): string | undefined {
+  if (!hasIdentity(directory)) return undefined;
+  if (isTruncated(join(directory, NEXT_KEY))) rmSync(join(directory, NEXT_KEY), { force: true });
+  const active = join(directory, activeVersion(directory));
+  const damaged = FILES.filter((file) => isTruncated(join(active, file)));
+  if (damaged[0] === undefined) return undefined;
+  const path = join(active, damaged[0]);
+  const own = damaged.includes(METADATA_FILE) ? undefined : readMetadata(join(active, METADATA_FILE));
+  const intact = (inMemory === undefined ? readIntactVersions(directory) : [inMemory]).find(
+    (each) => own === undefined || each.facts.identity === own.identity,
+  );
+  if (intact === undefined) {
+    const command = own === undefined ? 'xylem tokens add --name' : formatTokenCommand(own.identity);
+    throw new KeyFileError(
+      path,
+      `is empty or incomplete, and no earlier version is left; create a token (${command}) and run xylem join`,
+    );
+  }
+  // The newest key is kept if possible, because an earlier one needs approval.
+  const hasKey = !damaged.includes('key.pem') && !damaged.includes('cert.pem');
+  const pair = hasKey && {
+    cert: readCertificateFile(join(active, 'cert.pem')),
+    key: readKeyFile(join(active, 'key.pem')),
+  };
+  // An expiry in the past makes a starting service renew first, which fetches the current roots.
+  installIdentity(
+    directory,
+    inMemory ?? {
+      facts: { ...intact.facts, notAfterMs: intact.facts.issuedAtMs },
+      material: { ...intact.material, ...pair },
+    },
+  );
+  return `${path} was empty or incomplete, and was restored from generation ${intact.facts.generation}`;
+}
+
+/** Returns the usable versions, newest first. */
+function readIntactVersions(directory: string): readonly StoredIdentity[] {
+  const versions = readdirSync(directory).flatMap((name) => {
+    try {
+      return VERSION.test(name) ? readVersion(join(directory, name)) : [];
+    } catch {
+      return [];
+    }
+  });
+  return versions.toSorted((a, b) => b.facts.issuedAtMs - a.facts.issuedAtMs);
+}
+
+/** Whether a PEM or JSON file lacks its end. The readers of a file report why it cannot be read. */
+function isTruncated(path: string): boolean {
+  try {
+    return !/-----END [A-Z ]+-----|}\s*$/.test(readFileSync(path, 'utf8'));
+  } catch {
+    return false;
+  }
 }
 
 /** Reads the active identity's metadata without its key. Returns undefined if the directory has no identity. */
@@ -303,7 +366,8 @@ function isCurrentKey(directory: string, key: Secret<string>, path: string): boo
     throw new KeyFileError(path, 'is not a private key; remove it');
   }
   if (!hasIdentity(directory)) return false;
-  return next.equals(derivePublicKey(new Secret(readKeyFile(join(directory, activeVersion(directory), 'key.pem')))));
+  const active = join(directory, activeVersion(directory), 'key.pem');
+  return !isTruncated(active) && next.equals(derivePublicKey(new Secret(readKeyFile(active))));
 }
 
 function link(directory: string, target: string, name: string): void {
