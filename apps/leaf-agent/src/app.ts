@@ -7,6 +7,7 @@
  */
 import { join } from 'node:path';
 import type { AgentConfig } from '@xylem/agent/config';
+import { describeVolatileIdentity } from '@xylem/agent/owner/persistence';
 import { SITE_REPORT_PATH } from '@xylem/agent/owner/report';
 import { errorMessage } from '@xylem/base';
 import { openAudit } from '@xylem/audit';
@@ -64,6 +65,8 @@ function resolveNames(config: AgentConfig, { logDestination, readHardware }: Age
   const log = createLog({ service: 'leaf-agent', instance: config.agent, ...config.log, ...destination });
   const repair = config.tls === undefined ? repairIdentityDirectory(config.identity.dir) : undefined;
   if (repair !== undefined) log.error(EVENT.identityFolderBroken, { detail: repair });
+  const warning = describeVolatileIdentity(config);
+  if (warning !== undefined) log.warn(EVENT.identityVolatile, { detail: warning });
   let outbound: Outbound | undefined;
   const addresses = async (): Promise<readonly EnrolmentAddress[]> => {
     outbound ??= await openOutbound(config, log);

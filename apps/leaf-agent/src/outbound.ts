@@ -8,6 +8,7 @@ import { CredentialError, connectVerified } from '@xylem/api';
 import { readSecret } from '@xylem/pki';
 import type { EnrolmentAddress } from '@xylem/pki';
 import { HttpProxy, openTls, readHostPort, RootAddresses, TransportSelector } from '@xylem/net';
+import { isVolatile } from '@xylem/platform';
 import { httpProxyFor, EVENT } from '@xylem/service';
 import type { Log } from '@xylem/service';
 import { AddressFinder } from './discovery/address-finder.ts';
@@ -39,7 +40,9 @@ export async function openOutbound(config: AgentConfig, log: Log): Promise<Outbo
   const probe = async (address: string): Promise<void> =>
     probeAddress(config, address, { via: proxyTo(address), transport: new TransportSelector({ mode }) });
   const addresses = new RootAddresses(identity.dir, root);
-  const finder = config.learnAddresses ? new AddressFinder({ addresses, probe, log }) : undefined;
+  const finder = config.learnAddresses
+    ? new AddressFinder({ addresses, probe, log, isVolatile: isVolatile(identity.dir) })
+    : undefined;
   const transport = new TransportSelector({
     mode,
     directory: identity.dir,

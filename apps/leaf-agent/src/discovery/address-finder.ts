@@ -10,6 +10,8 @@ export interface AddressFinderDeps {
   /** Resolves if this agent's deployment answers at the address. It must settle within a deadline. */
   readonly probe: (address: string) => Promise<void>;
   readonly log: Pick<Log, 'warn'>;
+  /** Whether a reboot discards the directory's changes, including those of an earlier process. */
+  readonly isVolatile: boolean;
 }
 
 const AFTER_FAILURE = { minMs: 2_000, maxMs: 60_000 } as const;
@@ -33,7 +35,7 @@ export class AddressFinder {
 
   constructor(deps: AddressFinderDeps) {
     this.#deps = deps;
-    this.#saved = deps.addresses.known;
+    this.#saved = deps.isVolatile ? [deps.addresses.configured] : deps.addresses.known;
   }
 
   get inUse(): string {
@@ -116,7 +118,7 @@ export class AddressFinder {
   #save(): boolean {
     const { addresses } = this.#deps;
     const before = this.#saved.join();
-    if (addresses.save()) this.#saved = addresses.known;
+    if (addresses.save() && !this.#deps.isVolatile) this.#saved = addresses.known;
     return this.#saved.join() !== before;
   }
 }

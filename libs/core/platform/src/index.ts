@@ -44,3 +44,4 @@ export {
 } from './processes.ts';
 export { onClockJump } from './clock-jumps.ts';
 export { SYSTEM_CLOCK, SYSTEM_RANDOM } from './system-clock.ts';
+export { isVolatile } from './persistence.ts';

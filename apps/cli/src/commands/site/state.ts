@@ -3,11 +3,13 @@ import type { AgentConfig } from '@xylem/agent/config';
 import type { OwnerState } from '@xylem/agent/owner/gate';
 import { readLock } from '@xylem/agent/owner/lock';
 import { logOfflineChange } from '@xylem/agent/owner/log';
+import { describeVolatileIdentity } from '@xylem/agent/owner/persistence';
 import { findSwitchFile, isOpen, readSwitch } from '@xylem/agent/owner/switch';
 import { listUnsavedWarnings, narrowLock } from '@xylem/agent/owner/unsaved';
 import { errorMessage, escapeUnprintable, foldCase, isName, parseDuration, truncateToSeconds } from '@xylem/base';
 import { LOGIN_NAMESPACE, RELEASE_NAMESPACE, formatSshFingerprint, isSignerUsable } from '@xylem/pki/signers';
 import type { SignerList } from '@xylem/pki/signers';
+import { isVolatile } from '@xylem/platform';
 import { formatSuggestion } from '@xylem/client/cluster/name-cache';
 import { findAgentDirectory, readAgentConfig } from '@xylem/client/host/installations';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
@@ -94,17 +96,22 @@ export function formatSigners(list: SignerList): string {
 
 /** Prints the state after a change or, with the keys of the lock, on request. */
 export async function printState(flags: SiteFlags, terminal: Terminal, { isChange = true } = {}): Promise<void> {
-  const { config } = await findSite(flags);
+  const { directory, config } = await findSite(flags);
   const state = await confirmState(config);
   const { open, lock = null, problems, isRunning } = state;
   const text = [`site ${config.leaf} is ${describeSwitch(state)}`, describeLock(state)].map(escapeUnprintable);
-  const durable = listUnsavedWarnings(state.unsaved).length === 0;
+  const volatile = [directory, findSwitchFile(config), lock?.signersFile ?? []].flat().find((path) => isVolatile(path));
+  const durable = volatile === undefined && listUnsavedWarnings(state.unsaved).length === 0;
   const json = { site: config.leaf, closed: !isOpen(state), open, lock, problems, running: isRunning, durable };
   terminal.out(flags.json === true ? formatJsonOutput(json) : `${text.join('\n')}\n`);
   if (!isChange && lock !== null && flags.json !== true)
     terminal.out(formatSigners(narrowLock(readLock(lock), state.unsaved)));
   if (!isRunning) terminal.note(`no agent listens at ${config.ops.listen}; this applies when it starts\n`);
   for (const problem of problems) terminal.note(`xylem: ${escapeUnprintable(problem)}\n`);
+  if (volatile !== undefined)
+    terminal.note(
+      `xylem: ${escapeUnprintable(volatile)} will not persist: it is kept in memory, so a reboot undoes changes to the switch, the lock and its signers; turn off the overlay or move it to a disk, and repeat them\n`,
+    );
   if (isRunning || !isChange) return;
   try {
     logOfflineChange(config.identity.dir, state, writeAgentFile);
@@ -113,8 +120,16 @@ export async function printState(flags: SiteFlags, terminal: Terminal, { isChang
   }
 }
 
-/** Returns no finding for a site that is neither closed nor locked. */
+/** Checks that the agent's directory persists, and describes the switch and the lock. */
 export async function diagnoseSite(config: AgentConfig): Promise<readonly Finding[]> {
+  const [warning, findings] = [describeVolatileIdentity(config), await diagnoseRestrictions(config)];
+  return warning === undefined
+    ? findings
+    : [{ state: 'warn', what: 'directory', text: escapeUnprintable(warning) }, ...findings];
+}
+
+/** Returns no finding for a site that is neither closed nor locked. */
+async function diagnoseRestrictions(config: AgentConfig): Promise<readonly Finding[]> {
   const files = readFiles(config);
   if (files.lock === undefined && describeSwitch(files) === 'open' && !(await readUnsaved(config)).isClosed) return [];
   const state = await confirmState(config).catch((error: unknown) => ({ ...files, problems: [errorMessage(error)] }));

@@ -487,6 +487,8 @@ export const EVENT = {
   identityCloned: 'identity.cloned',
   /** The agent joined with a fleet token but could not delete the token file. */
   identityTokenKept: 'identity.token_kept',
+  /** The identity directory is kept in memory, so a reboot discards the newest key. */
+  identityVolatile: 'identity.volatile',
   /** The registry failed to remove offline ephemeral devices or expired fleet tokens, and will try again. */
   fleetSweepFailed: 'fleet.sweep_failed',
   /** The service renewed its certificate. */

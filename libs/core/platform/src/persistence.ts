@@ -1,0 +1,42 @@
+import { existsSync, readFileSync, realpathSync } from 'node:fs';
+import { dirname, resolve } from 'node:path';
+
+const IN_MEMORY = new Set(['tmpfs', 'ramfs']);
+/** The upper layers of Raspberry Pi OS and of Ubuntu's live systems, whose tmpfs only the initramfs can see. */
+const HIDDEN_UPPER_LAYERS = new Set(['/upper/data', '/cow/upper']);
+
+/**
+ * Reports whether a reboot discards what is written at a path, because it is in memory or under an overlay in memory.
+ * Only Linux can tell.
+ *
+ * @param mounts The mount table, in the format of fstab.
+ */
+export function isVolatile(path: string, mounts = readMounts()): boolean {
+  const table = mounts.split('\n').map((line) => line.split(' ').map(unescapeOctal));
+  // A later mount hides the earlier ones below it, except that the root can be listed after its children.
+  const findMount = (file: string): readonly string[] =>
+    table.findLast(([, point]) => `${file}/`.startsWith(`${point}/`)) ??
+    table.findLast(([, point]) => point === '/') ??
+    [];
+  const [, , type = '', options = ''] = findMount(resolveExisting(resolve(path)));
+  const upper = type === 'overlay' ? /(?:^|,)upperdir=([^,]+)/.exec(options)?.[1] : undefined;
+  if (upper === undefined) return IN_MEMORY.has(type);
+  return HIDDEN_UPPER_LAYERS.has(upper) || IN_MEMORY.has(findMount(upper)[2] ?? '');
+}
+
+function resolveExisting(path: string): string {
+  if (existsSync(path)) return realpathSync(path);
+  return dirname(path) === path ? path : resolveExisting(dirname(path));
+}
+
+function unescapeOctal(text: string): string {
+  return text.replaceAll(/\\([0-7]{3})/g, (_, code: string) => String.fromCodePoint(Number.parseInt(code, 8)));
+}
+
+function readMounts(): string {
+  try {
+    return readFileSync('/proc/self/mounts', 'utf8');
+  } catch {
+    return '';
+  }
+}
