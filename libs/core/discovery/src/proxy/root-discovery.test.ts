@@ -89,6 +89,18 @@ test('closes an unresponsive tunnel when its agent reconnects, and the agent kee
   assert.equal(bench.states(), 't2=standby t3=provisional');
 });
 
+test('A253: a copy of the key cannot displace an agent that is too busy to answer the challenge', () => {
+  const bench = new Bench();
+  bench.attach('t1', 'a1');
+  bench.attach('t2', 'a1', 'copy');
+  assert.deepEqual(closed(bench.wait(1_000)), ['t2 overloaded']);
+  assert.equal(bench.states(), 't1=provisional');
+  bench.attach('t3', 'a1', 'copy');
+  bench.attach('t4', 'a1');
+  assert.deepEqual(closed(bench.wait(1_000)), ['t3 overloaded', 't1 replaced']);
+  assert.equal(bench.states(), 't4=provisional');
+});
+
 test('a challenge ends immediately if the challenged tunnel closes', () => {
   const bench = new Bench();
   bench.attach('t1', 'a1');

@@ -216,21 +216,28 @@ export class RootDiscovery {
     }
   }
 
-  /** Closes the unresponsive tunnels and passes their claim to the first waiting tunnel. */
+  /**
+   * Closes the unresponsive tunnels and passes their claim to the first waiting tunnel of the same process. Another
+   * process must retry until the keepalive has closed them, because a busy agent can miss the challenge.
+   */
   #challengeTimedOut(key: string, now: Instant): void {
     const challenge = this.#challenges.get(key);
     if (challenge === undefined) return;
     this.#endChallenge(key);
-    const [first, ...others] = challenge.waiting;
+    const own = challenge.waiting.filter(({ nonce }) => [...challenge.silent].every((old) => old.nonce === nonce));
+    for (const rival of challenge.waiting.filter((each) => !own.includes(each)))
+      this.#close(rival, 'overloaded', `another instance of agent ${key} is connected, and has not timed out yet`);
+    const [first, ...others] = own;
+    if (first === undefined) return;
     let freed = false;
     for (const old of challenge.silent) {
       freed = this.#release(old) || freed;
       this.#close(old, 'replaced', `agent ${key} stopped responding on this tunnel and reconnected on another`);
     }
-    if (first !== undefined && freed) this.#grant(first);
-    else if (first !== undefined) this.#offer(first);
+    if (freed) this.#grant(first);
+    else this.#offer(first);
     for (const other of others) this.#admit(other, undefined, now);
-    if (first !== undefined) this.#promote(first.leaf);
+    this.#promote(first.leaf);
   }
 
   #endChallenge(key: string): void {
