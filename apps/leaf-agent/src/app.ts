@@ -7,7 +7,7 @@
  */
 import { join } from 'node:path';
 import type { AgentConfig } from '@xylem/agent/config';
-import { describeVolatileIdentity } from '@xylem/agent/owner/persistence';
+import { describeVolatileIdentity } from '@xylem/agent/persistence';
 import { SITE_REPORT_PATH } from '@xylem/agent/owner/report';
 import { errorMessage } from '@xylem/base';
 import { openAudit } from '@xylem/audit';

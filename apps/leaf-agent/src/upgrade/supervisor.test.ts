@@ -156,3 +156,13 @@ test('A155: a week after an upgrade, crashes cannot bring back the previous buil
   for (let run = 0; run < 3; run += 1) assert.equal(await supervise(), 70);
   assert.ok(!readdirSync(directory.path).some((name) => name.includes('1.0.0')));
 });
+
+test('runs the installed version if the download cannot be read, or its directory cannot be created', async (t) => {
+  const { directory, supervise } = setUp(t);
+  const current = { version: '1.0.0', sha256: '0'.repeat(64) };
+  mkdirSync(directory.executable(current));
+  assert.equal(await supervise({ current }), INSTALLED);
+  rmSync(directory.path, { recursive: true });
+  writeFileSync(directory.path, '');
+  assert.equal(await supervise(), INSTALLED);
+});

@@ -3,7 +3,7 @@ import type { AgentConfig } from '@xylem/agent/config';
 import type { OwnerState } from '@xylem/agent/owner/gate';
 import { readLock } from '@xylem/agent/owner/lock';
 import { logOfflineChange } from '@xylem/agent/owner/log';
-import { describeVolatileIdentity } from '@xylem/agent/owner/persistence';
+import { describeVolatileIdentity } from '@xylem/agent/persistence';
 import { findSwitchFile, isOpen, readSwitch } from '@xylem/agent/owner/switch';
 import { listUnsavedWarnings, narrowLock } from '@xylem/agent/owner/unsaved';
 import { errorMessage, escapeUnprintable, foldCase, isName, parseDuration, truncateToSeconds } from '@xylem/base';

@@ -113,7 +113,7 @@ const CHECKERS: Checkers = {
   sessions: async (deployment, _, state) => ({ kind: 'allowed', detail: await findSessions(deployment, state) }),
   certificate: presentCertificates,
   lateRenewal: (deployment, { isRevoked }) => renewLate(deployment, isRevoked),
-  lateReturn: (deployment, { decisions }) => returnLate(deployment, decisions),
+  lateReturn: (deployment, check) => returnLate(deployment, check),
 };
 
 export function observeCheck<Kind extends keyof Checks>(

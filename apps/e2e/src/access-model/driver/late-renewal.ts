@@ -2,7 +2,7 @@
  * Lets days pass for an agent's certificate. The clocks of the model's deployment cannot jump, so this uses a registry
  * of its own with a shifted clock.
  */
-import { mkdtempSync } from 'node:fs';
+import { cpSync, mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -20,6 +20,13 @@ const DAYS_LATER = fakeClockWrapper(`+${DAYS}d`);
 /** Time for a registry to drop expired leases and records. If it needs longer, the check is only less sensitive. */
 const PRUNING_MS = 2_000;
 const BRIEF = { authority: { absenceMs: 0 } };
+/** An unattended return is delayed by a quarter of the newest certificate's lifetime. */
+const SHORT_LIVED = { authority: { certificateTtlMs: 20_000 } };
+const COMMANDS = {
+  remove: ['rm', 'oslo/a1', '--yes'],
+  mark: ['set', 'oslo/a1', '--unattended-return'],
+  unmark: ['set', 'oslo/a1', '--no-unattended-return'],
+};
 const RENEW_PROGRAM = join(import.meta.dirname, '..', '..', 'processes', 'renew-identity.ts');
 
 export async function renewLate(
@@ -47,14 +54,21 @@ export async function renewLate(
 
 export async function returnLate(
   { directory: parent, programs }: ModelDeployment,
-  decisions: Checks['lateReturn']['decisions'],
+  { decisions, isRolledBack = false }: Checks['lateReturn'],
 ): Promise<Observation> {
   const directory = mkdtempSync(join(parent, 'later-'));
   const registry = await Registry.create({ directory, environment: programs.environment });
   try {
     await registry.start(BRIEF);
     await registry.enrol({ role: 'agent', leaf: 'oslo', name: 'a1' }, join(directory, 'agent'));
-    await registry.start(BRIEF, DAYS_LATER);
+    await registry.start(isRolledBack ? SHORT_LIVED : BRIEF, DAYS_LATER);
+    if (isRolledBack) {
+      cpSync(join(directory, 'agent'), join(directory, 'overlay', 'agent'), {
+        recursive: true,
+        verbatimSymlinks: true,
+      });
+      await renew(programs, registry, join(directory, 'overlay'));
+    }
     await renew(programs, registry, directory);
     // The administrator's certificate is not valid yet at the real time, so the decisions are made at the later one.
     const [wrapper = '', ...flags] = DAYS_LATER;
@@ -72,7 +86,11 @@ export async function returnLate(
     const id = await administer('ls', '--pending');
     if (id === '') throw new Error('the returning agent is not listed for approval');
     for (const decision of decisions)
-      await administer(...(decision === 'remove' ? ['rm', 'oslo/a1', '--yes'] : [decision, id]));
+      await administer(...(decision === 'approve' || decision === 'deny' ? [decision, id] : COMMANDS[decision]));
+    if (isRolledBack) {
+      await renew(programs, registry, directory);
+      await sleep(SHORT_LIVED.authority.certificateTtlMs / 4);
+    }
     return await renew(programs, registry, directory);
   } finally {
     await registry.stop();

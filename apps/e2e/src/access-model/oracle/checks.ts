@@ -55,7 +55,11 @@ const CHECKS: { readonly [Kind in keyof Checks]: (state: State, check: Checks[Ki
   sessions: ({ sessions }) => sessions.length > 0 || undefined,
   certificate: judgeCertificate,
   lateRenewal: (_, { isRevoked }) => !isRevoked,
-  lateReturn: (_, { decisions }) => decisions.at(-1) === 'approve' && !decisions.includes('remove'),
+  lateReturn: (_, { decisions, isRolledBack = false }) => {
+    const verdict = decisions.findLast((each) => each === 'approve' || each === 'deny');
+    if (decisions.includes('remove')) return false;
+    return verdict === undefined ? isRolledBack && decisions.at(-1) === 'mark' : verdict === 'approve';
+  },
 };
 
 const DETAILS: { readonly [Kind in keyof Checks]?: (state: State) => string } = {

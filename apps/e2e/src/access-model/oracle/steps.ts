@@ -138,7 +138,11 @@ export interface Checks {
   /** Renews the certificate of a spare agent days after it has expired, and after `authority.absenceMs` was raised. */
   lateRenewal: { readonly isRevoked: boolean };
   /** Lets a spare agent return after more than `authority.absenceMs`, and renews after the administrator's decisions. */
-  lateReturn: { readonly decisions: readonly ('approve' | 'deny' | 'remove')[] };
+  lateReturn: {
+    readonly decisions: readonly ('approve' | 'deny' | 'remove' | 'mark' | 'unmark')[];
+    /** The agent has a superseded key instead of a long absence. */
+    readonly isRolledBack?: boolean;
+  };
 }
 
 export type Action<Kind extends keyof Actions = keyof Actions> = {

@@ -514,6 +514,7 @@ const WAITING_OPENINGS = {
   'long-absence': [
     { check: 'lateReturn', decisions: ['deny', 'approve'] },
     { check: 'lateReturn', decisions: ['approve', 'remove'] },
+    { check: 'lateReturn', decisions: ['mark'], isRolledBack: true },
   ],
   standby: [
     policy([EVERYTHING]),

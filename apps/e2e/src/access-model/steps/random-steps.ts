@@ -232,7 +232,8 @@ const CHECKS: { readonly [Kind in keyof Checks]: Proposer<Checks[Kind]> } = {
   lateReturn: [
     slow(0.005),
     ({ random }) => ({
-      decisions: (['approve', 'deny', 'remove', 'approve'] as const).filter(() => random.chance(0.5)),
+      decisions: (['mark', 'unmark', 'approve', 'deny', 'remove', 'approve'] as const).filter(() => random.chance(0.5)),
+      isRolledBack: random.chance(0.5),
     }),
   ],
 };

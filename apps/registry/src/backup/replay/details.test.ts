@@ -7,7 +7,17 @@ import type { TestContext } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { findAuditLogs, openAudit } from '@xylem/audit';
 import type { AuditEntry } from '@xylem/audit';
-import { POLICY_KEY, TRUST_KEY, createInitialTrust, createRootCa, revocationKey, userKey } from '@xylem/pki';
+import {
+  POLICY_KEY,
+  TRUST_KEY,
+  createInitialTrust,
+  createRootCa,
+  createUnknownIdentity,
+  identityKey,
+  startLineage,
+  revocationKey,
+  userKey,
+} from '@xylem/pki';
 import { fleetDeviceKey } from '../../fleet/records.ts';
 import { factorKey } from '../../mfa/factor-record.ts';
 import { labelsKey } from '../../labels/label-record.ts';
@@ -217,5 +227,27 @@ test('ends the logins of a user whose change was reported as failed, or is unkno
   for (const entry of [{ kind: 'user.put', outcome: 'failed' }, { kind: 'user.frozen' }]) {
     const { read, undecided } = await replay(t, { [userKey('alice')]: ALICE }, entry);
     assert.deepEqual([read(revocationKey('user/alice'))?.identity, undecided.length], ['user/alice', 1]);
+  }
+});
+
+test('repeats the replacement of a machine, and the end of its unattended return', async (t) => {
+  const subject = 'leaf/berlin/agent/a1';
+  const saved = { [identityKey(subject)]: { ...createUnknownIdentity(subject, 1), generation: 1, key: 'old' } };
+  const issuedAtMs = Date.now();
+  const lineage = startLineage({ key: 'new', issuedAtMs }, true);
+  const joined = {
+    kind: 'identity.joined',
+    subject,
+    details: { keyFingerprint: 'new', issuedAtMs },
+    change: { lineage, cut: 'replaced' },
+  };
+  for (const ending of [
+    [],
+    [{ kind: 'machine.changed', subject, details: { unattendedReturn: false } }],
+    [{ kind: 'device.denied', subject: 'd1', details: { identity: subject, keyFingerprint: 'copy' } }],
+  ]) {
+    const { read } = await replay(t, saved, joined, ...ending);
+    assert.deepEqual(read(identityKey(subject)).lineage, { ...lineage, isUnattended: ending.length === 0 });
+    assert.equal(read(revocationKey(subject)).beforeMs, lineage.sinceMs);
   }
 });

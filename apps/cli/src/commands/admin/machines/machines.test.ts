@@ -4,9 +4,9 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
-import { joinFleet } from '@xylem/api';
+import { joinByToken, joinFleet, renewIdentity } from '@xylem/api';
 import type { EnrolmentError } from '@xylem/api';
-import { parseJoinToken } from '@xylem/pki';
+import { installIdentity, parseJoinToken } from '@xylem/pki';
 import { VERSION } from '@xylem/service/version';
 import { freeAddress } from '@xylem/testkit';
 import { eventually } from '@xylem/testkit/eventually';
@@ -177,5 +177,28 @@ describe('xylem machines', () => {
     await refuse(['show', 'tokyo/t1'], 68, /is revoked .*xylem tokens add --site tokyo --name t1/);
     assert.match(await succeed('machines', 'rm', 'tokyo', '--yes'), /^site tokyo removed\n {2}revoked agents: t2/);
     assert.deepEqual(await listNames(), ['berlin/a1', 'device-till/till']);
+  });
+
+  it('marks a machine for unattended return, and doctor prints the approval of its earlier key', async () => {
+    const token = parseJoinToken((await succeed('tokens', 'add', '--site', 'pi', '--unattended-return')).trim());
+    const [disk, addresses] = [join(directory, 'pi'), [{ host: '127.0.0.1', port }]];
+    const image = await joinByToken({
+      directory: disk,
+      addresses,
+      domain: 'xylem.internal',
+      token,
+      as: { role: 'agent', name: 'a1' },
+    });
+    await eventually(async () => /unattended return: +allowed/.test((await run('machines', 'show', 'pi/a1')).out));
+    assert.match(await succeed('machines', 'set', 'pi/a1', '--no-unattended-return'), /needs approval/);
+    assert.match((await run('machines', 'set', 'pi/a1')).err, /nothing to change/);
+    assert.match((await run('machines', 'set', 'pi/a2', '--unattended-return')).err, /has not joined/);
+    await renewIdentity(disk, addresses);
+    installIdentity(disk, image);
+    await assert.rejects(renewIdentity(disk, addresses), { code: 'approval-pending' });
+    const { out } = await run('doctor');
+    const command = /pi\/a1 .*earlier key.* run: xylem (machines approve \w+)$/m.exec(out)?.[1] ?? assert.fail(out);
+    await succeed(...command.split(' '));
+    assert.equal((await renewIdentity(disk, addresses)).facts.generation, 3);
   });
 });

@@ -1,6 +1,6 @@
 import { isVolatile } from '@xylem/platform';
-import { selectIdTokenSource } from '../config.ts';
-import type { AgentConfig } from '../config.ts';
+import { selectIdTokenSource } from './config.ts';
+import type { AgentConfig } from './config.ts';
 
 /** Returns a warning if a reboot discards the keys with which the agent renews its certificate. */
 export function describeVolatileIdentity({ identity, tls, leaf, agent }: AgentConfig): string | undefined {
