@@ -63,9 +63,18 @@ export class UpgradeDirectory {
     try {
       return stateSchema.parse(JSON.parse(readFileSync(this.file, 'utf8')));
     } catch (error) {
-      if (error instanceof SyntaxError || error instanceof z.ZodError) renameSync(this.file, `${this.file}.invalid`);
-      else if (!(error instanceof Error && 'code' in error && error.code === 'ENOENT')) throw error;
+      if (error instanceof SyntaxError || error instanceof z.ZodError) this.#setAside();
+      else if (!(error instanceof Error && 'code' in error && ['ENOENT', 'ENOTDIR'].includes(String(error.code))))
+        throw error;
       return {};
+    }
+  }
+
+  #setAside(): void {
+    try {
+      renameSync(this.file, `${this.file}.invalid`);
+    } catch {
+      // A read-only disk must not keep the agent from starting.
     }
   }
 

@@ -162,6 +162,9 @@ test('runs the installed version if the download cannot be read, or its director
   const current = { version: '1.0.0', sha256: '0'.repeat(64) };
   mkdirSync(directory.executable(current));
   assert.equal(await supervise({ current }), INSTALLED);
+  mkdirSync(`${directory.file}.invalid`);
+  writeFileSync(directory.file, '{');
+  assert.equal(await supervise(), INSTALLED);
   rmSync(directory.path, { recursive: true });
   writeFileSync(directory.path, '');
   assert.equal(await supervise(), INSTALLED);

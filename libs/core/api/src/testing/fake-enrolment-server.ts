@@ -17,7 +17,7 @@ import type { EnrolmentAddress, Identity, JoinToken, PresentedCertificate } from
 
 export const DOMAIN = 'xylem.internal';
 
-const body = z.object({
+const body = z.looseObject({
   secret: z.string().optional(),
   generation: z.number().optional(),
   role: z.string().optional(),

@@ -61,7 +61,9 @@ export class ClusterView {
 
   /** Whether the agent holds a claim on any root proxy. It scans all claims, unless the leaf cluster has none. */
   holdsClaim(leaf: LeafId, agent: string): boolean {
-    return this.claimsOf(leaf) > 0 && this.#claims.values().some((each) => each.leaf === leaf && each.agent === agent);
+    return (
+      this.claimsOf(leaf) > 0 && [...this.#claims.values()].some((each) => each.leaf === leaf && each.agent === agent)
+    );
   }
 
   /** Replaces everything with a complete list as of `revision`. */
