@@ -1,12 +1,15 @@
 import { execFile } from 'node:child_process';
 import { chmodSync, existsSync, readFileSync, readdirSync, rmSync, rmdirSync, statSync } from 'node:fs';
 import { basename, dirname } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import { makeDirectory, writeFileDurably } from '@xylem/platform';
+import { errorMessage } from '@xylem/base';
+import { makeDirectory, readForeignFile, writeFileDurably } from '@xylem/platform';
 import { SYSTEM_STATE } from '../profiles/config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
 import { systemdCommand } from '../terminal/quoting.ts';
 import { handoverSocketName, renderHandoverSettings, renderHandoverSocket } from './handover-unit.ts';
+import { lastGoodPath, readLastGood, restoreFiles, saveLastGood } from './last-good.ts';
 import { selfCommand } from './self-command.ts';
 import { REGISTRY_SOCKET_FLAG, endIdMapping, renderServerProcesses } from './server-unit.ts';
 
@@ -30,6 +33,17 @@ export interface Unit {
   readonly configFiles?: readonly string[];
   /** The drop-in that gives access to Unix sockets. An empty string removes it, and undefined leaves it unchanged. */
   readonly socketDropIn?: string | undefined;
+  /** If set, `startUnit` waits until the service works, and otherwise returns to the last configuration that did. */
+  readonly rollback?: Rollback;
+}
+
+export interface Rollback {
+  /** The YAML files that configure the service. */
+  readonly files: readonly string[];
+  /** Probes the service once, at the address that the files have now. Resolves with why it does not work, if so. */
+  readonly probe: () => Promise<string | undefined>;
+  /** Returns the top-level keys that must not go back, such as an agent's `nodes`, which change without a restart. */
+  readonly listKeptKeys?: () => readonly string[];
 }
 
 export const UNITS = '/etc/systemd/system';
@@ -38,6 +52,8 @@ const OTHERS_MAY_READ = 0o004;
 const FIRST_FREE_PORT = 1_024;
 /** Long enough for systemctl to wait for a service to drain and start. */
 const SYSTEMCTL_TIMEOUT_MS = 60_000;
+const START_DEADLINE_MS = 30_000;
+const POLL_MS = 200;
 const run = promisify(execFile);
 
 /** Returns the reason why a systemd service cannot be installed, or undefined if it can. */
@@ -88,6 +104,79 @@ export function logCommand(directory: string): string {
  * changed. Rejects with a CommandError.
  */
 export async function startUnit(unit: Unit): Promise<void> {
+  const { directory, rollback } = unit;
+  if (rollback === undefined) return applyUnit(unit);
+  // The restart may end the SSH session that runs this command.
+  process.on('SIGHUP', () => undefined);
+  await rememberRunningConfiguration(directory, rollback);
+  try {
+    await applyUnit(unit);
+    await awaitWorking(directory, rollback);
+  } catch (cause) {
+    const outcome = await rollBack(unit, rollback).catch((error: unknown) => [
+      `the previous configuration cannot be restored: ${errorMessage(error)}`,
+    ]);
+    const status = cause instanceof CommandError ? cause.status : STATUS.failed;
+    throw new CommandError(status, [errorMessage(cause), ...outcome].join('\n'), { cause });
+  }
+  remember(directory, rollback);
+}
+
+/**
+ * Records the configuration of a working service that `startUnit` did not start, unless the files have been edited
+ * since. Call it before changing them.
+ */
+export async function rememberRunningConfiguration(directory: string, rollback: Rollback): Promise<void> {
+  if (findSystemdObstacle(directory) !== undefined || !hasUnit(directory) || !rollback.files.every(existsSync)) return;
+  const files = [...rollback.files, unitPath(directory), lastGoodPath(directory)].filter(existsSync);
+  if (!(await startedAfter(unitName(directory), files))) return;
+  if ((await rollback.probe().catch(errorMessage)) === undefined) remember(directory, rollback);
+}
+
+function remember(directory: string, { files }: Rollback): void {
+  saveLastGood(directory, files, readFileSync(unitPath(directory), 'utf8'), readSocketDropIn(directory));
+}
+
+async function awaitWorking(directory: string, { probe }: Rollback): Promise<void> {
+  for (const deadline = performance.now() + START_DEADLINE_MS; ; await sleep(POLL_MS)) {
+    const hasFailed = (await readUnitProperty(directory, 'ActiveState')) === 'failed';
+    const lacking = hasFailed ? 'it has exited' : await probe();
+    if (lacking === undefined) return;
+    if (!hasFailed && performance.now() < deadline) continue;
+    const problem = `${unitName(directory)} was started but is not ready (${lacking})`;
+    throw new CommandError(STATUS.unavailable, `${problem}; see: ${logCommand(directory)}`);
+  }
+}
+
+/** Starts the last configuration that worked, if there is another, and returns lines for the operator. */
+async function rollBack({ directory, isAgent }: Unit, rollback: Rollback): Promise<readonly string[]> {
+  const [name, saved] = [unitName(directory), readLastGood(directory)];
+  if (saved === undefined) return [];
+  const texts = {
+    ...saved.files,
+    [unitPath(directory)]: saved.unit,
+    [socketDropInPath(directory)]: saved.socketDropIn,
+  };
+  if (Object.entries(texts).every(([path, text]) => (readForeignFile(path) ?? '') === text)) return [];
+  // A running server could still move its store. Stopping an agent would close the connections that wait for it.
+  if (isAgent !== true) await systemctl('stop', name);
+  const rejected = restoreFiles(saved, rollback.listKeptKeys?.() ?? []);
+  writeFileDurably(unitPath(directory), saved.unit, 0o644);
+  await replaceSocketDropIn(directory, saved.socketDropIn);
+  const outcome = await systemctl('restart', name)
+    .then(() => awaitWorking(directory, rollback))
+    .then(
+      () => 'is running again',
+      (error: unknown) => `was restored, but also fails: ${errorMessage(error)}`,
+    );
+  return [`the previous configuration ${outcome}`, ...rejected.map((file) => `your changes are kept in ${file}`)];
+}
+
+export async function readUnitProperty(directory: string, property: string): Promise<string> {
+  return (await systemctl('show', '--value', `--property=${property}`, unitName(directory))).trim();
+}
+
+async function applyUnit(unit: Unit): Promise<void> {
   const { directory, configFiles } = unit;
   const name = unitName(directory);
   const isChanged = await installUnit(unit);
@@ -142,6 +231,7 @@ export async function removeUnit(directory: string): Promise<void> {
   try {
     await systemctl('disable', '--quiet', name);
     rmSync(unitPath(directory));
+    rmSync(lastGoodPath(directory), { force: true });
     rmSync(handoverSocketPath(directory), { force: true });
     rmSync(socketDropInPath(directory), { force: true });
     const dropIns = dirname(socketDropInPath(directory));

@@ -1,0 +1,62 @@
+/** The last configuration with which a service worked. It includes the unit, so the service cannot write the copy. */
+import { closeSync, constants, fstatSync, openSync, rmSync, statSync } from 'node:fs';
+import { basename, dirname, join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import { parseJson } from '@xylem/base';
+import { editForeignFile, readForeignFile, writeFileDurably } from '@xylem/platform';
+import * as z from 'zod';
+import { YamlText } from '../yaml/yaml-text.ts';
+
+const lastGoodSchema = z.object({
+  /** Distinguishes the directory from a later one of the same name. */
+  createdAtMs: z.number(),
+  unit: z.string(),
+  socketDropIn: z.string(),
+  files: z.record(z.string(), z.string()),
+});
+type LastGood = z.output<typeof lastGoodSchema>;
+
+export function lastGoodPath(directory: string): string {
+  return join(dirname(directory), `.${basename(directory)}.last-good`);
+}
+
+export function saveLastGood(directory: string, paths: readonly string[], unit: string, socketDropIn: string): void {
+  const { uid, birthtimeMs } = statSync(directory);
+  const files = Object.fromEntries(paths.map((path) => [path, readServiceFile(path, uid)]));
+  if (Object.values(files).includes(undefined)) return rmSync(lastGoodPath(directory), { force: true });
+  writeFileDurably(
+    lastGoodPath(directory),
+    JSON.stringify({ createdAtMs: birthtimeMs, unit, socketDropIn, files }),
+    0o600,
+  );
+}
+
+/** Returns undefined for another account's file, which a service could otherwise obtain by linking to it. */
+function readServiceFile(path: string, owner: number): string | undefined {
+  const descriptor = openSync(path, constants.O_RDONLY | constants.O_NONBLOCK);
+  try {
+    return fstatSync(descriptor).uid === owner ? readForeignFile(`/proc/self/fd/${descriptor}`) : undefined;
+  } finally {
+    closeSync(descriptor);
+  }
+}
+
+export function readLastGood(directory: string): LastGood | undefined {
+  const { data } = lastGoodSchema.safeParse(parseJson(readForeignFile(lastGoodPath(directory)) ?? ''));
+  return data?.createdAtMs === statSync(directory).birthtimeMs ? data : undefined;
+}
+
+/** Restores the configuration files except for `keptKeys`, and returns the files that hold the replaced text. */
+export function restoreFiles({ files }: LastGood, keptKeys: readonly string[]): readonly string[] {
+  const suffix = `rejected-${new Date().toISOString().replaceAll(/[-:]|\.\d+/g, '')}`;
+  return Object.entries(files).flatMap(([path, saved]) => {
+    const restore = (current = ''): string => keptKeys.reduce((text, key) => copyKey(key, current, text), saved);
+    return editForeignFile(path, restore, { backup: `${path}.${suffix}` }).backup ?? [];
+  });
+}
+
+function copyKey(key: string, from: string, to: string): string {
+  const [value, yaml] = [new YamlText(from).get([key]), new YamlText(to)];
+  if (isDeepStrictEqual(value, yaml.get([key]))) return to;
+  return (value === undefined ? yaml.delete(key) : yaml.set([key], value)).text;
+}
