@@ -8,7 +8,7 @@
  */
 import * as z from 'zod';
 
-/** The longest delay that a timer supports. A registry waits for its store, and then for requests, without a limit. */
+/** The longest delay that a timer supports. A registry waits for requests without a limit. */
 export const NO_TIMEOUT_MS = 2 ** 31 - 1;
 export const REGISTRY_STOP_MS = 8_000;
 

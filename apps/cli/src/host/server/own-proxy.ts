@@ -38,8 +38,8 @@ const RETRY_MS = 5_000;
 export async function runOwnProxy(deps: OwnProxyDeps): Promise<RunningService> {
   const { config, registry, note } = deps;
   const start = (): Promise<RunningProxy> => startProxy(config, { auditOwner: delegateAuditFiles(deps) });
-  await enrolIfNeeded(deps, false);
-  let proxy: RunningProxy | undefined = await start();
+  await registry.supervise(() => enrolIfNeeded(deps, false));
+  let proxy: RunningProxy | undefined = await registry.supervise(start);
 
   const stopping = new AbortController();
   let restarted: Promise<void> | undefined;

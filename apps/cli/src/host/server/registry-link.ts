@@ -11,12 +11,22 @@ import { readControlMessage, writeControlMessage } from '@xylem/client/backgroun
 import { SERVER_REGISTRY_COMMAND, selfCommand } from '@xylem/client/host/self-command';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { Note } from '@xylem/client/terminal/terminal';
-import { NO_TIMEOUT_MS, REGISTRY_STOP_MS, responseSchema } from './messages.ts';
+import { REGISTRY_STOP_MS, responseSchema } from './messages.ts';
 import type { ServerRequest, ServerResponse } from './messages.ts';
 
 const RESPONSE_MS = 60_000;
 const CONNECT_MS = 60_000;
 const RETRY_MS = 50;
+/** The limit doubles whenever a start exceeds it, so that a long migration of the store still finishes. */
+const START_MS = { first: 60_000, max: 3_600_000 } as const;
+const STARTUP_ATTEMPTS = 3;
+const POLL_MS = 1_000;
+/** A request that needs no action, and that the registry of every release understands. */
+const PING = {
+  kind: 'check',
+  isRegistered: true,
+  certificate: { notAfterMs: Number.MAX_SAFE_INTEGER, trustGeneration: Number.MAX_SAFE_INTEGER },
+} as const;
 
 export class RegistryLink {
   readonly #directory: string;
@@ -26,7 +36,8 @@ export class RegistryLink {
   #isReady = false;
   #hasBeenReady = false;
   #isStopping = false;
-  /** At most two requests wait: one about the identity, and one about the audit files. */
+  #starting: Promise<void> | undefined;
+  /** At most three requests wait: one about the identity, one about the audit files, and a ping. */
   #turn: Promise<unknown> = Promise.resolve();
 
   /** @param path The socket of a registry that systemd runs under another account. Without it, the registry is a child. */
@@ -37,12 +48,48 @@ export class RegistryLink {
   }
 
   /** Starts the registry unless it runs. If its first start fails, it has printed why, and this process exits likewise. */
-  async start(): Promise<void> {
+  start(): Promise<void> {
+    return (this.#starting ??= this.#start(START_MS.first).finally(() => (this.#starting = undefined)));
+  }
+
+  /** Like `start`, but outlasts a registry that is killed before it is ready. */
+  startFirst(): Promise<void> {
+    return this.supervise(() => this.start());
+  }
+
+  /** Runs a step of the server's startup. If the registry ends meanwhile, it is replaced, and a failed step repeated. */
+  async supervise<T>(step: () => Promise<T>): Promise<T> {
+    let reviving: Promise<unknown> | undefined;
+    const revive = (): Promise<unknown> =>
+      (reviving ??= this.ask(PING)
+        .catch(() => this.start())
+        .catch(() => undefined)
+        .finally(() => (reviving = undefined)));
+    for (let attempt = 1; ; attempt += 1) {
+      const [socket, timer] = [this.#socket, setInterval(() => void revive(), POLL_MS)];
+      try {
+        return await step();
+      } catch (error) {
+        await revive();
+        if (this.#socket === socket || attempt === STARTUP_ATTEMPTS) throw error;
+      } finally {
+        clearInterval(timer);
+      }
+    }
+  }
+
+  async #start(limitMs: number): Promise<void> {
     if (this.#isReady || this.#isStopping) return;
     const socket = (this.#socket = await (this.#path === undefined ? this.#spawn() : connectWhenListening(this.#path)));
     socket.on('error', () => undefined);
-    const greeting = await readControlMessage(socket, NO_TIMEOUT_MS);
+    const greeting = await readControlMessage(socket, limitMs);
     if (greeting === 'ready') return void (this.#isReady = this.#hasBeenReady = true);
+    if (greeting === undefined && socket.readable) {
+      socket.destroy();
+      const remedy = this.#path === undefined ? '' : '; if that process does not exit, send it SIGKILL';
+      this.#note(`xylem server: the registry is not ready after ${limitMs / 1_000} s; starting another${remedy}\n`);
+      return this.#start(Math.min(2 * limitMs, START_MS.max));
+    }
     socket.destroy();
     if (typeof greeting === 'number' && !this.#hasBeenReady) process.exit(greeting || EXIT.operating);
     throw new CommandError(STATUS.failed, "the registry's process ended before it was ready");

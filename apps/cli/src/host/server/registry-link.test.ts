@@ -1,0 +1,31 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { createServer } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { RegistryLink } from './registry-link.ts';
+
+test('a registry that hangs at its start is replaced', async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'xylem-link-'));
+  t.after(() => rmSync(directory, { recursive: true }));
+  const server = createServer((socket) => socket.resume()).listen(join(directory, 'socket'));
+  await once(server, 'listening');
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const notes: string[] = [];
+  const link = new RegistryLink(directory, join(directory, 'socket'), (text) => notes.push(text));
+  const started = link.start();
+  await once(server, 'connection');
+  server.once('connection', (socket) => socket.end('"ready"\n'));
+  for (let turn = 0; turn < 100 && notes.length === 0; turn += 1) {
+    t.mock.timers.tick(60_000);
+    await nextTurn();
+  }
+  assert.match(notes.join(), /the registry is not ready after 60 s; starting another/);
+  await started;
+  assert.ok(link.isReady);
+  await link.stop();
+  await once(server.close(), 'close');
+});
