@@ -12,6 +12,8 @@ export interface FirstUserOptions {
   /** User name. Defaults to the account that starts the server. */
   readonly user?: string;
   readonly passwordFile?: string;
+  /** The content of `passwordFile`, if it has been read. A pipe can be read only once. */
+  readonly password?: Secret<string> | undefined;
   /** Whether output goes to a terminal. If not, the password is written to a file so that it stays out of logs. */
   readonly isInteractive: boolean;
   /** Directory for the password file, which is written if output is not a terminal. */
@@ -23,6 +25,15 @@ const ALPHABET = 'abcdefghijkmnpqrstuvwxyz23456789';
 const GROUPS = 4;
 const GROUP_LENGTH = 4;
 
+/** Checks the options before a server is set up, and resolves with the given password. */
+export async function checkFirstUser({
+  user,
+  passwordFile,
+}: Partial<FirstUserOptions>): Promise<Secret<string> | undefined> {
+  if (user !== undefined) readUserName(user);
+  return passwordFile === undefined ? undefined : readSecret(passwordFile, 'password');
+}
+
 /**
  * Creates the first user and the initial policy. Returns the login instructions, or undefined if users already exist.
  */
@@ -32,15 +43,18 @@ export async function createFirstUser(
 ): Promise<readonly string[] | undefined> {
   if (await hasUsers(registry)) return undefined;
   const name = readUserName(options.user ?? usableName(invokingUserName()));
-  const { versions } = await registry.channel.unary(AdminService.listPolicies, {}, registry.deadlineMs);
-  if (versions.length === 0) {
+  const { version, yaml } = await registry.channel.unary(AdminService.getPolicy, { version: 0n }, registry.deadlineMs);
+  // An attempt that failed may have left the initial policy for another name.
+  const [, earlier = name] = /^admins: \["(.+)"\]/.exec(yaml) ?? [];
+  if (version === 0n || (earlier !== name && yaml === firstPolicy(earlier))) {
     await setPolicy(registry, { text: firstPolicy(name), expected: undefined, checkOnly: false });
   }
-  const own = options.passwordFile === undefined ? undefined : await readSecret(options.passwordFile, 'password');
+  const own = options.password ?? (await checkFirstUser(options));
   const password = own ?? new Secret(makePassword());
+  // The file is written first, so that an interruption leaves no user whose password is unknown.
+  const hint = own === undefined ? [whereIs(password, options)] : [];
   const added = await addUser(registry, { name, groups: [], password, sshKeys: undefined, replace: false });
-  const login = added.loginCommand;
-  return own === undefined ? [login, whereIs(password, options)] : [login];
+  return [added.loginCommand, ...hint];
 }
 
 /**

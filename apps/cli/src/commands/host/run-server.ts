@@ -1,4 +1,4 @@
-import { existsSync, readFileSync } from 'node:fs';
+import { chownSync, existsSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { isSea } from 'node:sea';
 import { isName } from '@xylem/base';
@@ -10,15 +10,18 @@ import type { Registry } from '@xylem/client/admin/admin-client';
 import { stateDirectory } from '@xylem/client/profiles/config';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { editConfig, readConfigText, withDirectoryOwnership } from '@xylem/client/host/service-directory';
+import { readLastGood } from '@xylem/client/host/last-good';
 import { createServerAccounts } from '@xylem/client/host/server-unit';
 import {
   hasUnit,
   hasUnitWithTwoAccounts,
   isLowPort,
-  logCommand,
+  readUnitProperty,
+  rememberRunningConfiguration,
   startUnit,
   unitName,
 } from '@xylem/client/host/systemd';
+import type { Rollback, Unit } from '@xylem/client/host/systemd';
 import { disableProgress, withProgress } from '@xylem/client/terminal/progress';
 import { shellCommand } from '@xylem/client/terminal/quoting';
 import type { Note } from '@xylem/client/terminal/terminal';
@@ -27,13 +30,16 @@ import { awaitReady } from '../../host/readiness.ts';
 import { chooseRunMode } from '../../host/run-mode.ts';
 import { finishMove, planMove } from '../../host/server/move.ts';
 import type { ServerMove } from '../../host/server/move.ts';
+import { checkFiles, checkListeners, listRequiredListeners } from '../../host/server/preflight.ts';
+import { portOf } from '../../admin/address-usage.ts';
 import { RegistryLink } from '../../host/server/registry-link.ts';
 import { loadOwnProxy, loadServer, serverAdminFlags } from '../../host/server/settings.ts';
 import type { ServerSettings } from '../../host/server/settings.ts';
 import { findUnsharedPath } from '../../host/server/shared-files.ts';
 import { prepareFiles, serverFiles } from '../../host/server/files.ts';
 import type { ServerAddresses, ServerFiles } from '../../host/server/files.ts';
-import { createFirstUser } from './first-user.ts';
+import { checkFirstUser, createFirstUser } from './first-user.ts';
+import type { FirstUserOptions } from './first-user.ts';
 import { addToken, tokenRequest } from '../admin/tokens.ts';
 
 export interface ServerFlags extends ServerAddresses {
@@ -51,7 +57,6 @@ export interface ServerFlags extends ServerAddresses {
 }
 
 const FIRST_LEAF = 'site';
-const START_DEADLINE_MS = 30_000;
 /** Longer than the root proxy's drain timeout. */
 const STOP_DEADLINE_MS = 45_000;
 
@@ -71,15 +76,48 @@ export async function runServer(flags: ServerFlags, isInteractive: boolean, note
   if (flags.registrySocket !== undefined) return serve(files, flags, note);
   const { quiet = false, yes = false } = flags;
   const move = await planMove(files, flags, flags.force);
-  const instruct = async (): Promise<void> => note(await setupInstructions(files, flags, move, isInteractive));
-  const isNew = await withDirectoryOwnership(directory, () => applyFlags(files, flags));
-  const mayInstall = !quiet && (isNew || yes || hasUnit(directory));
-  const runner = mayInstall ? await chooseRunMode({ directory, yes, start: true }, note) : 'terminal';
-  if (runner === 'unit') {
-    await install(files, note);
-    return instruct();
-  }
-  await serve(files, flags, note, quiet ? undefined : instruct);
+  const isNew = !existsSync(files.admin) && !hasStoreFile(files);
+  const password = isNew ? await checkFirstUser(flags) : undefined;
+  const instruct = async (): Promise<void> =>
+    note(await setupInstructions(files, { ...flags, password }, move, isInteractive));
+  await reclaimDirectory(directory);
+  await rememberRunningConfiguration(directory, describeRollback(files));
+  const earlier = listPorts(files);
+  const unit = await applyFlags(files, flags, async (settings) => {
+    const mayInstall = !quiet && (isNew || yes || hasUnit(directory));
+    const isUnit = mayInstall && (await chooseRunMode({ directory, yes, start: true }, note)) === 'unit';
+    const planned = isUnit ? planUnit(settings, files, note) : undefined;
+    const required = listRequiredListeners(settings);
+    const added = [...required, ...settings.proxy.extraListen].filter((each) => !earlier.includes(portOf(each)));
+    const problems = [
+      ...(await checkListeners(isUnit ? [...required, ...added] : added, directory)),
+      ...(planned ? await checkFiles(settings, files, planned.hasTwoAccounts === true, note) : []),
+    ];
+    if (problems.length > 0) throw new CommandError(isUnit ? STATUS.unavailable : STATUS.failed, problems.join('\n'));
+    return planned;
+  });
+  if (unit === undefined) return serve(files, flags, note, quiet ? undefined : instruct);
+  // Root never runs the server from a service's directory, which a compromised service could have written to.
+  await withProgress('starting the server', startUnit(unit));
+  note(`${unitName(directory)} is running and will start at boot\n`);
+  await instruct();
+}
+
+function hasStoreFile({ directory }: ServerFiles): boolean {
+  return existsSync(join(directory, 'store.db'));
+}
+
+function listPorts(files: ServerFiles): readonly number[] {
+  const outcome = loadServer(files);
+  if (outcome.kind !== 'loaded') return [];
+  return [...listRequiredListeners(outcome.config), ...outcome.config.proxy.extraListen].map(portOf);
+}
+
+/** A command that was killed inside `withDirectoryOwnership` has left the running service's directory to root. */
+async function reclaimDirectory(directory: string): Promise<void> {
+  const stats = hasUnitWithTwoAccounts(directory) ? statSync(directory, { throwIfNoEntry: false }) : undefined;
+  if (stats?.uid !== 0 || stats.gid === 0 || process.getuid?.() !== 0) return;
+  chownSync(directory, Number(await readUnitProperty(directory, 'UID')) || 0, stats.gid);
 }
 
 async function serve(
@@ -92,14 +130,14 @@ async function serve(
   const registry = new RegistryLink(files.directory, flags.registrySocket, note);
   const hasOwnAccount = flags.registrySocket !== undefined;
   // The registry makes the root proxy's configuration readable to it.
-  if (hasOwnAccount) await registry.start();
+  if (hasOwnAccount) await registry.startFirst();
   await runService({
     name: 'xylem server',
     load: () => loadOwnProxy(files),
     async start(config) {
-      const [, { runOwnProxy }] = await Promise.all([registry.start(), import('../../host/server/own-proxy.ts')]);
+      const [, { runOwnProxy }] = await Promise.all([registry.startFirst(), import('../../host/server/own-proxy.ts')]);
       const server = await runOwnProxy({ config, files, registry, hasOwnAccount, note });
-      await onStarted?.();
+      if (onStarted !== undefined) await registry.supervise(onStarted);
       return server;
     },
     isConfiguration: isCredentialProblem,
@@ -108,44 +146,53 @@ async function serve(
 }
 
 /**
- * Writes the flags to the configuration, and resolves with whether the server is new. If the result is invalid, an
- * existing configuration is restored, because the service would otherwise fail at its next start.
+ * Writes the flags to the configuration, and resolves with the result of `check`. If the configuration is invalid or
+ * `check` rejects, the flags are taken back, because the server would otherwise fail at its next start.
  */
-async function applyFlags(files: ServerFiles, flags: ServerFlags): Promise<boolean> {
-  if (!existsSync(files.registry)) {
-    await prepareFiles(files, flags);
-    return true;
-  }
-  const before = [files.registry, files.proxy].map((file) => ({ file, text: readConfigText(file) }));
+async function applyFlags<T>(
+  files: ServerFiles,
+  flags: ServerFlags,
+  check: (settings: ServerSettings) => Promise<T>,
+): Promise<T> {
+  const [{ directory }, paths] = [files, [files.registry, files.proxy]];
+  const created = paths.filter((file) => !existsSync(file));
+  const before = existsSync(files.registry) ? paths.map((file) => ({ file, text: readConfigText(file) })) : [];
   try {
-    await prepareFiles(files, flags);
-    loadServerOrThrow(files);
-    return false;
-  } catch (error) {
+    await withDirectoryOwnership(directory, () => prepareFiles(files, flags));
+    return await check(loadServerOrThrow(files));
+  } catch (cause) {
     for (const { file, text } of before) editConfig(file, () => text, false);
-    throw error;
+    for (const file of created.filter(existsSync)) rmSync(file);
+    if (!(cause instanceof CommandError) || !hasUnit(directory) || flags.quiet === true) throw cause;
+    const state = `${unitName(directory)} was not restarted; if you edited a file, correct it before the next boot`;
+    throw new CommandError(cause.status, `${cause.message}\n${state}`, { cause });
   }
 }
 
-/**
- * Installs and starts the systemd unit. Root never runs the server from a service's directory, because an attacker who
- * compromised the service could have written to it.
- */
-async function install(files: ServerFiles, note: Note): Promise<void> {
-  const { proxy } = loadServerOrThrow(files);
+function describeRollback(files: ServerFiles): Rollback {
+  return {
+    files: [files.registry, files.proxy],
+    probe: async () => {
+      const outcome = loadOwnProxy(files);
+      return outcome.kind === 'loaded' ? awaitReady(outcome.config.ops.listen, 0) : outcome.text.trim();
+    },
+    // If this start has moved the data to etcd, the embedded store would start empty.
+    listKeptKeys: () =>
+      !hasStoreFile(files) && readLastGood(files.directory)?.files[files.registry]?.includes('embedded') === true
+        ? ['store']
+        : [],
+  };
+}
+
+function planUnit({ proxy }: ServerSettings, files: ServerFiles, note: Note): Unit {
   const { directory } = files;
   const args = ['server', '--quiet', '--dir', directory];
   const listeners = [proxy.listen, ...proxy.extraListen, proxy.http.listen ?? proxy.listen];
   const needsLowPort = listeners.some((address) => isLowPort(parseHostPort(address)?.port ?? 0));
   const configFiles = [files.registry, files.proxy];
   const hasTwoAccounts = prepareAccounts(proxy, files, note);
-  await startUnit({ args, description: 'Xylem server', directory, hasTwoAccounts, needsLowPort, configFiles });
-  const lacking = await withProgress('starting the server', awaitReady(proxy.ops.listen, START_DEADLINE_MS));
-  if (lacking !== undefined) {
-    const problem = `${unitName(directory)} was started but is not ready (${lacking})`;
-    throw new CommandError(STATUS.unavailable, `${problem}; see: ${logCommand(directory)}`);
-  }
-  note(`${unitName(directory)} is running and will start at boot\n`);
+  const rollback = describeRollback(files);
+  return { args, description: 'Xylem server', directory, hasTwoAccounts, needsLowPort, configFiles, rollback };
 }
 
 /** Returns whether the root proxy can have an account of its own. A server that has one never loses it unasked. */
@@ -173,7 +220,7 @@ function loadServerOrThrow(files: ServerFiles): ServerSettings {
 /** Returns the setup instructions, with the commands to run on other machines. */
 async function setupInstructions(
   files: ServerFiles,
-  { leaf, ...flags }: ServerFlags,
+  { leaf, ...flags }: ServerFlags & Pick<FirstUserOptions, 'password'>,
   move: ServerMove,
   isInteractive: boolean,
 ): Promise<string> {

@@ -1,7 +1,7 @@
 /** Tests that `xylem server` gets its own root proxy and registry back without an administrator. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -36,7 +36,15 @@ test('a server recovers from a distrust, a removal and a killed registry', { tim
     await eventually(() => pattern.test(output) || server.exitCode !== null, { describe: () => output });
     assert.match(output, pattern);
   };
+  const findRegistry = (): number => Number(readFileSync(`/proc/${server.pid}/task/${server.pid}/children`, 'utf8'));
+  // One registry is killed before it is ready, and the next one while the root proxy joins or starts.
+  await eventually(() => findRegistry() > 0);
+  process.kill(findRegistry(), 'SIGKILL');
+  await eventually(() => existsSync(files.proxyIdentity) && findRegistry() > 0, { describe: () => output });
+  process.kill(findRegistry(), 'SIGKILL');
   await waitForNote(/more machines/);
+  await waitForNote(/starting another/);
+  output = '';
 
   // A root proxy does not renew in the first ten seconds, so these steps leave it behind.
   await administer(async ({ channel, deadlineMs }) => {
@@ -55,7 +63,6 @@ test('a server recovers from a distrust, a removal and a killed registry', { tim
   );
   await waitForNote(/^root proxy p1 was revoked and has joined again/m);
 
-  const findRegistry = (): number => Number(readFileSync(`/proc/${server.pid}/task/${server.pid}/children`, 'utf8'));
   assert.ok(findRegistry() > 0);
   process.kill(findRegistry(), 'SIGKILL');
   await waitForNote(/^xylem server: the registry's process has ended; starting another$/m);

@@ -40,6 +40,12 @@ export function createServerAccounts(directory: string): string | undefined {
   return undefined;
 }
 
+/** Returns an account's user ID or its group IDs, the primary group first. The list is empty for an unknown account. */
+export function findAccountIds(account: string, kind: '-u' | '-G'): readonly number[] {
+  const { status, stdout } = spawnSync('id', [kind, account], { encoding: 'utf8', timeout: TOOL_TIMEOUT_MS });
+  return status === 0 ? stdout.trim().split(' ').map(Number) : [];
+}
+
 /**
  * systemd 257 gives a dynamic user's directory to nobody:nogroup and mounts it ID-mapped. It would keep that owner when
  * it moves the directory out of /var/lib/private, where any process of `nobody` could then read it. With another group,
