@@ -1,10 +1,12 @@
 /** Plans the steps that undo `xylem up`, and what features have set up, in a user's account. */
 import { execFile } from 'node:child_process';
+import { rmSync } from 'node:fs';
 import { promisify } from 'node:util';
 import { errorMessage, escapeUnprintable } from '@xylem/base';
 import { Autostart } from '@xylem/platform/desktop';
 import * as z from 'zod';
 import { variable } from '@xylem/client/terminal/config';
+import { listProfiles, standardDirectory } from '@xylem/client/profiles/profiles';
 import { selfCommand } from '@xylem/client/host/self-command';
 import type { UninstallStep, HostHooks } from '@xylem/client/host/host-hooks';
 import { queryBackground, stopBackground } from '../background/lifecycle.ts';
@@ -31,8 +33,18 @@ export async function planOwnAccount(
   return steps;
 }
 
+/** Plans the deletion of this account's logins, which only `--purge` carries out. */
+export function planOwnLogins(): readonly UninstallStep[] {
+  const [directory, names] = [standardDirectory(), listProfiles().map(({ name }) => name)];
+  const what = `the logins and settings in ${directory} (profiles: ${names.join(', ')})`;
+  return names.length === 0 ? [] : [{ what, run: () => rmSync(directory, { recursive: true, force: true }) }];
+}
+
 /** Plans the steps for the account that ran sudo. They run as that account, so that root never follows its links. */
-export async function planSudoAccount(note: (text: string) => void): Promise<readonly UninstallStep[]> {
+export async function planSudoAccount(
+  part: 'setup' | 'logins',
+  note: (text: string) => void,
+): Promise<readonly UninstallStep[]> {
   const [uid, gid] = [Number(variable('SUDO_UID')), Number(variable('SUDO_GID'))];
   if (process.getuid?.() !== 0 || !(uid > 0 && gid >= 0)) return [];
   const user = variable('SUDO_USER') ?? `uid ${uid}`;
@@ -43,7 +55,7 @@ export async function planSudoAccount(note: (text: string) => void): Promise<rea
       const options = { uid, gid, env, cwd: '/', timeout: ACCOUNT_TIMEOUT_MS };
       const { stdout, stderr } = await promisify(execFile)(
         program,
-        [...args, 'uninstall', `--account=${action}`],
+        [...args, 'uninstall', `--account=${action}`, ...(part === 'logins' ? ['--purge'] : [])],
         options,
       );
       note(stderr);

@@ -7,12 +7,15 @@ import type { HostHooks, RemovedService, UninstallStep } from '@xylem/client/hos
 import { nameServerAccounts } from '@xylem/client/host/server-unit';
 import { hasUnitWithTwoAccounts } from '@xylem/client/host/systemd';
 import type { Note } from '@xylem/client/terminal/terminal';
-import { planOwnAccount, planSudoAccount } from './uninstall-account.ts';
+import { planOwnAccount, planOwnLogins, planSudoAccount } from './uninstall-account.ts';
+import { isPurgeable, planPurge } from './uninstall-data.ts';
 
 export interface UninstallPlan {
   /** The steps in the user's account, which need no privileges. */
   readonly accountSteps: readonly UninstallStep[];
   readonly steps: readonly UninstallStep[];
+  /** The deletion of data and logins, which follows the other steps. */
+  readonly purgeSteps: readonly UninstallStep[];
   /** The data directories that are preserved, with symbolic links resolved. */
   readonly dataDirectories: readonly string[];
   /** The agents whose identities stay valid until an administrator removes them. */
@@ -31,6 +34,7 @@ export async function planUninstall(
   given: string | undefined,
   features: readonly HostHooks[],
   note: Note,
+  purges = false,
 ): Promise<UninstallPlan> {
   const hooks = features.flatMap(({ uninstall }) => uninstall ?? []);
   const existing = findServiceDirectories(given);
@@ -50,19 +54,29 @@ export async function planUninstall(
   // Services stop last, because this command may be running in a session that passes through one of them.
   for (const directory of directories.filter((each) => BOOT_SERVICES.has(each)))
     steps.push({ what: `the service ${BOOT_SERVICES.name(directory)}`, run: () => BOOT_SERVICES.remove(directory) });
+  const logins = given === undefined ? [...(await planSudoAccount('logins', note)), ...planOwnLogins()] : [];
+  const remaining = existing.filter((directory) => !purges || !isPurgeable(directory));
+  const purged = services.filter(({ directory }) => existing.includes(directory) && !remaining.includes(directory));
+  for (const directory of purges ? remaining : [])
+    note(`warning: ${directory} is outside Xylem's state directory and may hold other files; delete it yourself\n`);
   return {
+    purgeSteps: purges ? [...(await Promise.all(purged.map(planPurge))), ...logins] : [],
     accountSteps:
-      given === undefined ? [...(await planSudoAccount(note)), ...(await planOwnAccount(features, note))] : [],
+      given === undefined ? [...(await planSudoAccount('setup', note)), ...(await planOwnAccount(features, note))] : [],
     steps,
-    dataDirectories: existing.map((directory) => realpathSync(directory)),
+    dataDirectories: remaining.map((directory) => realpathSync(directory)),
     agents: services.flatMap(({ config }) => (config === undefined ? [] : { site: config.leaf, name: config.agent })),
     kept: [
       ...parts.flatMap(({ kept = [] }) => kept),
       ...directories
         .filter(hasUnitWithTwoAccounts)
         .map(nameServerAccounts)
-        .map(({ registry, proxy }) => `the accounts ${registry} and ${proxy}, which own the server's data`),
+        .map(
+          ({ registry, proxy }) =>
+            `the accounts ${registry} and ${proxy}, which ${purges ? 'may own files elsewhere' : "own the server's data"}`,
+        ),
+      ...(purges ? [] : logins).map(({ what }) => `${what}; to end a login, run: xylem logout`),
     ],
-    unmanaged: existing.filter((directory) => !BOOT_SERVICES.has(directory)),
+    unmanaged: remaining.filter((directory) => !BOOT_SERVICES.has(directory)),
   };
 }

@@ -9,13 +9,14 @@ import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import type { HostHooks } from '@xylem/client/host/host-hooks';
-import { planOwnAccount } from '../../host/uninstall-account.ts';
+import { planOwnAccount, planOwnLogins } from '../../host/uninstall-account.ts';
 import { planUninstall } from '../../host/uninstall.ts';
 import type { UninstallPlan } from '../../host/uninstall.ts';
 
 interface UninstallFlags extends JsonFlag {
   readonly dir?: string;
   readonly yes?: boolean;
+  readonly purge?: boolean;
   readonly account?: 'plan' | 'remove';
 }
 
@@ -38,12 +39,12 @@ function formatSection(heading: string, lines: readonly string[]): string {
 }
 
 async function uninstall(
-  { dir, yes, json }: UninstallFlags,
+  { dir, yes, json, purge }: UninstallFlags,
   terminal: Terminal,
   features: readonly HostHooks[],
 ): Promise<void> {
-  const plan = await planUninstall(dir, features, (text) => terminal.note(text));
-  const steps = [...plan.accountSteps, ...plan.steps];
+  const plan = await planUninstall(dir, features, (text) => terminal.note(text), purge);
+  const steps = [...plan.accountSteps, ...plan.steps, ...plan.purgeSteps];
   const removed = steps.map(({ what }) => what);
   const kept = listLeftovers(plan);
   if (removed.length > 0) {
@@ -51,7 +52,7 @@ async function uninstall(
     if (privileged.length > 0 && !isSystemAdministrator())
       throw new CommandError(STATUS.denied, `removing ${privileged.join(' and ')} requires ${ADMINISTRATOR_REQUIRED}`);
     if (yes !== true) terminal.note(`${formatSection('this removes', removed)}${formatSection('and keeps', kept)}`);
-    await confirmOrCancel('uninstall?', yes, terminal);
+    await confirmOrCancel(purge === true ? 'uninstall, and delete this data for good?' : 'uninstall?', yes, terminal);
     // Ignore SIGHUP so that the remaining steps still run if stopping the agent closes the user's SSH session.
     process.on('SIGHUP', () => undefined);
     for (const { run } of steps) await run();
@@ -63,11 +64,11 @@ async function uninstall(
 
 /** The part that `sudo xylem uninstall` runs as the invoking user. */
 async function uninstallAccount(
-  { account }: UninstallFlags,
+  { account, purge }: UninstallFlags,
   terminal: Terminal,
   features: readonly HostHooks[],
 ): Promise<void> {
-  const steps = await planOwnAccount(features, (text) => terminal.note(text));
+  const steps = purge === true ? planOwnLogins() : await planOwnAccount(features, (text) => terminal.note(text));
   if (account === 'remove') for (const { run } of steps) await run();
   terminal.out(JSON.stringify(steps.map(({ what }) => what)));
 }
@@ -76,8 +77,9 @@ async function uninstallAccount(
 export function addUninstallCommand(program: Command, terminal: Terminal, features: readonly HostHooks[]): void {
   program
     .command('uninstall')
-    .description("remove this machine's Xylem services, names and SSH setup; keys and data are kept")
+    .description("remove this machine's Xylem services, names and SSH setup; keys and data are kept without --purge")
     .option('--dir <directory>', 'uninstall only the service in this directory (default: all)')
+    .option('--purge', "also delete the services' keys and data and, without --dir, your logins")
     .option('--yes', 'do not ask for confirmation')
     .option(...JSON_OPTION)
     .addOption(
