@@ -84,7 +84,7 @@ describe('xylem mfa', { timeout: 230_000 }, () => {
   });
 
   test('rm removes the app and the recovery codes', async () => {
-    assert.equal((await mfa('rm')).err, 'authenticator app removed\n');
+    assert.equal((await mfa('rm')).err, 'authenticator app removed, with your recovery codes\n');
     const factors: unknown = JSON.parse((await mfa('ls', '--json')).out);
     assert.deepEqual(factors, { totpAddedAtMs: 0, recoveryCodesLeft: 0, isRequired: false, passkeys: [] });
   });

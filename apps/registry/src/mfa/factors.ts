@@ -135,15 +135,15 @@ export class FactorStore {
   }
 
   /** Removes all of a user's second factors, including passkeys, and revokes the user's logins. */
-  async reset(name: string, actor: string): Promise<void> {
+  async reset(name: string, actor: string, keepsPublications = false): Promise<void> {
     const { users } = this.#deps;
     await users.change(name, ({ record }) => {
       if (record === undefined) throw notFoundError('absent', `user ${name} not found`, 'see: xylem users ls');
       return {
-        record: { ...record, passkeys: [], published: [] },
+        record: { ...record, passkeys: [] },
         steps: [{ type: 'delete', key: factorKey(name) }],
-        revocation: { reason: 'the second factors were reset' },
-        entry: { kind: 'user.mfa-reset', actor, subject: `user/${name}` },
+        revocation: { reason: 'the second factors were reset', keepsPublications },
+        entry: { kind: 'user.mfa-reset', actor, subject: `user/${name}`, details: { keepsPublications } },
       };
     });
   }

@@ -153,6 +153,11 @@ function findLockout(before: AccessState, after: AccessState): string[] {
 
 function findWarnings({ action, before, after }: Change, { policy, users }: AccessState): string[] {
   if (action === 'remove' && isUserResource(before)) return removalWarnings(policy, before.name);
+  if (isUserResource(before) && isUserResource(after)) {
+    const kept = after.sshKeys.map(fingerprintSshKey);
+    if (before.sshKeys.some((line) => !kept.includes(fingerprintSshKey(line))))
+      return [`removing an SSH key of ${after.name} also ends all of their logins and connections`];
+  }
   if (after?.kind === 'WorkloadRule') return findPastedKeyWarnings(after);
   if (after?.kind !== 'Publication') return [];
   const { name: at, user, to } = after;

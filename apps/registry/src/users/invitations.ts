@@ -91,8 +91,8 @@ export class InvitationService {
     return { token, expiresAtMs: invitation.expiresAtMs, record };
   }
 
-  /** Removes all of a user's credentials and publications, revokes their logins, and issues a new invitation link. */
-  async reset(name: string, ttlSeconds: number, actor: string): Promise<IssuedInvitation> {
+  /** Removes all of a user's credentials, revokes their logins, and issues a new invitation link. */
+  async reset(name: string, ttlSeconds: number, actor: string, keepsPublications = false): Promise<IssuedInvitation> {
     const { users, passwords, now } = this.#deps;
     checkUserName(name);
     const { token, invitation } = this.#create(name, 'reset', ttlSeconds);
@@ -103,7 +103,6 @@ export class InvitationService {
         sshKeys: [],
         selfAddedKeys: [],
         passkeys: [],
-        published: [],
         invitation,
         changedBy: actor,
         changedAtMs: now(),
@@ -111,8 +110,8 @@ export class InvitationService {
       return {
         record: changed,
         steps: [{ type: 'delete', key: factorKey(name) }],
-        revocation: { reason: 'the credentials were reset' },
-        entry: { kind: 'user.reset', actor, subject: `user/${name}` },
+        revocation: { reason: 'the credentials were reset', keepsPublications },
+        entry: { kind: 'user.reset', actor, subject: `user/${name}`, details: { keepsPublications } },
       };
     });
     return { token, expiresAtMs: invitation.expiresAtMs, record };

@@ -13,6 +13,7 @@ import { getServiceAccountId } from '../workloads/workload-records.ts';
 import type { UserEdit } from './user-edit.ts';
 import { findLastAdminWarnings, findUserWarnings, isEnabledAdmin } from './user-warnings.ts';
 import type { UserWarningContext } from './user-warnings.ts';
+import { describePublications, trackLosses } from './user-losses.ts';
 import { readLastLogin } from './last-login.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { decodeUser, getUserGroups, hasUsablePassword } from './user-record.ts';
@@ -30,14 +31,23 @@ export const USER_OPERATIONS: readonly Operation[] = [
     mayRemoveAccess: true,
     maxBodyBytes: MAX_USER_BYTES,
     handle: async (request, { access, root, pin, actor }) => {
-      const { password, replace, keepGroups, sshKeys, logins } = request;
+      const { password, replace, keepGroups, sshKeys, logins, keepPublications: keepsPublications } = request;
       const disabled = request.keepDisabled === true ? undefined : request.disabled;
       const name = normalizeName(request.name);
       const groups = keepGroups ? undefined : normalizeGroups(request.groups);
       const isNew = !replace || (await access.users.find(name)).record === undefined;
-      const update = { name, groups, logins: logins?.names, sshKeys: sshKeys?.lines, disabled, replace };
+      const update = {
+        name,
+        groups,
+        logins: logins?.names,
+        sshKeys: sshKeys?.lines,
+        disabled,
+        replace,
+        keepsPublications,
+      };
+      const listLosses = isNew ? undefined : await trackLosses(access, name);
       const record = await access.users.put({ ...update, password: password === '' ? undefined : password }, actor);
-      const warnings = warningsAfterChange(access, record, isNew);
+      const warnings = [...((await listLosses?.()) ?? []), ...warningsAfterChange(access, record, isNew)];
       return { pin: pin(), root, warnings, logins: { names: record.logins ?? [] } };
     },
   }),
@@ -48,8 +58,10 @@ export const USER_OPERATIONS: readonly Operation[] = [
     mayRemoveAccess: true,
     maxBodyBytes: MAX_USER_BYTES,
     handle: async (request, { store, access, actor }) => {
+      const listLosses = await trackLosses(access, normalizeName(request.name));
       const record = await access.users.edit(editFromWire(request), actor);
-      return { user: userToWire(record, store, access), warnings: warningsAfterChange(access, record, false) };
+      const warnings = [...(await listLosses()), ...warningsAfterChange(access, record, false)];
+      return { user: userToWire(record, store, access), warnings };
     },
   }),
   operation(AdminService.listUsers, {
@@ -82,10 +94,12 @@ export const USER_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'recent-login',
     mayRemoveAccess: true,
     foundIf: 'removed',
-    handle: async (request, { access: { users, activePolicy }, actor }) => {
+    handle: async (request, { access, actor }) => {
       const name = normalizeName(request.name);
-      const removed = await users.remove(name, actor);
-      return { removed, warnings: removed ? removalWarnings(activePolicy.rules.policy, name) : [] };
+      const listLosses = await trackLosses(access, name);
+      const removed = await access.users.remove(name, actor);
+      const warnings = removed ? removalWarnings(access.activePolicy.rules.policy, name) : [];
+      return { removed, warnings: [...warnings, ...(await listLosses())] };
     },
   }),
   operation(AdminService.checkUserChange, {
@@ -93,11 +107,12 @@ export const USER_OPERATIONS: readonly Operation[] = [
     caller: 'auditor',
     viaRootProxy: 'any-login',
     handle: async ({ name, deactivate, groups }, { access }) => {
-      const { record } = await access.users.find(normalizeName(name));
+      const { record } = await access.users.read(normalizeName(name));
+      const held = { publications: describePublications(record), canKeepPublications: true };
       const context = warningContext(access);
-      if (record === undefined || !isEnabledAdmin(record, context)) return { warnings: [] };
+      if (record === undefined || !isEnabledAdmin(record, context)) return { ...held, warnings: [] };
       const after = deactivate ? undefined : { ...record, groups: normalizeGroups(groups) };
-      return { warnings: findLastAdminWarnings(record, after, await access.users.list(), context) };
+      return { ...held, warnings: findLastAdminWarnings(record, after, await access.users.list(), context) };
     },
   }),
   operation(AdminService.resetUserMfa, {
@@ -105,9 +120,10 @@ export const USER_OPERATIONS: readonly Operation[] = [
     caller: 'admin',
     viaRootProxy: 'recent-login',
     mayRemoveAccess: true,
-    handle: async ({ name }, { access, actor }) => {
-      await access.factors.reset(normalizeName(name), actor);
-      return {};
+    handle: async ({ name, keepPublications }, { access, actor }) => {
+      const listLosses = await trackLosses(access, normalizeName(name));
+      await access.factors.reset(normalizeName(name), actor, keepPublications);
+      return { warnings: await listLosses() };
     },
   }),
   operation(AdminService.inviteUser, {
@@ -131,13 +147,13 @@ export const USER_OPERATIONS: readonly Operation[] = [
     caller: 'admin',
     viaRootProxy: 'recent-login',
     mayRemoveAccess: true,
-    handle: async ({ name, ttlSeconds }, context) => ({
-      link: linkToWire(
-        await context.access.invitations.reset(normalizeName(name), ttlSeconds, context.actor),
-        false,
-        context,
-      ),
-    }),
+    handle: async ({ name, ttlSeconds, keepPublications }, context) => {
+      const { access, actor } = context;
+      const listLosses = await trackLosses(access, normalizeName(name));
+      const issued = await access.invitations.reset(normalizeName(name), ttlSeconds, actor, keepPublications);
+      const link = linkToWire(issued, false, context);
+      return { link: { ...link, warnings: [...(await listLosses()), ...link.warnings] } };
+    },
   }),
 ];
 
@@ -158,6 +174,7 @@ function editFromWire(request: admin.UpdateUserRequest): UserEdit {
     sshKeys: { add: request.addSshKeys, remove: request.removeSshKeys },
     password: request.password === '' ? undefined : request.password,
     disabled: request.disabled,
+    keepsPublications: request.keepPublications,
   };
 }
 

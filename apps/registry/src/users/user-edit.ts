@@ -19,6 +19,8 @@ export interface UserEdit {
   readonly sshKeys: ListEdit;
   /** The new password, or undefined to leave it unchanged. */
   readonly password: string | undefined;
+  /** Whether the user's publications outlast a new password. */
+  readonly keepsPublications?: boolean | undefined;
   /** Undefined leaves the user enabled or disabled. */
   readonly disabled?: boolean | undefined;
 }

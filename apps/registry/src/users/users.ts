@@ -51,6 +51,8 @@ export interface UserUpdate extends DisablingUpdate {
   readonly logins?: readonly string[] | undefined;
   /** The new password, or undefined to leave it unchanged. */
   readonly password: string | undefined;
+  /** Whether the user's publications outlast a new password. */
+  readonly keepsPublications?: boolean | undefined;
   /** The new keys in `authorized_keys` format, or undefined to leave them unchanged. */
   readonly sshKeys: readonly string[] | undefined;
   /** Whether an existing user may be updated. */
@@ -135,7 +137,7 @@ export class UserStore {
       const lists = applyUserEdit(record, { ...edit, sshKeys: { ...edit.sshKeys, add: added } });
       if (lists.sshKeys.length > MAX_SSH_KEYS)
         throw new RegistryRequestError('invalid', `a user can have at most ${MAX_SSH_KEYS} SSH keys`);
-      return this.#planUpdate(record, { name, ...lists, password, disabled: edit.disabled }, actor);
+      return this.#planUpdate(record, { ...edit, ...lists, password, disabled: edit.disabled }, actor);
     });
   }
 
@@ -148,6 +150,8 @@ export class UserStore {
     const { name, password, disabled = record?.disabled ?? false } = update;
     checkAssignableGroups(update.groups ?? []);
     checkUserLogins(update.logins ?? []);
+    // A login with an SSH key cannot publish, so removing a key puts no publication in doubt.
+    const keepsPublications = !disabled && (password === undefined || update.keepsPublications === true);
     const passwordHash = password ?? record?.password;
     const listed = [...(update.sshKeys ?? record?.sshKeys ?? [])];
     const selfAddedKeys = record?.selfAddedKeys?.filter((key) => listed.some((line) => extractSshKey(line) === key));
@@ -161,7 +165,7 @@ export class UserStore {
       // A password reset clears these, because an attacker who knew the old password may have added them.
       ...(password === undefined ? { sshKeys: listed, selfAddedKeys } : withoutSelfAddedKeys(listed, selfAddedKeys)),
       passkeys: password === undefined ? (record?.passkeys ?? []) : [],
-      published: password === undefined && !disabled ? (record?.published ?? []) : [],
+      published: keepsPublications ? (record?.published ?? []) : [],
       disabled,
       changedBy: chooseChangedBy(record, update, actor),
       changedAtMs: now(),
@@ -171,6 +175,7 @@ export class UserStore {
       disabled,
       password: password === undefined ? 'kept' : 'set',
       sshKeys: changed.sshKeys.length,
+      ...(password !== undefined && keepsPublications && { keepsPublications }),
       ...(update.logins === undefined ? {} : { logins: update.logins.join(',').slice(0, 200) }),
     };
     // Changing the password or removing an SSH key revokes existing credentials, in case it was compromised.
@@ -180,8 +185,7 @@ export class UserStore {
     const credential = password === undefined ? 'an SSH key was removed' : 'the password was changed';
     const reason = disabled ? DISABLING_REASON : credential;
     const entry = { kind: 'user.put', actor, subject: `user/${name}`, details } as const;
-    // A login with an SSH key cannot publish, so removing a key puts no publication in doubt.
-    const revocation = mustRevoke ? { reason, keepsPublications: !disabled && password === undefined } : undefined;
+    const revocation = mustRevoke ? { reason, keepsPublications } : undefined;
     return { record: changed, steps: [], revocation, entry };
   }
 

@@ -10,6 +10,7 @@ import { findUserWarnings } from '../users/user-warnings.ts';
 import type { UserRecord } from '../users/user-record.ts';
 import type { ApiKeyRecord } from './workload-records.ts';
 import { KIB, MAX_USER_BYTES } from '../api/request-limits.ts';
+import { trackLosses } from '../users/user-losses.ts';
 import type { Operation, RegistryServices } from '../api/services.ts';
 
 /** Service accounts, their API keys, and workload rules. They give lasting access, so the web UI only lists them. */
@@ -49,13 +50,16 @@ export const WORKLOAD_OPERATIONS: readonly Operation[] = [
     handle: async (request, { access, actor }) => {
       const { serviceAccounts, activePolicy } = access;
       const name = normalizeAccount(request.name);
+      const listLosses = await trackLosses(access, name);
       const removed = await serviceAccounts.remove(name, actor);
       const ruleWarnings = access.workloadRules.cached
         .filter(({ account }) => account === name)
         .map((rule) => `a workload rule still names ${name}; remove it: xylem workload-rules rm ${rule.name}`);
       return {
         removed,
-        warnings: removed ? [...removalWarnings(activePolicy.rules.policy, name), ...ruleWarnings] : [],
+        warnings: removed
+          ? [...removalWarnings(activePolicy.rules.policy, name), ...ruleWarnings, ...(await listLosses())]
+          : [],
       };
     },
   }),

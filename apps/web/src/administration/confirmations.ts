@@ -46,7 +46,7 @@ export function revocationConfirmation(
     ...base,
     warning: name === self ? 'This is your own identity. You will be signed out.' : undefined,
     consequences: [
-      `All logins of ${name} are revoked and their open connections are closed. Their passkeys and published ports are removed.`,
+      `All logins of ${name} are revoked and their open connections are closed. Their passkeys, the SSH keys that they added, any unused invitation link and their published ports are removed, including share links and keys.`,
       'They can sign in again. To prevent that, lock the user out under Users.',
     ],
   };
@@ -70,7 +70,7 @@ export function userResetConfirmation(name: string): Confirmation {
     title: `Reset the credentials of ${name}?`,
     verb: 'Reset',
     consequences: [
-      'Their logins are revoked and their open connections are closed. Their password, passkeys, SSH keys and published ports are deleted.',
+      'Their logins are revoked and their open connections are closed. Their password, second factors, passkeys, SSH keys and published ports are deleted.',
       'You get a single-use link with which they choose a new password or passkey.',
     ],
   };
@@ -92,7 +92,7 @@ export function userChangeConfirmation(
     consequences.push(`${name} is locked out, and their published ports are removed. ${ended}`, ACCOUNT_LOCK);
   }
   if (after.password !== '') {
-    const text = 'Setting a password removes their passkeys and published ports.';
+    const text = 'Setting a password removes their passkeys, the SSH keys that they added and their published ports.';
     consequences.push(before.hasPassword ? `${text} ${ended}` : text);
   }
   if (before.sshKeys.some((line) => after.sshKeys?.lines.includes(line) === false)) {

@@ -10,7 +10,7 @@ import { Dialog } from '../ui/dialog.tsx';
 import { State } from '../ui/state.tsx';
 import { Field } from '../ui/field.tsx';
 import { isAuditor, ManagedNotice, READ_ONLY_STYLE } from '../ui/managed.tsx';
-import { askToConfirm, ConfirmButton } from '../ui/confirm.tsx';
+import { askToConfirm } from '../ui/confirm.tsx';
 import type { Confirmation } from '../ui/confirm.tsx';
 import type { Query } from '../ui/query.tsx';
 import { userChangeConfirmation, userRemovalConfirmation, userResetConfirmation } from './confirmations.ts';
@@ -50,10 +50,9 @@ export function UserDialog({ draft, users, warnings }: DialogProps) {
     const request = requestOf(known, password.value);
     const before = isNew ? undefined : users.value.value?.find((user) => user.name === name);
     const confirmation = before && userChangeConfirmation(before, request, self);
-    if (
-      confirmation !== undefined &&
-      !(await confirmChange(confirmation, { name, deactivate: request.disabled, groups: request.groups }))
-    )
+    const change = { name, deactivate: request.disabled, groups: request.groups };
+    const isReset = request.password !== '' && !request.disabled;
+    if (confirmation !== undefined && !(await confirmChange(confirmation, change, isReset ? request : undefined)))
       return;
     await users.change(async () => {
       const { root, pin, warnings: found } = await call(AdminService.putUser, request);
@@ -69,8 +68,8 @@ export function UserDialog({ draft, users, warnings }: DialogProps) {
     await users.change(async () => (warnings.value = (await call(AdminService.removeUser, { name })).warnings));
     close();
   };
-  const reset = async (): Promise<void> => {
-    await users.change(() => issueResetLink(name));
+  const reset = async (choice: ResetChoice): Promise<void> => {
+    await users.change(() => issueResetLink(name, choice));
     close();
   };
   const report = (error: unknown): void => void (users.problem.value = errorMessage(error));
@@ -96,7 +95,7 @@ export function UserDialog({ draft, users, warnings }: DialogProps) {
             <RemoveButton name={name} onClick={() => void remove().catch(report)} />
           )}
           {!isNew && name !== self && (
-            <ConfirmButton confirmation={userResetConfirmation(name)} name={name} act={reset} />
+            <ResetButton confirmation={userResetConfirmation(name)} name={name} users={users} act={reset} />
           )}
           <button type="submit" class="main">
             {isNew ? 'Add' : 'Save'}
@@ -128,11 +127,36 @@ function SecondFactorReset({ name, users }: { readonly name: string } & Pick<Dia
       'Anyone who knows their password can then set up a new factor, so verify the identity of the person who requested the reset.',
     ],
   };
-  const reset = (): Promise<void> => users.change(async () => void (await call(AdminService.resetUserMfa, { name })));
+  const reset = (choice: ResetChoice): Promise<void> =>
+    users.change(async () => void (await call(AdminService.resetUserMfa, { name, ...choice })));
   return (
     <p>
-      <ConfirmButton confirmation={confirmation} name={name} act={reset} />
+      <ResetButton confirmation={confirmation} name={name} users={users} act={reset} />
     </p>
+  );
+}
+
+/** The part of a request that the confirmation of a reset fills in. */
+type ResetChoice = Pick<admin.ResetUserRequest, 'keepPublications'>;
+
+interface ResetButtonProps extends Pick<DialogProps, 'users'> {
+  readonly confirmation: Confirmation;
+  readonly name: string;
+  readonly act: (choice: ResetChoice) => Promise<void>;
+}
+
+function ResetButton({ confirmation, name, users, act }: ResetButtonProps) {
+  const press = async (): Promise<void> => {
+    const groups = users.value.value?.find((user) => user.name === name)?.groups ?? [];
+    const choice: ResetChoice = {};
+    if (await confirmChange(confirmation, { name, deactivate: false, groups }, choice)) await act(choice);
+  };
+  const onClick = (): void => void press().catch((error: unknown) => (users.problem.value = errorMessage(error)));
+  const { verb } = confirmation;
+  return (
+    <button type="button" class="quiet" aria-haspopup="dialog" aria-label={`${verb}: ${name}`} onClick={onClick}>
+      {verb}
+    </button>
   );
 }
 
@@ -144,24 +168,36 @@ function RemoveButton({ name, onClick }: { readonly name: string; readonly onCli
   );
 }
 
-async function issueResetLink(name: string): Promise<void> {
-  const { link } = await call(AdminService.resetUser, { name, ttlSeconds: 0 });
+async function issueResetLink(name: string, choice: ResetChoice): Promise<void> {
+  const { link } = await call(AdminService.resetUser, { name, ttlSeconds: 0, ...choice });
   issuedLink.value = link && { ...link, user: name };
 }
 
-/** Asks for confirmation, adding the registry's warning if no administrator would remain. */
+/** Asks for confirmation, adding the publications that end, and a warning if no administrator would remain. */
 export async function confirmChange(
   confirmation: Confirmation,
   change: admin.CheckUserChangeRequest,
+  reset?: ResetChoice,
 ): Promise<boolean> {
-  const { warnings } = await call(AdminService.checkUserChange, change).catch((error: unknown) => {
+  const { warnings, publications } = await call(AdminService.checkUserChange, change).catch((error: unknown) => {
     // Older registries lack this method. Other errors can be ignored too, because the change itself will then fail and
     // report them.
-    if (error instanceof RequestFailedError) return { warnings: [] };
+    if (error instanceof RequestFailedError) return { warnings: [], publications: [] };
     throw error;
   });
   const warning = [...warnings.map((text) => `${text}.`), confirmation.warning ?? ''].join(' ').trim();
-  return askToConfirm({ ...confirmation, warning: warning === '' ? undefined : warning });
+  const details = (change.deactivate || reset !== undefined) && publications.length > 0 && (
+    <>
+      <p>These publications are removed: {publications.join('; ')}.</p>
+      {reset !== undefined && (
+        <label class="tick">
+          <input type="checkbox" onChange={({ currentTarget }) => (reset.keepPublications = currentTarget.checked)} />
+          Keep them instead, because no credential was stolen
+        </label>
+      )}
+    </>
+  );
+  return askToConfirm({ details, ...confirmation, warning: warning === '' ? undefined : warning });
 }
 
 interface FieldsProps {

@@ -160,7 +160,7 @@ async function changePassword(directory: string, flags: AccountFlags, terminal: 
     proof,
     ...prompt,
   }).then(
-    () => 'you have been logged out on your other devices',
+    () => 'you have been logged out on your other devices, and any delegated logins have ended',
     () => `you have been logged out on all devices; run: ${commandFor(directory, 'login')}`,
   );
   terminal.note(`the password has been changed, and ${outcome}\n`);

@@ -68,7 +68,9 @@ export function addMfaCommands(program: Command, terminal: Terminal): void {
     .action(async (flags: MfaFlags, self: Command) => {
       const account = await change(self, 'remove-totp', flags);
       const mustEnrol = account.mfa?.isRequired === true && account.passkeys.length === 0;
-      note(`authenticator app removed${mustEnrol ? '; you must set up a new one at your next login' : ''}\n`);
+      note(
+        `authenticator app removed, with your recovery codes${mustEnrol ? '; you must set up a new one at your next login' : ''}\n`,
+      );
     });
   addAccountCommand(mfa, 'recovery-codes', 'replace your recovery codes and print the new ones')
     .option('--password-file <file>', PASSWORD_FILE_HELP)

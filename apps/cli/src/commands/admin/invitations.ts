@@ -4,6 +4,7 @@ import { AdminService } from '@xylem/wire/admin';
 import type { admin } from '@xylem/wire/admin';
 import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
+import { isUnimplemented } from '@xylem/client/cluster/status-error';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { adminFlags, append, withAdminOptions } from '@xylem/client/options/common';
@@ -22,6 +23,32 @@ export const USER_LOGIN_HELP =
 /** The request stores the lifetime as a 32-bit number of seconds. The registry enforces its own, lower limit. */
 const MAX_SECONDS = 2 ** 31;
 
+export const KEEP_PUBLICATIONS_OPTION = [
+  '--keep-publications',
+  "keep the user's published ports, share links and keys, which a reset removes; not for a stolen credential",
+] as const;
+
+/** Reads `--keep-publications`. Rejects with a CommandError if the registry would ignore it. */
+export async function readKeepPublications(command: Command, name: string): Promise<true | undefined> {
+  if (command.getOptionValue('keepPublications') !== true) return undefined;
+  const answer = await withRegistry(adminFlags(command), ({ channel, deadlineMs }) =>
+    channel
+      .unary(AdminService.checkUserChange, { name, deactivate: false, groups: [] }, deadlineMs)
+      .catch((error: unknown) => {
+        if (!isUnimplemented(error)) throw error;
+      }),
+  );
+  if (answer?.canKeepPublications === true) return true;
+  throw new CommandError(
+    STATUS.failed,
+    'nothing was changed: the registry is too old for --keep-publications; upgrade it',
+  );
+}
+
+export function warningLines(warnings: readonly string[]): string {
+  return warnings.map((warning) => `warning: ${escapeUnprintable(warning)}\n`).join('');
+}
+
 /** Registers `xylem users invite` and `xylem users reset`. */
 export function addInvitationCommands(users: Command, terminal: Terminal): void {
   withAdminOptions(users.command('invite <name>'))
@@ -39,12 +66,17 @@ export function addInvitationCommands(users: Command, terminal: Terminal): void 
     });
   withAdminOptions(users.command('reset <name>'))
     .description(
-      "remove a user's password, second factors and SSH keys, revoke their logins, and print a single-use reset link",
+      "remove a user's password, second factors, SSH keys and publications, revoke their logins, and print a single-use reset link",
     )
     .option('--ttl <lifetime>', 'lifetime of the link; at most 30d', '1d')
+    .option(...KEEP_PUBLICATIONS_OPTION)
     .option('--json', 'print as JSON, including the link')
     .action(async (name: string, flags: LinkFlags, self: Command) => {
-      const request = { name, ttlSeconds: readSeconds(flags) };
+      const request = {
+        name,
+        ttlSeconds: readSeconds(flags),
+        keepPublications: await readKeepPublications(self, name),
+      };
       const { link } = await withRegistry(adminFlags(self), async (registry) => {
         // The next apply would add the SSH keys that the files declare again.
         await warnIfManaged(registry, { kind: 'User', name }, terminal);
@@ -57,11 +89,14 @@ export function addInvitationCommands(users: Command, terminal: Terminal): void 
     .description(
       "remove a user's authenticator app, recovery codes, passkeys and published ports, and revoke their logins",
     )
+    .option(...KEEP_PUBLICATIONS_OPTION)
     .action(async (name: string, _: unknown, self: Command) => {
-      await withRegistry(adminFlags(self), ({ channel, deadlineMs }) =>
-        channel.unary(AdminService.resetUserMfa, { name }, deadlineMs),
+      const keepPublications = await readKeepPublications(self, name);
+      const { warnings } = await withRegistry(adminFlags(self), ({ channel, deadlineMs }) =>
+        channel.unary(AdminService.resetUserMfa, { name, keepPublications }, deadlineMs),
       );
       terminal.out(`the second factors of ${escapeUnprintable(name)} have been removed, and their logins revoked\n`);
+      terminal.note(warningLines(warnings));
     });
 }
 
@@ -89,5 +124,5 @@ function printLink(
   const lifetime = formatApproximateDuration(expiresAtMs - Date.now());
   terminal.note(`${summary}; send them this link, which works once and expires in ${lifetime}:\n`);
   terminal.out(`${url}\n`);
-  for (const warning of warnings) terminal.note(`warning: ${escapeUnprintable(warning)}\n`);
+  terminal.note(warningLines(warnings));
 }

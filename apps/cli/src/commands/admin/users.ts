@@ -14,7 +14,13 @@ import { readPublicKeys } from '@xylem/client/terminal/public-keys';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { formatJsonOutput } from '@xylem/client/terminal/json';
 import { fetchUser, fetchUsers } from '../../admin/admin-lists.ts';
-import { USER_LOGIN_HELP, addInvitationCommands } from './invitations.ts';
+import {
+  KEEP_PUBLICATIONS_OPTION,
+  USER_LOGIN_HELP,
+  addInvitationCommands,
+  readKeepPublications,
+  warningLines,
+} from './invitations.ts';
 import { LAST_ADMIN_YES_HELP, confirmUserChange } from './last-admin.ts';
 import { fetchAccessState, previewAccess, warnIfManaged } from './preview.ts';
 import { addScimCommand } from './scim.ts';
@@ -32,6 +38,7 @@ export interface AddUserOptions {
   /** If undefined, the current logins are kept. */
   readonly logins?: readonly string[] | undefined;
   readonly replace: boolean;
+  readonly keepPublications?: boolean | undefined;
 }
 
 export interface AddedUser {
@@ -51,8 +58,8 @@ export function readUserName(text: string): string {
   throw new CommandError(STATUS.usage, `invalid user name ${JSON.stringify(text)}; ${USER_NAME_RULE}`);
 }
 
-function warningLines(warnings: readonly string[]): string {
-  return warnings.map((warning) => `warning: ${escapeUnprintable(warning)}\n`).join('');
+function endedLoginsWarning(name: string): string {
+  return `all logins of ${name} have ended, including delegated ones`;
 }
 
 function stillDisabledWarning(name: string): string {
@@ -76,6 +83,7 @@ export async function addUser(registry: Registry, options: AddUserOptions): Prom
     password: password?.reveal() ?? '',
     disabled: before?.disabled ?? false,
     keepDisabled: true,
+    keepPublications: options.keepPublications,
     replace,
     sshKeys: sshKeys && { lines: [...sshKeys] },
     logins: logins && { names: [...logins] },
@@ -96,6 +104,7 @@ export async function addUser(registry: Registry, options: AddUserOptions): Prom
     const remedy = 'to add a group and keep the others, use: xylem users set --add-group';
     warnings.push(`--group replaced all groups, so ${name} is no longer in ${formatGroupList(dropped)}; ${remedy}`);
   }
+  if (before?.hasPassword === true && password !== undefined) warnings.push(endedLoginsWarning(name));
   if (before?.disabled === true) warnings.push(stillDisabledWarning(name));
   const word = name.includes("'") ? `"${name}"` : name;
   const how = password === undefined && !replace ? '--oidc' : `--user ${word}`;
@@ -203,9 +212,9 @@ async function setUserDisabled(registry: Registry, name: string, disabled: boole
   const { channel, deadlineMs } = registry;
   await requireUser(registry, name);
   const request = { name, groups: [], keepGroups: true, password: '', disabled, replace: true };
-  const { unconfirmed } = await channel.unary(AdminService.putUser, request, deadlineMs);
+  const { unconfirmed, warnings } = await channel.unary(AdminService.putUser, request, deadlineMs);
   return disabled
-    ? `user ${name} disabled; ${describeRevocation(unconfirmed === undefined)}\n${formatAccountLockNotice([name])}`
+    ? `user ${name} disabled; ${describeRevocation(unconfirmed === undefined)}\n${formatAccountLockNotice([name])}${warningLines(warnings)}`
     : `user ${name} may log in again\n`;
 }
 
@@ -256,6 +265,7 @@ function addUsersAddCommand(users: Command, terminal: Terminal): void {
       '--replace',
       'update an existing user: replace the given groups, SSH logins or SSH keys; if none are given, replace the password',
     )
+    .option(...KEEP_PUBLICATIONS_OPTION)
     .option('--yes', LAST_ADMIN_YES_HELP)
     .option('--json', 'print as JSON')
     .action(async (name: string, options: AddUserFlags, self: Command) => {
@@ -266,9 +276,10 @@ function addUsersAddCommand(users: Command, terminal: Terminal): void {
       if (replace && groups !== undefined)
         await confirmUserChange(self, { name: known, deactivate: false, groups: [...groups] }, terminal);
       const logins = options.login === false ? [] : options.login;
+      const keepPublications = await readKeepPublications(self, known);
       const password = await newPassword(options, known, terminal);
       const sshKeys = options.sshKey?.flatMap((file) => readPublicKeys(file));
-      const user = { name: known, groups, password, sshKeys, logins, replace };
+      const user = { name: known, groups, password, sshKeys, logins, replace, keepPublications };
       await printFromRegistry(terminal, self, async (registry) => {
         if (replace && (groups ?? sshKeys ?? logins) !== undefined)
           await warnIfManaged(registry, { kind: 'User', name: known }, terminal);
@@ -299,8 +310,12 @@ function addUsersSetCommand(users: Command, terminal: Terminal): void {
     .option('--remove-login <account>', 'remove an SSH account name (repeatable)', append)
     .option('--add-ssh-key <file>', 'add a public key, such as ~/.ssh/id_ed25519.pub (repeatable)', append)
     .option('--remove-ssh-key <file|fingerprint>', "remove a public key and end the user's logins (repeatable)", append)
-    .option('--password', "prompt for a new password, and end the user's logins")
+    .option(
+      '--password',
+      "prompt for a new password; ends the user's logins, and removes their passkeys and publications",
+    )
     .option('--password-file <file>', 'read the new password from a file with mode 0600, or - for standard input')
+    .option(...KEEP_PUBLICATIONS_OPTION)
     .option('--yes', LAST_ADMIN_YES_HELP)
     .option('--json', 'print as JSON')
     .action(async (text: string, flags: SetUserFlags, self: Command) => {
@@ -315,9 +330,10 @@ function addUsersSetCommand(users: Command, terminal: Terminal): void {
         if (Object.values(edit).flat().length > 0) await warnIfManaged(registry, { kind: 'User', name }, terminal);
       });
       if (edit.removeGroups.length > 0) await confirmUserChange(self, { name, deactivate: false, groups }, terminal);
+      const keepPublications = await readKeepPublications(self, name);
       const password = await readChangedPassword(flags, name, terminal);
-      const request = { name, ...edit, password: password?.reveal() ?? '' };
-      await printFromRegistry(terminal, self, (registry) => updateUser(registry, request, flags.json === true));
+      const request = { name, ...edit, keepPublications, password: password?.reveal() ?? '' };
+      await printFromRegistry(terminal, self, (registry) => updateUser(registry, request, before, flags.json === true));
     });
 }
 
@@ -360,7 +376,12 @@ function chooseDeadline({ deadlineMs, passwordDeadlineMs = deadlineMs }: Registr
 }
 
 /** Applies an edit and returns the output of `xylem users set`. */
-async function updateUser(registry: Registry, request: admin.UpdateUserRequest, json: boolean): Promise<string> {
+async function updateUser(
+  registry: Registry,
+  request: admin.UpdateUserRequest,
+  before: admin.User,
+  json: boolean,
+): Promise<string> {
   const { name } = request;
   const deadlineMs = chooseDeadline(registry, request.password);
   const answer = await registry.channel.unary(AdminService.updateUser, request, deadlineMs).catch((error: unknown) => {
@@ -369,6 +390,8 @@ async function updateUser(registry: Registry, request: admin.UpdateUserRequest, 
     throw new CommandError(STATUS.failed, `${name} is unchanged: the registry is too old for users set; ${remedy}`);
   });
   const { user, warnings } = answer;
+  if ((before.hasPassword && request.password !== '') || request.removeSshKeys.length > 0)
+    warnings.push(endedLoginsWarning(name));
   if (user?.disabled === true) warnings.push(stillDisabledWarning(name));
   if (json) return formatJsonOutput({ ...(user && summarizeUser(user)), warnings });
   const [groups, logins] = [formatGroupList(user?.groups ?? []), user?.details?.logins.join(', ')];

@@ -156,15 +156,19 @@ const PERFORMERS: { readonly [Kind in keyof Actions]: Performer<Kind> } = {
   },
   setGroup: (deployment, { user, group, isMember }) =>
     administer(deployment, 'users', 'set', user, '--yes', isMember ? '--add-group' : '--remove-group', group),
-  setPassword: (deployment, { user }) =>
-    deployment.people.choosePassword(user, (password) => changeUser(deployment, user, { password })),
+  setPassword: (deployment, { user, keepPublications }) =>
+    deployment.people.choosePassword(user, (password) => changeUser(deployment, user, { password, keepPublications })),
   disableUser: (deployment, { user }) => changeUser(deployment, user, { disabled: true }),
   enableUser: (deployment, { user }) => administer(deployment, 'users', 'enable', user),
-  async resetUser({ registry, people }, { user: name }) {
-    const { link } = await registry.call(AdminService.resetUser, admin.ResetUserRequest.fromPartial({ name }));
+  async resetUser({ registry, people }, { user: name, keepPublications }) {
+    const { link } = await registry.call(
+      AdminService.resetUser,
+      admin.ResetUserRequest.fromPartial({ name, keepPublications }),
+    );
     people.person(name).invitation = link?.path.split('#')[1] ?? '';
   },
-  resetMfa: ({ registry }, { user: name }) => registry.call(AdminService.resetUserMfa, { name }),
+  resetMfa: ({ registry }, { user: name, keepPublications }) =>
+    registry.call(AdminService.resetUserMfa, { name, keepPublications }),
   revokeUser: (deployment, { user }) => revoke(deployment, `user/${user}`),
   removeUser,
   scimSetActive: setScimActive,

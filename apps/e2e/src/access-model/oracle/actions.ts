@@ -58,14 +58,15 @@ function giveInvitation(state: State, user: User): void {
 }
 
 /** Ends the user's logins and removes what they have published. */
-function cutOff(user: User, state: State): void {
+function cutOff(user: User, state: State, keepsPublications = false): void {
   user.epoch += 1;
+  if (keepsPublications) return;
   for (const [place, publication] of state.published) if (publication.user === user.name) state.published.delete(place);
 }
 
 /** Also removes what someone who had the user's credentials may have added. */
-function revoke(user: User, state: State): void {
-  cutOff(user, state);
+function revoke(user: User, state: State, action?: Actions['setPassword']): void {
+  cutOff(user, state, action?.keepPublications);
   user.hasInvitation = false;
   if (user.sshKey === 'own') user.sshKey = undefined;
 }
@@ -125,8 +126,8 @@ const USER_EFFECTS = {
   setPassword: withdrawal(
     onUser(
       (user) => user.kind === 'password' && !user.isDisabled,
-      (user, state) => {
-        revoke(user, state);
+      (user, state, action) => {
+        revoke(user, state, action);
         giveSecret(state, user);
       },
     ),
@@ -146,20 +147,24 @@ const USER_EFFECTS = {
     (user) => user.isDisabled,
     (user) => void Object.assign(user, { isDisabled: false, hasScimBlock: false }),
   ),
-  resetUser: onUser(
-    (user) => user.kind === 'password' && !user.isDisabled,
-    (user, state) => {
-      cutOff(user, state);
-      Object.assign(user, { hasSecret: false, hasFactor: false, sshKey: undefined });
-      giveInvitation(state, user);
-    },
+  resetUser: withdrawal(
+    onUser(
+      (user) => user.kind === 'password' && !user.isDisabled,
+      (user, state, { keepPublications }) => {
+        cutOff(user, state, keepPublications);
+        Object.assign(user, { hasSecret: false, hasFactor: false, sshKey: undefined });
+        giveInvitation(state, user);
+      },
+    ),
   ),
-  resetMfa: onUser(
-    (user) => user.hasFactor,
-    (user, state) => {
-      cutOff(user, state);
-      user.hasFactor = false;
-    },
+  resetMfa: withdrawal(
+    onUser(
+      (user) => user.hasFactor,
+      (user, state, { keepPublications }) => {
+        cutOff(user, state, keepPublications);
+        user.hasFactor = false;
+      },
+    ),
   ),
   revokeUser: withdrawal(onUser(always, revoke)),
   removeUser: withdrawal(

@@ -23,6 +23,8 @@ export const FILE_ACTIONS = [
   'unpublish',
 ] as const;
 
+type Reset = OfUser & { readonly keepPublications?: boolean };
+
 /** The arguments of each thing that an administrator, a user or time can do. */
 export interface Actions {
   /** Removes every user, rule and label, so that the next sequence does not depend on the previous one. */
@@ -47,11 +49,11 @@ export interface Actions {
   replaceUser: OfUser & ({ readonly groups: readonly string[] } | { readonly logins: readonly Account[] });
   /** `xylem users set`, with `--add-group` or `--remove-group`. */
   setGroup: OfUser & { readonly group: string; readonly isMember: boolean };
-  setPassword: OfUser;
+  setPassword: Reset;
   disableUser: OfUser;
   enableUser: OfUser;
-  resetUser: OfUser;
-  resetMfa: OfUser;
+  resetUser: Reset;
+  resetMfa: Reset;
   revokeUser: OfUser;
   removeUser: OfUser;
   /** The identity provider deactivates or reactivates a person, who need not have signed on yet. */

@@ -42,4 +42,22 @@ export const KEY_OPENINGS = {
     { do: 'applyOldFiles' },
     visit(''),
   ],
+  'kept-publications': [
+    policy([EVERYTHING]),
+    ...join(ALICE, 'dev'),
+    add('hook'),
+    add('link'),
+    { do: 'verify', login: ALICE },
+    { do: 'backUp' },
+    { do: 'unpublish', ...HOST, key: 'link' },
+    ...(['resetMfa', 'setPassword', 'resetUser'] as const).flatMap((reset) => [
+      stay('hook', reset),
+      { do: reset, user: 'alice', keepPublications: true },
+      visit('hook'),
+    ]),
+    { do: 'restore' },
+    ...['', 'hook', 'link'].map(visit),
+    { do: 'resetUser', user: 'alice' },
+    visit('hook'),
+  ],
 } satisfies Record<string, readonly Step[]>;

@@ -29,6 +29,7 @@ const FIRST_SLOW_STEP = 400;
 
 const none = (): object => ({});
 const ofUser = ({ random }: Source) => ({ user: random.pick(NAMES) });
+const ofReset = (source: Source) => ({ ...ofUser(source), keepPublications: source.index % 2 === 0 });
 const KEYS = ['hook', 'phone'];
 const keyAt = ({ random }: Source, place: string): { key?: string } =>
   place === 'published-host' && random.chance(0.7) ? { key: random.pick(KEYS) } : {};
@@ -96,11 +97,11 @@ const ACTIONS: { readonly [Kind in keyof Actions]: Proposer<Actions[Kind]> } = {
     3,
     ({ random }) => ({ user: random.pick(NAMES), group: random.pick(GROUPS), isMember: random.chance(0.6) }),
   ],
-  setPassword: [1, ofUser],
+  setPassword: [1, ofReset],
   disableUser: [1, ofUser],
   enableUser: [20, ofUser],
-  resetUser: [1, ofUser],
-  resetMfa: [2, ofUser],
+  resetUser: [1, ofReset],
+  resetMfa: [2, ofReset],
   revokeUser: [1, ofUser],
   removeUser: [1, ofUser],
   scimSetActive: [

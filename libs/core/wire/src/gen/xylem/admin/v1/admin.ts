@@ -321,7 +321,11 @@ export interface PutUserRequest {
     | UserLogins
     | undefined;
   /** If true, `replace` leaves the user enabled or disabled. Older registries ignore this field and apply `disabled`. */
-  keepDisabled?: boolean | undefined;
+  keepDisabled?:
+    | boolean
+    | undefined;
+  /** Keeps the user's publications and their keys, which a new password otherwise removes. Older registries ignore this field. */
+  keepPublications?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -340,7 +344,11 @@ export interface UpdateUserRequest {
   /** Empty keeps the current password. */
   password: string;
   /** Disables or enables the user. If absent, that is unchanged. Older registries ignore this field. */
-  disabled?: boolean | undefined;
+  disabled?:
+    | boolean
+    | undefined;
+  /** Keeps the user's publications and their keys, which a new password otherwise removes. Older registries ignore this field. */
+  keepPublications?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -380,17 +388,25 @@ export interface ResetUserRequest {
   name: string;
   /** Defaults to one day. The maximum is 30 days. */
   ttlSeconds: number;
+  /** Keeps the user's publications and their keys, which the reset otherwise removes. Older registries ignore this field. */
+  keepPublications?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface ResetUserMfaRequest {
   name: string;
+  /** Keeps the user's publications and their keys, which the reset otherwise removes. Older registries ignore this field. */
+  keepPublications?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
 export interface ResetUserMfaResponse {
   /** Absent if every root proxy enforces the change. */
-  unconfirmed?: UnconfirmedChange | undefined;
+  unconfirmed?:
+    | UnconfirmedChange
+    | undefined;
+  /** One-line warnings for the administrator, which name what was removed. */
+  warnings: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -425,6 +441,10 @@ export interface CheckUserChangeRequest {
 
 export interface CheckUserChangeResponse {
   warnings: string[];
+  /** One line for each of the user's publications, with the names of its keys. */
+  publications: string[];
+  /** True if the registry supports `keep_publications`. */
+  canKeepPublications: boolean;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3325,6 +3345,7 @@ function createBasePutUserRequest(): PutUserRequest {
     sshKeys: undefined,
     logins: undefined,
     keepDisabled: undefined,
+    keepPublications: undefined,
     _unknownFields: {},
   };
 }
@@ -3357,6 +3378,9 @@ export const PutUserRequest: MessageFns<PutUserRequest> = {
     }
     if (message.keepDisabled !== undefined) {
       writer.uint32(72).bool(message.keepDisabled);
+    }
+    if (message.keepPublications !== undefined) {
+      writer.uint32(80).bool(message.keepPublications);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3454,6 +3478,14 @@ export const PutUserRequest: MessageFns<PutUserRequest> = {
             message.keepDisabled = reader.bool();
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.keepPublications = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3492,6 +3524,7 @@ export const PutUserRequest: MessageFns<PutUserRequest> = {
       ? UserLogins.fromPartial(object.logins)
       : undefined;
     message.keepDisabled = object.keepDisabled ?? undefined;
+    message.keepPublications = object.keepPublications ?? undefined;
     return message;
   },
 };
@@ -3507,6 +3540,7 @@ function createBaseUpdateUserRequest(): UpdateUserRequest {
     removeSshKeys: [],
     password: "",
     disabled: undefined,
+    keepPublications: undefined,
     _unknownFields: {},
   };
 }
@@ -3539,6 +3573,9 @@ export const UpdateUserRequest: MessageFns<UpdateUserRequest> = {
     }
     if (message.disabled !== undefined) {
       writer.uint32(72).bool(message.disabled);
+    }
+    if (message.keepPublications !== undefined) {
+      writer.uint32(80).bool(message.keepPublications);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3636,6 +3673,14 @@ export const UpdateUserRequest: MessageFns<UpdateUserRequest> = {
             message.disabled = reader.bool();
             continue;
           }
+          case 10: {
+            if (tag !== 80) {
+              break;
+            }
+
+            message.keepPublications = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3670,6 +3715,7 @@ export const UpdateUserRequest: MessageFns<UpdateUserRequest> = {
     message.removeSshKeys = object.removeSshKeys?.map((e) => e) || [];
     message.password = object.password ?? "";
     message.disabled = object.disabled ?? undefined;
+    message.keepPublications = object.keepPublications ?? undefined;
     return message;
   },
 };
@@ -4023,7 +4069,7 @@ export const InviteUserResponse: MessageFns<InviteUserResponse> = {
 };
 
 function createBaseResetUserRequest(): ResetUserRequest {
-  return { name: "", ttlSeconds: 0, _unknownFields: {} };
+  return { name: "", ttlSeconds: 0, keepPublications: undefined, _unknownFields: {} };
 }
 
 export const ResetUserRequest: MessageFns<ResetUserRequest> = {
@@ -4033,6 +4079,9 @@ export const ResetUserRequest: MessageFns<ResetUserRequest> = {
     }
     if (message.ttlSeconds !== 0) {
       writer.uint32(16).uint32(message.ttlSeconds);
+    }
+    if (message.keepPublications !== undefined) {
+      writer.uint32(24).bool(message.keepPublications);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4074,6 +4123,14 @@ export const ResetUserRequest: MessageFns<ResetUserRequest> = {
             message.ttlSeconds = reader.uint32();
             continue;
           }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.keepPublications = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4101,18 +4158,22 @@ export const ResetUserRequest: MessageFns<ResetUserRequest> = {
     const message = createBaseResetUserRequest();
     message.name = object.name ?? "";
     message.ttlSeconds = object.ttlSeconds ?? 0;
+    message.keepPublications = object.keepPublications ?? undefined;
     return message;
   },
 };
 
 function createBaseResetUserMfaRequest(): ResetUserMfaRequest {
-  return { name: "", _unknownFields: {} };
+  return { name: "", keepPublications: undefined, _unknownFields: {} };
 }
 
 export const ResetUserMfaRequest: MessageFns<ResetUserMfaRequest> = {
   encode(message: ResetUserMfaRequest, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.name !== "") {
       writer.uint32(10).string(message.name);
+    }
+    if (message.keepPublications !== undefined) {
+      writer.uint32(16).bool(message.keepPublications);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4146,6 +4207,14 @@ export const ResetUserMfaRequest: MessageFns<ResetUserMfaRequest> = {
             message.name = reader.string();
             continue;
           }
+          case 2: {
+            if (tag !== 16) {
+              break;
+            }
+
+            message.keepPublications = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4172,18 +4241,22 @@ export const ResetUserMfaRequest: MessageFns<ResetUserMfaRequest> = {
   fromPartial<I extends Exact<DeepPartial<ResetUserMfaRequest>, I>>(object: I): ResetUserMfaRequest {
     const message = createBaseResetUserMfaRequest();
     message.name = object.name ?? "";
+    message.keepPublications = object.keepPublications ?? undefined;
     return message;
   },
 };
 
 function createBaseResetUserMfaResponse(): ResetUserMfaResponse {
-  return { unconfirmed: undefined, _unknownFields: {} };
+  return { unconfirmed: undefined, warnings: [], _unknownFields: {} };
 }
 
 export const ResetUserMfaResponse: MessageFns<ResetUserMfaResponse> = {
   encode(message: ResetUserMfaResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.unconfirmed !== undefined) {
       UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
+    }
+    for (const v of message.warnings) {
+      writer.uint32(10).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4217,6 +4290,14 @@ export const ResetUserMfaResponse: MessageFns<ResetUserMfaResponse> = {
             message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
             continue;
           }
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4245,6 +4326,7 @@ export const ResetUserMfaResponse: MessageFns<ResetUserMfaResponse> = {
     message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
       ? UnconfirmedChange.fromPartial(object.unconfirmed)
       : undefined;
+    message.warnings = object.warnings?.map((e) => e) || [];
     return message;
   },
 };
@@ -4544,13 +4626,19 @@ export const CheckUserChangeRequest: MessageFns<CheckUserChangeRequest> = {
 };
 
 function createBaseCheckUserChangeResponse(): CheckUserChangeResponse {
-  return { warnings: [], _unknownFields: {} };
+  return { warnings: [], publications: [], canKeepPublications: false, _unknownFields: {} };
 }
 
 export const CheckUserChangeResponse: MessageFns<CheckUserChangeResponse> = {
   encode(message: CheckUserChangeResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     for (const v of message.warnings) {
       writer.uint32(10).string(v!);
+    }
+    for (const v of message.publications) {
+      writer.uint32(18).string(v!);
+    }
+    if (message.canKeepPublications !== false) {
+      writer.uint32(24).bool(message.canKeepPublications);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -4584,6 +4672,22 @@ export const CheckUserChangeResponse: MessageFns<CheckUserChangeResponse> = {
             message.warnings.push(reader.string());
             continue;
           }
+          case 2: {
+            if (tag !== 18) {
+              break;
+            }
+
+            message.publications.push(reader.string());
+            continue;
+          }
+          case 3: {
+            if (tag !== 24) {
+              break;
+            }
+
+            message.canKeepPublications = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -4610,6 +4714,8 @@ export const CheckUserChangeResponse: MessageFns<CheckUserChangeResponse> = {
   fromPartial<I extends Exact<DeepPartial<CheckUserChangeResponse>, I>>(object: I): CheckUserChangeResponse {
     const message = createBaseCheckUserChangeResponse();
     message.warnings = object.warnings?.map((e) => e) || [];
+    message.publications = object.publications?.map((e) => e) || [];
+    message.canKeepPublications = object.canKeepPublications ?? false;
     return message;
   },
 };

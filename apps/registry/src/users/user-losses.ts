@@ -1,0 +1,33 @@
+/** Tells an administrator what else a change has taken from a user. */
+import type { AccessServices } from '../access/open-access.ts';
+import { fingerprintSshKey } from './ssh-key.ts';
+import type { UserRecord } from './user-record.ts';
+
+export function describePublications(record: UserRecord | undefined): string[] {
+  return (record?.published ?? []).map(({ at, keys = [] }) =>
+    keys.length === 0 ? at : `${at} (keys and share links: ${keys.map(({ name }) => name).join(', ')})`,
+  );
+}
+
+/** Call it before a change. The function that it resolves with returns a warning for what is gone afterwards. */
+export async function trackLosses({ users, factors }: AccessServices, name: string): Promise<() => Promise<string[]>> {
+  const list = async (): Promise<readonly string[]> => {
+    const [{ record }, { totp, recoveryCodes }] = await Promise.all([users.read(name), factors.of(name)]);
+    if (record === undefined) return [];
+    return [
+      ...describePublications(record).map((each) => `the publication at ${each}`),
+      ...record.passkeys.map((each) => `the passkey ${JSON.stringify(each.name)}`),
+      ...record.sshKeys.map((line) => `the SSH key ${fingerprintSshKey(line)}`),
+      ...(totp === undefined ? [] : ['the authenticator app']),
+      ...(recoveryCodes.length === 0 ? [] : ['the recovery codes']),
+      ...(record.invitation === undefined ? [] : ['the unused invitation or reset link']),
+    ];
+  };
+  // A failed read must neither prevent the removal of access, nor make a stored change look failed.
+  const before = await list().catch(() => []);
+  return async () => {
+    const after = before.length === 0 ? [] : await list().catch(() => undefined);
+    const lost = before.filter((each) => after?.includes(each) !== true);
+    return lost.length === 0 ? [] : [`this ${after ? 'removed' : 'may have removed'} from ${name}: ${lost.join('; ')}`];
+  };
+}
