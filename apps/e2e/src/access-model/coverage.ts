@@ -14,6 +14,7 @@ type Coverage =
   | readonly [keyof Actions | keyof Checks, ...(keyof Actions | keyof Checks)[]]
   | { readonly unmodelled: string };
 
+const ADDRESS = { unmodelled: 'an address is a hint, and grants nothing; the lifecycle model covers it' } as const;
 const READS = { unmodelled: 'changes nothing' };
 const OUTCOME = { unmodelled: 'reports the outcome of a decision, and changes no access' };
 const ENROLS = { unmodelled: 'decides which machines may join, and changes nothing for those that have' };
@@ -102,6 +103,9 @@ export const ADMIN_METHODS: Readonly<
 > = {
   addToken: ENROLS,
   listTokens: READS,
+  getAddresses: READS,
+  addAddress: ADDRESS,
+  removeAddress: ADDRESS,
   removeToken: ENROLS,
   addFleetToken: ENROLS,
   listDevices: READS,
@@ -216,8 +220,8 @@ export const AUDIT_EVENTS: Readonly<Record<AuditEntry['kind'], Coverage>> = {
   'resources.applied': ['apply'],
   'labels.changed': ['label'],
   'upgrade.signed': { unmodelled: 'changes the program of an agent, and no access' },
-  'address.added': { unmodelled: 'an address is a hint, and grants nothing; the lifecycle model covers it' },
-  'address.removed': { unmodelled: 'an address is a hint, and grants nothing; the lifecycle model covers it' },
+  'address.added': ADDRESS,
+  'address.removed': ADDRESS,
   'app.pinned': { unmodelled: 'concerns the certificate of an app, and no user' },
   'authority.rotated': ['rotateCa'],
   'authority.distrusted': ['distrustCa'],

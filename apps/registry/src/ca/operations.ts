@@ -3,6 +3,7 @@ import { operation } from '@xylem/operations/operation';
 import { IDENTITIES_PREFIX, decodeIdentity } from '@xylem/pki';
 import type { IdentityRecord } from '@xylem/pki';
 import { AdminService, admin } from '@xylem/wire/admin';
+import { trackLosses } from '../users/user-losses.ts';
 import type { Operation } from '../api/services.ts';
 import { readPage } from '../api/paging.ts';
 import { isRemovedEphemeralDevice } from '../fleet/sweeper.ts';
@@ -38,10 +39,13 @@ export const CA_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'recent-login',
     mayRemoveAccess: true,
     handle: async ({ identity, reason, unlist }, { identities, access, actor }) => {
+      const listLosses = identity.startsWith('user/')
+        ? await trackLosses(access, identity.slice('user/'.length))
+        : undefined;
       // Revoke first, so that a stolen login cannot add again what is withdrawn.
       await identities.revoke(identity, reason, actor, unlist);
       if (identity.startsWith('user/')) await access.users.withdraw(identity.slice('user/'.length), actor);
-      return {};
+      return { warnings: (await listLosses?.()) ?? [] };
     },
   }),
   operation(AdminService.getAuthority, {

@@ -12,6 +12,7 @@ import type { Terminal } from '@xylem/client/terminal/terminal';
 import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
 import type { JsonFlag } from '@xylem/client/terminal/json';
 import { fetchIdentities, fetchUser, fetchUsers } from '../../admin/admin-lists.ts';
+import { warningLines } from './invitations.ts';
 
 const IDENTITY = /^(?:leaf\/[a-z0-9-]{1,63}\/agent\/[a-z0-9-]{1,63}|proxy\/[a-z0-9-]{1,63})$/;
 
@@ -56,8 +57,8 @@ async function revokeIdentity(registry: Registry, identity: string, { reason, fo
   const next = identity.startsWith('user/')
     ? await describeFutureLogins(registry, identity.slice('user/'.length))
     : `to let it join again: ${formatTokenCommand(identity)}`;
-  const { unconfirmed } = await channel.unary(AdminService.revoke, { identity, reason }, deadlineMs);
-  return `${identity} has been revoked${unconfirmed === undefined ? ' and its connections closed' : ''}; ${next}\n`;
+  const { unconfirmed, warnings } = await channel.unary(AdminService.revoke, { identity, reason }, deadlineMs);
+  return `${identity} has been revoked${unconfirmed === undefined ? ' and its connections closed' : ''}; ${next}\n${warningLines(warnings)}`;
 }
 
 /** Revokes an agent or root proxy, and removes it from the lists. */

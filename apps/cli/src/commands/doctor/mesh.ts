@@ -81,7 +81,9 @@ function checkControl(
   const why = escapeUnprintable(control?.detail ?? '');
   const isStore = (control?.reason || legacyControlPlaneReason(why)) === 'store-unavailable';
   const silent = `no registry has responded to ${proxy} for ${formatApproximateDuration(Number(control?.registrySilentMs ?? 0n))}`;
-  const remedy = isStore ? 'start etcd, unless the registry names another remedy' : 'start the registry';
+  const remedy = isStore
+    ? 'start etcd, unless the registry names another remedy'
+    : 'start the registry, or see its log for why it does not start; xylem server restarts its own, and logs to journalctl -u xylem-server or its terminal';
   const text = `${silent}${why === '' ? '' : ` (${why})`}; ${remedy}; ${meanwhile}`;
   found({ state: 'fail', what: isStore ? 'store' : 'registry', text });
 }

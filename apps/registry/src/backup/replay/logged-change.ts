@@ -15,6 +15,7 @@ const FLAGS = [
   'followsHandovers',
   'isLasting',
   'isSiteRemoved',
+  'keepsPublications',
   'keysOnly',
   'removed',
   'serviceAccount',

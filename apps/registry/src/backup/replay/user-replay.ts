@@ -92,7 +92,7 @@ export class UserReplay {
       case 'user.login':
         return this.#logIn(event);
       case 'identity.revoked':
-        this.#dropSelfAddedCredentials();
+        this.#dropSelfAddedCredentials(event);
         return this.endLogins(event.atMs);
       case 'api-key.revoked':
         user.published = [];
@@ -187,7 +187,7 @@ export class UserReplay {
     if (disabled === true || (password === 'set' && user.password !== undefined)) this.endLogins(event.atMs);
     if (password === 'set') {
       this.#dropPassword();
-      this.#dropSelfAddedCredentials();
+      this.#dropSelfAddedCredentials(event);
     }
     const count = event.values.sshKeys ?? Infinity;
     if (hasWithdrawals(event) || count < user.sshKeys.length) this.#dropSshKeys(event);
@@ -238,8 +238,9 @@ export class UserReplay {
     this.#factors = { ...factors, totp: { ...factors.totp, lastStep } };
   }
 
-  #resetFactors({ atMs }: UserChange): void {
-    [this.#user.passkeys, this.#user.published, this.#factors, this.#passkeyCount] = [[], [], undefined, 0];
+  #resetFactors({ atMs, values }: UserChange): void {
+    [this.#user.passkeys, this.#factors, this.#passkeyCount] = [[], undefined, 0];
+    if (values.keepsPublications !== true) this.#user.published = [];
     this.endLogins(atMs);
   }
 
@@ -248,10 +249,11 @@ export class UserReplay {
     this.#needsPassword = true;
   }
 
-  #dropSelfAddedCredentials(): void {
+  #dropSelfAddedCredentials({ values }: UserChange): void {
     const user = this.#user;
     user.sshKeys = user.sshKeys.filter((line) => user.selfAddedKeys?.includes(extractSshKey(line)) !== true);
-    [user.passkeys, user.published, this.#passkeyCount] = [[], [], 0];
+    [user.passkeys, this.#passkeyCount] = [[], 0];
+    if (values.keepsPublications !== true) user.published = [];
   }
 
   /** Removes the keys that the event names, or all of them if it does not say which. */

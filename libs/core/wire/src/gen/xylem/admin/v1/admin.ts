@@ -874,7 +874,11 @@ export interface RevokeRequest {
 
 export interface RevokeResponse {
   /** Absent if every root proxy enforces the change. */
-  unconfirmed?: UnconfirmedChange | undefined;
+  unconfirmed?:
+    | UnconfirmedChange
+    | undefined;
+  /** One-line warnings for the administrator, which name what a user has lost. */
+  warnings: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -8884,13 +8888,16 @@ export const RevokeRequest: MessageFns<RevokeRequest> = {
 };
 
 function createBaseRevokeResponse(): RevokeResponse {
-  return { unconfirmed: undefined, _unknownFields: {} };
+  return { unconfirmed: undefined, warnings: [], _unknownFields: {} };
 }
 
 export const RevokeResponse: MessageFns<RevokeResponse> = {
   encode(message: RevokeResponse, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
     if (message.unconfirmed !== undefined) {
       UnconfirmedChange.encode(message.unconfirmed, writer.uint32(722).fork()).join();
+    }
+    for (const v of message.warnings) {
+      writer.uint32(82).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -8924,6 +8931,14 @@ export const RevokeResponse: MessageFns<RevokeResponse> = {
             message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
             continue;
           }
+          case 10: {
+            if (tag !== 82) {
+              break;
+            }
+
+            message.warnings.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -8952,6 +8967,7 @@ export const RevokeResponse: MessageFns<RevokeResponse> = {
     message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
       ? UnconfirmedChange.fromPartial(object.unconfirmed)
       : undefined;
+    message.warnings = object.warnings?.map((e) => e) || [];
     return message;
   },
 };
