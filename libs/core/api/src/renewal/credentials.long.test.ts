@@ -237,7 +237,7 @@ describe('credentials of a service', { timeout: 120_000 }, () => {
     const directory = await joined();
     const { facts, material } = readIdentityDirectory(directory);
     installIdentity(directory, { facts: { ...facts, notAfterMs: Date.now() - 1 }, material });
-    const codes = ['denied', 'revoked'];
+    const codes = ['denied', 'replaced'];
     registry.reply = (granted) => {
       const code = codes.shift();
       return code === undefined ? { status: 200, json: granted } : { status: 403, json: { code, error: 'no' } };

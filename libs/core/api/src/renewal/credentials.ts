@@ -46,7 +46,7 @@ export interface CredentialOptions {
   /** The identity that the configuration expects. */
   readonly identity: Identity;
   readonly folder: CredentialDirectory;
-  /** Keeps asking after the renewal of an expired certificate is refused, for a service that nobody can restart. */
+  /** Keeps asking after the renewal of an expired certificate is refused, unless the identity was revoked. */
   readonly retriesRefusal?: boolean;
   readonly onEvent: (event: CredentialEvent) => void;
 }
@@ -154,7 +154,8 @@ async function renewExpired(options: CredentialOptions, renewer: Renewer): Promi
       const detail = error.remedy === '' ? error.message : `${error.message}; ${error.remedy}`;
       const isFormat1 = !error.final && isFormat1Certificate(readIdentityDirectory(folder.directory).material.cert);
       const hint = isFormat1 ? '; this identity is from release 0.1: upgrade the registry first' : '';
-      const isWaiting = error.final ? options.retriesRefusal === true : error.code === 'approval-pending';
+      const mayBeUndone = options.retriesRefusal === true && error.code !== 'revoked';
+      const isWaiting = error.final ? mayBeUndone : error.code === 'approval-pending';
       // Without a hand-over, only the pin in a new token can make the registry trusted again.
       const mayJoin = isWaiting || error.reason === 'untrusted-ca';
       if (mayJoin && (await tryJoinToken(options, refused, error.final))) return true;
