@@ -252,6 +252,7 @@ export class DeploymentOverview {
         pool: live.pool,
         tunnelLimit: live.pool?.tunnelLimit,
         software: live.hello.software,
+        ...(now() < live.contestedUntil && { contested: true }),
         ...live.clock.status(),
         notAfterMs: BigInt(live.peer.notAfterMs ?? 0),
       },

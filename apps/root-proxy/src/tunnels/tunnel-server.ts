@@ -73,6 +73,8 @@ const REASON_OF_CLOSE: Readonly<Record<RootCloseReason, carry.Reason>> = {
   overloaded: Reason.REASON_OVERLOADED,
 };
 
+/** An agent that is refused as a duplicate tries again well within this time. */
+const CONTESTED_MS = 60_000;
 const HELLO_TIMEOUT_MS = 5_000;
 /** Time allowed for final messages between the end of Attach and closing its connection. */
 const LAST_MESSAGES_MS = 1_000;
@@ -347,6 +349,11 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
     tunnel.isDraining = true;
   }
 
+  #markContested({ leaf, agent }: AcceptedHello): void {
+    for (const tunnel of this.#leaves.get(leaf) ?? [])
+      if (tunnel.hello.agent === agent) tunnel.contestedUntil = now() + CONTESTED_MS;
+  }
+
   offered(tunnel: Tunnel): void {
     this.inventory.agentConnected(withAcceptedPort(tunnel));
   }
@@ -414,6 +421,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
       case 'challengeTunnel':
         return tunnel.challenge();
       case 'closeTunnel':
+        if (effect.reason === 'duplicate-id') this.#markContested(tunnel.hello);
         return tunnel.goodbye(REASON_OF_CLOSE[effect.reason], effect.reason, effect.detail);
       case 'announceDrain':
         tunnel.isDraining = true;

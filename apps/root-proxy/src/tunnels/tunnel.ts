@@ -88,6 +88,8 @@ export class Tunnel implements PingHost {
   hasClaim = false;
   /** A draining tunnel is used only if there is no better route to the leaf cluster. */
   isDraining = false;
+  /** Until when the status reports that another running agent has this tunnel's name. */
+  contestedUntil = 0;
   #unresponsiveUntil = 0;
   #ended = false;
 

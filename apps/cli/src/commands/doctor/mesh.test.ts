@@ -20,3 +20,18 @@ test('an outage that an older root proxy reports is attributed by its text', () 
   assert.equal(blamed({ detail: '10.0.0.1:7100: store-unavailable: no response' }), 'store');
   assert.equal(blamed({ detail: '10.0.0.1:7100: connection refused' }), 'registry');
 });
+
+test('two machines with one name fail the check even if they use different root proxies', () => {
+  const failures = (...machines: readonly string[]): readonly string[] => {
+    const findings: Finding[] = [];
+    const proxies = machines.map((machine) => ({
+      tunnels: [{ leaf: 'berlin', agent: 'a1', state: 'claimed', nodes: [{ name: 'web', machine }] }],
+    }));
+    diagnoseMesh(access.GetStatusResponse.fromPartial({ registryConnected: true, proxies }), 0, (each) =>
+      findings.push(each),
+    );
+    return findings.filter(({ state }) => state === 'fail').map(({ what }) => what);
+  };
+  assert.deepEqual(failures('one', 'one'), []);
+  assert.deepEqual(failures('one', 'two'), ['agent berlin/a1']);
+});

@@ -46,6 +46,19 @@ export function diagnoseMesh(status: access.GetStatusResponse, aheadMs: number, 
       found({ state: 'warn', what: `root proxy ${escapeUnprintable(proxy)}`, text: escapeUnprintable(silence) });
   }
   checkLeaves(matrix, found);
+  checkContestedNames(status, found);
+}
+
+function checkContestedNames({ proxies }: access.GetStatusResponse, found: Found): void {
+  const active = proxies.flatMap(({ tunnels }) => tunnels).filter(({ state }) => state !== 'draining');
+  for (const [name, tunnels] of Map.groupBy(active, ({ leaf, agent }) => escapeUnprintable(`${leaf}/${agent}`))) {
+    // Two agents with a tunnel limit may never meet at one root proxy.
+    const machines = new Set(tunnels.flatMap(({ nodes }) => nodes.flatMap(({ machine }) => machine || [])));
+    if (machines.size < 2 && !tunnels.some(({ contested }) => contested)) continue;
+    const remedy = `stop one, or join the right machine again with a token from: xylem machines replace ${name}`;
+    const text = `two running agents have this name, so connections may reach the wrong machine; ${remedy}`;
+    found({ state: 'fail', what: `agent ${name}`, text });
+  }
 }
 
 function checkControl(

@@ -333,7 +333,11 @@ export interface TunnelStatus {
     | string
     | undefined;
   /** Set if the agent keeps tunnels to only this many root proxies. */
-  tunnelLimit?: number | undefined;
+  tunnelLimit?:
+    | number
+    | undefined;
+  /** True if another running agent with the same name was refused within the last minute. */
+  contested?: boolean | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -3321,6 +3325,7 @@ function createBaseTunnelStatus(): TunnelStatus {
     networks: undefined,
     software: undefined,
     tunnelLimit: undefined,
+    contested: undefined,
     _unknownFields: {},
   };
 }
@@ -3386,6 +3391,9 @@ export const TunnelStatus: MessageFns<TunnelStatus> = {
     }
     if (message.tunnelLimit !== undefined) {
       writer.uint32(280).uint32(message.tunnelLimit);
+    }
+    if (message.contested !== undefined) {
+      writer.uint32(288).bool(message.contested);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3531,6 +3539,14 @@ export const TunnelStatus: MessageFns<TunnelStatus> = {
             message.tunnelLimit = reader.uint32();
             continue;
           }
+          case 36: {
+            if (tag !== 288) {
+              break;
+            }
+
+            message.contested = reader.bool();
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3581,6 +3597,7 @@ export const TunnelStatus: MessageFns<TunnelStatus> = {
       : undefined;
     message.software = object.software ?? undefined;
     message.tunnelLimit = object.tunnelLimit ?? undefined;
+    message.contested = object.contested ?? undefined;
     return message;
   },
 };
