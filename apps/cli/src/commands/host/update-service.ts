@@ -1,7 +1,16 @@
 /** `xylem join --update-service`, which gives an agent that has already joined the systemd units of this release. */
+import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
-import { findSystemdObstacle, findUnitDirectories, isAgentUnit, startUnit, unitName } from '@xylem/client/host/systemd';
+import { readAgentConfig } from '@xylem/client/host/installations';
+import {
+  findSystemdObstacle,
+  findUnitDirectories,
+  isAgentUnit,
+  startUnit,
+  systemctl,
+  unitName,
+} from '@xylem/client/host/systemd';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 
 export const AGENT_DESCRIPTION = 'Xylem leaf agent';
@@ -13,6 +22,14 @@ export function assertUpdateServiceAlone(command: Command): void {
   const other = names.find((name) => name !== '--update-service');
   if (names.includes('--update-service') && other !== undefined)
     throw new CommandError(STATUS.usage, `--update-service changes no settings; remove ${other}, or join again`);
+}
+
+/** The running agent may have started before its file became invalid. */
+async function assertConfigValid(directory: string): Promise<void> {
+  const environment = await systemctl('show', '--property=Environment,EnvironmentFiles', unitName(directory));
+  // The environment may supply required keys, and a downloaded build may know further keys.
+  if (/XYLEM_|EnvironmentFiles=./.test(environment) || existsSync(join(directory, 'upgrade', 'state.json'))) return;
+  await readAgentConfig(directory);
 }
 
 /** Rewrites and restarts the unit of the agent in `dir`, or of every agent. Drop-ins are kept. Rejects with a CommandError. */
@@ -29,6 +46,7 @@ export async function updateAgentServices(dir: string | undefined, note: (text: 
     if (obstacle !== undefined)
       throw new CommandError(STATUS.usage, `cannot update ${unitName(directory)}: ${obstacle}`);
     const args = ['leaf-agent', '--config', join(directory, 'leaf-agent.yaml')];
+    await assertConfigValid(directory);
     await startUnit({ args, description: AGENT_DESCRIPTION, directory, isAgent: true });
     note(`${unitName(directory)} was updated and restarted\n`);
   }

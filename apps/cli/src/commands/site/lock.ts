@@ -9,6 +9,7 @@ import { errorMessage, escapeUnprintable } from '@xylem/base';
 import { isMissingFile } from '@xylem/pki';
 import { parseAllowedSigners, parseRevokedKeys, verifySignedLogin } from '@xylem/pki/signers';
 import type { SignerList } from '@xylem/pki/signers';
+import { failsAsAgent } from '@xylem/client/host/agent-account';
 import { confirmOrCancel } from '@xylem/client/terminal/confirm';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { Terminal } from '@xylem/client/terminal/terminal';
@@ -53,7 +54,11 @@ export async function lockSite(names: readonly string[], flags: LockFlags, termi
   // Release 0.5 does not know this key, so it is written only if it is true.
   const touchRequired = (flags.touchRequired ?? config.lock?.touchRequired) === true ? true : undefined;
   const list = { signers: signers.keys, revoked: parseRevokedKeys(revoked), touchRequired };
-  if (flags.force !== true) await assertSomeoneGetsIn(list, config);
+  if (flags.force !== true) {
+    if (flags.signers === undefined) await assertAgentReads(directory, config.lock?.signersFile);
+    if (revoked === earlier) await assertAgentReads(directory, earlierFile);
+    await assertSomeoneGetsIn(list, config);
+  }
   const what =
     nodes === undefined ? 'every node and network' : `only the host of ${nodes.join(' and ')}, under any name,`;
   terminal.note(`this locks ${what} to these keys:\n${formatSigners(list)}${CONSEQUENCES}`);
@@ -153,6 +158,12 @@ function readKeys<Keys>(
   } catch (cause) {
     throw new CommandError(STATUS.usage, `${file}, ${errorMessage(cause)}; nothing was changed`, { cause });
   }
+}
+
+async function assertAgentReads(directory: string, file: string | undefined): Promise<void> {
+  if (file === undefined || !(await failsAsAgent(directory, ['test', '-r', file]))) return;
+  const problem = `the agent's service cannot read ${escapeUnprintable(file)}, which would lock everyone out`;
+  throw new CommandError(STATUS.failed, `${problem}; nothing was changed; give it mode 0644, outside home directories`);
 }
 
 /** Tries the list on the logins that the agent has seen, which finds a wrong key or user name before it matters. */

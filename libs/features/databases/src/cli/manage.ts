@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { errorMessage, escapeUnprintable, foldCase } from '@xylem/base';
 import type { AgentConfig } from '@xylem/agent/config';
 import { formatColumns } from '@xylem/status';
+import { failsAsAgent } from '@xylem/client/host/agent-account';
 import { AGENT_CONFIG_FILE, findAgentDirectory, readAgentConfig } from '@xylem/client/host/installations';
 import { updateSocketGrants } from '@xylem/client/host/node-access';
 import { readDatabaseNodes, readNodeList } from '@xylem/client/host/node-list-file';
@@ -55,6 +56,11 @@ export async function addDatabase(text: string, flags: AddFlags, terminal: Termi
     const entry = config.databases.find((each) => each.name === name);
     if (entry === undefined) throw new CommandError(STATUS.internal, `the edited configuration lacks ${name}`);
     const check = flags.check ? await runCheck(entry, config, flags, terminal) : undefined;
+    if (flags.check && entry.passwordCommand !== undefined && (await failsAsAgent(directory, entry.passwordCommand)))
+      throw new CommandError(
+        STATUS.unavailable,
+        "--password-command works for you, but fails as the agent's service, which has its own account and environment and cannot see home directories; nothing was saved; give the service what the command needs, or use --password-file",
+      );
     const added = [{ name, ports: [{ port: entry.port, address: entry.address }] }];
     await save(directory, config.leaf, (current) => putDatabaseEntry(current, settings), added, terminal);
     for (const advice of listAdvice(entry, config, flags)) terminal.note(`${escapeUnprintable(advice)}\n`);
