@@ -27,6 +27,9 @@ const fields = z.strictObject({
   caFile: readableFile().optional().describe("CA certificates of the server; the default is the system's"),
   serverName: z.string().min(1).optional().describe("name in the server's certificate; the default is its host"),
   fixedAccount: z.boolean().default(false).describe('log everyone in as user, and create no accounts'),
+  accountSite: dnsLabelSchema('site name')
+    .optional()
+    .describe('earlier name of the site, whose personal accounts stay in use after a rename'),
   secretFile: readableFile()
     .optional()
     .describe('file (mode 0600) with the secret from which agents derive passwords; the default is passwordFile'),

@@ -25,6 +25,7 @@ export interface DatabaseEntry {
   readonly caFile?: string | undefined;
   readonly serverName?: string | undefined;
   readonly fixedAccount: boolean;
+  readonly accountSite?: string | undefined;
   readonly secretFile?: string | undefined;
   readonly labels?: Labels | undefined;
 }

@@ -30,7 +30,7 @@ export async function openDatabaseEngine(
   entry: DatabaseEntry,
   options: DatabaseEngineOptions,
 ): Promise<DatabaseEngine> {
-  const name = `${entry.name}.${options.leaf}`;
+  const name = `${entry.name}.${entry.accountSite ?? options.leaf}`;
   const { credentials = new DatabaseCredentials(entry, name), resolve } = options;
   const address = parseServiceAddress(entry.address);
   assert(address !== undefined, 'the database entry was not validated');

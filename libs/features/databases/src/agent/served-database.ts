@@ -49,6 +49,7 @@ export class ServedDatabase {
   readonly sweeper: AccountSweeper | undefined;
   readonly #deps: ServedDatabaseDeps;
   readonly #files: SessionFiles;
+  /** The name from which accounts are derived. It stays the same when the site is renamed. */
   readonly #node: string;
   readonly #credentials: DatabaseCredentials;
   readonly #users: UserStates;
@@ -63,7 +64,7 @@ export class ServedDatabase {
     this.entry = entry;
     this.recordings = new DatabaseRecordings(new AgentRecordings(deps), recovery);
     this.#deps = deps;
-    this.#node = `${entry.name}.${deps.leaf}`;
+    this.#node = `${entry.name}.${entry.accountSite ?? deps.leaf}`;
     this.#credentials = new DatabaseCredentials(entry, this.#node);
     this.#users = new UserStates(entry.name, deps.ask);
     if (entry.fixedAccount) return;
@@ -196,7 +197,7 @@ export class ServedDatabase {
       ...(reason === undefined
         ? { kind: 'database.account-created', actor: `user/${user}` }
         : { kind: 'database.account-disabled', actor: 'agent' }),
-      subject: `${name}@${this.#node}`,
+      subject: `${name}@${this.entry.name}.${this.#deps.leaf}`,
       outcome: 'done',
       details: {
         user,

@@ -20,8 +20,12 @@ export function listDatabaseNames(text: string): readonly string[] {
 
 /** Adds an entry, in place of the one with the same name if there is one. */
 export function putDatabaseEntry(text: string, settings: DatabaseSettings): string {
-  const rest = listDatabaseNames(text).includes(settings.name) ? removeDatabaseEntry(text, settings.name) : text;
-  const entry = Object.fromEntries(Object.entries(settings).filter(([, value]) => value !== undefined));
+  const index = listDatabaseNames(text).indexOf(settings.name);
+  const rest = index < 0 ? text : removeDatabaseEntry(text, settings.name);
+  const accountSite = index < 0 ? undefined : new YamlText(text).get([...LIST, index, 'accountSite']);
+  const entry = Object.fromEntries(
+    Object.entries({ ...settings, accountSite }).filter(([, value]) => value !== undefined),
+  );
   return applySafely(() => new YamlText(rest).append(LIST, entry)).text;
 }
 
