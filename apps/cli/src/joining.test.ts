@@ -130,6 +130,17 @@ describe('tokens, joining and identities', LIMIT, () => {
     );
   });
 
+  it('checks before it spends the token, and fails only with --keep-setup', async () => {
+    const line = await token('--leaf', 'berlin', '--name', 'a8');
+    const into = ['join', '--root', enrol, '--name', 'a8', '--no-start', '--ssh', '--dir'];
+    assert.match((await xylem([...into, join(folder, 'empty'), '--keep-setup'], line)).err, /--keep-setup found no /);
+    const refused = await xylem([...into, join(folder, 'a8'), '--keep-setup'], line);
+    assert.match(refused.err, /^xylem: --ssh cannot take effect: no node points .* the token is unused/);
+    const joined = await xylem([...into, join(folder, 'a8')], line);
+    assert.equal(joined.status, 0, joined.err);
+    assert.match(joined.err, /^warning: --ssh cannot take effect.*\njoined /);
+  });
+
   it('exposes no ports of an agent that has only a database', async () => {
     const into = ['join', '--root', enrol, '--name', 'dba', '--no-start', '--dir', join(folder, 'dba')];
     await xylem([...into, '--subnet', '127.0.0.1/32'], await token('--leaf', 'berlin', '--name', 'dba'));

@@ -5,7 +5,7 @@ import { REPORT_READINESS_COMMAND, selfCommand } from '@xylem/client/host/self-c
 
 const POLL_MS = 100;
 const ANSWER_MS = 1_000;
-const REPORT_DEADLINE_MS = 30_000;
+export const REPORT_DEADLINE_MS = 30_000;
 
 /**
  * Polls a service's /readyz. Resolves with undefined once it is ready, or with the reason why it is not after the

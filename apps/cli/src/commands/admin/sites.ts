@@ -64,6 +64,16 @@ function labelledLines(lists: readonly (readonly [string, readonly string[]])[])
     .join('');
 }
 
+type References = Pick<admin.RemoveSiteResponse, 'rules' | 'apps' | 'published'>;
+
+export function formatReferences({ rules, apps, published }: References): string {
+  return labelledLines([
+    ['policy rules', rules],
+    ['web apps', apps],
+    ['published ports and hosts', published],
+  ]);
+}
+
 function removalJson(site: string, result: admin.RemoveSiteResponse): string {
   const { agents, tokens, remainingAgents, rules, apps, published } = result;
   return formatJsonOutput({ site, agents, tokens, remainingAgents, rules, apps, published });
@@ -74,11 +84,7 @@ function removalText(subject: string, { agents, tokens, rules, apps, published }
     ['revoked agents', agents],
     ['revoked join tokens', tokens],
   ]);
-  const references = labelledLines([
-    ['policy rules', rules],
-    ['web apps', apps],
-    ['published ports and hosts', published],
-  ]);
+  const references = formatReferences({ rules, apps, published });
   const remedy =
     'these references will apply to any new machine that joins under the same name; see: xylem policy get, xylem publish rm\n';
   return [

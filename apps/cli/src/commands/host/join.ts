@@ -1,14 +1,15 @@
-import { existsSync, rmSync } from 'node:fs';
+import { accessSync, constants, existsSync, rmSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { findSwitchFile, isOpen, readSwitch } from '@xylem/agent/owner/switch';
-import { isName, isProxyName } from '@xylem/base';
+import { errorMessage, isName, isProxyName } from '@xylem/base';
 import { parseHostPort, formatHostPort, setClientTransport, TransportSelector } from '@xylem/net';
 import type { TransportMode } from '@xylem/net';
 import { deriveHostLabel, listListeningPorts } from '@xylem/platform';
 import { httpProxyUrlFor, MAX_CONFIG_BYTES, reachableHost, readYamlDocument } from '@xylem/service';
 import { EnrolmentError, isFleetSecret, joinByToken } from '@xylem/api';
 import { KeyFileError, parseFullJoinToken, readIdentityMetadata, writeKeyFile } from '@xylem/pki';
-import type { EnrolmentAddress, FullJoinToken, StoredIdentity } from '@xylem/pki';
+import type { EnrolmentAddress, FullJoinToken } from '@xylem/pki';
 import { IdTokenError, joinByIdToken } from '@xylem/api/workloads';
 import type { Command } from 'commander';
 import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
@@ -26,17 +27,21 @@ import { buildPortPrompt, defaultMemberName, localHostNode, readNodes, readPorts
 import type { NodeEntry } from '@xylem/client/host/nodes';
 import { assertNotDatabases, readDatabaseNodes } from '@xylem/client/host/node-list-file';
 import { reviseSocketAccess } from '@xylem/client/host/socket-access';
-import { readSocketDropIn } from '@xylem/client/host/systemd';
+import { readSocketDropIn, systemctl, unitName } from '@xylem/client/host/systemd';
+import type { Unit } from '@xylem/client/host/systemd';
 import { BOOT_SERVICES, SYSTEMD_SERVICES } from '@xylem/client/host/boot-services';
 import { append } from '@xylem/client/options/common';
 import { disableProgress, withProgress } from '@xylem/client/terminal/progress';
 import { promptLine, promptSecret, canPrompt, canPromptSecret, readSecretInput } from '@xylem/client/terminal/prompt';
 import { shellCommand } from '@xylem/client/terminal/quoting';
+import { ignoreHangup, repeatAfterHangup } from '@xylem/client/terminal/signals';
 import type { Note, Terminal } from '@xylem/client/terminal/terminal';
 import { readInputFile } from '@xylem/client/terminal/text-file';
 import type { HostHooks } from '@xylem/client/host/host-hooks';
 import { joinAsFleetDevice } from '../../host/fleet-join.ts';
-import { describeReadiness, reportReadinessFromChild } from '../../host/readiness.ts';
+import { REPORT_DEADLINE_MS, awaitReady, describeReadiness, reportReadinessFromChild } from '../../host/readiness.ts';
+import { finishJoin, joinOrResume, saveRunningAgent } from '../../host/rejoin.ts';
+import type { JoinResult } from '../../host/rejoin.ts';
 import { chooseRunMode } from '../../host/run-mode.ts';
 import type { RunMode } from '../../host/run-mode.ts';
 import { startService } from '../../host/services.ts';
@@ -57,6 +62,7 @@ export interface JoinFlags extends NetworkFlags, WorkloadJoinFlags {
   readonly allowUpgrades?: boolean;
   readonly metered?: boolean;
   readonly closed?: boolean;
+  readonly keepSetup?: boolean;
   readonly updateService?: boolean;
   readonly start: boolean;
 }
@@ -85,6 +91,8 @@ const DESCRIPTIONS = { agent: AGENT_DESCRIPTION, proxy: 'Xylem root proxy' } as 
 const AGENT_OPS_PORT = 9_102;
 const PROXY_OPS_PORT = 9_101;
 const PEER_PORT = 7_201;
+/** Time for a person to cancel a join that cannot do all that was asked. A question would hold up a script for ever. */
+const CANCEL_SECONDS = 10;
 const READY = {
   agent: ['the agent', 'users can now reach its nodes'],
   proxy: ['the root proxy', 'agents will discover it automatically'],
@@ -107,14 +115,66 @@ async function joinCluster(
   if (flags.updateService === true) return updateAgentServices(flags.dir, note);
   for (const { check } of hooks) check(flags);
   const plan = await planJoin(readIdTokenJoin(flags) ?? (await readLine(note)), flags, note);
-  const { directory } = plan;
+  if (plan.line.role === 'agent') await checkAgentPlan(plan, flags, hooks, note);
+  await applyPlan(plan, flags, hooks, note).catch((error: unknown) => {
+    throw toJoinError(error, join(plan.directory, 'leaf-agent.yaml'));
+  });
+}
+
+/** Reports what will not work while the token is unused. Scripts rely on a join that continues without it. */
+async function checkAgentPlan(
+  plan: JoinPlan,
+  flags: JoinFlags,
+  hooks: readonly JoinHooks[],
+  note: Note,
+): Promise<void> {
+  const found = await Promise.all(hooks.map(({ findProblem }) => findProblem(plan.nodes, flags)));
+  const problems = found.filter((problem) => problem !== undefined).join('; ');
+  if (problems === '') return;
+  if (flags.keepSetup === true) throw new CommandError(STATUS.usage, `${problems}; the token is unused`);
+  note(`warning: ${problems}\n`);
+  if (flags.yes === true || !canPrompt()) return;
+  note(`joining anyway in ${CANCEL_SECONDS} s; to keep the token for another attempt, press Ctrl-C\n`);
+  await delay(CANCEL_SECONDS * 1_000);
+}
+
+/** If the join fails after it has spent the token, an agent's service that was ready before is brought back. */
+async function applyPlan(plan: JoinPlan, flags: JoinFlags, hooks: readonly JoinHooks[], note: Note): Promise<void> {
+  const { directory, runner } = plan;
+  const isRestart = runner === 'unit' && plan.line.role === 'agent' && BOOT_SERVICES.has(directory);
+  const ops = isRestart ? readExistingConfig(join(directory, 'leaf-agent.yaml'))?.ops?.listen : undefined;
+  const restore = isRestart ? await saveRunningAgent(directory, ops) : undefined;
+  const earlierUnit = restore && describeUnit('agent', directory, readSocketDropIn(directory));
+  let joined: JoinResult | undefined;
+  const finish = async (unusedLeaf: string | undefined): Promise<void> => {
+    if (unusedLeaf !== undefined)
+      for (const { leaveSite } of hooks) await repeatAfterHangup(() => leaveSite(directory, unusedLeaf));
+    finishJoin(directory);
+  };
+  if (BOOT_SERVICES.has(directory)) ignoreHangup();
   try {
     // The directory may belong to a service that an earlier join installed.
-    const member = await withDirectoryOwnership(directory, () => enrolAndConfigure(plan, flags, hooks, note));
-    await start(member, plan, flags, note);
-  } catch (error) {
-    throw toJoinError(error, join(directory, 'leaf-agent.yaml'));
+    const member = await withDirectoryOwnership(directory, async () => {
+      const transport = selectTransport(plan, flags);
+      joined = await withProgress(`joining at ${formatHostPort(plan.address)}`, obtainIdentity(plan, note));
+      return configureMember({ ...plan, joined, transport }, flags, hooks, note);
+    });
+    if (runner !== 'unit') await finish(joined?.formerLeaf);
+    await start({ ...member, mustBeReady: restore !== undefined }, plan, flags, note);
+  } catch (cause) {
+    const restoredLeaf = joined && (await restore?.());
+    if (restoredLeaf === undefined || earlierUnit === undefined) throw cause;
+    // The failed starts count towards systemd's limit, which would refuse this one.
+    if (BOOT_SERVICES === SYSTEMD_SERVICES)
+      await repeatAfterHangup(() => systemctl('reset-failed', unitName(directory)));
+    await repeatAfterHangup(() => BOOT_SERVICES.start(earlierUnit));
+    await finish(joined?.formerLeaf && joined.facts.identity.split('/')[1]);
+    const effect = `the agent was restarted with its previous configuration, in site ${restoredLeaf}`;
+    throw new CommandError(STATUS.failed, `${errorMessage(cause)}; ${effect}; the next join needs a new token`, {
+      cause,
+    });
   }
+  if (runner === 'unit') await finish(joined?.formerLeaf);
 }
 
 /** The service that the join has configured. */
@@ -125,29 +185,27 @@ interface Member {
   readonly ops: string;
   readonly isClosed: boolean;
   readonly mayBeSupervised: boolean;
+  /** Whether the join fails unless the service becomes ready. */
+  readonly mustBeReady?: boolean;
 }
 
-function obtainIdentity(
-  { line, directory, name, address }: JoinPlan,
-  note: Note,
-): Promise<StoredIdentity & { readonly registryPort?: number | undefined }> {
+function obtainIdentity({ line, directory, name, address }: JoinPlan, note: Note): Promise<JoinResult> {
   if (!('token' in line)) return joinByIdToken({ ...line.workload, name }, directory, [address]);
   const request = { directory, addresses: [address], domain: line.domain, token: line.token };
   return isFleetSecret(line.token.secret.reveal())
     ? joinAsFleetDevice({ ...request, name }, note)
-    : joinByToken({ ...request, as: { role: line.role, name } });
+    : (line.role === 'agent' ? joinOrResume : joinByToken)({ ...request, as: { role: line.role, name } });
 }
 
-async function enrolAndConfigure(
-  plan: JoinPlan,
+async function configureMember(
+  plan: JoinPlan & { readonly joined: JoinResult; readonly transport: TransportMode | undefined },
   flags: JoinFlags,
   hooks: readonly JoinHooks[],
   note: Note,
 ): Promise<Member> {
-  const { line, directory, nodes } = plan;
+  const { line, directory, nodes, joined, transport } = plan;
   const { role, domain } = line;
-  const transport = selectTransport(plan, flags);
-  const joined = await withProgress(`joining at ${formatHostPort(plan.address)}`, obtainIdentity(plan, note));
+  const [, leaf = ''] = joined.facts.identity.split('/');
   note(`joined ${domain} as ${joined.facts.identity.replace(/^leaf\/([^/]+)\/agent/, 'machine $1')}\n`);
   const file = join(directory, `${SERVICES[role]}.yaml`);
   const before = readExistingConfig(file);
@@ -161,6 +219,7 @@ async function enrolAndConfigure(
     transport: transport === 'auto' ? undefined : transport,
     ...config,
     ...plan.network,
+    ...keepDatabaseAccounts(before ?? {}, leaf, flags, note),
     ...(role === 'agent' && flags.allowUpgrades === true && { upgrade: { enabled: true } }),
     ...(flags.metered === true && { metered: true }),
     ...(flags.closed === true && { switchDir: before?.switchDir ?? directory }),
@@ -176,9 +235,10 @@ async function enrolAndConfigure(
     note(describeReplacedNetworks(before, plan.network, file));
     if (flags.subnet !== undefined || flags.dnsSuffix !== undefined)
       note("to let users reach this agent's subnets and DNS suffixes, list them under networks in a policy rule\n");
-    const [, leaf = ''] = joined.facts.identity.split('/');
     for (const { configure } of hooks) {
-      const keys = await configure({ directory, leaf, nodes, earlier: before }, flags, note);
+      const keys = await repeatAfterHangup(() =>
+        configure({ directory, leaf, formerLeaf: joined.formerLeaf, nodes, earlier: before }, flags, note),
+      );
       if (keys !== undefined) writeConfig(file, 'xylem join', Object.assign(settings, keys), false);
     }
   }
@@ -189,6 +249,16 @@ async function enrolAndConfigure(
     mayBeSupervised: 'upgrade' in settings,
     isClosed: !isOpen(readSwitch(findSwitchFile(settings))),
   };
+}
+
+/** Personal accounts are derived from the site's name, and own objects. A clone in another site must not share them. */
+function keepDatabaseAccounts(before: EarlierConfig, leaf: string, { keepSetup }: JoinFlags, note: Note): object {
+  const [databases, accountSite] = [before.databases ?? [], before.leaf ?? leaf];
+  if (databases.length === 0 || accountSite === leaf) return {};
+  if (keepSetup === true) return { databases: databases.map((entry) => ({ accountSite, ...entry })) };
+  const remedy = `to keep the present ones, give each entry of databases the key accountSite: ${accountSite}`;
+  note(`warning: users get new database accounts in site ${leaf}; ${remedy}\n`);
+  return {};
 }
 
 /**
@@ -229,6 +299,7 @@ async function planJoin(line: JoinPlan['line'], flags: JoinFlags, note: Note): P
   const address = withProxy(enrolmentAddress(line, flags.root?.[0]), note);
   const directory = resolve(flags.dir ?? join(stateDirectory(), SERVICES[role]));
   assertDirectoryUsable(directory, role);
+  assertConfigWritable(join(directory, `${SERVICES[role]}.yaml`), flags);
   // A fleet device keeps its identity whatever name it asks for, and a clone must not ask for the original's.
   const isFleet = 'token' in line && isFleetSecret(line.token.secret.reveal());
   const name = checkMemberName(role, flags.name ?? (isFleet ? deriveHostLabel() : defaultMemberName(directory)));
@@ -280,6 +351,22 @@ function assertDirectoryUsable(directory: string, role: FullJoinToken['role']): 
   );
 }
 
+function assertConfigWritable(file: string, { keepSetup }: JoinFlags): void {
+  const exists = readExistingConfig(file) !== null;
+  if (!exists && keepSetup === true) {
+    const remedy = 'run this command as the user who joined, set --dir, or copy the setup from the old machine';
+    throw new CommandError(STATUS.usage, `--keep-setup found no ${file}; ${remedy}; the token is unused`);
+  }
+  try {
+    // The owner of a file without write permission can still change it.
+    if (exists && (statSync(file).mode & constants.S_IWUSR) !== 0) accessSync(file, constants.W_OK);
+  } catch (cause) {
+    throw new CommandError(STATUS.failed, `cannot write ${file}: ${errorMessage(cause)}; the token is unused`, {
+      cause,
+    });
+  }
+}
+
 /**
  * Returns the nodes from `--node` or from an earlier join, or else prompts the user to choose among the listening
  * ports.
@@ -321,6 +408,7 @@ function replacedText(before: readonly NodeEntry[], nodes: readonly NodeEntry[],
 }
 
 interface EarlierConfig extends NetworkSettings {
+  readonly leaf?: string;
   readonly nodes?: readonly NodeEntry[];
   readonly ops?: { readonly listen?: string };
   readonly log?: object;
@@ -375,6 +463,11 @@ function proxyConfig({ address, name }: JoinPlan, before: EarlierConfig | null, 
   return { id: name, registries: [registry], peer: { ...before?.peer, advertise } };
 }
 
+function describeUnit(role: Member['role'], directory: string, socketDropIn: string | undefined): Unit {
+  const args = [SERVICES[role], '--config', join(directory, `${SERVICES[role]}.yaml`)];
+  return { args, description: DESCRIPTIONS[role], directory, isAgent: role === 'agent', socketDropIn };
+}
+
 async function start(member: Member, plan: JoinPlan, flags: JoinFlags, note: Note): Promise<void> {
   const { role, file, ops, isClosed } = member;
   const open = shellCommand([
@@ -387,24 +480,18 @@ async function start(member: Member, plan: JoinPlan, flags: JoinFlags, note: Not
   if (isClosed) note(`the site is closed; to let users in for two hours, run: xylem ${open}\n`);
   const { runner, directory, nodes, earlierNodes, databases } = plan;
   const service = SERVICES[role];
-  const args = [service, '--config', file];
   // Grant socket access only for --node values. Nodes from an earlier join are not trusted, because they come from a
   // file that the agent can write.
   const sockets =
     flags.node === undefined || BOOT_SERVICES !== SYSTEMD_SERVICES
       ? undefined
       : reviseSocketAccess(readSocketDropIn(directory), { before: earlierNodes, after: databases, added: nodes });
-  const unit = {
-    args,
-    description: DESCRIPTIONS[role],
-    directory,
-    isAgent: role === 'agent',
-    socketDropIn: sockets?.dropIn,
-  };
+  const unit = describeUnit(role, directory, sockets?.dropIn);
+  const { args } = unit;
   const noteSockets = (): void => sockets?.notes.forEach((line) => note(`${line}\n`));
   if (runner === 'none' && BOOT_SERVICES.has(directory)) {
     noteSockets();
-    await BOOT_SERVICES.install(unit);
+    await repeatAfterHangup(() => BOOT_SERVICES.install(unit));
     return note(`to apply the new configuration: ${BOOT_SERVICES.startCommand(directory, 'restart')}\n`);
   }
   if (runner === 'none') return note(`start it: xylem ${shellCommand(args)}\n`);
@@ -413,7 +500,11 @@ async function start(member: Member, plan: JoinPlan, flags: JoinFlags, note: Not
   const connected = async (): Promise<void> => note(await withProgress('connecting', describeReadiness(...report)));
   if (runner === 'unit') {
     noteSockets();
-    await BOOT_SERVICES.start(unit);
+    if (member.mustBeReady === true) note('restarting the agent; this command continues if that ends your session\n');
+    await repeatAfterHangup(() => BOOT_SERVICES.start(unit));
+    const lacking = member.mustBeReady === true ? await awaitReady(ops, REPORT_DEADLINE_MS) : undefined;
+    if (lacking !== undefined)
+      throw new Error(`the agent is not ready (${lacking}); see: ${BOOT_SERVICES.log(directory)}`);
     note(`${BOOT_SERVICES.name(directory)} is running; its configuration is ${file}\n`);
     return connected();
   }
@@ -468,6 +559,7 @@ export function addJoinCommand(program: Command, terminal: Terminal, features: r
     .option('--allow-upgrades', 'let administrators upgrade this agent with xylem machines upgrade')
     .option('--metered', 'minimize idle traffic, for an agent on a mobile or satellite data plan')
     .option('--closed', 'refuse all connections until you run xylem site open')
+    .option('--keep-setup', "continue the existing agent's setup under a new name or on new hardware, or else fail")
     .option('--no-start', 'join and write the configuration, but do not start the service')
     .option('--update-service', 'instead of joining, update and restart the systemd unit of an agent that has joined')
     .action(async (_: unknown, self: Command) => {

@@ -77,9 +77,15 @@ async function changeNodes(
   const databases = readDatabaseNodes(file);
   assertNotDatabases(added, databases);
   const change = { directory, leaf: config.leaf, before: before.nodes, after: after.nodes, added };
-  // These run first, because they may contact the root cluster and are the most likely to fail.
-  for (const { beforeNodeChange } of hooks) await beforeNodeChange?.(change, note);
-  if (after.text !== before.text) editNodeList(file, apply);
+  const undoSteps = [];
+  try {
+    // These run first, because they may contact the root cluster and are the most likely to fail.
+    for (const { beforeNodeChange } of hooks) undoSteps.push(await beforeNodeChange?.(change, note));
+    if (after.text !== before.text) editNodeList(file, apply);
+  } catch (error) {
+    for (const undo of undoSteps) await undo?.();
+    throw error;
+  }
   note(
     after.text === before.text
       ? `${file} is unchanged\n`

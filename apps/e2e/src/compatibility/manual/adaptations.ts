@@ -25,6 +25,7 @@ const NEEDS: readonly (readonly [Selector, string])[] = [
   [/--oidc|users scim/, 'an identity provider'],
   [/--device|passkeys approve/, 'a browser'],
   [/move\.md/, 'several hosts; move.extended.test.ts runs that page'],
+  [/replace\.md/, 'new hardware; replace.extended.test.ts runs that page'],
   [/high-availability\.md/, 'six machines'],
   [/databases\.md|delegate\.md/, 'a database server'],
   [/aws s3|audit verify audit|etcdutl|restore --config/, 'a bucket or an etcd cluster'],

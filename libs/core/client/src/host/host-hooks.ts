@@ -14,6 +14,8 @@ export interface UninstallStep {
 export interface JoinedAgent {
   readonly directory: string;
   readonly leaf: string;
+  /** Set if the agent was in another site of the same deployment. */
+  readonly formerLeaf?: string | undefined;
   readonly nodes: readonly NodeEntry[];
   /** The configuration file of an earlier join, if there was one. */
   readonly earlier: object | null;
@@ -31,11 +33,15 @@ export interface HostHooks {
     readonly addOptions: (command: Command) => void;
     /** Throws a CommandError for invalid options, before the join token is spent. */
     readonly check: (flags: OptionValues) => void;
+    /** Resolves with what `configure` will be unable to do, before the join token is spent. */
+    readonly findProblem: (nodes: readonly NodeEntry[], flags: OptionValues) => Promise<string | undefined>;
     /** Resolves with the keys to add to the agent's configuration. */
     readonly configure: (agent: JoinedAgent, flags: OptionValues, note: Note) => Promise<object | undefined>;
+    /** Removes what served the other site, once a rename has succeeded or has been undone. */
+    readonly leaveSite: (directory: string, leaf: string) => Promise<void>;
   };
-  /** Runs before `xylem nodes` saves a change. A rejection cancels the change. */
-  readonly beforeNodeChange?: (change: NodeChange, note: Note) => Promise<void>;
+  /** Runs before `xylem nodes` saves a change. A rejection cancels the change. May resolve with a way to undo its work. */
+  readonly beforeNodeChange?: (change: NodeChange, note: Note) => Promise<(() => Promise<unknown>) | undefined>;
   /** Extends `xylem uninstall`. */
   readonly uninstall?: {
     /** Returns the directories of the services that have left something behind. They may no longer exist. */

@@ -8,6 +8,7 @@ import { ForeignFileError, editForeignFile, makeDirectory, readForeignFile, sync
 import { MAX_CONFIG_BYTES } from '@xylem/service';
 import { stringify } from 'yaml';
 import { CommandError, STATUS } from '../terminal/exit.ts';
+import { TERMINATION_SIGNALS, repeatAfterHangup } from '../terminal/signals.ts';
 import { readInputFile } from '../terminal/text-file.ts';
 
 const ROOT = 0;
@@ -60,23 +61,34 @@ export function writeConfig(file: string, writtenBy: string, config: object, kee
 export async function withDirectoryOwnership<T>(directory: string, work: () => Promise<T>): Promise<T> {
   const owner = process.getuid?.() === ROOT ? statSync(directory, { throwIfNoEntry: false }) : undefined;
   if (owner === undefined || owner.uid === ROOT) return work();
+  // A running service cannot renew its certificate in a directory that an interrupted command has left to root.
+  const interrupt = (signal: NodeJS.Signals): void =>
+    void returnDirectory(directory, owner).finally(() => process.kill(process.pid, signal));
+  const fatal = TERMINATION_SIGNALS.filter((signal) => process.listenerCount(signal) === 0);
+  for (const signal of fatal) process.once(signal, interrupt);
   chownSync(directory, ROOT, owner.gid);
   try {
     return await work();
   } finally {
-    const entries = readdirSync(directory).map((name) => join(realpathSync(directory), name));
-    // The root proxy of a server keeps its own directory, as another account of the same group.
-    const own = entries.filter((path) => {
-      const { uid = ROOT, gid } = lstatSync(path, { throwIfNoEntry: false }) ?? {};
-      return gid !== owner.gid || uid === owner.uid || uid === ROOT;
-    });
-    // Change symbolic links themselves instead of following them. macOS has only the short options.
-    await (own.length === 0 ? Promise.resolve() : run('chown', ['-hR', `${owner.uid}:${owner.gid}`, ...own])).finally(
-      () => chownSync(directory, owner.uid, owner.gid),
+    await repeatAfterHangup(() => returnDirectory(directory, owner)).finally(() =>
+      fatal.forEach((signal) => process.off(signal, interrupt)),
     );
-    // If a power failure left the directory to root, the service could not start.
-    syncDirectory(directory);
   }
+}
+
+async function returnDirectory(directory: string, owner: Record<'uid' | 'gid', number>): Promise<void> {
+  const entries = readdirSync(directory).map((name) => join(realpathSync(directory), name));
+  // The root proxy of a server keeps its own directory, as another account of the same group.
+  const own = entries.filter((path) => {
+    const { uid = ROOT, gid } = lstatSync(path, { throwIfNoEntry: false }) ?? {};
+    return gid !== owner.gid || uid === owner.uid || uid === ROOT;
+  });
+  // Change symbolic links themselves instead of following them. macOS has only the short options.
+  await (own.length === 0 ? Promise.resolve() : run('chown', ['-hR', `${owner.uid}:${owner.gid}`, ...own])).finally(
+    () => chownSync(directory, owner.uid, owner.gid),
+  );
+  // If a power failure left the directory to root, the service could not start.
+  syncDirectory(directory);
 }
 
 /** Creates a directory with mode 0700 if it does not exist. */

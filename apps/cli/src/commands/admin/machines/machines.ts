@@ -13,6 +13,7 @@ import { fetchAgents } from '../../../admin/admin-lists.ts';
 import { LABEL_OPTION, addUpgradeCommand } from '../agents.ts';
 import { addDecisionCommands } from '../devices.ts';
 import { parseLabelKeys, parseLabelTarget, updateLabels, withLabelUpdateOptions } from '../labels.ts';
+import { addReplaceCommands } from '../replace.ts';
 import { removeSite } from '../sites.ts';
 import { listMachines } from './list.ts';
 import { findMachine, parseMachineName, unknownMachineError } from './names.ts';
@@ -104,6 +105,7 @@ export function addMachinesCommand(program: Command, terminal: Terminal): void {
       labelMachine(name, pairs, self, terminal),
     );
   addUpgradeCommand(machines, terminal);
+  addReplaceCommands(machines, terminal);
   withAdminOptions(machines.command('rm <site[/agent]>'))
     .description('revoke a machine, or a site with all its machines and join tokens, and list what still refers to it')
     .option('--force', 'revoke a site/agent that the registry does not know, for example after a restore')

@@ -1,10 +1,18 @@
 /** The options of `xylem join` that set up this machine's SSH server. */
+import { globSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { errorMessage } from '@xylem/base';
+import { readForeignFile } from '@xylem/platform';
 import type { Command } from 'commander';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { JoinedAgent } from '@xylem/client/host/host-hooks';
-import { offerSshLogins } from './server.ts';
+import type { NodeEntry } from '@xylem/client/host/nodes';
+import { effectiveSettings } from './config.ts';
+import { distrustSite, trustRenamedSite } from './node-trust.ts';
+import { SSHD_CONFIG, findLocalSshNodes, findSshdObstacle, offerSshLogins } from './server.ts';
 
 interface SshJoinFlags {
+  readonly keepSetup?: boolean;
   readonly ssh?: boolean;
   readonly createAccounts?: boolean;
 }
@@ -25,14 +33,38 @@ function check(flags: SshJoinFlags): void {
     throw new CommandError(STATUS.usage, '--create-accounts is available only on Linux; create the accounts by hand');
 }
 
+async function findProblem(nodes: readonly NodeEntry[], { ssh }: SshJoinFlags): Promise<string | undefined> {
+  if (ssh !== true) return undefined;
+  const obstacle =
+    findSshdObstacle(findLocalSshNodes(nodes, '')) ??
+    (await effectiveSettings(SSHD_CONFIG).then(() => undefined, errorMessage));
+  return obstacle && `--ssh cannot take effect: ${obstacle}`;
+}
+
+/** A setup that was copied from other hardware pins that hardware's host key for this machine's SSH server. */
+function forgetForeignHostKeys({ directory, leaf, nodes }: JoinedAgent, note: (text: string) => void): void {
+  const own = globSync('/etc/ssh/ssh_host_*_key.pub').flatMap((file) => readForeignFile(file)?.split(/\s/)[1] ?? []);
+  for (const node of findLocalSshNodes(nodes, leaf)) {
+    const file = join(directory, `host-key-${node.split('.')[0]}.pub`);
+    const pinned = readForeignFile(file);
+    if (pinned === undefined || own.length === 0 || own.some((key) => pinned.includes(key))) continue;
+    rmSync(file);
+    note(`${node} has a new SSH host key; users who have the old one in known_hosts run: ssh-keygen -R ${node}\n`);
+  }
+}
+
 async function configure(
-  { directory, leaf, nodes, earlier }: JoinedAgent,
-  { ssh, createAccounts }: SshJoinFlags,
+  agent: JoinedAgent,
+  { ssh, createAccounts, keepSetup }: SshJoinFlags,
   note: (text: string) => void,
 ): Promise<object | undefined> {
-  const sshAccounts = await offerSshLogins({ ssh, createAccounts, nodes, leaf, directory }, note);
+  const { directory, leaf, nodes, earlier } = agent;
+  if (keepSetup === true) forgetForeignHostKeys(agent, note);
+  const kept = await trustRenamedSite(agent, note);
+  if (ssh === undefined && (keepSetup === true || kept.length > 0)) return undefined;
+  const sshAccounts = await offerSshLogins({ ssh, createAccounts, nodes, leaf, directory, kept }, note);
   const before: { readonly sshAccounts?: { readonly onUserRemoved?: string } } | null = earlier;
   return sshAccounts && { sshAccounts: { ...sshAccounts, onUserRemoved: before?.sshAccounts?.onUserRemoved } };
 }
 
-export const SSH_JOIN = { addOptions, check, configure };
+export const SSH_JOIN = { addOptions, check, findProblem, configure, leaveSite: distrustSite };

@@ -1,9 +1,9 @@
 /** Keeps the SSH server's trust in step with the agent's nodes. Only nodes on the command line gain trust. */
 import { existsSync } from 'node:fs';
-import { errorMessage } from '@xylem/base';
+import { errorMessage, foldCase } from '@xylem/base';
 import { requestSshCertificate } from '@xylem/api';
 import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
-import { withDirectoryOwnership } from '@xylem/client/host/service-directory';
+import type { JoinedAgent } from '@xylem/client/host/host-hooks';
 import type { NodeChange } from '@xylem/client/host/node-access';
 import type { Note } from '@xylem/client/terminal/terminal';
 import { SSHD_CONFIG, findLocalSshNodes } from './server.ts';
@@ -13,19 +13,19 @@ import { readTrustedAuthorities, trustAuthorities, parseTrustedNode } from './tr
  * If the agent joined with `--ssh`, updates the local SSH server to trust the CA keys of exactly the nodes that now
  * point to that server.
  */
-export async function updateSshTrust({ directory, leaf, before, after, added }: NodeChange, note: Note): Promise<void> {
+export async function updateSshTrust(
+  { directory, leaf, before, after, added }: NodeChange,
+  note: Note,
+): Promise<(() => Promise<unknown>) | undefined> {
   const wanted = findLocalSshNodes(added, leaf);
   const remaining = findLocalSshNodes(after, leaf);
   const former = findLocalSshNodes(before, leaf);
   const dropped = former.filter((node) => !remaining.includes(node));
-  if (wanted.length === 0 && dropped.length === 0) return;
-  const canEdit = process.getuid?.() === 0 && existsSync(SSHD_CONFIG);
-  const trust = canEdit ? readTrustedAuthorities(SSHD_CONFIG) : undefined;
-  const unmarked = trust?.unmarked.filter((line) => former.includes(parseTrustedNode(line) ?? '')) ?? [];
-  const current = trust?.blocks.get(directory) ?? (unmarked.length > 0 ? unmarked : undefined);
+  if (wanted.length === 0 && dropped.length === 0) return undefined;
+  const current = readAgentKeys(directory, former);
   if (current === undefined) {
     for (const node of wanted) note(`to allow SSH access with Xylem logins: xylem ssh-authority ${node}\n`);
-    return;
+    return undefined;
   }
   const answers = await fetchAuthorities(directory, wanted);
   const kept = current.filter((line) => ![...dropped, ...wanted].includes(parseTrustedNode(line) ?? ''));
@@ -36,14 +36,61 @@ export async function updateSshTrust({ directory, leaf, before, after, added }: 
   });
   for (const node of wanted) note(`the SSH server accepts Xylem logins for ${node} (${keysFile})\n`);
   for (const node of dropped) note(`the SSH server no longer accepts Xylem logins for ${node} (${keysFile})\n`);
+  return async () => {
+    await trustAuthorities(SSHD_CONFIG, { owner: directory, lines: current });
+    note(`restored the previous keys in ${keysFile}\n`);
+  };
+}
+
+/** Returns the keys that a join has given the SSH server, if this user can change them. */
+function readAgentKeys(directory: string, nodes: readonly string[]): readonly string[] | undefined {
+  if (process.getuid?.() !== 0 || !existsSync(SSHD_CONFIG)) return undefined;
+  const trust = readTrustedAuthorities(SSHD_CONFIG);
+  const unmarked = trust.unmarked.filter((line) => nodes.includes(parseTrustedNode(line) ?? ''));
+  return trust.blocks.get(directory) ?? (unmarked.length > 0 ? unmarked : undefined);
+}
+
+function isOfSite(line: string, leaf: string): boolean {
+  return parseTrustedNode(line)?.endsWith(`.${leaf}`) === true;
+}
+
+/**
+ * Trusts the nodes that the SSH server already trusts under their new site too. Returns the keys of the former site,
+ * which stay until `distrustSite`, so that the machine is reachable whichever agent is running.
+ */
+export async function trustRenamedSite(
+  { directory, leaf, formerLeaf, nodes }: JoinedAgent,
+  note: Note,
+): Promise<readonly string[]> {
+  if (formerLeaf === undefined) return [];
+  const current = readAgentKeys(directory, findLocalSshNodes(nodes, formerLeaf)) ?? [];
+  const kept = current.filter((line) => isOfSite(line, formerLeaf));
+  const trusted = current.map(parseTrustedNode);
+  const wanted: string[] = [];
+  for (const { name } of nodes.filter(({ ports }) => ports.some(({ port }) => port === 22))) {
+    const [before, after] = [`${foldCase(name)}.${formerLeaf}`, `${foldCase(name)}.${leaf}`];
+    if (trusted.includes(before) || trusted.includes(after)) wanted.push(after);
+    else note(`warning: an SSH server that trusts ${before} needs a new key: xylem ssh-authority ${after}\n`);
+  }
+  if (wanted.length === 0) return [];
+  await trustAuthorities(SSHD_CONFIG, {
+    owner: directory,
+    lines: [...kept, ...(await fetchAuthorities(directory, wanted))],
+  });
+  note(`the SSH server accepts Xylem logins for ${wanted.join(' and ')}\n`);
+  return kept;
+}
+
+export async function distrustSite(directory: string, leaf: string): Promise<void> {
+  const current = readAgentKeys(directory, []) ?? [];
+  const lines = current.filter((line) => !isOfSite(line, leaf));
+  if (lines.length < current.length) await trustAuthorities(SSHD_CONFIG, { owner: directory, lines });
 }
 
 async function fetchAuthorities(directory: string, nodes: readonly string[]): Promise<readonly string[]> {
   if (nodes.length === 0) return [];
   try {
-    const answers = await withDirectoryOwnership(directory, () =>
-      Promise.all(nodes.map((node) => requestSshCertificate(directory, `${node}:22`, proxyTo))),
-    );
+    const answers = await Promise.all(nodes.map((node) => requestSshCertificate(directory, `${node}:22`, proxyTo)));
     return answers.flatMap(({ authorities }) => authorities);
   } catch (error) {
     const problem = `cannot fetch the SSH CA keys of ${nodes.join(', ')}: ${errorMessage(error)}`;

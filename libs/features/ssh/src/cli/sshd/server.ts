@@ -1,8 +1,11 @@
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
+import { hostname, networkInterfaces } from 'node:os';
 import { promisify } from 'node:util';
 import { errorMessage, foldCase } from '@xylem/base';
 import { requestSshCertificate } from '@xylem/api';
+import { parseAddress } from '@xylem/net';
+import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
 import { promptYesNo, canPrompt } from '@xylem/client/terminal/prompt';
 import type { NodeEntry } from '@xylem/client/host/nodes';
 import { hasAccountHelper, installAccountHelper, removeAccountHelper } from './account-creation-units.ts';
@@ -11,7 +14,7 @@ import { trustAuthorities } from './trust.ts';
 
 const SSH_PORT = 22;
 export const SSHD_CONFIG = '/etc/ssh/sshd_config';
-const OWN_MACHINE = /^(?:127\.\d+\.\d+\.\d+|localhost|\[::1\]):22$/;
+const LOOPBACK = /^(?:127\.\d+\.\d+\.\d+|localhost|::1)$/;
 const COMMAND_TIMEOUT_MS = 10_000;
 const run = promisify(execFile);
 
@@ -24,6 +27,8 @@ export interface SshLoginSetupOptions {
   readonly leaf: string;
   /** The agent's identity directory. */
   readonly directory: string;
+  /** CA keys that stay trusted besides those of `nodes`. */
+  readonly kept?: readonly string[];
 }
 
 /** The agent's `sshAccounts` configuration. */
@@ -53,8 +58,10 @@ export async function offerSshLogins(
   if (!(ssh ?? (canPrompt() && (await promptYesNo(question, note))))) return undefined;
   try {
     // Each node has its own SSH CA.
-    const answers = await Promise.all(own.map((node) => requestSshCertificate(directory, `${node}:${SSH_PORT}`)));
-    const lines = answers.flatMap(({ authorities }) => authorities);
+    const answers = await Promise.all(
+      own.map((node) => requestSshCertificate(directory, `${node}:${SSH_PORT}`, proxyTo)),
+    );
+    const lines = [...(options.kept ?? []), ...answers.flatMap(({ authorities }) => authorities)];
     const { keysFile, needsReload, warnings } = await trustAuthorities(SSHD_CONFIG, { owner: directory, lines });
     const penalties = await exemptAgentFromPenalties(SSHD_CONFIG);
     const isActive = !(needsReload || penalties.kind === 'added') || (await reloadSshd());
@@ -74,8 +81,15 @@ export async function offerSshLogins(
 /** Returns the full names of the nodes whose port 22 is this machine's SSH server. */
 export function findLocalSshNodes(nodes: readonly NodeEntry[], leaf: string): readonly string[] {
   return nodes
-    .filter(({ ports }) => ports.some(({ port, address }) => port === SSH_PORT && OWN_MACHINE.test(address)))
+    .filter(({ ports }) => ports.some(({ port, address }) => port === SSH_PORT && isOwnSshServer(address)))
     .map(({ name }) => `${foldCase(name)}.${leaf}`);
+}
+
+function isOwnSshServer(address: string): boolean {
+  const { host = '', port } = parseAddress(address, SSH_PORT) ?? {};
+  if (port !== SSH_PORT) return false;
+  if (LOOPBACK.test(host) || foldCase(host) === foldCase(hostname())) return true;
+  return Object.values(networkInterfaces()).some((list) => list?.some((own) => own.address === host));
 }
 
 /** Accounts that an earlier join had created must still be locked when their users leave. */
@@ -120,11 +134,11 @@ async function offerAccountCreation(
 /**
  * Returns the reason why sshd cannot be configured, if any. `own` lists the nodes that point to the local SSH server.
  */
-function findSshdObstacle(own: readonly string[]): string | undefined {
+export function findSshdObstacle(own: readonly string[]): string | undefined {
   if (own.length === 0)
     return 'no node points to port 22 of this machine (to expose another port as 22, use --node web:22=127.0.0.1:2222)';
   if (process.platform === 'win32') return 'the SSH server of Windows is not configured automatically';
-  if (process.getuid?.() !== 0) return 'configuring the SSH server requires root';
+  if (process.getuid?.() !== 0) return 'configuring the SSH server requires root (use sudo)';
   return existsSync(SSHD_CONFIG) ? undefined : `this machine has no ${SSHD_CONFIG}`;
 }
 

@@ -1,0 +1,129 @@
+/** `xylem machines replace` and `rename`, which prepare the join that gives a machine new hardware or a new name. */
+import { escapeUnprintable } from '@xylem/base';
+import { matchesPattern } from '@xylem/policy';
+import { emptySiteLabels, formatLabels, getLabel } from '@xylem/policy/labels';
+import type { SiteLabels } from '@xylem/policy/labels';
+import { AdminService } from '@xylem/wire/admin';
+import type { admin } from '@xylem/wire/admin';
+import type { Command } from 'commander';
+import { withRegistry } from '@xylem/client/admin/admin-client';
+import type { Registry } from '@xylem/client/admin/admin-client';
+import { adminFlags, withAdminOptions } from '@xylem/client/options/common';
+import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { JSON_OPTION, formatJsonOutput } from '@xylem/client/terminal/json';
+import type { JsonFlag } from '@xylem/client/terminal/json';
+import type { Terminal } from '@xylem/client/terminal/terminal';
+import { fetchAgents } from '../../admin/admin-lists.ts';
+import { formatAgentName } from './agents.ts';
+import { findMachine, parseMachineName, unknownMachineError } from './machines/names.ts';
+import { fetchAccessState } from './preview.ts';
+import { formatReferences } from './sites.ts';
+import { addToken, tokenRequest } from './tokens.ts';
+
+interface ReplaceFlags extends JsonFlag {
+  readonly ttl: string;
+  readonly force?: boolean;
+}
+
+/** Returns the updates that add the labels which `to` lacks, and those labels for which it has another value. */
+function compareLabels(
+  from: SiteLabels,
+  to: SiteLabels,
+): { readonly updates: readonly admin.UpdateLabelsRequest[]; readonly conflicts: readonly string[] } {
+  const conflicts: string[] = [];
+  const updates = [['', from.labels] as const, ...from.nodes].flatMap(([node, labels]) => {
+    const present = node === '' ? to.labels : (to.nodes.get(node) ?? {});
+    const pairs = Object.entries(labels);
+    conflicts.push(...pairs.filter(([key, value]) => (getLabel(present, key) ?? value) !== value).map(([key]) => key));
+    const set = formatLabels(Object.fromEntries(pairs.filter(([key]) => getLabel(present, key) === undefined)));
+    return set.length === 0 ? [] : { leaf: to.leaf, node, set, remove: [] };
+  });
+  return { updates, conflicts };
+}
+
+/** Copies a site's labels. Rejects beforehand if other rules would apply, which can lift a deny rule or lock users out. */
+async function prepareSite(
+  registry: Registry,
+  { from, to, isInUse, force }: { from: string; to: string; isInUse: boolean; force: boolean },
+  terminal: Terminal,
+): Promise<void> {
+  const { policy, isUnreadable } = await fetchAccessState(registry);
+  const labelsOf = (leaf: string): SiteLabels => policy.siteLabels?.get(leaf) ?? emptySiteLabels(leaf);
+  const { updates, conflicts } = compareLabels(labelsOf(from), labelsOf(to));
+  const problems = policy.rules.flatMap(({ name, effect, leaves }) => {
+    const covered = [from, to].filter((leaf) => leaves.some((pattern) => matchesPattern(pattern, leaf)));
+    return covered.length === 1
+      ? `the ${effect} rule ${name} covers only ${covered.join()}; list both sites in it`
+      : [];
+  });
+  if (isUnreadable) problems.push('this release cannot read the policy; upgrade xylem');
+  const hasMore = compareLabels(labelsOf(to), labelsOf(from)).updates.length > 0;
+  if (hasMore || conflicts.length > 0 || (isInUse && updates.length > 0))
+    problems.push(`site ${to} exists with other labels than ${from}; compare them with: xylem labels ls`);
+  const list = problems.map((problem) => `  ${escapeUnprintable(problem)}\n`).join('');
+  const summary = `the new name changes who may reach the machine:\n${list}`;
+  if (list !== '' && !force)
+    throw new CommandError(STATUS.failed, `${summary}nothing was changed; if that is intended, add --force`);
+  if (list !== '') terminal.note(`warning: ${summary}`);
+  // New labels would change the access to the site's other machines.
+  if (isInUse || updates.length === 0) return;
+  for (const update of updates) await registry.channel.unary(AdminService.updateLabels, update, registry.deadlineMs);
+  terminal.note(`copied the labels of ${from} to ${to}\n`);
+}
+
+async function prepareJoin(
+  registry: Registry,
+  [given = '', wanted = given]: readonly string[],
+  { ttl, force = false, json }: ReplaceFlags,
+  terminal: Terminal,
+): Promise<void> {
+  const agents = await fetchAgents(registry);
+  const old = findMachine(agents, parseMachineName(given));
+  if (old === undefined) throw unknownMachineError(agents, parseMachineName(given));
+  const { leaf, agent = old.agent } = parseMachineName(wanted);
+  const request = tokenRequest({ role: 'agent', leaf, name: agent, ttl });
+  const [from, to] = [formatAgentName(old), formatAgentName({ leaf, agent })];
+  if (from !== to && findMachine(agents, { leaf, agent }) !== undefined)
+    throw new CommandError(STATUS.usage, `machine ${to} exists; choose another name, or run: xylem machines rm ${to}`);
+  const preview = { leaf: old.leaf, agent: '', checkOnly: true };
+  const { rules, apps, published } = await registry.channel.unary(
+    AdminService.removeSite,
+    preview,
+    registry.deadlineMs,
+  );
+  const references = formatReferences({ rules, apps, published });
+  const effect = leaf === old.leaf ? 'need no change' : `do not follow the machine to ${leaf}`;
+  if (references !== '') terminal.note(`these name site ${old.leaf}, and ${effect}:\n${references}`);
+  if (leaf !== old.leaf) {
+    const isInUse = agents.some((each) => each.leaf === leaf);
+    await prepareSite(registry, { from: old.leaf, to: leaf, isInUse, force }, terminal);
+    terminal.note(`first give each SSH server that was set up by hand its new key: xylem ssh-authority NODE.${leaf}\n`);
+  }
+  const { token, fingerprint, expiresAtMs } = await addToken(registry, request);
+  const expiresAt = new Date(expiresAtMs).toISOString();
+  const result = { from, to, token, fingerprint, expiresAt, rules, apps, published };
+  terminal.out(json === true ? formatJsonOutput(result) : `${token}\n`);
+  const join = `sudo xylem join --name ${agent} --keep-setup --yes`;
+  terminal.note(
+    from === to
+      ? `copy the agent's setup to the new machine (see docs/operate/replace.md), and before ${expiresAt} pipe the token there to: ${join}\nadd --ssh to set up its SSH server; that join disconnects the old machine\n`
+      : `before ${expiresAt}, pipe the token on the machine to: ${join}\nwhen ${to} works, run: xylem machines rm ${from}\n`,
+  );
+}
+
+export function addReplaceCommands(machines: Command, terminal: Terminal): void {
+  const add = (usage: string, description: string): Command => {
+    const command = withAdminOptions(machines.command(usage))
+      .description(description)
+      .option('--ttl <lifetime>', 'lifetime of the join token; at most 24h', '1h')
+      .option(...JSON_OPTION);
+    return command.action(() =>
+      withRegistry(adminFlags(command), (registry) => prepareJoin(registry, command.args, command.opts(), terminal)),
+    );
+  };
+  add('replace <machine>', "print the join token with which new hardware takes over a machine's name");
+  add(
+    'rename <machine> <site[/agent]>',
+    'check the policy, copy the labels, and print the join token that gives a machine a new name',
+  ).option('--force', 'continue even if other rules or labels apply to the new name');
+}
