@@ -1,5 +1,6 @@
 /** Obtains and checks the identity of an agent that joins with a fleet token. See docs/operate/fleet-tokens.md. */
 import { existsSync, realpathSync, rmSync } from 'node:fs';
+import { resolve } from 'node:path';
 import type { AgentConfig } from '@xylem/agent/config';
 import { errorMessage } from '@xylem/base';
 import { deriveHostLabel } from '@xylem/platform';
@@ -14,6 +15,7 @@ import {
   renewIdentity,
 } from '@xylem/api';
 import {
+  UNFINISHED_JOIN_FILE,
   deviceFilePath,
   expandHome,
   hasIdentity,
@@ -45,7 +47,9 @@ export async function resolveFleetIdentity(config: AgentConfig, deps: FleetIdent
   if (device === undefined) {
     const token = hasIdentity(dir) ? undefined : await readFleetToken(config);
     if (token !== undefined) return join(config, token, deps);
-    return config.leaf !== '' && config.agent !== '' ? config : withStoredNames(config);
+    // A rename that was killed can have stored the new identity without its name.
+    const isRenaming = hasIdentity(dir) && existsSync(resolve(dir, UNFINISHED_JOIN_FILE));
+    return config.leaf !== '' && config.agent !== '' && !isRenaming ? config : withStoredNames(config);
   }
   const { primary, secondary } = (deps.readHardware ?? readHardwareHashes)();
   if (isClonedDevice(device, primary, secondary)) {

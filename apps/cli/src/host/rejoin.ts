@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { joinByToken } from '@xylem/api';
 import {
   KeyFileError,
+  UNFINISHED_JOIN_FILE,
   deleteInactiveKeys,
   getOrCreateNextKey,
   installIdentity,
@@ -18,9 +19,6 @@ import { readForeignFile, replaceFile, syncDirectory } from '@xylem/platform';
 import { AGENT_CONFIG_FILE } from '@xylem/client/host/installations';
 import { editConfig, readConfigText, withDirectoryOwnership } from '@xylem/client/host/service-directory';
 import { awaitReady } from './readiness.ts';
-
-/** Its lines are a digest of the token and the requested key, the earlier site, and the earlier root certificates. */
-const UNFINISHED_FILE = 'join-unfinished';
 
 export interface JoinResult extends StoredIdentity {
   readonly registryPort?: number | undefined;
@@ -44,7 +42,7 @@ function leafOf({ facts }: StoredIdentity): string {
 
 /** Follows no link, with which the agent could have root copy any file for it. */
 function readUnfinished(directory: string): string | undefined {
-  const file = join(directory, UNFINISHED_FILE);
+  const file = join(directory, UNFINISHED_JOIN_FILE);
   return lstatSync(file, { throwIfNoEntry: false })?.isFile() === true ? readForeignFile(file) : undefined;
 }
 
@@ -56,7 +54,7 @@ function sharesRoot(roots: readonly string[], { material }: StoredIdentity): boo
 export async function joinOrResume(options: Parameters<typeof joinByToken>[0]): Promise<JoinResult> {
   const { directory, token, as } = options;
   prepareIdentityDirectory(directory);
-  const file = join(directory, UNFINISHED_FILE);
+  const file = join(directory, UNFINISHED_JOIN_FILE);
   const digestOf = (key: string): string => hash('sha256', [token.secret.reveal(), as.name, key.trim()].join());
   const current = findIdentity(directory);
   const unfinished = readUnfinished(directory);
@@ -75,7 +73,7 @@ export async function joinOrResume(options: Parameters<typeof joinByToken>[0]): 
 }
 
 export function finishJoin(directory: string): void {
-  rmSync(join(directory, UNFINISHED_FILE), { force: true });
+  rmSync(join(directory, UNFINISHED_JOIN_FILE), { force: true });
 }
 
 /** A join retains the previous version. Root only points back to it, and copies no key that the agent may have linked to. */

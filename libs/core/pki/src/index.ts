@@ -146,6 +146,7 @@ export {
   joinTokenHash,
   generateJoinToken,
   parseFullJoinToken,
+  UNFINISHED_JOIN_FILE,
   parseJoinToken,
   computeRootPin,
   formatJoinToken,

@@ -262,7 +262,7 @@ async function joinInstructions(registry: Registry, leaf: string): Promise<reado
   return [
     `to install xylem on other machines, copy this executable: ${ownFile()}`,
     '',
-    'on a machine that you want to reach (the token is valid for one hour):',
+    'on a machine that you want to reach, as root (the token is valid for one hour):',
     `  echo ${token} | xylem join`,
   ];
 }

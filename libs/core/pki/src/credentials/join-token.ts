@@ -11,6 +11,12 @@ export interface JoinToken {
   readonly pins: readonly string[];
 }
 
+/**
+ * Exists in an identity directory from spending a token until the configuration matches. Its lines are a digest of the
+ * token and the requested key, the earlier site, and the earlier root certificates.
+ */
+export const UNFINISHED_JOIN_FILE = 'join-unfinished';
+
 const PREFIX = 'xylem-join';
 const PART = '[A-Za-z0-9_-]{43}';
 const MAX_PINS = 4;
