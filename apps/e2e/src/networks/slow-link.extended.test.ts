@@ -35,6 +35,12 @@ describe('a slow link', { concurrency: true, ...LIMIT }, () => {
       }
     });
 
+  test('carries 20 dials at once', LIMIT, async (t) => {
+    const results = await runScenarios(t, 'burst-user', 'burst-agent', 'burst-visitors');
+    for (const [name, { connected, lostTunnels }] of Object.entries(results))
+      assert.deepEqual([name, connected, lostTunnels], [name, 20, 0]);
+  });
+
   test('carries the largest policy and node list, audit events, a journal and a release file', LIMIT, async (t) => {
     assert.deepEqual(await runScenarios(t, 'policy', 'nodes', 'audit', 'journal', 'upgrade'), {
       policy: { lostTunnels: 0 },

@@ -37,6 +37,9 @@ const SETTLE_MS = 35_000;
 const POLLING = { timeoutMs: DEADLINE_MS, intervalMs: 2_000 };
 const SEQ = 'seq 140000';
 const RANDOM = 'head -c 740000 /dev/urandom | base64';
+const BURST = `const dial = () => new Promise((resolve) => net.connect(Number(process.argv[1]), '127.0.0.1')
+  .on('data', () => resolve(true)).on('error', () => {}).on('close', () => resolve(false)).write('x'));
+Promise.all(Array.from({ length: 20 }, dial)).then((all) => { console.log(String(all.filter(Boolean).length)); process.exit(); });`;
 const ME = userInfo().username;
 
 const SCENARIOS: Readonly<Record<string, (name: string) => Promise<object>>> = {
@@ -51,6 +54,9 @@ const SCENARIOS: Readonly<Record<string, (name: string) => Promise<object>>> = {
   audit: deliverAuditEvents,
   journal: recoverJournal,
   upgrade: downloadRelease,
+  'burst-user': dialAtOnce,
+  'burst-agent': dialAtOnce,
+  'burst-visitors': dialAtOnce,
 };
 
 const randomText = (characters: number): string => randomBytes(characters / 2).toString('hex');
@@ -146,6 +152,35 @@ async function connect(address: string): Promise<EchoConnection> {
   return eventually(`a connection to ${address}`, open, POLLING);
 }
 
+/** Opens 20 connections at once and keeps them. The slow link is the user's, or else the agent's. */
+async function dialAtOnce(name: string): Promise<object> {
+  const site = await createSite(name);
+  const isUserSlow = name === 'burst-user';
+  const launcher = isUserSlow ? site.launcher : [];
+  const target = `echo.${name}:${ECHO_PORT}`;
+  if (isUserSlow) await (await NatSite.create(rig, 'fast', DEADLINE_MS / 1_000)).startAgent({ root });
+  else await site.startAgent({ root });
+  let port = (await rig.freeAddress()).split(':')[1];
+  if (name === 'burst-visitors') port = `${await rig.publish(target)}`;
+  else {
+    const [address, to] = isUserSlow
+      ? [root.replace('127.0.0.1', NatSite.ROOT_HOST), `echo.fast:${ECHO_PORT}`]
+      : [root, target];
+    const [program = '', ...args] = [...launcher, ...xylem('--root', address, 'forward', `${port}:${to}`)];
+    rig.run(`${name}-forward`, program, args);
+  }
+  await eventually(
+    'the listener',
+    async () => (await run([...launcher, 'ss', '-Htln', `sport = ${port}`])) !== '',
+    POLLING,
+  );
+  await delay(POLLING.intervalMs);
+  const [startedAt, bytesBefore] = [performance.now(), site.countBytes()];
+  const connected = Number(await run([...launcher, process.execPath, '-e', BURST, `${port}`]));
+  const seconds = Math.round((performance.now() - startedAt) / 1_000);
+  return { connected, seconds, kilobytes: Math.round((site.countBytes() - bytesBefore) / 1_000) };
+}
+
 async function connectWithLargePolicy(name: string): Promise<object> {
   await (await createSite(name)).startAgent({ root });
   const connection = await connect(`echo.${name}:${ECHO_PORT}`);
@@ -218,7 +253,7 @@ async function downloadRelease(name: string): Promise<object> {
 function createPolicy(): string {
   const everyone = { sites: ['*'], nodes: ['*'] };
   const rules = [
-    { name: 'all', allow: ['everyone'], ...everyone, logins: [ME] },
+    { name: 'all', allow: ['everyone'], ...everyone, logins: [ME], publish: ['1024-65535'] },
     { name: 'recorded', record: ['everyone'], ...everyone, nodes: ['web'] },
     { name: 'large', allow: ['group:large'], ...everyone, sites: ['policy'] },
   ];

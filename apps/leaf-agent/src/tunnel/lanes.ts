@@ -13,11 +13,10 @@ import {
 } from '@xylem/connection';
 import type { Lane, StreamPeer } from '@xylem/connection';
 import type { HttpProxy, TransportSelector } from '@xylem/net';
-import { Preconnector, checkDescriptorReserve } from '@xylem/net';
+import { HandshakeWindow, Preconnector, checkDescriptorReserve } from '@xylem/net';
 import { parseIdentity, isLogin } from '@xylem/pki';
 import type { TlsSource } from '@xylem/pki';
 import type { carry } from '@xylem/wire';
-import { HandshakeWindow } from './handshake-window.ts';
 
 /** Serves the dials of one tunnel. */
 interface Dials {

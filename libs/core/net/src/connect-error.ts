@@ -78,6 +78,14 @@ export function toConnectError(stage: ConnectStage, address: string, cause: unkn
   return new ConnectError(unresolved ? 'resolve' : stage, address, problem, { cause, reason, hint });
 }
 
+export function lateHelloError(address: string): ConnectError {
+  const hint = 'is the link very slow or congested?';
+  return new ConnectError('deadline', address, 'the server stopped waiting for the TLS handshake', {
+    reason: 'timeout',
+    hint,
+  });
+}
+
 /** Returns the error for a connection attempt that timed out, often because a firewall drops its packets. */
 export function connectTimeoutError(address: string, stage: ConnectStage): ConnectError {
   const [problem, hint] =

@@ -14,6 +14,8 @@ import { errorMessage } from '@xylem/base';
 const RESERVE = {
   /** A new connection to a node. */
   dial: 128,
+  /** The same for a signed-in user who has few connections. */
+  reservedDial: 80,
   /** A new socket, which may be needed to resume a connection or to say that a dial is refused. */
   socket: 64,
   /** A socket that is kept only until its client has been told why it is refused. */

@@ -66,3 +66,4 @@ export { acceptWebSocket, UPGRADE_REQUIRED_STATUS, WEBSOCKET_TRANSPORT_PATH } fr
 export { Preconnector } from './preconnector.ts';
 export { MAX_ROOT_ADDRESSES, ROOT_ADDRESSES_FILE, RootAddresses } from './root-addresses.ts';
 export type { DialRedirect } from './transport-selector.ts';
+export { HandshakePacer, HandshakeWindow } from './handshake-window.ts';

@@ -3,7 +3,13 @@ import { connect, isIP } from 'node:net';
 import type { Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { errorMessage } from '@xylem/base';
-import { toConnectError, ConnectError, connectTimeoutError, serverClosedError } from './connect-error.ts';
+import {
+  toConnectError,
+  ConnectError,
+  connectTimeoutError,
+  lateHelloError,
+  serverClosedError,
+} from './connect-error.ts';
 import type { ConnectReason } from './connect-error.ts';
 import { packetLossError, PathProbes, probePacketLoss } from './path-mtu.ts';
 import type { PathDial } from './path-mtu.ts';
@@ -19,6 +25,7 @@ import type { TransportDial, TransportSelector } from './transport-selector.ts';
 import { installTrustedCas } from './trusted-cas.ts';
 import { dialWebSocket } from './websocket/dial.ts';
 import { WebSocketBlockedError } from './websocket/upgrade.ts';
+import { DialProgress } from './dial-progress.ts';
 
 export interface TlsDialOptions {
   /**
@@ -59,6 +66,8 @@ export const TCP_KEEPALIVE = { keepAlive: true, keepAliveInitialDelay: 60_000 } 
 
 const TIMEOUT_MS = 5_000;
 const SILENT_MS = 1_000;
+/** A root proxy greets a connection as an SSH server if its ClientHello takes 3 s to arrive. */
+const LATE_HELLO_MS = 2_500;
 /** System error codes that mean that no server was reached. */
 const NOT_REACHED: ReadonlySet<unknown> = new Set([
   'ECONNREFUSED',
@@ -99,6 +108,8 @@ export async function openTls<Started extends Socket>(
   const { preconnector } = options;
   const preconnected = options.isSingleUse === true ? preconnector : undefined;
   const reached: Route[] = [];
+  const dialProgress = new DialProgress(silentMs);
+  const { graceMs } = dialProgress;
   try {
     const dialAddress = async (named: HostPort): Promise<Started> => {
       const hosts = await resolveHost(proxy ?? named, options.resolve, signal);
@@ -113,6 +124,7 @@ export async function openTls<Started extends Socket>(
           startTls,
           verify,
           preconnected,
+          dialProgress,
           onReached: (route: Route) => void reached.push(route),
           websocket: transport === 'websocket' ? { onUpgraded } : undefined,
         };
@@ -122,16 +134,16 @@ export async function openTls<Started extends Socket>(
           preconnector?.remember({ at: route.at, connect: connectTcp.bind(undefined, route.at) });
           return started;
         };
-        return raceConnections(routes, silentMs, attempt, progress, routeMemory);
+        return raceConnections(routes, silentMs, attempt, progress, routeMemory, graceMs);
       };
       const name = formatHostPort(named);
-      const socket = await (options.transport?.open(name, open, options.isSingleUse) ??
+      const socket = await (options.transport?.open(name, open, options.isSingleUse, graceMs) ??
         open('direct', () => undefined));
       answered ??= name;
       options.onConnected?.(name);
       return socket;
     };
-    return await raceConnections(addresses, silentMs, dialAddress, undefined, silentAddresses);
+    return await raceConnections(addresses, silentMs, dialAddress, undefined, silentAddresses, graceMs);
   } catch (error) {
     throw await explainStall(error, reached, options);
   } finally {
@@ -220,6 +232,7 @@ interface Handshake<Started extends Socket> {
   readonly startTls: StartTls<Started>;
   readonly verify?: ((socket: Started) => void) | undefined;
   readonly preconnected?: Preconnector | undefined;
+  readonly dialProgress?: DialProgress;
   /** Called when the server has accepted the connection. */
   readonly onReached?: (route: Route) => void;
   /** Set if TLS runs inside a WebSocket. */
@@ -248,12 +261,14 @@ async function dialRoute<Started extends Socket>(
 /** Connects over one route and completes the TLS handshake. Rejects with a ConnectError. */
 function dial<Started extends Socket>(
   { at, named, via }: Route,
-  { startTls, verify, preconnected, onReached, websocket }: Handshake<Started>,
+  { startTls, verify, preconnected, dialProgress, onReached, websocket }: Handshake<Started>,
   signal: AbortSignal,
 ): Promise<Started> {
   const target = formatHostPort(named);
   return new Promise((resolve, reject) => {
     const tcp = preconnected?.take(at) ?? connectTcp(at);
+    dialProgress?.watch(tcp);
+    const startedAt = performance.now();
     let stage: 'tcp' | 'tls' = 'tcp';
     let socket: Started | undefined;
     // Until the proxy has been reached, a failure concerns the proxy and not the server behind it.
@@ -262,7 +277,12 @@ function dial<Started extends Socket>(
       signal.removeEventListener('abort', late);
       if (error === undefined && socket !== undefined) return resolve(socket);
       tcp.destroy();
-      reject(toConnectError(stage, address, error ?? new Error('closed')));
+      const failure = toConnectError(stage, address, error ?? new Error('closed'));
+      reject(
+        failure.reason === 'not-tls' && performance.now() - startedAt > LATE_HELLO_MS
+          ? lateHelloError(address)
+          : failure,
+      );
     };
     const late = (): void => settle(connectTimeoutError(address, stage));
     const fail = (error: Error): void => settle(error);

@@ -10,6 +10,7 @@ import type { SilentEndpoints } from './silent-endpoints.ts';
  *
  * @param silentMs Time after which a candidate counts as slow. With `Infinity`, only a failure starts the next one.
  * @param memory Records the candidates that were overtaken, and moves them to the end of later races.
+ * @param graceMs Postpones the next candidate while the slow ones make progress.
  */
 export function raceConnections<Candidate, Opened extends { destroy(): unknown }>(
   candidates: readonly Candidate[],
@@ -17,6 +18,7 @@ export function raceConnections<Candidate, Opened extends { destroy(): unknown }
   open: (candidate: Candidate) => Promise<Opened>,
   rank: (failure: unknown) => number = () => 0,
   memory?: SilentEndpoints<Candidate>,
+  graceMs: () => number = () => 0,
 ): Promise<Opened> {
   const { promise, resolve, reject } = Promise.withResolvers<Opened>();
   const ordered = memory?.order(candidates) ?? candidates;
@@ -32,13 +34,18 @@ export function raceConnections<Candidate, Opened extends { destroy(): unknown }
     memory?.markResponsive(winner);
     resolve(opened);
   };
+  const hedge = (): void => {
+    const waitMs = graceMs();
+    if (waitMs > 0) silent = setTimeout(hedge, waitMs);
+    else startNext();
+  };
   const startNext = (): void => {
     clearTimeout(silent);
     const index = started;
     const candidate = ordered[index];
     if (candidate === undefined) return;
     started += 1;
-    if (started < ordered.length && silentMs !== Infinity) silent = setTimeout(startNext, silentMs);
+    if (started < ordered.length && silentMs !== Infinity) silent = setTimeout(hedge, silentMs);
     open(candidate).then(
       (opened) => won(opened, candidate, index),
       (failure: unknown) => {

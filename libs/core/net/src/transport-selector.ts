@@ -53,7 +53,7 @@ const FALLBACK_MS = 1_500;
 const DIRECT_WORKS: TransportChoice = { transport: 'direct', reason: 'the TLS handshake reaches the root proxy' };
 
 /** The failures of one dial. `hasUpgraded` is set once its WebSocket is open. */
-interface DialProgress {
+interface DialFailures {
   direct?: unknown;
   websocket?: unknown;
   hasUpgraded?: boolean;
@@ -107,16 +107,17 @@ export class TransportSelector {
     address: string,
     dial: TransportDial<Opened>,
     isSingleUse = false,
+    graceMs?: () => number,
   ): Promise<Opened> {
     const delegate = this.#options.delegate?.(address);
-    if (delegate !== undefined) return delegate.open(address, dial, isSingleUse);
+    if (delegate !== undefined) return delegate.open(address, dial, isSingleUse, graceMs);
     if (this.mode !== 'auto') return dial(this.mode, () => undefined);
     const fallback = this.#memory.get(address);
     const isRetry = fallback !== undefined && !isSingleUse && this.#memory.takeRetry(address);
     const prefersDirect = fallback === undefined || isRetry;
     const latestSuccess = this.#healthy.get(address);
     const isPatient = this.#options.toleratesOverload === true && latestSuccess !== undefined;
-    const progress: DialProgress = {};
+    const progress: DialFailures = {};
     const winners = new Map<Opened, Transport>();
     const attempt = async (transport: Transport): Promise<Opened> => {
       const earlier = progress.direct ?? progress.websocket;
@@ -132,7 +133,8 @@ export class TransportSelector {
     };
     const order: readonly Transport[] = prefersDirect ? ['direct', 'websocket'] : ['websocket', 'direct'];
     const silentMs = isRetry ? 0 : isPatient ? Infinity : FALLBACK_MS;
-    const opened = await raceConnections(order, silentMs, attempt).catch((error: unknown) => {
+    const race = raceConnections(order, silentMs, attempt, undefined, undefined, isRetry ? undefined : graceMs);
+    const opened = await race.catch((error: unknown) => {
       // An attempt that lost the race against another one to the same address says nothing about that address.
       if (isOverload(progress.direct) && this.#healthy.get(address) === latestSuccess) this.#healthy.delete(address);
       throw selectFailure(progress, fallback === undefined) ?? error;
@@ -194,7 +196,7 @@ function describeDirectFailure({ reason, problem }: ConnectError): string {
 }
 
 /** Returns the failure that best explains why neither transport worked. */
-function selectFailure({ direct, websocket, hasUpgraded }: DialProgress, prefersDirect: boolean): unknown {
+function selectFailure({ direct, websocket, hasUpgraded }: DialFailures, prefersDirect: boolean): unknown {
   if (websocket instanceof WebSocketConnectError && direct instanceof ConnectError) {
     const detail = `direct TLS failed (${describeDirectFailure(direct)}), and ${websocket.detail}`;
     return new WebSocketConnectError('tls', websocket.address, detail, {

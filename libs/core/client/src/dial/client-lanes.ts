@@ -1,7 +1,7 @@
 import { formatTarget } from '@xylem/base';
-import { IdleLanePool, outcomeFromWire, openLane } from '@xylem/connection';
+import { IdleLanePool, TICKET_TTL_MS, outcomeFromWire, openLane } from '@xylem/connection';
 import type { Lane } from '@xylem/connection';
-import { Preconnector, clientTransport } from '@xylem/net';
+import { HandshakePacer, Preconnector, clientTransport } from '@xylem/net';
 import type { TlsDialOptions } from '@xylem/net';
 import { parseIdentity } from '@xylem/pki';
 import type { FileTlsSource } from '@xylem/pki';
@@ -43,6 +43,9 @@ export class ClientLanes {
   readonly #config: ClientConfig;
   readonly #tls: FileTlsSource;
   readonly #idle = new Map<LaneEntry['path'], IdleLanePool>();
+  readonly #pacer = new HandshakePacer();
+  /** One for each site, because the handshake of a sealed lane also crosses the agent's link. */
+  readonly #sealedPacers = new Map<string, HandshakePacer>();
   readonly #entries = new WeakMap<Lane, LaneEntry>();
   readonly #lanes = new Set<Lane>();
   /** The lanes of the commands whose connections this process relays. */
@@ -63,8 +66,11 @@ export class ClientLanes {
       tls,
       poolKey: (target) => `${formatTarget(target)} ${this.paths.find(target.leaf)}`,
       // Each address is tried again, because the load balancer may pick an unresponsive root proxy more than once.
-      dialOptions: (control) =>
-        this.#dialOptions(this.#entries.get(control)?.address, [...rootProxies(config), ...rootProxies(config)]),
+      dialOptions: (control, grantMs) => ({
+        ...this.#dialOptions(this.#entries.get(control)?.address, [...rootProxies(config), ...rootProxies(config)]),
+        // The handshake takes the path of the grant, and a few more round trips.
+        silentMs: Math.min(TICKET_TTL_MS / 2, Math.max(BUSY_SILENT_MS, 4 * grantMs)),
+      }),
       release: (lane) => this.put(lane),
     });
   }
@@ -83,9 +89,27 @@ export class ClientLanes {
     const path = this.paths.find(leaf);
     const idle = this.#idle.get(path)?.take();
     if (idle !== undefined) return idle;
-    return isResume
-      ? this.#open(path, this.#resumeSilentMs())
-      : withProgress('connecting to a root proxy', this.#open(path));
+    if (isResume) return this.#open(path, this.#resumeSilentMs());
+    let freed: Lane | undefined;
+    const open = async (): Promise<Lane> => {
+      freed = this.#idle.get(path)?.take();
+      return freed ?? this.#open(path, this.#pacer.silentMs);
+    };
+    return withProgress(
+      'connecting to a root proxy',
+      this.#pacer.run(open, (lane) => lane !== freed),
+    );
+  }
+
+  /** Runs the set-up of a sealed lane when the links to its site have room for it. */
+  async paceSealed<Result>(
+    leaf: string,
+    setUp: () => Promise<Result>,
+    isSample: (result: Result) => boolean,
+  ): Promise<Result> {
+    const pacer = this.#sealedPacers.get(leaf) ?? new HandshakePacer();
+    this.#sealedPacers.set(leaf, pacer);
+    return pacer.run(setUp, isSample).finally(() => pacer.isIdle && this.#sealedPacers.delete(leaf));
   }
 
   /** Returns an unsealed lane to its pool. */

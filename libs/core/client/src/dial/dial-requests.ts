@@ -4,6 +4,7 @@ import {
   chargeMemoryDuring,
   checkMemoryBudget,
   Connection,
+  Lane,
   MEMORY_COST,
   outcomeFromWire,
   parseResumeResponse,
@@ -11,7 +12,7 @@ import {
   STANDBY_CONNECTION,
   WrongSealedPeerError,
 } from '@xylem/connection';
-import type { Lane, ResumePath, ResumeRequest, ResumeResult } from '@xylem/connection';
+import type { ResumePath, ResumeRequest, ResumeResult } from '@xylem/connection';
 import type { FileTlsSource, TlsMaterial } from '@xylem/pki';
 import { createSignedDialRequest, unsignedDial } from '@xylem/pki/statements';
 import { readLoginSignature, readMfaProof } from '@xylem/api';
@@ -74,8 +75,13 @@ export class DialRequests {
       if (!isDeniedFor(plain.answer, 'seal-required')) return plain;
       this.#lanes.put(plain.lane);
     }
-    const warm = this.#lanes.sealed.take(dial.target);
-    const exchange = await (warm === undefined ? this.#requestSealed(dial) : this.#sendSealed(warm, dial));
+    let warm = this.#lanes.sealed.take(dial.target);
+    // Another connection may have ended while this dial waited for its turn.
+    const setUp = async (): Promise<Lane | Exchange> =>
+      (warm = this.#lanes.sealed.take(dial.target)) ?? this.#openSealed(dial);
+    const isNewLane = (result: Lane | Exchange): boolean => result instanceof Lane && result !== warm;
+    const opened = warm ?? (await this.#lanes.paceSealed(dial.target.leaf, setUp, isNewLane));
+    const exchange = opened instanceof Lane ? await this.#sendSealed(opened, dial) : opened;
     if (exchange.sealedTo !== undefined || !isConnected(exchange)) return exchange;
     const grant = exchange.answer?.$case === 'outcome' ? exchange.answer.value.grant : undefined;
     const protocol = parseDatabaseProtocol(grant?.databaseProtocol);
@@ -95,9 +101,10 @@ export class DialRequests {
     // This signed request only selects the agent. It omits the connection ID, so that a root proxy cannot use the
     // request to hijack the connection.
     const route = { connection: Buffer.alloc(16), agent, attempt: 0, receivedBytes: 0n };
-    const exchange = await this.#requestSealed(dial, route);
+    const exchange = await this.#openSealed(dial, route);
+    if (exchange instanceof Lane) return this.#sendSealed(exchange, dial);
     const outcome = exchange.answer?.$case === 'outcome' ? outcomeFromWire(exchange.answer.value.code) : undefined;
-    if (exchange.sealedTo !== undefined || (outcome !== 'refused' && outcome !== 'connected')) return exchange;
+    if (outcome !== 'refused' && outcome !== 'connected') return exchange;
     if (outcome === 'refused') this.#lanes.put(exchange.lane);
     else exchange.lane.close();
     await this.#downgrades.allow(dial.target).catch((error: unknown) => {
@@ -107,16 +114,15 @@ export class DialRequests {
     return this.#request(dial);
   }
 
-  /**
-   * Requests a new sealed lane and sends the dial on it. If the request is not granted, returns the root proxy's
-   * response.
-   */
-  async #requestSealed(dial: DialAttempt, resume?: carry.Resume): Promise<Exchange> {
+  /** Opens a new sealed lane. If the request is not granted, returns the root proxy's response. */
+  async #openSealed(dial: DialAttempt, resume?: carry.Resume): Promise<Lane | Exchange> {
+    const startedAt = performance.now();
     const grant = await this.#request({ ...dial, resume, seal: { reusable: this.#reusesLanes } });
     if (grant.answer?.$case !== 'outcome' || !isConnected(grant) || grant.answer.value.sealed !== true) return grant;
     const entry = this.#lanes.entryOf(grant.lane);
     const agent = grant.answer.value.via.at(-1);
-    const lane = await this.#lanes.sealed.open(grant.lane, entry, dial.target, agent).catch((error: unknown) => {
+    const opening = this.#lanes.sealed.open(grant.lane, entry, dial.target, agent, performance.now() - startedAt);
+    const lane = await opening.catch((error: unknown) => {
       if (error instanceof SealedLaneLostError) throw resetToError(error.reason, error.message);
       if (error instanceof WrongSealedPeerError)
         throw new CommandError(
@@ -129,7 +135,7 @@ export class DialRequests {
       );
     });
     this.#earlyDataTokens.set(lane, grant.answer.value.earlyDataToken);
-    return this.#sendSealed(lane, dial);
+    return lane;
   }
 
   /** Sends a signed dial to a root proxy. */

@@ -28,7 +28,7 @@ export interface ClientSealedLanesOptions {
   /** Names the target and the path to it. Lanes are reused only under the key with which they were opened. */
   readonly poolKey: (target: Target) => string;
   /** Returns the options for connecting to the root cluster, starting with the address of a control lane. */
-  readonly dialOptions: (controlLane: Lane) => TlsDialOptions;
+  readonly dialOptions: (controlLane: Lane, grantMs: number) => TlsDialOptions;
   /** Returns a control lane to the pool of ordinary lanes once it is no longer needed. */
   readonly release: (lane: Lane) => void;
 }
@@ -85,8 +85,15 @@ export class ClientSealedLanes {
    *
    * @param entry The root proxy at the other end of the control lane.
    * @param agent The agent that granted the lane, according to that root proxy.
+   * @param grantMs How long the grant took.
    */
-  async open(controlLane: Lane, entry: string, target: Target, agent: string | undefined): Promise<Lane> {
+  async open(
+    controlLane: Lane,
+    entry: string,
+    target: Target,
+    agent: string | undefined,
+    grantMs: number,
+  ): Promise<Lane> {
     const { domain, tls, dialOptions, release } = this.#options;
     const key = this.#options.poolKey(target);
     const control = new ControlLane(controlLane);
@@ -115,7 +122,13 @@ export class ClientSealedLanes {
       cancel.signal.throwIfAborted();
       const login = tls.current();
       const peer = { serverName: `${entry}.${domain}`, ticket, leaf: target.leaf, certificates: this.#certificates };
-      const opened = await openSealedLane({ ...dialOptions(controlLane), ...peer, agent, tls, signal: cancel.signal });
+      const opened = await openSealedLane({
+        ...dialOptions(controlLane, grantMs),
+        ...peer,
+        agent,
+        tls,
+        signal: cancel.signal,
+      });
       lane = opened.lane;
       cancel.signal.throwIfAborted();
       this.#open.set(lane, { key, agent: opened.agent, login });

@@ -1,0 +1,35 @@
+import type { Socket } from 'node:net';
+
+/** A handshake's first answer can take this many round trips on a thin link, where packets queue. */
+const PATIENT_ROUND_TRIPS = 10;
+const MAX_PATIENCE_MS = 4_000;
+
+/** Tells a slow dial from a stalled one, because a second attempt would only make a slow link slower. */
+export class DialProgress {
+  readonly #bytesRead = new Map<Socket, number>();
+  #patienceMs: number;
+  #progressedAt = performance.now();
+
+  /** @param patienceMs The least time without progress that counts as a stall. */
+  constructor(patienceMs: number) {
+    this.#patienceMs = patienceMs;
+  }
+
+  watch(tcp: Socket): void {
+    const startedAt = performance.now();
+    this.#bytesRead.set(tcp, 0);
+    tcp.once('connect', () => {
+      const expectedMs = Math.min(MAX_PATIENCE_MS, PATIENT_ROUND_TRIPS * (performance.now() - startedAt));
+      this.#patienceMs = Math.max(this.#patienceMs, expectedMs);
+    });
+  }
+
+  /** Returns how much longer to wait before another attempt starts. */
+  readonly graceMs = (): number => {
+    for (const [tcp, before] of this.#bytesRead) {
+      if (tcp.bytesRead > before && !tcp.destroyed) this.#progressedAt = performance.now();
+      this.#bytesRead.set(tcp, tcp.bytesRead);
+    }
+    return this.#progressedAt + this.#patienceMs - performance.now();
+  };
+}
