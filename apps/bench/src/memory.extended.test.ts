@@ -1,13 +1,18 @@
 /** Runs twice the load of `bench -- memory` and simultaneous transfers while the kernel limits one process's memory. */
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import { randomBytes, randomUUID } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
+import { connect } from 'node:net';
+import type { Socket } from 'node:net';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
+import { promisify } from 'node:util';
 import { ECHO_PORT, Rig, xylemCommand } from '@xylem/harness';
 import type { Service } from '@xylem/harness';
 import { EVENT } from '@xylem/service';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
 import { LoadConnection, timeDial } from './load.ts';
 import type { ClientEndpoint } from './load.ts';
 import { startLink } from './memory.ts';
@@ -61,6 +66,15 @@ async function tryDial(endpoint: ClientEndpoint): Promise<LoadConnection | undef
   } catch {
     return undefined;
   }
+}
+
+/** Opens a connection to the echo node that the test can stop reading. */
+function visit(port: number): Promise<Socket | undefined> {
+  return new Promise((resolve) => {
+    const socket = connect(port, '127.0.0.1').on('error', () => undefined);
+    socket.on('data', () => resolve(socket)).on('close', () => resolve(undefined));
+    socket.write(`e${'\0'.repeat(8)}x`);
+  });
 }
 
 function describePeaks(services: readonly Service[]): string {
@@ -136,7 +150,7 @@ async function startCapped(t: TestContext, name: string, limitMib = 256) {
   await waitUntilAccepting({ port }, client);
   const services = [agent, proxy, client];
   const endpoints = [{ port }, { port: await rig.publish(NODE) }];
-  return { rig, services, endpoints, breakLink };
+  return { rig, services, endpoints, breakLink, root: addresses.public };
 }
 
 const probe = createMemoryGroup(MIB);
@@ -201,4 +215,41 @@ for (const [name, limitMib, capacity] of [
       }
     },
   );
+}
+
+for (const name of ['berlin/a1', 'p1']) {
+  test(`a crowd leaves room for a user at ${name} in 512 MiB`, { skip, timeout: 400_000 }, async (t) => {
+    const { rig, services, endpoints, root } = await startCapped(t, name, 512);
+    const [user, published] = endpoints;
+    const visitors: Socket[] = [];
+    t.after(() => visitors.forEach((socket) => socket.destroy()));
+    for (let socket = await visit(published.port); socket !== undefined; socket = await visit(published.port))
+      visitors.push(socket);
+    assert.ok(visitors.length >= 1_500, `only ${visitors.length} were admitted`);
+    const dialAsUser = async (state: string): Promise<void> => {
+      const connections = await Promise.all(Array.from({ length: 20 }, () => tryDial(user)));
+      for (const connection of connections)
+        await assertIntact(
+          connection ??
+            assert.fail(`refused beside ${state} visitors: ${readFileSync(rig.logFileOf('forward'), 'utf8')}`),
+        );
+      for (const connection of connections) connection?.close();
+      t.diagnostic(`${visitors.filter(({ destroyed }) => !destroyed).length} ${state}; ${describePeaks(services)}`);
+    };
+    await dialAsUser('idle');
+    const [program, ...args] = userCommand(rig, root, 'doctor');
+    assert.match((await promisify(execFile)(program, args)).stdout, /capacity.*site berlin was refused.*no memory/);
+
+    const payload = randomBytes(300_000);
+    for (const socket of visitors) socket.pause().write(payload);
+    await delay(15_000);
+    await dialAsUser('slow');
+    for (const socket of visitors) socket.resume();
+    await eventually(
+      'the transfers',
+      () => visitors.every((each) => each.destroyed || each.bytesRead > payload.length),
+      LONG_WAIT,
+    );
+    await dialAsUser('finished');
+  });
 }

@@ -20,7 +20,7 @@ import { certificateFingerprint, pemToDer } from '@xylem/pki';
 import type { ServiceCredentials } from '@xylem/api';
 import { defaultLeafConfig } from '@xylem/discovery';
 import type { LeafConfig } from '@xylem/discovery';
-import { ResumableConnections } from '@xylem/connection';
+import { ResumableConnections, setMemoryLimit } from '@xylem/connection';
 import { parseHostPort } from '@xylem/net';
 import type { Telemetry } from '@xylem/service';
 import { DiscoveryAgent } from './discovery/agent.ts';
@@ -108,6 +108,7 @@ export function createAgent(
   const { telemetry, audit, proxy, transport } = services;
   const { leaf, agent, domain, root } = config;
   if (!isLeafId(leaf) || !isAgentId(agent)) throw new Error('assertion failed: configuration was not validated');
+  setMemoryLimit(config.memoryLimitMb);
   const trust = (): string => retirement.services.own().ca;
   const verifier = new StatementVerifier({ domain, trust, hasExternalCa: config.tls !== undefined });
   const policy: LeafPolicyCache = new LeafPolicyCache({ domain, leaf, verifier, tls });

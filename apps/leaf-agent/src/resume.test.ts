@@ -8,7 +8,7 @@ import { buildSessionProof } from '@xylem/agent/testing/registry';
 import {
   chargeMemory,
   Connection,
-  MEMORY_BUDGET_BYTES,
+  memoryBudgetBytes,
   parseResumeResponse,
   SocketEndpoint,
   ResumableClientEndpoint,
@@ -118,17 +118,18 @@ describe('resuming connections', { timeout: 60_000 }, () => {
     await withinTestTimeout(once(one.user.resume(), 'end'), 'the end at the user');
   });
 
-  test('without memory, refuses new dials with the cause but resumes open connections', async () => {
+  test('without memory, refuses dials beyond the reserve with the cause, but resumes open connections', async () => {
     const one = await carried();
-    chargeMemory(MEMORY_BUDGET_BYTES);
+    chargeMemory(memoryBudgetBytes());
     try {
+      for (let count = 0; count < 32; count += 1) await carried();
       const { code, detail } = await tunnel.dial({ target: WEB }, buildSessionProof(root.registry.session(), ALICE));
       assert.equal(code, OutcomeCode.OUTCOME_CODE_OVERLOADED);
       assert.match(detail, /^the agent has no memory .* give it more memory/);
       one.lane.fail('tunnel-lost', 'by the test');
       await worksBothWays(one);
     } finally {
-      chargeMemory(-MEMORY_BUDGET_BYTES);
+      chargeMemory(-memoryBudgetBytes());
     }
     await worksBothWays(await carried());
   });

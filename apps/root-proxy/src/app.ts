@@ -9,6 +9,7 @@ import type { ProxyRegistrationInfo, RegistryLinkStatus, RootStatus } from '@xyl
 import { formatHostPort, parseHostPort } from '@xylem/net';
 import { OperatingError, EVENT, serveOps } from '@xylem/service';
 import type { RunningService, OpsServer, Telemetry } from '@xylem/service';
+import { setMemoryLimit } from '@xylem/connection';
 import { SOFTWARE } from './config.ts';
 import type { ProxyConfig } from './config.ts';
 import { registerProxyGauges } from './gauges.ts';
@@ -23,6 +24,7 @@ import type { ProxyServices } from './components/services.ts';
 import { buildListeners } from './components/listeners.ts';
 import type { Listeners } from './components/listeners.ts';
 import { drainAndStop } from './drain.ts';
+import { ProxyReadiness } from './components/readiness.ts';
 
 /** Dependencies and limits that tests and `xylem server` can override. */
 export interface ProxyOverrides extends ProxyTuning {
@@ -63,6 +65,7 @@ export interface ProxyStatus {
 /** The components of a running root proxy. */
 interface ProxyComponents extends TunnelCore, ProxyServices, Listeners {
   readonly registryUpdates: RegistryUpdateHandler;
+  readonly readiness: ProxyReadiness;
 }
 
 /**
@@ -73,6 +76,7 @@ export async function start(config: ProxyConfig, overrides: ProxyOverrides = {})
   const { id } = config;
   if (!isProxyId(id)) throw new OperatingError(`id: invalid root proxy name ${JSON.stringify(id)}`);
   const telemetry = overrides.telemetry ?? (await openTelemetry(config));
+  setMemoryLimit(config.memoryLimitMb);
   const closers = new CloserStack();
   const opening = openProxy(
     { proxy: id, config, tuning: overrides, telemetry, auditOwner: overrides.auditOwner },
@@ -128,7 +132,7 @@ function buildComponents(context: BuildContext): ProxyComponents {
     calls: services.calls,
     domain: context.config.domain,
   });
-  return { ...core, ...services, ...listeners, registryUpdates };
+  return { ...core, ...services, ...listeners, registryUpdates, readiness: new ProxyReadiness(context, core) };
 }
 
 interface OpenListeners {
@@ -142,7 +146,7 @@ async function openListeners(
   telemetry: Telemetry,
 ): Promise<OpenListeners> {
   for (const server of [...Object.values(components.servers), components.frontDoor])
-    server.reportReadiness(() => readinessProblems(components).length === 0);
+    server.reportReadiness(() => components.readiness.problems().length === 0);
   const { access, frontDoor, http } = config;
   const ports = {
     peer: await components.ports.peer.listen(config.peer.listen),
@@ -158,21 +162,10 @@ async function openListeners(
       .catch((error: unknown) => telemetry.log.error(EVENT.extraListenFailed, { detail: errorMessage(error) }));
   const ops = await serveOps({
     listen: config.ops.listen,
-    ready: () => readinessProblems(components),
+    ready: () => components.readiness.problems(),
     metrics: () => telemetry.metrics.render(),
   });
   return { ops, ports: { ...ports, ops: ops.port } };
-}
-
-/**
- * Returns the reasons why the proxy is not ready. A proxy that has never registered is not ready, because agents
- * cannot discover it and it denies every dial. A proxy that loses its registries later stays ready.
- */
-function readinessProblems({ link, tunnelServer, security }: ProxyComponents): string[] {
-  const { incarnation, problem } = link.status();
-  if (tunnelServer.status().draining) return ['draining'];
-  if (incarnation === 0n) return [problem ?? 'no registry has registered this root proxy yet'];
-  return security.authorizer.version === undefined ? ['no policy has been received from a registry yet'] : [];
 }
 
 function readStatus({ link, tunnelServer, dials, security, peers, relays }: ProxyComponents): ProxyStatus {
@@ -192,6 +185,7 @@ function readStatus({ link, tunnelServer, dials, security, peers, relays }: Prox
  */
 function pushComponentClosers(components: ProxyComponents, closers: CloserStack): void {
   for (const feature of components.features) closers.push(() => feature.close?.());
+  closers.push(() => components.readiness.close());
   closers.push(() => components.machines.close());
   closers.push(() => components.dials.stop());
   closers.push(() => components.acceptor.close());

@@ -4,6 +4,7 @@ import { isWildcardHost, parseHostPort } from '@xylem/net';
 import {
   address,
   commonKeys,
+  memoryLimitKey,
   durationMs,
   identityKeys,
   listenAddress,
@@ -192,6 +193,7 @@ const schema = z.strictObject({
     })
     .prefault({})
     .describe('storage for the session recordings that the policy requires'),
+  memoryLimitMb: memoryLimitKey(),
   limits: z
     .strictObject({
       perUser: share(PER_USER).describe('limits for each user'),

@@ -49,7 +49,7 @@ test('revocations on a real etcd', { timeout: 400_000 }, async (t) => {
     const channel = new GrpcChannel({ address: other.addresses.public, tls, serverName: DOMAIN });
     t.after(() => tls.close());
     const { control } = await channel.unary(AccessService.getStatus, {}, 10_000).finally(() => channel.close());
-    assert.deepEqual([control.problems, control.unconfirmed.rootProxies], [[], ['p1']]);
+    assert.deepEqual([control.problems, control.warnings.entries.length], [[], 1]);
     await other.service.stop(10_000);
     proxy.service.kill('SIGCONT');
     await eventually(async () => !(await administer('doctor')).includes('root proxy p1'), LONG_WAIT);

@@ -11,6 +11,7 @@ import type { OpenConnection } from '../tunnel/open-connections.ts';
 import type { Predecessors } from './predecessors.ts';
 import type { Retirement } from './retirement.ts';
 import type { HandoverState, ParkedConnection } from './state.ts';
+import { principalOf } from '../tunnel/dial-capacity.ts';
 
 export interface ConnectionTables extends Pick<DialHandlerDeps, 'connections' | 'grants' | 'resumable' | 'telemetry'> {
   readonly retirement: Retirement;
@@ -119,7 +120,8 @@ export function restoreConnection(
     ...open.identity.session,
   };
   const observer = telemetry.restore({ ...open.identity, session });
-  const holder = connections.start({ id, owner, user, node, observer, isKnownSsh: open.isSsh, endsInAgent });
+  const parts = { id, owner, user, node, observer, isKnownSsh: open.isSsh, endsInAgent };
+  const holder = connections.start(parts, principalOf(requester));
   grants.restore(id, open.grant, holder);
   if (user.isReset) return false;
   for (const piece of unwritten) node.write([piece], piece.length);

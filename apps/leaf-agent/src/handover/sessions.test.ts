@@ -57,7 +57,10 @@ async function setUp(t: TestContext, recordingsFinished = () => Promise.resolve(
   const endpoint = (): SocketEndpoint => new SocketEndpoint(duplexPair()[0]);
   const observer = tables.telemetry.restore({ fields: {}, upBytes: 0, downBytes: 0 });
   const ends = { user: resumable.begin('c', 'alice', endpoint()), node: endpoint() };
-  const { carried } = connections.start({ id: 'c', owner: 'alice', ...ends, observer, endsInAgent: true });
+  const { carried } = connections.start(
+    { id: 'c', owner: 'alice', ...ends, observer, endsInAgent: true },
+    { name: 'alice', isAnonymous: false },
+  );
   return { handover, carried };
 }
 

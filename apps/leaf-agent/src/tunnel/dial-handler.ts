@@ -9,7 +9,7 @@ import type { GrantIssuer, IssuedGrant } from '@xylem/agent/grants/issuer';
 import type { OpenGrants } from '@xylem/agent/grants/open-grants';
 import { grantToWire, hideHostNodes } from '@xylem/agent/grants/wire';
 import type { NetworkGate } from '@xylem/agent/networks/gate';
-import { checkDescriptorsForDial, nodeDialFailure } from '@xylem/agent/nodes/connect';
+import { nodeDialFailure } from '@xylem/agent/nodes/connect';
 import type { NodeDialFailure } from '@xylem/agent/nodes/connect';
 import { GrantOnlyEndpoint, NodeEndpoint } from '@xylem/agent/nodes/endpoints';
 import type { NodeList } from '@xylem/agent/nodes/list';
@@ -27,11 +27,12 @@ import {
   isMemoryLow,
   outcomeToWire,
 } from '@xylem/connection';
-import type { DialOutcome, Lane, ResumableConnections } from '@xylem/connection';
+import type { DialOutcome, Lane, ResumableConnections, Share } from '@xylem/connection';
 import type { FenceMark, PingRunner } from '@xylem/discovery';
 import type { DenialReason } from '@xylem/policy';
 import type { carry } from '@xylem/wire';
 import type { DialObserver, DialTelemetry } from '../telemetry/dial-telemetry.ts';
+import { admitDial, principalOf } from './dial-capacity.ts';
 import type { SpareLanePool } from './lanes.ts';
 import type { OpenConnections } from './open-connections.ts';
 import { SealedLaneSet } from './sealed-lane-set.ts';
@@ -76,6 +77,7 @@ interface ParentTunnel {
 interface Granted {
   readonly issued: IssuedGrant;
   readonly protocol: NodeProtocol;
+  readonly share: Share;
 }
 
 /** A successful dial: a new connection to the node, a resumed one, or the grant of a sealed lane. */
@@ -182,6 +184,7 @@ export class TunnelDialHandler {
       this.#carry(lane, open, result, observer);
       return true;
     }
+    if (result.kind !== 'failed') result.share.release();
     this.#settle();
     return false;
   }
@@ -245,12 +248,18 @@ export class TunnelDialHandler {
             MEMORY_COST.lane + MEMORY_COST.connection,
             this.#deps.lanes.acceptSealed(this.#proxy, ticket, requester.user),
           ),
-        dial: (...dial) => this.#dialSealed(sealed, ...dial),
+        dial: (...dial) => {
+          granted.share.release();
+          return this.#dialSealed(sealed, ...dial);
+        },
       },
     );
     this.#sealed.add(sealed);
     if (this.#isDraining) sealed.drain();
-    void sealed.closed.then(() => this.#settle());
+    void sealed.closed.then(() => {
+      granted.share.release();
+      this.#settle();
+    });
   }
 
   /** Serves a dial on a sealed lane, which cannot be evicted until the connection has ended. */
@@ -268,7 +277,7 @@ export class TunnelDialHandler {
     return isCarried;
   }
 
-  #check({ purpose, open: { target, claim, resume } }: DialRequest): NodeDialFailure | undefined {
+  #check({ purpose, open: { target, claim } }: DialRequest): NodeDialFailure | undefined {
     if (this.#aborted) return nodeDialFailure('tunnel-lost', 'the agent has closed this tunnel');
     const { incarnation = 0n, token = 0n } = claim ?? {};
     const stale = this.#tunnel.whyStale({ incarnation, token });
@@ -277,17 +286,9 @@ export class TunnelDialHandler {
       return nodeDialFailure('invalid', 'the dial has a missing or invalid target');
     const { leaf, maxConnectionsPerTunnel: limit } = this.#deps;
     if (target.leaf !== leaf) return nodeDialFailure('denied', `this agent belongs to site ${leaf}`);
-    // A connection that resumes has its socket already.
-    const shortage = resume === undefined ? checkDescriptorsForDial() : undefined;
-    if (shortage !== undefined) return shortage;
-    const noMemory = resume === undefined ? checkMemoryBudget() : undefined;
-    if (noMemory !== undefined) return nodeDialFailure('overloaded', `the agent ${noMemory}`);
-    const headroom = resume === undefined ? 0 : RESUME_HEADROOM;
-    if (this.size <= limit + headroom && (purpose.kind !== 'sealed-lane' || this.#sealed.hasRoom)) return undefined;
-    return nodeDialFailure(
-      'overloaded',
-      `the agent has reached its limit of ${limit} connections for this root proxy (maxConnectionsPerTunnel)`,
-    );
+    // Whether a new connection may exceed the limit depends on who asks for it.
+    const isFull = this.size > limit + RESUME_HEADROOM || (purpose.kind === 'sealed-lane' && !this.#sealed.hasRoom);
+    return isFull ? nodeDialFailure('overloaded', `the agent ${describeLimit(limit)}`) : undefined;
   }
 
   /** Authorizes the dial and connects. The agent's own nodes and networks come first, so no policy can grant others. */
@@ -299,6 +300,8 @@ export class TunnelDialHandler {
     const { open, purpose, node, port } = request;
     const { userRequest, resume } = open;
     const { nodes, networks, issuer, grants, protocols, resolve, admitsDials } = this.#deps;
+    const { connections, maxConnectionsPerTunnel: limit } = this.#deps;
+    const overLimit = this.size > limit ? describeLimit(limit) : undefined;
     const listed = networks.find(node, port);
     if (listed.kind !== 'listed') {
       // Clients keep trying to resume after `no-such-node`. After `denied` they stop, and show the cause.
@@ -323,23 +326,27 @@ export class TunnelDialHandler {
     const protocol = protocols.find(({ name }) => name === target.protocol);
     if (protocol === undefined)
       return nodeDialFailure('denied', `this build of the agent does not serve ${target.protocol} connections`);
-    const withoutNode = { kind: 'connected', endsInAgent: false, issued, protocol } as const;
+    if (purpose.kind === 'resume') return this.#resume(id, issued, purpose.attempt);
+    const [{ shares }, principal] = [connections, principalOf(issued.requester)];
+    // A connection that resumes has its socket and its memory already.
+    const share = resume === undefined ? admitDial(shares, principal, overLimit) : shares.take(principal);
+    if ('kind' in share) return share;
+    const withoutNode = { kind: 'connected', endsInAgent: false, issued, protocol, share } as const;
     switch (purpose.kind) {
       case 'sealed-lane':
-        return { kind: 'sealed', issued, protocol };
+        return { kind: 'sealed', issued, protocol, share };
       case 'standby': {
         const side = new AgentStandbyChannel(this.#deps.resumable, issued.requester.owner, idOf);
         // The user chooses nonces, and must not be able to give two grants one ID.
         return { ...withoutNode, side, id: `standby ${randomUUID()}` };
       }
-      case 'resume':
-        return this.#resume(id, issued, purpose.attempt);
       case 'grant-only':
         return { ...withoutNode, side: new GrantOnlyEndpoint(), id };
       case 'connect': {
         const route = { address: issued.host.address, client: open.publishedClient, signal, resolve };
         const opened = await protocol.open({ ...request, ...route, id, issued });
-        return opened.kind === 'failed' ? opened : { ...opened, id, issued, protocol };
+        if (opened.kind === 'failed') share.release();
+        return opened.kind === 'failed' ? opened : { ...opened, id, issued, protocol, share };
       }
     }
   }
@@ -362,7 +369,7 @@ export class TunnelDialHandler {
     connected: Extract<DialSuccess, { kind: 'connected' }>,
     observer: DialObserver,
   ): void {
-    const { side: node, id, issued, endsInAgent, recording } = connected;
+    const { side: node, id, issued, endsInAgent, recording, share } = connected;
     const grant = { ...grantToWire(issued), ...(recording !== undefined && { recording }) };
     // Send the outcome before any bookkeeping, because the user is waiting for it.
     this.#answer(lane, 'connected', {
@@ -376,7 +383,8 @@ export class TunnelDialHandler {
     const user = isStandby ? new ResumableEndpoint(lane) : resumable.begin(id, owner, lane);
     this.#occupy(lane);
     const isKnownSsh = issued.request.port === SSH_PORT || userRequest?.wantsHostKey === true;
-    grants.hold(id, issued, connections.start({ id, owner, user, node, isKnownSsh, endsInAgent, observer }));
+    const parts = { id, owner, user, node, isKnownSsh, endsInAgent, observer };
+    grants.hold(id, issued, connections.start(parts, principalOf(issued.requester), share));
     if (node instanceof NodeEndpoint) connections.deliverEarlyData(id, lane, node);
   }
 
@@ -411,4 +419,8 @@ export class TunnelDialHandler {
     this.#idle = [];
     for (const resolve of waiting) resolve();
   }
+}
+
+function describeLimit(limit: number): string {
+  return `has reached its limit of ${limit} connections for this root proxy (maxConnectionsPerTunnel)`;
 }

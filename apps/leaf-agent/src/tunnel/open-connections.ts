@@ -1,7 +1,7 @@
 import type { GrantHolder, OpenGrants } from '@xylem/agent/grants/open-grants';
 import { InterruptibleEndpoint, NodeEndpoint } from '@xylem/agent/nodes/endpoints';
-import { Connection, SSH_EARLY_DATA_TOKEN, isSshIdentification } from '@xylem/connection';
-import type { Endpoint, Lane, ResumableConnections, ResumableEndpoint } from '@xylem/connection';
+import { Connection, FairShares, SSH_EARLY_DATA_TOKEN, isSshIdentification } from '@xylem/connection';
+import type { Endpoint, Lane, Principal, ResumableConnections, ResumableEndpoint } from '@xylem/connection';
 import type { ConnectionObserver } from '../telemetry/dial-telemetry.ts';
 import { EarlyDataLedger } from './early-data.ts';
 
@@ -27,6 +27,7 @@ export interface OpenConnection extends ConnectionParts, GrantHolder {
 /** The agent's open connections, whether they were dialled or taken over from its previous process. */
 export class OpenConnections implements Iterable<OpenConnection> {
   readonly earlyData = new EarlyDataLedger();
+  readonly shares = new FairShares();
   readonly #open = new Set<OpenConnection>();
   readonly #grants: OpenGrants;
   readonly #resumable: ResumableConnections;
@@ -52,11 +53,12 @@ export class OpenConnections implements Iterable<OpenConnection> {
   }
 
   /** Starts forwarding. The caller must give the result a grant at once, which is released when the connection ends. */
-  start(parts: ConnectionParts): OpenConnection {
+  start(parts: ConnectionParts, principal: Principal, share = this.shares.take(principal)): OpenConnection {
     const { id, user, node, observer } = parts;
     if (node instanceof NodeEndpoint) node.onSsh = () => this.#grants.foundSshServer(id);
     const carried = new Connection(user, node);
-    carried.owner = parts.owner;
+    carried.assignTo(principal);
+    share.allowEviction((detail) => carried.abort('overloaded', detail));
     observer.opened(carried);
     let interruption: { readonly detail: string; readonly timer: NodeJS.Timeout } | undefined;
     const open: OpenConnection = {
@@ -73,6 +75,7 @@ export class OpenConnections implements Iterable<OpenConnection> {
     this.#open.add(open);
     void carried.closed.then((result) => {
       const end = node instanceof NodeEndpoint ? { ...result, upBytes: result.upBytes + node.earlyBytes } : result;
+      share.release();
       clearTimeout(interruption?.timer);
       if (!this.#open.delete(open)) return;
       this.#grants.release(id);

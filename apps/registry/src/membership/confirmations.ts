@@ -38,7 +38,10 @@ const REQUEST_KEY = `${AUTHORITY_PREFIX}confirmation-request`;
 const CONFIRMATION_DEADLINE_MS = 2_000;
 const CHECK_INTERVAL_MS = 10_000;
 /** By then a root proxy without a registry has stopped accepting connections, and its default certificate has expired. */
-const FORGET_AFTER_MS = 3_600_000;
+const HARMLESS_AFTER_MS = 3_600_000;
+const FORGET_AFTER_MS = 30 * 86_400_000;
+/** A clone keeps asking, at each registry in turn. */
+const CLONE_MEMORY_MS = 60_000;
 const REFRESH_MS = 600_000;
 
 const CAUSES = {
@@ -59,6 +62,7 @@ export class ChangeConfirmations {
   readonly #sessions = new Map<ConfirmingSession, { asked: bigint; revisionToSave?: bigint | undefined }>();
   /** The highest revision that each root proxy has confirmed to this registry. */
   readonly #confirmed = new Map<string, bigint>();
+  readonly #clones = new Map<string, { readonly address: string; readonly atMs: number }>();
   readonly #progress = new EventEmitter().setMaxListeners(0);
   readonly #timer = setInterval(() => void this.#check(), CHECK_INTERVAL_MS).unref();
   #requested = 0n;
@@ -72,6 +76,9 @@ export class ChangeConfirmations {
         if (keys?.includes(REQUEST_KEY) ?? true) this.#askAndSave([...this.#sessions.keys()]);
         this.#progress.emit('progress');
       }),
+    );
+    deps.metrics.observe(METRIC.rootProxyMissing, () =>
+      this.#listLost().map((proxy) => ({ labels: { proxy }, value: 1 })),
     );
     deps.metrics.observe(METRIC.changeUnconfirmed, () =>
       this.#listOverdue().map(({ proxy }) => ({ labels: { proxy }, value: 1 })),
@@ -106,16 +113,31 @@ export class ChangeConfirmations {
     return { rootProxies: unconfirmed.map(({ proxy }) => proxy), warning };
   }
 
-  /** Describes the root proxies that have missed the deadline of a change, and have not caught up since. */
-  describeOverdue(): access.UnconfirmedChange | undefined {
+  /** Records that a second process has asked to register under the name of a live root proxy. */
+  refusedClone(proxy: string, address: string): void {
+    this.#clones.set(proxy, { address, atMs: Date.now() });
+  }
+
+  /** Describes the root proxies that have missed the deadline of a change, or are lost or cloned. */
+  listWarnings(): access.HealthProblem[] {
     const overdue = this.#listOverdue();
-    if (overdue.length === 0) return undefined;
-    const warnings = overdue.map(
-      ({ proxy, cause }) =>
-        `root proxy ${proxy} ${CAUSES[cause]}, so it may still allow access that was withdrawn; ` +
-        `restart or reconnect it, or if it is gone for good, run: xylem identities revoke proxy/${proxy}`,
-    );
-    return { rootProxies: overdue.map(({ proxy }) => proxy), warning: warnings.join('; ') };
+    const remedy = (proxy: string): string =>
+      `restart or reconnect it, or if it is gone for good, run: xylem identities revoke proxy/${proxy}`;
+    const lost = this.#listLost().filter((name) => !overdue.some(({ proxy }) => proxy === name));
+    return [
+      ...overdue.map(({ proxy, cause }) => ({
+        component: 'confirmation',
+        detail: `root proxy ${proxy} ${CAUSES[cause]}, so it may still allow access that was withdrawn; ${remedy(proxy)}`,
+      })),
+      ...lost.map((proxy) => ({
+        component: 'membership',
+        detail: `root proxy ${proxy} ${CAUSES.lost}; ${remedy(proxy)}`,
+      })),
+      ...[...this.#clones].map(([proxy, { address }]) => ({
+        component: 'membership',
+        detail: `a second root proxy named ${proxy} runs at ${address}; stop it, or join it under a name of its own`,
+      })),
+    ];
   }
 
   close(): void {
@@ -162,12 +184,20 @@ export class ChangeConfirmations {
       const confirmed = [this.#confirmed.get(proxy) ?? 0n, BigInt(stored?.revision ?? 0)];
       if (revision !== undefined && confirmed.some((each) => each >= revision)) return [];
       if (session === undefined && stored !== undefined && this.#isRevoked(stored)) return [];
-      if (!members.has(proxy)) return { proxy, cause: 'lost' };
+      if (!members.has(proxy))
+        return Date.now() - (stored?.atMs ?? 0) > HARMLESS_AFTER_MS ? [] : { proxy, cause: 'lost' };
       return {
         proxy,
         cause: (session === undefined ? stored?.revision : session.ask) === undefined ? 'unsupported' : 'silent',
       };
     });
+  }
+
+  /** Returns the root proxies whose membership has ended without a shutdown. */
+  #listLost(): readonly string[] {
+    const members = new Set<string>(this.#deps.replica.members().map((member) => member.record.id));
+    const lost = [...this.#readRecords().values()].filter((each) => !members.has(each.proxy) && !this.#isRevoked(each));
+    return lost.map(({ proxy }) => proxy);
   }
 
   #listOverdue(): readonly UnconfirmedProxy[] {
@@ -198,8 +228,10 @@ export class ChangeConfirmations {
     if (replica.rollbackError !== '' || store.mirror.behindMs > 0) return;
     const records = this.#readRecords();
     const ageOf = (proxy: string): number => Date.now() - (records.get(proxy)?.atMs ?? 0);
-    for (const proxy of records.keys())
-      if (ageOf(proxy) > FORGET_AFTER_MS && this.#findSession(proxy) === undefined) this.#forget(proxy);
+    for (const [proxy, { atMs }] of this.#clones) if (Date.now() - atMs > CLONE_MEMORY_MS) this.#clones.delete(proxy);
+    for (const [proxy, stored] of records)
+      if ((ageOf(proxy) > FORGET_AFTER_MS || this.#isRevoked(stored)) && this.#findSession(proxy) === undefined)
+        this.#forget(proxy);
     this.#askAndSave([...this.#sessions.keys()].filter(({ proxy }) => ageOf(proxy) > REFRESH_MS));
     this.#requested = 0n;
     await this.#collect();

@@ -38,7 +38,7 @@ export const ROOT_PROXY_OPERATIONS: readonly Operation[] = [
       storeSilentMs: BigInt(Math.ceil(store.mirror.behindMs)),
       agents: [...inventory.list()],
       problems: listProblems(services),
-      unconfirmed: services.confirmations.describeOverdue(),
+      warnings: { entries: services.confirmations.listWarnings() },
       webCertificate: webCertificate(),
     }),
   }),
@@ -46,11 +46,10 @@ export const ROOT_PROXY_OPERATIONS: readonly Operation[] = [
     route: 'GET /v1/health',
     caller: 'auditor',
     viaRootProxy: 'any-login',
-    handle: (_request, services) => {
-      const detail = services.confirmations.describeOverdue()?.warning;
-      const overdue = detail === undefined ? [] : [{ component: 'confirmation', detail }];
-      return { registry: services.settings.id, problems: [...listProblems(services), ...overdue] };
-    },
+    handle: (_request, services) => ({
+      registry: services.settings.id,
+      problems: [...listProblems(services), ...services.confirmations.listWarnings()],
+    }),
   }),
   operation(RegistryService.searchAudit, {
     caller: 'root-proxy',

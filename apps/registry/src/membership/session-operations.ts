@@ -91,6 +91,8 @@ class StreamPort implements SessionTransport {
     if (message.type === 'welcomed') {
       this.#unsubscribe ??= this.#subscribe();
     }
+    if (message.type === 'refused' && message.code === 'duplicate-id' && this.#identity.kind === 'proxy')
+      this.#deps.confirmations.refusedClone(this.#identity.proxy, this.#stream.peer.address);
     if (message.type === 'left' && this.#confirming !== undefined)
       this.#deps.confirmations.detach(this.#confirming, true);
     if (!flowing && !this.#stalled) {

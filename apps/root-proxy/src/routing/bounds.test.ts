@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { MEMORY_BUDGET_BYTES, chargeMemory } from '@xylem/connection';
+import { memoryBudgetBytes, chargeMemory } from '@xylem/connection';
 import type { TestContext } from 'node:test';
 import { eventually } from '@xylem/testkit/eventually';
 import { claimedBy, connectThrough, World } from '../testing/world.ts';
@@ -52,11 +52,17 @@ test('a root proxy at its tunnel limit rejects new agents with a retry delay and
   assert.match(head, /^HTTP\/1\.1 200 /);
 });
 
-test('a root proxy without memory refuses dials, but still accepts agents', async (t) => {
+test('a root proxy without memory refuses dials beyond a reserve for each user, and still accepts agents', async (t) => {
   const { world, proxy } = await served(t, {});
-  chargeMemory(MEMORY_BUDGET_BYTES);
-  t.after(() => chargeMemory(-MEMORY_BUDGET_BYTES));
-  assert.match((await connectThrough(proxy, 'echo.berlin:80')).head, /^HTTP\/1\.1 503 /);
+  chargeMemory(memoryBudgetBytes());
+  t.after(() => chargeMemory(-memoryBudgetBytes()));
+  const dial = async (user: string) => {
+    const { client, head } = await connectThrough(proxy, 'echo.berlin:80', proxy.token(user));
+    t.after(() => client.socket.destroy());
+    return head.split(' ')[1];
+  };
+  for (let count = 0; count < 32; count += 1) assert.equal(await dial('alice'), '200');
+  assert.deepEqual([await dial('alice'), await dial('bob')], ['503', '200']);
   await world.agent('tokyo', 'b1');
   await eventually('claimed', () => claimedBy(proxy, 'b1'));
 });

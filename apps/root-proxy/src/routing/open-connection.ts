@@ -27,6 +27,7 @@ import type { SealedRoute } from './sealed-route.ts';
 import type { GrantedSealedDial } from './sealed-routes.ts';
 import type { LaneRoute } from './select-route.ts';
 import type { RouterDialRequest, TrackedConnection } from '@xylem/proxy/routing/types';
+import { principalOf } from './quotas.ts';
 
 /** Timeout of one attempt to resume a connection on another route. */
 const RESUME_MS = 3_000;
@@ -125,7 +126,7 @@ export class OpenConnection {
   carry(user: Endpoint, node: Endpoint = this.usersEnd()): Connection {
     const { request } = this.dial;
     const carried = new Connection(user, node, this.#router.createReadThrottle(request));
-    carried.owner = request.user;
+    carried.assignTo(principalOf(request));
     this.#carried = carried;
     const early = this.#cut ?? this.#router.aborted;
     if (early !== undefined) carried.abort(early.reason, early.detail);

@@ -1,4 +1,4 @@
-import type { DialOutcome, Lane } from '@xylem/connection';
+import type { DialOutcome, Lane, Share } from '@xylem/connection';
 import { isName } from '@xylem/base';
 import type { SpanHandle } from '@xylem/service';
 import type { DenialReason } from '@xylem/policy';
@@ -25,6 +25,7 @@ export interface PendingDial {
   request: RouterDialRequest;
   readonly startedAt: number;
   readonly span: SpanHandle;
+  readonly share: Share;
   readonly releaseQuota: () => void;
   /** Ends the dial early, without waiting for the agent or peer. */
   readonly end: (result: AttemptResult) => void;

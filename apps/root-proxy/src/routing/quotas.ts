@@ -1,6 +1,7 @@
 import { publicationLoginId } from '@xylem/api';
 import { CountQuota, RateQuota } from '@xylem/base';
 import { RESUME_HEADROOM } from '@xylem/connection';
+import type { Principal } from '@xylem/connection';
 import { ByteRates } from './byte-rates.ts';
 import type { ByteLimit } from './byte-rates.ts';
 import type { RouterDialRequest } from '@xylem/proxy/routing/types';
@@ -21,6 +22,8 @@ export type QuotaAdmission =
       readonly detail: string;
       /** Set if a connection limit was reached. Reports whether another dial counts against the same limit. */
       readonly sharesLimit?: ((other: RouterDialRequest) => boolean) | undefined;
+      /** Set if a limit was reached that several users share. */
+      readonly limit?: 'resources' | 'connections' | 'site';
     };
 
 /** Maximum number of users and addresses tracked; see RateQuota. */
@@ -46,7 +49,8 @@ export class DialQuotas {
     this.#leaves = new Share(limits.perLeaf);
   }
 
-  enter(order: RouterDialRequest, now: number): QuotaAdmission {
+  /** @param hasHeadroom Lets the dial exceed the connection limit of its site, as a resume may. */
+  enter(order: RouterDialRequest, now: number, hasHeadroom = false): QuotaAdmission {
     const { leaf } = order;
     const places: Place[] = [{ share: this.#leaves, key: `site ${leaf}` }];
     const user = userQuotaKey(order);
@@ -54,12 +58,17 @@ export class DialQuotas {
     const entered: Place[] = [];
     let waitMs = 0;
     for (const place of places) {
-      const answer = place.share.enter(place.key, now, order.resume !== undefined);
+      const isSite = place.share === this.#leaves;
+      const answer = place.share.enter(place.key, now, order.resume !== undefined || (isSite && hasHeadroom));
       if (typeof answer !== 'number') {
         leaveAll(entered);
         const sharesLimit = (other: RouterDialRequest): boolean =>
-          place.share === this.#leaves ? other.leaf === leaf : userQuotaKey(other) === user;
-        return { kind: 'refused', detail: `${place.key} ${answer.detail}`, ...(answer.isFull && { sharesLimit }) };
+          isSite ? other.leaf === leaf : userQuotaKey(other) === user;
+        return {
+          kind: 'refused',
+          detail: `${place.key} ${answer.detail}`,
+          ...(answer.isFull && { sharesLimit, ...(isSite && { limit: 'site' }) }),
+        };
       }
       entered.push(place);
       waitMs = Math.max(waitMs, answer);
@@ -72,9 +81,18 @@ export class DialQuotas {
  * Returns the key for the per-user limits, or undefined for a forwarded dial, which the forwarding root proxy counts.
  * Clients of a published port have separate limits and do not use those of the publishing user.
  */
-export function userQuotaKey({ hops, login, user }: RouterDialRequest): string | undefined {
-  if (hops > 0) return undefined;
-  return login?.startsWith(publicationLoginId('')) === true ? login : `user ${user}`;
+export function userQuotaKey(request: RouterDialRequest): string | undefined {
+  return request.hops > 0 ? undefined : principalOf(request).name;
+}
+
+export function principalOf({ login = '', user }: RouterDialRequest): Principal {
+  const isAnonymous = login.startsWith(publicationLoginId(''));
+  return { name: isAnonymous ? login : `user ${user}`, isAnonymous };
+}
+
+/** Sites take turns at the CPU. Their visitors queue separately, so that no user waits behind a crowd. */
+export function turnKey(request: RouterDialRequest): string {
+  return principalOf(request).isAnonymous ? `${request.leaf} visitors` : request.leaf;
 }
 
 interface Place {

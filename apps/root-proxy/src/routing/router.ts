@@ -1,20 +1,16 @@
 import { randomUUID } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { AuditLog } from '@xylem/audit';
 import {
   FairScheduler,
   MEMORY_COST,
   READ_BUDGET,
-  RESUME_HEADROOM,
   ResumeScheduler,
   START_BUDGET,
   chargeMemory,
-  checkMemoryBudget,
-  isMemoryLow,
 } from '@xylem/connection';
 import type { ConnectionResult, Lane, ReadThrottleFactory } from '@xylem/connection';
 import { assert } from '@xylem/base';
-import { checkDescriptorReserve, recentSocketRefusal } from '@xylem/net';
+import { recentSocketRefusal } from '@xylem/net';
 import { DISTRUSTED_CODE } from '@xylem/pki';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/platform';
 import { ATTRIBUTE } from '@xylem/service';
@@ -28,8 +24,7 @@ import { recoverRoutedDial } from './early-data.ts';
 import { OpenConnection } from './open-connection.ts';
 import type { AbortCause, ConnectionOwner, RoutedDialResult } from './open-connection.ts';
 import { releaseRoute, summarizeRoute } from './select-route.ts';
-import { userQuotaKey } from './quotas.ts';
-import type { DialQuotas, QuotaAdmission } from './quotas.ts';
+import { turnKey, userQuotaKey } from './quotas.ts';
 import type { SealedRoute } from './sealed-route.ts';
 import { SealedRoutes } from './sealed-routes.ts';
 import { endDialSpan, startDialSpan } from './span.ts';
@@ -40,6 +35,9 @@ import type { AttemptResult, PendingDial } from './pending-dial.ts';
 import { describeDialThrough, NextHopDialler } from './next-hop.ts';
 import type { DialRouterDeps } from './deps.ts';
 import { RouteFinder } from './route-finder.ts';
+import { DialAdmission } from './admission.ts';
+import type { DialAdmissionOptions } from './admission.ts';
+import { watchForStalls } from './stalled-agents.ts';
 
 /** Upper bound on the requested timeout, because a pending dial holds memory on up to three hosts. */
 const MAX_TIMEOUT_MS = 60_000;
@@ -54,14 +52,9 @@ export interface DialHandle {
   abandon(): void;
 }
 
-export interface DialRouterLimits {
+export interface DialRouterLimits extends Pick<DialAdmissionOptions, 'quotas' | 'maxOpen' | 'requiredAudit'> {
   /** Timeout for requests that specify none. */
   readonly defaultTimeoutMs: number;
-  readonly quotas: DialQuotas;
-  /** Maximum number of open connections and pending dials. */
-  readonly maxOpen: number;
-  /** If set, dials are rejected while this audit log cannot be written. */
-  readonly requiredAudit: AuditLog | undefined;
 }
 
 interface DialRouterOptions {
@@ -76,7 +69,7 @@ interface DialRouterOptions {
  * Routes every dial on this root proxy and owns the resulting connections. A dial takes these steps:
  *
  * 1. `#startAttempt` starts the span, runs the checks and registers the pending dial.
- * 2. `#checkAdmission` applies the quotas, before the policy is checked.
+ * 2. DialAdmission applies the quotas, before the policy is checked.
  * 3. `#rejectDial` ends a dial that fails either check.
  * 4. `#runWithDeadline` waits for the rate limiter and starts the timeout.
  * 5. RouteFinder selects routes until one gives a final result. If none is left, it asks all peers.
@@ -87,6 +80,8 @@ export class DialRouter implements ConnectionOwner {
   readonly sealed: SealedRoutes;
   readonly resumes = new ResumeScheduler(SYSTEM_CLOCK, SYSTEM_RANDOM);
   readonly #self: string;
+  readonly #admission: DialAdmission;
+  readonly #stopWatching: () => void;
   readonly #finder: RouteFinder;
   readonly #nextHop: NextHopDialler;
   readonly #deps: DialRouterDeps;
@@ -111,6 +106,9 @@ export class DialRouter implements ConnectionOwner {
     this.#deps = deps;
     this.#recorder = recorder;
     this.sealed = new SealedRoutes({ peers: deps.peers, tracing, recorder });
+    const count = () => ({ open: this.#open.size, pending: this.#pending.size });
+    this.#admission = new DialAdmission({ ...limits, self, authorizer: deps.authorizer, sealed: this.sealed, count });
+    this.#stopWatching = watchForStalls({ tunnels: deps.tunnels, pending: this.#pending, open: this.#open });
     this.#nextHop = new NextHopDialler(deps, this.sealed.tickets);
     this.#finder = new RouteFinder(self, deps, this.#nextHop);
   }
@@ -191,7 +189,7 @@ export class DialRouter implements ConnectionOwner {
   /** Creates the read throttle of one connection, which combines fair scheduling with the bandwidth limits. */
   createReadThrottle(request: RouterDialRequest): ReadThrottleFactory {
     return this.#limits.quotas.bytes.limit(userQuotaKey(request), request.leaf, (go) =>
-      this.#reads.throttle(request.leaf, go),
+      this.#reads.throttle(turnKey(request), go),
     );
   }
 
@@ -237,10 +235,7 @@ export class DialRouter implements ConnectionOwner {
     const span = startDialSpan(this.#tracing, original);
     const request = { ...original, traceparent: span.traceparent };
     const connection = randomUUID();
-    if (isMemoryLow()) this.sealed.evictIdle(() => true);
-    let admission = this.#checkAdmission(request);
-    while (admission.kind === 'refused' && admission.sharesLimit && this.sealed.evictIdle(admission.sharesLimit))
-      admission = this.#checkAdmission(request);
+    const admission = this.#admission.admit(request, () => this.#deps.authorizer.refusal(request) === undefined);
     if (admission.kind === 'refused')
       return this.#rejectDial(request, connection, { outcome: 'overloaded', detail: admission.detail }, span);
     // Authorise before any lookup, so that an unauthorised user cannot learn whether the node exists.
@@ -256,6 +251,7 @@ export class DialRouter implements ConnectionOwner {
       startedAt: now(),
       span,
       releaseQuota: admission.leave,
+      share: admission.share,
       end: (result) => {
         pending.isOver = true;
         ended.resolve(result);
@@ -282,7 +278,7 @@ export class DialRouter implements ConnectionOwner {
     const { request, end } = pending;
     const { leaf, node } = request;
     if (waitMs > 0) await delay(waitMs, undefined, { ref: false });
-    await new Promise<void>((go) => this.#starts.begin(leaf, go));
+    await new Promise<void>((go) => this.#starts.begin(turnKey(request), go));
     if (pending.isOver) return CANCELLED;
     const timeoutMs = Math.min(request.timeoutMs || this.#limits.defaultTimeoutMs, MAX_TIMEOUT_MS);
     pending.deadline = now() + timeoutMs;
@@ -400,7 +396,7 @@ export class DialRouter implements ConnectionOwner {
       this.#deps.authorizer.denial(describeDialThrough(open.tunnel, request, port));
     const admitNext = (): number | undefined => {
       if (open.tunnel?.isDraining === true || denial() !== undefined) return undefined;
-      const admission = this.#checkAdmission(request);
+      const admission = this.#admission.check(request);
       if (admission.kind === 'refused') return undefined;
       // Release the new reservation, because the sealed lane already counts against the connection limits.
       admission.leave();
@@ -431,27 +427,10 @@ export class DialRouter implements ConnectionOwner {
   }
 
   stop(): void {
+    this.#stopWatching();
     this.#aborted ??= { reason: 'shutdown', detail: 'the root proxy has stopped' };
     this.resumes.close(this.#aborted.reason, this.#aborted.detail);
     for (const { end } of this.#pending.values()) end(CANCELLED);
-  }
-
-  #checkAdmission(request: RouterDialRequest): QuotaAdmission {
-    const { maxOpen, quotas, requiredAudit } = this.#limits;
-    if (requiredAudit?.healthy === false)
-      return { kind: 'refused', detail: `root proxy ${this.#self} cannot write its audit file; try another one` };
-    const { problem } = this.#deps.authorizer;
-    if (problem !== undefined) return { kind: 'refused', detail: problem };
-    // An open connection may resume from the reserve. Each pending dial may still need a lane.
-    const shortage =
-      request.resume === undefined
-        ? (checkDescriptorReserve('dial', this.#pending.size) ?? checkMemoryBudget())
-        : undefined;
-    if (shortage !== undefined) return { kind: 'refused', detail: `root proxy ${this.#self} ${shortage}` };
-    const headroom = request.resume === undefined ? 0 : RESUME_HEADROOM;
-    if (this.#open.size + this.#pending.size < maxOpen + headroom) return quotas.enter(request, now());
-    const detail = `root proxy ${this.#self} has reached its limit of ${maxOpen} connections; try again later or use another root proxy`;
-    return { kind: 'refused', detail, sharesLimit: () => true };
   }
 
   #notifyIfIdle(): void {
@@ -490,6 +469,7 @@ export class DialRouter implements ConnectionOwner {
         lane,
       );
       this.#open.set(id, connection);
+      pending.share.allowEviction((cause) => connection.cut('overloaded', cause));
       answer({ outcome, via, connection, earlyDataToken });
       if (sealed !== undefined) return;
       // Log after responding, to keep logging off the latency path.

@@ -22,6 +22,7 @@ import type { carry } from '@xylem/wire';
 import { now } from '@xylem/proxy/clock';
 import type { TicketTable } from './tickets.ts';
 import type { RouterDialRequest } from '@xylem/proxy/routing/types';
+import { principalOf } from './quotas.ts';
 
 /** One connection on a sealed lane. The byte counts are the agent's latest report. */
 export interface SealedConnection {
@@ -163,7 +164,7 @@ export class SealedRoute {
     const { user, agent } = this.#sockets;
     if (user === undefined || agent === undefined) return;
     this.#relay = new CiphertextRelay(user, agent, {
-      owner: this.#request.user,
+      owner: principalOf(this.#request).name,
       throttle: this.#host.throttle,
       onOverloaded: (detail) => this.cut('overloaded', detail),
     });

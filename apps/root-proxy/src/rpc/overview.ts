@@ -22,6 +22,7 @@ import { proxyToWire } from '../tunnels/tunnel.ts';
 import type { TunnelServer } from '../tunnels/tunnel-server.ts';
 import type { ProxyFeature } from '@xylem/proxy/feature';
 import { splitStatement } from '@xylem/discovery';
+import type { RecentOverloads } from '../telemetry/overloads.ts';
 
 /** Timeout for a peer's status. A peer that misses it is reported as unresponsive. */
 const DESCRIBE_MS = 1_000;
@@ -36,6 +37,7 @@ export interface DeploymentOverviewDeps {
   readonly proxy: string;
   readonly tunnelServer: TunnelServer;
   readonly dials: DialRouter;
+  readonly recorder: { readonly overloads: RecentOverloads };
   readonly link: RegistryChannel;
   readonly peers: PeerPool;
   readonly audit: Pick<AuditLog, 'healthy'>;
@@ -83,6 +85,7 @@ export class DeploymentOverview {
       clockMs: BigInt(Date.now()),
       notAfterMs: BigInt(Math.round(this.#deps.tls.notAfterMs())),
       problems: this.#problems(),
+      warnings: this.#deps.recorder.overloads.describe(),
       retention: this.#deps.retention,
       webCertificate: web && { notBeforeMs: BigInt(web.notBeforeMs), notAfterMs: BigInt(web.notAfterMs), failures: [] },
     };
@@ -133,7 +136,7 @@ export class DeploymentOverview {
       registrySilentMs: BigInt(Math.ceil(silentMs)),
       storeSilentMs: answer?.storeSilentMs ?? 0n,
       problems: answer?.problems ?? [],
-      unconfirmed: answer?.unconfirmed,
+      warnings: answer?.warnings,
       webCertificate: answer?.webCertificate,
       dialsForMs: BigInt(Math.round(tunnelServer.leafPolicies.validForMs())),
       clockAheadMs: answer === undefined ? 0n : answer.clockMs - BigInt(Date.now()),

@@ -31,6 +31,7 @@ export class VisibleNodes {
     const proxies = whole.proxies.map((proxy) => ({
       ...proxy,
       retention: undefined,
+      warnings: undefined,
       tunnels: this.#visible(proxy.tunnels),
     }));
     // Hide ACME errors, because they can name apps and published hosts that the user may not access.

@@ -19,6 +19,7 @@ import type {
   TunnelEnd,
 } from './events.ts';
 import type { DeniedRequest } from '@xylem/proxy/operations/callers';
+import { RecentOverloads } from './overloads.ts';
 
 /**
  * Marks audit events in which an agent claimed another agent's name in its hello or responded to another agent's dial.
@@ -39,6 +40,7 @@ export class ProxyRecorder {
   dialContext: DialContext = { labels: undefined, approvedRequests: [] };
   /** Called for each connection that reaches a site. */
   onConnected: ((leaf: string) => void) | undefined;
+  readonly overloads = new RecentOverloads();
   readonly #dialDetails = new WeakMap<object, DialDetails>();
   readonly #telemetry: Telemetry;
   readonly #audit: AuditLog;
@@ -175,6 +177,7 @@ export class ProxyRecorder {
     if (order.hops === 0) this.#counters.dials.add(outcome);
     if (order.hops === 0 && outcome === 'connected') this.#counters.dialSeconds.record({ outcome }, durationMs / 1_000);
     if (outcome === 'connected') this.onConnected?.(order.leaf);
+    if (outcome === 'overloaded' && order.hops === 0) this.overloads.record(order.leaf, detail);
     if (way.kind === 'peer') this.#counters.peerForwards.add(outcome);
     const fields = {
       ...dialFields(order),

@@ -12,7 +12,7 @@ import { MAX_IDLE_MS } from '@xylem/discovery';
 import { unreachable } from '@xylem/base';
 import type { ProxyId } from '@xylem/base';
 import { StatusError } from '@xylem/grpc';
-import { MEMORY_BUDGET_BYTES, MEMORY_COST, chargeMemory } from '@xylem/connection';
+import { memoryBudgetBytes, MEMORY_COST, chargeMemory } from '@xylem/connection';
 import type { StreamPeer } from '@xylem/connection';
 import { DISTRUSTED_CODE } from '@xylem/pki';
 import type { Identity } from '@xylem/pki';
@@ -265,7 +265,7 @@ export class TunnelServer extends EventEmitter<TunnelServerEvents> implements Tu
         RETRY_AFTER_MS.overloaded,
       ];
     // Connections never keep a tunnel out, because they may need it to resume. Tunnels leave them a tenth of the budget.
-    if (this.#tunnels.size * MEMORY_COST.tunnel >= 0.9 * MEMORY_BUDGET_BYTES)
+    if (this.#tunnels.size * MEMORY_COST.tunnel >= 0.9 * memoryBudgetBytes())
       return [
         Reason.REASON_OVERLOADED,
         `root proxy ${proxy} has no memory for more than ${this.#tunnels.size} tunnels; give it more memory and restart it`,

@@ -52,6 +52,7 @@ export interface TunnelObserver {
 
 /** How long other routes are preferred after an agent ignored a dial, so that it delays at most one user per period. */
 const MUTE_MS = 60_000;
+const STALL = { intervalMs: 750, deadlineMs: 1_400, roundTrips: 3 } as const;
 /** Time allowed for GOODBYE to be sent before the socket is closed. */
 const GOODBYE_GRACE_MS = 1_000;
 /** A latency measurement that is sent this long before a keepalive is due replaces that keepalive. */
@@ -91,6 +92,9 @@ export class Tunnel implements PingHost {
   /** Until when the status reports that another running agent has this tunnel's name. */
   contestedUntil = 0;
   #unresponsiveUntil = 0;
+  /** When the oldest unanswered PING was sent, or the latest answer arrived if others are outstanding. */
+  #awaitedSince = 0;
+  #isStalled = false;
   #ended = false;
 
   constructor({ stream, hello, connection, liveness, observer }: TunnelOptions) {
@@ -171,7 +175,15 @@ export class Tunnel implements PingHost {
 
   /** Whether the agent recently failed to respond to a dial, in which case other routes are preferred. */
   get isUnresponsive(): boolean {
-    return now() < this.#unresponsiveUntil;
+    return this.#isStalled || now() < this.#unresponsiveUntil;
+  }
+
+  /** Sends frequent PINGs. Returns true once if one is overdue; the tunnel is then unresponsive until its answer. */
+  probeForStall(): boolean {
+    if (this.#unansweredPings === 0) this.measureRoundTrip(STALL.intervalMs);
+    if (this.#isStalled || this.#unansweredPings === 0) return false;
+    this.#isStalled = now() - this.#awaitedSince > STALL.deadlineMs + STALL.roundTrips * (this.#roundTripMs ?? 0);
+    return this.#isStalled;
   }
 
   /** Sends a liveness probe immediately. */
@@ -206,7 +218,11 @@ export class Tunnel implements PingHost {
       this.#arrivals.messageReceived();
       this.#receive(next.value.kind);
       const isAnswer = next.value.kind?.$case === 'pong' && this.#unansweredPings > 0;
-      if (isAnswer) this.#unansweredPings -= 1;
+      if (isAnswer) {
+        this.#unansweredPings -= 1;
+        this.#awaitedSince = now();
+        this.#isStalled = false;
+      }
       const restMs = isAnswer ? 0 : this.#observer.restMs(this);
       if (restMs > 0) await pause(restMs);
     }
@@ -271,6 +287,7 @@ export class Tunnel implements PingHost {
   sendPing($case: 'ping' | 'pong', nonce: bigint): void {
     if ($case === 'ping') {
       this.#ping = { nonce, sentAt: now() };
+      if (this.#unansweredPings === 0) this.#awaitedSince = now();
       this.#unansweredPings += 1;
     }
     this.send({ $case, value: { nonce } });

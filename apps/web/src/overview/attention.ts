@@ -70,7 +70,10 @@ export function checkServices({ proxies, control }: access.GetStatusResponse, no
   if (control?.registry === '') items.push(bad('No registry is reachable', control.detail));
   else if (control?.storeSilentMs)
     items.push(bad('The store is unreachable', 'Logins and changes fail until it is back.'));
-  if (control?.unconfirmed) items.push(bad('A change is not confirmed', control.unconfirmed.warning));
+  for (const { component, detail } of control?.warnings?.entries ?? [])
+    items.push(
+      bad(component === 'confirmation' ? 'A change is not confirmed' : 'A root proxy needs attention', detail),
+    );
   const reporters = [
     { ...control, name: `Registry ${control?.registry}` },
     ...proxies.map((each) => ({ ...each, name: `Root proxy ${each.proxy?.id}` })),

@@ -3,6 +3,7 @@ import { KUBERNETES_NODE } from '@xylem/policy';
 import {
   address,
   commonKeys,
+  memoryLimitKey,
   durationMs,
   identityKeys,
   loadConfig,
@@ -136,6 +137,7 @@ const schema = z.strictObject({
         .describe('how long to wait for open connections to finish on shutdown'),
     })
     .prefault({}),
+  memoryLimitMb: memoryLimitKey(),
   maxConnectionsPerTunnel: z
     .int()
     .min(1)

@@ -2,14 +2,14 @@
  * Reusable buffers for payload. Allocating a buffer for every read costs more CPU time than encrypting its contents,
  * and the garbage inflates the process until the next collection.
  */
-import { AVAILABLE_MEMORY_BYTES } from './memory-budget.ts';
+import { availableMemoryBytes } from './memory-budget.ts';
 
 /** Space that every buffer reserves before its contents, so that a lane can add its frame header without a copy. */
 export const HEADROOM_BYTES = 4;
 /** Buffer sizes are powers of two between these exponents, including the headroom. */
 const MIN_SIZE_CLASS = 8;
 /** Every busy connection holds a few of the largest buffers, so a small machine uses smaller ones. */
-const MAX_SIZE_CLASS = AVAILABLE_MEMORY_BYTES > 512 * 1_048_576 ? 19 : 17;
+const MAX_SIZE_CLASS = availableMemoryBytes() > 512 * 1_048_576 ? 19 : 17;
 /** Capacity of the largest pooled buffer. Together with a frame header, it fills a whole number of TLS records. */
 export const MAX_POOLED_BYTES = 2 ** MAX_SIZE_CLASS - HEADROOM_BYTES;
 /** Buffers of at least this size are mapped from the operating system. */

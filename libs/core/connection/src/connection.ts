@@ -2,17 +2,19 @@ import { TLS_RECORD_BYTES } from '@xylem/net';
 import { MAX_POOLED_BYTES, PooledBuffer } from './buffer-pool.ts';
 import type { ReadThrottle, ReadThrottleFactory } from './read-throttle.ts';
 import { tuneHeap } from './heap.ts';
-import { MEMORY_COST, chargeMemory, isMemoryLow } from './memory-budget.ts';
+import { MEMORY_COST, MemoryCharge, QUIET_VISITOR_BYTES, isMemoryLow } from './memory-budget.ts';
 import { countOpen } from './reclaim.ts';
 import type { ResetReason } from './outcome.ts';
 import type { Endpoint, EndpointListener } from './endpoint.ts';
 import { stalledConnections } from './stalled.ts';
 import { isFullRead } from './stream-reader.ts';
+import type { Principal } from './fair-shares.ts';
 
 /** Time allowed for a slow reader to consume buffered data after both directions have ended. */
 const FLUSH_TIMEOUT_MS = 300_000;
 /** TLS keeps an output buffer as large as a lane's largest write. */
 const LOW_MEMORY_BATCH_BYTES = 30_000;
+const QUIET_WRITE_BYTES = 4_096;
 
 /** How a connection ended. */
 export interface ConnectionResult {
@@ -41,6 +43,7 @@ export class Connection {
   readonly #user: Direction;
   readonly #node: Direction;
   readonly #close: (end: ConnectionResult) => void;
+  readonly #memory = new MemoryCharge();
   #flushing: NodeJS.Timeout | undefined;
   #finished = false;
 
@@ -50,8 +53,7 @@ export class Connection {
     countOpen(1);
     const { promise, resolve } = Promise.withResolvers<ConnectionResult>();
     this.closed = promise;
-    chargeMemory(MEMORY_COST.connection);
-    void promise.then(() => chargeMemory(-MEMORY_COST.connection));
+    this.#memory.set(MEMORY_COST.connection);
     this.#close = resolve;
     this.#user = new Direction(this, user, node, createThrottle);
     this.#node = new Direction(this, node, user, createThrottle);
@@ -67,6 +69,17 @@ export class Connection {
 
   get downBytes(): number {
     return this.#node.bytes;
+  }
+
+  /** Sets the owner, and charges less for an anonymous visitor until it transfers. */
+  assignTo({ name, isAnonymous }: Principal): void {
+    this.owner = name;
+    if (isAnonymous && !this.#finished) this.#memory.set(QUIET_VISITOR_BYTES);
+  }
+
+  /** Called for a write that is large enough to make TLS buffers grow. */
+  transferred(): void {
+    if (!this.#finished) this.#memory.set(MEMORY_COST.connection);
   }
 
   /** Forwards what has been read in this tick now, so that the connection itself holds no data. */
@@ -119,6 +132,7 @@ export class Connection {
   ): void {
     if (!this.#finished) countOpen(-1);
     this.#finished = true;
+    this.#memory.set(0);
     clearTimeout(this.#flushing);
     this.#user.close();
     this.#node.close();
@@ -209,6 +223,7 @@ class Direction {
     const bytes = batch.length;
     this.#lastBatchBytes = Math.min(bytes, MAX_POOLED_BYTES);
     this.bytes += bytes;
+    if (bytes > QUIET_WRITE_BYTES) this.#connection.transferred();
     // Buffer limits count payload bytes, so a few bytes must not occupy a large buffer.
     batch.shrink();
     if (!this.opposite.write([batch.contents()], bytes, batch)) this.#stall();
@@ -258,7 +273,7 @@ class Direction {
 
   #countAsStalled(): void {
     const connection = this.#connection;
-    this.#releaseStall ??= stalledConnections.acquire(connection.owner, () =>
+    this.#releaseStall ??= stalledConnections().acquire(connection.owner, () =>
       connection.abort('overloaded', 'too many connections are stalled on slow peers to fit in memory'),
     );
     // Acquiring the slot may have evicted this connection itself.

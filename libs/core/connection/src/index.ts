@@ -61,12 +61,15 @@ export { SocketEndpoint, resetSocket } from './socket-endpoint.ts';
 export { findSockets, parseSocketRows, readSocketTable, formatSocketTableAddress } from './socket-table.ts';
 export type { SocketRow } from './socket-table.ts';
 export {
-  AVAILABLE_MEMORY_BYTES,
-  MEMORY_BUDGET_BYTES,
+  availableMemoryBytes,
+  memoryBudgetBytes,
   MEMORY_COST,
   chargeMemory,
   chargeMemoryDuring,
   checkMemoryBudget,
   isMemoryLow,
   memoryBudgetUsed,
+  setMemoryLimit,
 } from './memory-budget.ts';
+export { FairShares } from './fair-shares.ts';
+export type { Principal, Share } from './fair-shares.ts';

@@ -5,27 +5,21 @@ import { duplexPair } from 'node:stream';
 import { test } from 'node:test';
 import { Connection } from './connection.ts';
 import { Lane } from './lane.ts';
-import {
-  MEMORY_BUDGET_BYTES,
-  MEMORY_COST,
-  MemoryCharge,
-  checkMemoryBudget,
-  memoryBudgetUsed,
-} from './memory-budget.ts';
+import { memoryBudgetBytes, MEMORY_COST, MemoryCharge, checkMemoryBudget, memoryBudgetUsed } from './memory-budget.ts';
 import { ReplayBuffer } from './resumable/replay-buffer.ts';
 import { ResumableEndpoint } from './resumable/resumable-endpoint.ts';
 import { SocketEndpoint } from './socket-endpoint.ts';
 
 const PAYLOAD = Buffer.alloc(600_000);
-const usedBytes = (): number => Math.round(memoryBudgetUsed() * MEMORY_BUDGET_BYTES);
+const usedBytes = (): number => Math.round(memoryBudgetUsed() * memoryBudgetBytes());
 
 test('transfers slow down before dials are refused', () => {
   const [buffer, others] = [new ReplayBuffer(), new MemoryCharge()];
   buffer.send([PAYLOAD], PAYLOAD.length);
   assert.equal(buffer.exceedsWindow, false);
-  others.set(Math.ceil(0.75 * MEMORY_BUDGET_BYTES));
+  others.set(Math.ceil(0.75 * memoryBudgetBytes()));
   assert.deepEqual([buffer.exceedsWindow, checkMemoryBudget()], [true, undefined]);
-  others.set(MEMORY_BUDGET_BYTES - PAYLOAD.length);
+  others.set(memoryBudgetBytes() - PAYLOAD.length);
   assert.match(checkMemoryBudget() ?? '', /no memory/);
   buffer.close();
   assert.equal(checkMemoryBudget(), undefined);
@@ -36,7 +30,7 @@ test('once buffers use up the budget, a sender waits after one read and does not
   const lane = new Lane(duplexPair()[0]);
   const [endpoint, bulk, others] = [new ResumableEndpoint(lane), new ReplayBuffer(), new MemoryCharge()];
   const write = (bytes: number): boolean => endpoint.write([PAYLOAD.subarray(0, bytes)], bytes);
-  others.set(MEMORY_BUDGET_BYTES);
+  others.set(memoryBudgetBytes());
   assert.equal(write(65_536), true);
   for (let count = 0; count < 250; count += 1) bulk.send([PAYLOAD], PAYLOAD.length);
   assert.deepEqual([write(1), endpoint.stallGraceMs], [false, Infinity]);

@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { test } from 'node:test';
 import { setImmediate as nextTick } from 'node:timers/promises';
 import { MAX_POOLED_BYTES } from './buffer-pool.ts';
-import { MEMORY_BUDGET_BYTES, chargeMemory } from './memory-budget.ts';
+import { memoryBudgetBytes, chargeMemory } from './memory-budget.ts';
 import { readStream } from './stream-reader.ts';
 import { createTcpPair, createTlsPair } from './testing/socket-pairs.ts';
 
@@ -28,9 +28,9 @@ test('this version of Node lets TCP and TLS sockets read into one shared buffer'
 test('a socket that opens beside many others reads at most 32 KiB at a time', async (t) => {
   const [sender, socket] = await createTcpPair(t);
   const chunks: Buffer[] = [];
-  chargeMemory(MEMORY_BUDGET_BYTES / 2);
+  chargeMemory(memoryBudgetBytes() / 2);
   readStream(socket, (bytes) => chunks.push(Buffer.from(bytes)));
-  chargeMemory(-MEMORY_BUDGET_BYTES / 2);
+  chargeMemory(-memoryBudgetBytes() / 2);
   sender.end(DATA);
   await once(socket, 'end');
   assert.ok(Buffer.concat(chunks).equals(DATA));

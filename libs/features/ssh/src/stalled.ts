@@ -1,10 +1,10 @@
-import { AVAILABLE_MEMORY_BYTES } from '@xylem/connection';
+import { availableMemoryBytes } from '@xylem/connection';
 import { PreAuthLimiter } from '@xylem/base';
 import type { Readable } from 'node:stream';
 
 /** Memory that a stalled connection can hold, including buffers. */
 const CONNECTION_BYTES = 16 * 1_048_576;
-const stalled = new PreAuthLimiter(Math.ceil(AVAILABLE_MEMORY_BYTES / CONNECTION_BYTES));
+let limiter: PreAuthLimiter | undefined;
 
 /**
  * Limits the number of connections whose clients have stopped reading. At the limit, it closes the oldest stalled
@@ -14,6 +14,7 @@ const stalled = new PreAuthLimiter(Math.ceil(AVAILABLE_MEMORY_BYTES / CONNECTION
  * @param end Closes the client's connection.
  */
 export function closeWhenStalled(node: Readable, user: string, end: () => void): void {
+  const stalled = (limiter ??= new PreAuthLimiter(Math.ceil(availableMemoryBytes() / CONNECTION_BYTES)));
   let release: (() => void) | undefined;
   const recover = (): void => {
     release?.();

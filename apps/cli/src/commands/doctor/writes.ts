@@ -11,10 +11,10 @@ const CONSEQUENCE = 'logins, joins, renewals and revocations fail until this is 
  */
 export function findWriteFailures({ control, proxies }: access.GetStatusResponse): readonly Finding[] {
   const ofRegistry = control === undefined ? [] : describeRegistryProblems(control);
-  const ofProxies = proxies.flatMap(({ proxy, problems }) =>
-    problems.map(({ component, detail }): Finding => {
+  const ofProxies = proxies.flatMap(({ proxy, problems, warnings }) =>
+    [...problems, ...(warnings?.entries ?? [])].map(({ component, detail }): Finding => {
       return {
-        state: component === 'descriptors' ? 'warn' : 'fail',
+        state: ['descriptors', 'capacity'].includes(component) ? 'warn' : 'fail',
         what: escapeUnprintable(component),
         text: escapeUnprintable(`root proxy ${proxy?.id}: ${detail}`),
       };
@@ -33,12 +33,12 @@ export function findWriteFailures({ control, proxies }: access.GetStatusResponse
 export function describeRegistryProblems({
   registry,
   problems,
-  unconfirmed,
-}: Pick<access.ControlPlane, 'registry' | 'problems' | 'unconfirmed'>): readonly Finding[] {
-  const overdue = unconfirmed === undefined ? [] : [{ component: 'confirmation', detail: unconfirmed.warning }];
-  return [...problems, ...overdue].map(({ component, detail }): Finding => {
+  warnings,
+}: Pick<access.ControlPlane, 'registry' | 'problems' | 'warnings'>): readonly Finding[] {
+  return [...problems, ...(warnings?.entries ?? [])].map(({ component, detail }): Finding => {
     const text = escapeUnprintable(`registry ${registry}: ${detail}`);
-    if (['backup', 'descriptors', 'confirmation'].includes(component)) return { state: 'warn', what: component, text };
+    if (['backup', 'descriptors', 'confirmation', 'membership'].includes(component))
+      return { state: 'warn', what: component, text };
     if (['storage', 'rollback'].includes(component)) return { state: 'fail', what: component, text };
     return { state: 'fail', what: escapeUnprintable(component), text: `${text}; ${CONSEQUENCE}` };
   });

@@ -4,6 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { joinByToken } from '@xylem/api';
 import type { AuditDirectoryOwner } from '@xylem/audit';
 import { errorMessage } from '@xylem/base';
+import { availableMemoryBytes } from '@xylem/connection';
 import { parseFullJoinToken, readIdentityMetadata } from '@xylem/pki';
 import type { IdentityMetadata } from '@xylem/pki';
 import { start as startProxy } from '@xylem/root-proxy';
@@ -30,6 +31,8 @@ const OUTCOMES: Readonly<Record<Exclude<JoinCause, 'new'>, string>> = {
   stranded: 'had a certificate from a distrusted root, and has joined again with a new key',
 };
 
+/** The registry shares the machine or container with the root proxy. */
+const REGISTRY_MIB = 128;
 const POLL_MS = 1_000;
 /** Delay before the next attempt if the registry or the root proxy has not recovered. */
 const RETRY_MS = 5_000;
@@ -37,7 +40,9 @@ const RETRY_MS = 5_000;
 /** Runs the root proxy, and enrols it again whenever it cannot renew. The old key stays invalid. */
 export async function runOwnProxy(deps: OwnProxyDeps): Promise<RunningService> {
   const { config, registry, note } = deps;
-  const start = (): Promise<RunningProxy> => startProxy(config, { auditOwner: delegateAuditFiles(deps) });
+  const memoryLimitMb = config.memoryLimitMb ?? Math.max(REGISTRY_MIB, availableMemoryBytes() / 2 ** 20 - REGISTRY_MIB);
+  const start = (): Promise<RunningProxy> =>
+    startProxy({ ...config, memoryLimitMb }, { auditOwner: delegateAuditFiles(deps) });
   await registry.supervise(() => enrolIfNeeded(deps, false));
   let proxy: RunningProxy | undefined = await registry.supervise(start);
 

@@ -4,7 +4,6 @@ import type { Socket, SocketConnectOpts } from 'node:net';
 import type { DatagramEndpoint, DialOutcome } from '@xylem/connection';
 import { containsSubnet, parseSubnet } from '@xylem/base';
 import {
-  checkDescriptorReserve,
   explainDescriptorError,
   explainLookupShortage,
   formatProxyHeader,
@@ -207,12 +206,6 @@ function classifySocketError(error: unknown): NodeDialFailure {
     default:
       return nodeDialFailure('unreachable', `the agent cannot reach the node's host${code === '' ? '' : ` (${code})`}`);
   }
-}
-
-/** Returns the failure for a new dial if the agent is down to its reserve of file descriptors. */
-export function checkDescriptorsForDial(): NodeDialFailure | undefined {
-  const shortage = checkDescriptorReserve('dial');
-  return shortage === undefined ? undefined : outOfDescriptors(shortage);
 }
 
 function outOfDescriptors(shortage: string): NodeDialFailure {

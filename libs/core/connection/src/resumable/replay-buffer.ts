@@ -1,16 +1,16 @@
 import type { PooledBuffer } from '../buffer-pool.ts';
-import { AVAILABLE_MEMORY_BYTES, MemoryCharge, isMemoryLow, memoryBudgetUsed } from '../memory-budget.ts';
+import { availableMemoryBytes, MemoryCharge, isMemoryLow, memoryBudgetUsed } from '../memory-budget.ts';
 import { SendWindow } from './send-window.ts';
 
 /** Memory overhead of each buffered chunk. */
 const CHUNK_OVERHEAD_BYTES = 256;
 /** Maximum unacknowledged bytes per direction, sized for the bandwidth-delay product of a fast, long link. */
 const MAX_UNACKED_BYTES = 8 * 1_048_576;
-/** The reduced limit that applies once all connections together exceed PROCESS_BUFFER_BYTES, or memory is low. */
+/** The reduced limit that applies once all connections together exceed `processBufferBytes`, or memory is low. */
 const REDUCED_UNACKED_BYTES = 524_288;
-/** The limit while the memory budget is used up and all connections together exceed half of PROCESS_BUFFER_BYTES. */
+/** The limit while the memory budget is used up and all connections together exceed half of `processBufferBytes`. */
 const MIN_UNACKED_BYTES = 49_152;
-const PROCESS_BUFFER_BYTES = Math.min(256 * 1_048_576, AVAILABLE_MEMORY_BYTES / 8);
+const processBufferBytes = (): number => Math.min(256 * 1_048_576, availableMemoryBytes() / 8);
 /** Once all connections together buffer more than this, each is limited to what its route needs. */
 const SHARED_BUFFER_BYTES = 8 * 1_048_576;
 /**
@@ -102,7 +102,7 @@ export class ReplayBuffer {
 
   /** Whether sending must wait for an acknowledgement. */
   get isFull(): boolean {
-    return this.bufferedBytes > (totalBufferedBytes > PROCESS_BUFFER_BYTES ? REDUCED_UNACKED_BYTES : MAX_UNACKED_BYTES);
+    return this.bufferedBytes > (totalBufferedBytes > processBufferBytes() ? REDUCED_UNACKED_BYTES : MAX_UNACKED_BYTES);
   }
 
   /** Whether sending more would use memory that other connections need. */
@@ -114,7 +114,7 @@ export class ReplayBuffer {
   /** Whether sending more could exhaust the memory of the process. */
   get exceedsBudget(): boolean {
     return (
-      totalBufferedBytes > PROCESS_BUFFER_BYTES / 2 && this.bufferedBytes > MIN_UNACKED_BYTES && memoryBudgetUsed() >= 1
+      totalBufferedBytes > processBufferBytes() / 2 && this.bufferedBytes > MIN_UNACKED_BYTES && memoryBudgetUsed() >= 1
     );
   }
 

@@ -69,3 +69,12 @@ export function commonKeys(options: { readonly opsListen: string }) {
       .prefault({}),
   };
 }
+
+/** The key `memoryLimitMb` of the services that forward connections. */
+export function memoryLimitKey() {
+  return z
+    .int()
+    .min(128)
+    .optional()
+    .describe('memory that the service may use, in MiB (default: the limit of its cgroups, or all memory)');
+}

@@ -339,6 +339,12 @@ export const METRIC = {
     'Set to 1 for each root proxy that has not confirmed the latest change of access.',
     ['proxy'],
   ),
+  rootProxyMissing: metric(
+    'gauge',
+    'xylem.root_proxy.missing',
+    'Set to 1 for each root proxy that lost its membership without a shutdown, and has not returned.',
+    ['proxy'],
+  ),
   storeProblem: metric(
     'gauge',
     'xylem.store.problem',

@@ -229,8 +229,8 @@ export interface ControlPlane {
    * is connected, and in responses of earlier releases.
    */
   reason: string;
-  /** Set while root proxies are late in confirming a change. Release 0.5 would count it as a failure in `problems`. */
-  unconfirmed?: UnconfirmedChange | undefined;
+  /** What the registry has noticed about root proxies. Release 0.5 would count these as failures in `problems`. */
+  warnings?: Warnings | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -290,7 +290,16 @@ export interface ProxyStatus {
     | WebCertificateStatus
     | undefined;
   /** Only administrators and auditors receive it. Release 0.4 omits it. */
-  retention?: Retention | undefined;
+  retention?:
+    | Retention
+    | undefined;
+  /** Recent refusals for lack of capacity. Only administrators and auditors receive them. */
+  warnings?: Warnings | undefined;
+  _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
+}
+
+export interface Warnings {
+  entries: HealthProblem[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -2417,7 +2426,7 @@ function createBaseControlPlane(): ControlPlane {
     problems: [],
     webCertificate: undefined,
     reason: "",
-    unconfirmed: undefined,
+    warnings: undefined,
     _unknownFields: {},
   };
 }
@@ -2463,8 +2472,8 @@ export const ControlPlane: MessageFns<ControlPlane> = {
     if (message.reason !== "") {
       writer.uint32(74).string(message.reason);
     }
-    if (message.unconfirmed !== undefined) {
-      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(82).fork()).join();
+    if (message.warnings !== undefined) {
+      Warnings.encode(message.warnings, writer.uint32(82).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -2567,7 +2576,7 @@ export const ControlPlane: MessageFns<ControlPlane> = {
               break;
             }
 
-            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            message.warnings = Warnings.decode(reader, reader.uint32());
             continue;
           }
         }
@@ -2614,8 +2623,8 @@ export const ControlPlane: MessageFns<ControlPlane> = {
       ? WebCertificateStatus.fromPartial(object.webCertificate)
       : undefined;
     message.reason = object.reason ?? "";
-    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
-      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+    message.warnings = (object.warnings !== undefined && object.warnings !== null)
+      ? Warnings.fromPartial(object.warnings)
       : undefined;
     return message;
   },
@@ -3003,6 +3012,7 @@ function createBaseProxyStatus(): ProxyStatus {
     problems: [],
     webCertificate: undefined,
     retention: undefined,
+    warnings: undefined,
     _unknownFields: {},
   };
 }
@@ -3047,6 +3057,9 @@ export const ProxyStatus: MessageFns<ProxyStatus> = {
     }
     if (message.retention !== undefined) {
       Retention.encode(message.retention, writer.uint32(90).fork()).join();
+    }
+    if (message.warnings !== undefined) {
+      Warnings.encode(message.warnings, writer.uint32(98).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -3160,6 +3173,14 @@ export const ProxyStatus: MessageFns<ProxyStatus> = {
             message.retention = Retention.decode(reader, reader.uint32());
             continue;
           }
+          case 12: {
+            if (tag !== 98) {
+              break;
+            }
+
+            message.warnings = Warnings.decode(reader, reader.uint32());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -3204,6 +3225,80 @@ export const ProxyStatus: MessageFns<ProxyStatus> = {
     message.retention = (object.retention !== undefined && object.retention !== null)
       ? Retention.fromPartial(object.retention)
       : undefined;
+    message.warnings = (object.warnings !== undefined && object.warnings !== null)
+      ? Warnings.fromPartial(object.warnings)
+      : undefined;
+    return message;
+  },
+};
+
+function createBaseWarnings(): Warnings {
+  return { entries: [], _unknownFields: {} };
+}
+
+export const Warnings: MessageFns<Warnings> = {
+  encode(message: Warnings, writer: BinaryWriter = new BinaryWriter()): BinaryWriter {
+    for (const v of message.entries) {
+      HealthProblem.encode(v!, writer.uint32(10).fork()).join();
+    }
+    if (message._unknownFields !== undefined) {
+      for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
+        const tag = parseInt(key, 10);
+        for (const value of values) {
+          writer.uint32(tag).raw(value);
+        }
+      }
+    }
+    return writer;
+  },
+
+  decode(input: BinaryReader | Uint8Array, length?: number): Warnings {
+    const reader = input instanceof BinaryReader ? input : new BinaryReader(input);
+    const previousRecursionDepth = (reader as any).__tsProtoDecodeDepth ?? 0;
+    if (previousRecursionDepth >= 100) {
+      throw new globalThis.Error("protobuf decode recursion limit exceeded");
+    }
+    (reader as any).__tsProtoDecodeDepth = previousRecursionDepth + 1;
+    try {
+      const end = length === undefined ? reader.len : reader.pos + length;
+      const message = createBaseWarnings();
+      while (reader.pos < end) {
+        const tag = reader.uint32();
+        switch (tag >>> 3) {
+          case 1: {
+            if (tag !== 10) {
+              break;
+            }
+
+            message.entries.push(HealthProblem.decode(reader, reader.uint32()));
+            continue;
+          }
+        }
+        if ((tag & 7) === 4 || tag === 0) {
+          break;
+        }
+        const buf = reader.skip(tag & 7);
+
+        const list = message._unknownFields![tag];
+
+        if (list === undefined) {
+          message._unknownFields![tag] = [buf];
+        } else {
+          list.push(buf);
+        }
+      }
+      return message;
+    } finally {
+      (reader as any).__tsProtoDecodeDepth = previousRecursionDepth;
+    }
+  },
+
+  create<I extends Exact<DeepPartial<Warnings>, I>>(base?: I): Warnings {
+    return Warnings.fromPartial(base ?? ({} as any));
+  },
+  fromPartial<I extends Exact<DeepPartial<Warnings>, I>>(object: I): Warnings {
+    const message = createBaseWarnings();
+    message.entries = object.entries?.map((e) => HealthProblem.fromPartial(e)) || [];
     return message;
   },
 };

@@ -13,7 +13,7 @@ import {
   SearchAuditRequest,
   SearchAuditResponse,
   SiteLabels,
-  UnconfirmedChange,
+  Warnings,
   WebCertificateStatus,
 } from "../../access/v1/access.ts";
 import { Target } from "../../carry/v1/carry.ts";
@@ -618,8 +618,8 @@ export interface DescribeResponse {
   webCertificate?:
     | WebCertificateStatus
     | undefined;
-  /** Set while root proxies are late in confirming a change. */
-  unconfirmed?: UnconfirmedChange | undefined;
+  /** Root proxies that are lost, cloned, or late in confirming a change. */
+  warnings?: Warnings | undefined;
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -5906,7 +5906,7 @@ function createBaseDescribeResponse(): DescribeResponse {
     agents: [],
     problems: [],
     webCertificate: undefined,
-    unconfirmed: undefined,
+    warnings: undefined,
     _unknownFields: {},
   };
 }
@@ -5937,8 +5937,8 @@ export const DescribeResponse: MessageFns<DescribeResponse> = {
     if (message.webCertificate !== undefined) {
       WebCertificateStatus.encode(message.webCertificate, writer.uint32(50).fork()).join();
     }
-    if (message.unconfirmed !== undefined) {
-      UnconfirmedChange.encode(message.unconfirmed, writer.uint32(58).fork()).join();
+    if (message.warnings !== undefined) {
+      Warnings.encode(message.warnings, writer.uint32(58).fork()).join();
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -6017,7 +6017,7 @@ export const DescribeResponse: MessageFns<DescribeResponse> = {
               break;
             }
 
-            message.unconfirmed = UnconfirmedChange.decode(reader, reader.uint32());
+            message.warnings = Warnings.decode(reader, reader.uint32());
             continue;
           }
         }
@@ -6055,8 +6055,8 @@ export const DescribeResponse: MessageFns<DescribeResponse> = {
     message.webCertificate = (object.webCertificate !== undefined && object.webCertificate !== null)
       ? WebCertificateStatus.fromPartial(object.webCertificate)
       : undefined;
-    message.unconfirmed = (object.unconfirmed !== undefined && object.unconfirmed !== null)
-      ? UnconfirmedChange.fromPartial(object.unconfirmed)
+    message.warnings = (object.warnings !== undefined && object.warnings !== null)
+      ? Warnings.fromPartial(object.warnings)
       : undefined;
     return message;
   },

@@ -1,0 +1,28 @@
+import { nodeDialFailure } from '@xylem/agent/nodes/connect';
+import type { NodeDialFailure } from '@xylem/agent/nodes/connect';
+import type { DialRequester } from '@xylem/agent/trust/dial-admission';
+import { checkMemoryBudget } from '@xylem/connection';
+import type { FairShares, Principal, Share } from '@xylem/connection';
+import { checkDescriptorReserve } from '@xylem/net';
+
+export function principalOf({ user, login, only }: Pick<DialRequester, 'user' | 'login' | 'only'>): Principal {
+  return only === undefined ? { name: `user ${user}`, isAnonymous: false } : { name: login, isAnonymous: true };
+}
+
+/**
+ * Finds room for a new connection.
+ *
+ * @param overLimit Set if the tunnel has reached its configured limit, which has no reserve.
+ */
+export function admitDial(
+  shares: FairShares,
+  principal: Principal,
+  overLimit: string | undefined,
+): Share | NodeDialFailure {
+  const shortage = checkDescriptorReserve('dial') ?? checkMemoryBudget() ?? overLimit;
+  if (shortage === undefined) return shares.take(principal);
+  const hasReserve = overLimit === undefined && checkDescriptorReserve('reservedDial') === undefined;
+  const reserved = hasReserve ? shares.takeFromReserve(principal) : undefined;
+  if (reserved !== undefined) return reserved;
+  return shares.evictFor(principal) ? shares.take(principal) : nodeDialFailure('overloaded', `the agent ${shortage}`);
+}

@@ -1,0 +1,57 @@
+import { MAX_POLICY_LIFETIME_MS } from '@xylem/pki/statements';
+import { tunnel } from '@xylem/wire';
+import { PeerService } from '@xylem/wire/peer';
+import { callPeers } from '../peers/peers.ts';
+import type { BuildContext } from './context.ts';
+import type { TunnelCore } from './tunnel-core.ts';
+
+const ISOLATION = { intervalMs: 5_000, checks: 3, deadlineMs: 2_000 } as const;
+
+/**
+ * Decides whether the load balancer should send users here. A root proxy stays ready while it can outlast an outage of
+ * the registries, but not if another one still has a registry, because only that one can log users in.
+ */
+export class ProxyReadiness {
+  readonly #context: BuildContext;
+  readonly #core: TunnelCore;
+  readonly #timer = setInterval(() => void this.#checkIsolation(), ISOLATION.intervalMs).unref();
+  /** The number of checks in a row in which only other root proxies had a registry. */
+  #isolatedChecks = 0;
+
+  constructor(context: BuildContext, core: TunnelCore) {
+    this.#context = context;
+    this.#core = core;
+  }
+
+  /** Returns the reason why the root proxy is not ready, or nothing. */
+  problems(): string[] {
+    const [{ config, audit, tls }, { link, tunnelServer, security }] = [this.#context, this.#core];
+    const { incarnation, problem } = link.status();
+    const { silentMs } = link.silence();
+    if (tunnelServer.status().draining) return ['draining'];
+    if (incarnation === 0n) return [problem ?? 'no registry has registered this root proxy yet'];
+    if (security.authorizer.version === undefined) return ['no policy has been received from a registry yet'];
+    if (tls.notAfterMs() <= Date.now()) return ['its certificate has expired; its log says why it was not renewed'];
+    if (config.audit.required && !audit.healthy) return ['it cannot write its audit file, and audit.required is set'];
+    if (silentMs > MAX_POLICY_LIFETIME_MS) return ['it has had no registry for so long that agents refuse its dials'];
+    const isIsolated = silentMs > 0 && this.#isolatedChecks >= ISOLATION.checks;
+    return isIsolated ? ['it cannot reach a registry, although another root proxy can'] : [];
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
+  }
+
+  async #checkIsolation(): Promise<void> {
+    const { link, peers } = this.#core;
+    // No site has this name, so the answers list no tunnels.
+    const answers =
+      link.silence().silentMs === 0
+        ? []
+        : await callPeers(peers, PeerService.describe, { leaf: '-' }, ISOLATION.deadlineMs);
+    const isAlone = answers.some(
+      ({ status }) => status?.registryConnected === true && status.proxy?.state === tunnel.ProxyState.PROXY_STATE_READY,
+    );
+    this.#isolatedChecks = isAlone ? this.#isolatedChecks + 1 : 0;
+  }
+}

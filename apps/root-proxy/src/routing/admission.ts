@@ -1,0 +1,95 @@
+import type { AuditLog } from '@xylem/audit';
+import { FairShares, RESUME_HEADROOM, checkMemoryBudget, isMemoryLow } from '@xylem/connection';
+import type { Share } from '@xylem/connection';
+import { checkDescriptorReserve } from '@xylem/net';
+import { now } from '@xylem/proxy/clock';
+import type { RouterDialRequest } from '@xylem/proxy/routing/types';
+import { principalOf } from './quotas.ts';
+import type { DialQuotas, QuotaAdmission } from './quotas.ts';
+import type { SealedRoutes } from './sealed-routes.ts';
+
+export interface DialAdmissionOptions {
+  readonly self: string;
+  readonly quotas: DialQuotas;
+  /** Maximum number of open connections and pending dials. */
+  readonly maxOpen: number;
+  /** If set, dials are rejected while this audit log cannot be written. */
+  readonly requiredAudit: AuditLog | undefined;
+  readonly authorizer: { readonly problem: string | undefined };
+  readonly sealed: SealedRoutes;
+  readonly count: () => { readonly open: number; readonly pending: number };
+}
+
+type Refusal = Extract<QuotaAdmission, { kind: 'refused' }>;
+type Admitted = Extract<QuotaAdmission, { kind: 'granted' }> & { readonly share: Share };
+
+/** Applies the limits of this root proxy to a dial, and makes room for it where others hold more than their share. */
+export class DialAdmission {
+  readonly #options: DialAdmissionOptions;
+  readonly #shares = new FairShares();
+
+  constructor(options: DialAdmissionOptions) {
+    this.#options = options;
+  }
+
+  /** @param isAllowed Asks the policy, because a dial that it denies must not evict anyone. */
+  admit(request: RouterDialRequest, isAllowed: () => boolean): Admitted | Refusal {
+    const { sealed, count } = this.#options;
+    const principal = principalOf(request);
+    if (isMemoryLow()) sealed.evictIdle(() => true);
+    let result = this.check(request);
+    while (result.kind === 'refused' && result.sharesLimit && sealed.evictIdle(result.sharesLimit))
+      result = this.check(request);
+    let reserved: Share | undefined;
+    if (result.kind === 'refused' && result.limit === 'resources') {
+      if (checkDescriptorReserve('reservedDial', count().pending) === undefined)
+        reserved = this.#shares.takeFromReserve(principal);
+      if (reserved !== undefined) result = this.#checkCounts(request, false);
+    }
+    if (result.kind === 'refused' && result.limit !== undefined && isAllowed()) {
+      const site = result.limit === 'site' ? request.leaf : undefined;
+      result = this.#admitByEviction(request, () => this.#shares.evictFor(principal, site)) ?? result;
+    }
+    if (result.kind === 'refused') {
+      reserved?.release();
+      return result;
+    }
+    const [granted, share] = [result, reserved ?? this.#shares.take(principal, request.leaf)];
+    const leave = (): void => {
+      share.release();
+      granted.leave();
+    };
+    return { ...granted, share, leave };
+  }
+
+  /** Admits a dial only if there is room without the reserve. */
+  check(request: RouterDialRequest): QuotaAdmission {
+    const { self, requiredAudit, authorizer, count } = this.#options;
+    if (requiredAudit?.healthy === false)
+      return { kind: 'refused', detail: `root proxy ${self} cannot write its audit file; try another one` };
+    if (authorizer.problem !== undefined) return { kind: 'refused', detail: authorizer.problem };
+    if (request.resume !== undefined) return this.#checkCounts(request, true);
+    // Each pending dial may still need a lane.
+    const shortage = checkDescriptorReserve('dial', count().pending) ?? checkMemoryBudget();
+    if (shortage === undefined) return this.#checkCounts(request, false);
+    return { kind: 'refused', detail: `root proxy ${self} ${shortage}`, limit: 'resources' };
+  }
+
+  /** The user's own limits are checked first. An evicted connection releases its counts a moment later. */
+  #admitByEviction(request: RouterDialRequest, evict: () => boolean): QuotaAdmission | undefined {
+    const result = this.#checkCounts(request, true);
+    if (result.kind === 'refused') return undefined;
+    if (evict()) return result;
+    result.leave();
+    return undefined;
+  }
+
+  #checkCounts(request: RouterDialRequest, hasHeadroom: boolean): QuotaAdmission {
+    const { self, maxOpen, quotas, count } = this.#options;
+    const { open, pending } = count();
+    if (open + pending < maxOpen + (hasHeadroom ? RESUME_HEADROOM : 0))
+      return quotas.enter(request, now(), hasHeadroom);
+    const detail = `root proxy ${self} has reached its limit of ${maxOpen} connections; try again later or use another root proxy`;
+    return { kind: 'refused', detail, sharesLimit: () => true, limit: 'connections' };
+  }
+}

@@ -1,0 +1,59 @@
+/**
+ * Sends dials to a spare agent within seconds when the one in use stops answering, long before its tunnel times out. Open
+ * connections stay, because only their own agent can continue them.
+ */
+import type { RouterDialRequest } from '@xylem/proxy/routing/types';
+import type { Tunnel } from '../tunnels/tunnel.ts';
+import type { DialRouterDeps } from './deps.ts';
+import type { OpenConnection } from './open-connection.ts';
+import type { PendingDial } from './pending-dial.ts';
+import { selectRoute } from './select-route.ts';
+
+interface RouterTables extends Pick<DialRouterDeps, 'tunnels'> {
+  readonly pending: ReadonlyMap<string, PendingDial>;
+  readonly open: ReadonlyMap<string, OpenConnection>;
+}
+
+const CHECK_MS = 250;
+
+/** Probes the tunnels that are in use and have a spare. Returns a function that stops. */
+export function watchForStalls(tables: RouterTables): () => void {
+  const check = (): void => {
+    if (tables.pending.size + tables.open.size === 0) return;
+    for (const ofSite of tables.tunnels.values()) {
+      if (ofSite.size < 2) continue;
+      for (const tunnel of ofSite) {
+        const isWatched = tunnel.uses > 0 && tunnel.hello.metered !== true && hasSpare(tunnel, ofSite);
+        if (isWatched && tunnel.probeForStall()) divert(tunnel, [...ofSite], tables);
+      }
+    }
+  };
+  // After a pause of this process, timers fire before the answers that arrived meanwhile are read.
+  const timer = setInterval(() => setImmediate(check), CHECK_MS).unref();
+  return () => clearInterval(timer);
+}
+
+function hasSpare({ hello }: Tunnel, ofSite: ReadonlySet<Tunnel>): boolean {
+  return [...ofSite].some((other) => other.hello.agent !== hello.agent && !other.isUnresponsive);
+}
+
+/** Ends the dials as a lost tunnel would. Their users' ends repeat them, unless early data may have been delivered. */
+function divert(stalled: Tunnel, tunnels: readonly Tunnel[], { pending, open }: RouterTables): void {
+  const hasOtherRoute = (request: RouterDialRequest): boolean => {
+    const route = selectRoute(
+      request,
+      { tunnels, holders: () => [], isKnown: true },
+      { peers: new Set(), unlisted: undefined },
+    );
+    return route.kind === 'tunnel' && !route.tunnel.isUnresponsive;
+  };
+  const detail = `leaf agent ${stalled.hello.agent} stopped responding`;
+  for (const { route, request, end } of pending.values())
+    if (route.kind === 'tunnel' && route.tunnel === stalled && hasOtherRoute(request))
+      end({ outcome: 'tunnel-lost', detail });
+  // A client sends its next dial on an idle sealed lane without asking the router.
+  for (const each of [...open.values()]) {
+    const isIdle = each.tunnel === stalled && each.snapshot() === undefined;
+    if (isIdle && hasOtherRoute({ ...each.dial.request, resume: undefined })) each.cut('tunnel-lost', detail);
+  }
+}

@@ -1,0 +1,27 @@
+import { now } from '@xylem/proxy/clock';
+import type { access } from '@xylem/wire/access';
+
+const REMEMBER_MS = 300_000;
+const MAX_SITES = 8;
+
+/** The latest dial to each site that an agent or this root proxy had no room for, so that `xylem doctor` can name it. */
+export class RecentOverloads {
+  readonly #latest = new Map<string, { readonly at: number; readonly detail: string }>();
+
+  record(leaf: string, detail: string): void {
+    this.#latest.delete(leaf);
+    this.#latest.set(leaf, { at: now(), detail });
+    const [oldest = ''] = this.#latest.keys();
+    if (this.#latest.size > MAX_SITES) this.#latest.delete(oldest);
+  }
+
+  describe(): access.Warnings | undefined {
+    const entries = [...this.#latest]
+      .filter(([, { at }]) => now() - at < REMEMBER_MS)
+      .map(([leaf, { at, detail }]) => ({
+        component: 'capacity',
+        detail: `a connection to site ${leaf} was refused ${Math.round((now() - at) / 1_000)} s ago: ${detail}`,
+      }));
+    return entries.length === 0 ? undefined : { entries };
+  }
+}

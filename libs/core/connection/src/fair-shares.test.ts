@@ -1,0 +1,37 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { FairShares } from './fair-shares.ts';
+
+const user = (name: string) => ({ name, isAnonymous: false });
+const publication = (name: string) => ({ name, isAnonymous: true });
+
+test('each user gets half of what is left of the reserve, and visitors get none', () => {
+  const shares = new FairShares();
+  const fill = (name: string) => Array.from({ length: 99 }).flatMap(() => shares.takeFromReserve(user(name)) ?? []);
+  assert.equal(shares.takeFromReserve(publication('8080')), undefined);
+  for (let count = 0; count < 64; count += 1) shares.take(user('busy'));
+  const taken = ['busy', 'alice', 'bob', 'carol'].map(fill);
+  assert.deepEqual(
+    taken.map(({ length }) => length),
+    [0, 32, 16, 8],
+  );
+  for (const share of [...taken, ...taken].flat()) share.release();
+  assert.equal(fill('carol').length, 32);
+});
+
+test('a crowd gives way to another publication until both have as many, oldest first', () => {
+  const shares = new FairShares();
+  const closed: number[] = [];
+  for (let index = 0; index < 10; index += 1)
+    shares.take(publication('crowd'), 'berlin').allowEviction(() => closed.push(index));
+  assert.equal(shares.evictFor(publication('crowd')), false);
+  assert.equal(shares.evictFor(publication('other'), 'tokyo'), false);
+  while (shares.evictFor(publication('other'), 'berlin')) shares.take(publication('other'));
+  assert.deepEqual(closed, [0, 1, 2, 3, 4]);
+});
+
+test('a signed-in user is never evicted', () => {
+  const shares = new FairShares();
+  for (let count = 0; count < 10; count += 1) shares.take(user('alice')).allowEviction(() => assert.fail('evicted'));
+  assert.equal(shares.evictFor(user('bob')), false);
+});

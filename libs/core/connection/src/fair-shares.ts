@@ -1,0 +1,80 @@
+/** A signed-in user, or all anonymous visitors of one publication. */
+export interface Principal {
+  readonly name: string;
+  readonly isAnonymous: boolean;
+}
+
+/** The place of one dial, and then of its connection. */
+export interface Share {
+  /** Lets another principal take the place of an anonymous visitor. `close` receives the reason. */
+  allowEviction(close: (detail: string) => void): void;
+  /** Idempotent. */
+  release(): void;
+}
+
+interface Holder {
+  count: number;
+  readonly group: string;
+  /** Oldest first. */
+  readonly evictable: Map<Share, (detail: string) => void>;
+}
+
+/** Connections beyond the memory budget. The first user gets half of them, the next half of the rest, and so on. */
+const RESERVED_CONNECTIONS = 64;
+/** A sealed connection takes as much as this many visitors. */
+const VISITORS_PER_USER = 2;
+const EVICTED = 'the connection was closed to make room for others, because its publication has the most connections';
+
+/**
+ * Decides who still gets a connection when a resource has run out. Until then anyone may use all of it. Signed-in users
+ * have a reserve and are never evicted, and the publication with the most visitors makes room for those who have fewer.
+ */
+export class FairShares {
+  readonly #holders = new Map<string, Holder>();
+  #reserved = 0;
+
+  /** @param group Names a part of the resource that has a limit of its own, such as a site. */
+  take({ name, isAnonymous }: Principal, group = '', onRelease?: () => void): Share {
+    const holder = this.#holders.get(name) ?? { count: 0, group, evictable: new Map() };
+    this.#holders.set(name, holder);
+    holder.count += 1;
+    let isHeld = true;
+    const share: Share = {
+      allowEviction: (close) => void (isAnonymous && isHeld && holder.evictable.set(share, close)),
+      release: () => {
+        if (!isHeld) return;
+        isHeld = false;
+        holder.evictable.delete(share);
+        holder.count -= 1;
+        if (holder.count === 0) this.#holders.delete(name);
+        onRelease?.();
+      },
+    };
+    return share;
+  }
+
+  /** Returns undefined if the principal is anonymous, or has at least as many connections as the reserve has left. */
+  takeFromReserve(principal: Principal): Share | undefined {
+    if (principal.isAnonymous || this.#count(principal) >= RESERVED_CONNECTIONS - this.#reserved) return undefined;
+    this.#reserved += 1;
+    return this.take(principal, '', () => (this.#reserved -= 1));
+  }
+
+  /** Closes visitors of the publication that has the most, if it then still has more. Returns whether it did. */
+  evictFor(principal: Principal, group?: string): boolean {
+    const needed = principal.isAnonymous ? 1 : VISITORS_PER_USER;
+    let largest: Holder['evictable'] = new Map();
+    for (const holder of this.#holders.values())
+      if (holder.evictable.size > largest.size && holder.group === (group ?? holder.group)) largest = holder.evictable;
+    if (largest.size - needed <= this.#count(principal)) return false;
+    for (const [share, close] of [...largest].slice(0, needed)) {
+      share.release();
+      close(EVICTED);
+    }
+    return true;
+  }
+
+  #count({ name }: Principal): number {
+    return this.#holders.get(name)?.count ?? 0;
+  }
+}

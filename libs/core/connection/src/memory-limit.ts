@@ -1,0 +1,24 @@
+import { readFileSync } from 'node:fs';
+import { totalmem } from 'node:os';
+
+/** Returns the lowest of the machine's memory and the limits of this process's cgroup and its parents. */
+export function detectMemoryLimit(read = readOrEmpty): number {
+  const own = read('/proc/self/cgroup');
+  const version1 = /^\d+:(?:\w+,)*memory(?:,\w+)*:(.*)/m.exec(own)?.[1];
+  const segments = (version1 ?? /^0::(.*)/m.exec(own)?.[1] ?? '').split('/');
+  const limits = segments.flatMap((_, depth) => {
+    const path = segments.slice(0, depth + 1).join('/');
+    const files =
+      version1 === undefined ? [`${path}/memory.max`, `${path}/memory.high`] : [`/memory${path}/memory.limit_in_bytes`];
+    return files.map((file) => Number(read(`/sys/fs/cgroup${file}`)) || Infinity);
+  });
+  return Math.min(totalmem(), process.constrainedMemory() || Infinity, ...limits);
+}
+
+function readOrEmpty(file: string): string {
+  try {
+    return readFileSync(file, 'latin1');
+  } catch {
+    return '';
+  }
+}
