@@ -27,7 +27,7 @@ export interface Outbound {
   /** Chooses between direct TLS and a WebSocket, and sends the dials for `root` to the address in use. */
   readonly transport: TransportSelector;
   /** Undefined if the owner has turned learning off. */
-  readonly finder: AddressFinder | undefined;
+  readonly finder?: AddressFinder | undefined;
 }
 
 /** Rejects like `openHttpProxy`. The caller must close the finder. */

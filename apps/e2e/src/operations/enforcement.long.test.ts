@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { identityFiles } from '@xylem/client/cluster/root-proxy-client';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { setConfigKeys } from '@xylem/e2e-kit/machine';
 import { GrpcChannel } from '@xylem/grpc';
@@ -45,7 +44,8 @@ test('revocations on a real etcd', { timeout: 400_000 }, async (t) => {
     const login = ['--root', other.addresses.public, '--identity-dir', deployment.adminDir];
     await eventually(() => run('doctor', ...login), /warn +confirmation: .*root proxy p1 /, LONG_WAIT);
     // The doctor of 0.5 fails on any problem that it does not know.
-    const tls = fileTlsSource(identityFiles(deployment.adminDir));
+    const [ca, cert, key] = ['ca', 'cert', 'key'].map((name) => join(deployment.adminDir, `${name}.pem`));
+    const tls = fileTlsSource({ ca, cert, key });
     const channel = new GrpcChannel({ address: other.addresses.public, tls, serverName: DOMAIN });
     t.after(() => tls.close());
     const { control } = await channel.unary(AccessService.getStatus, {}, 10_000).finally(() => channel.close());

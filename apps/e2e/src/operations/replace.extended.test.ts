@@ -37,7 +37,7 @@ setpriv --reuid=postgres psql -Xq -p 6543 -c "CREATE ROLE xylem LOGIN CREATEROLE
   -c 'CREATE ROLE reader ADMIN xylem' -c 'GRANT pg_signal_backend TO xylem'
 (umask 077; echo secret > password)
 add='xylem db add orders=postgres://xylem@127.0.0.1:6543/postgres --tls off --replace'
-fails "fails as the agent's service" $add --password-command 'cat /root/password'
+fails "fails as the agent's service" $add --password-command "cat $HOME/password"
 $add --password-command 'test -r "$HOME/" && echo secret'
 xylem machines label berlin env=prod
 xylem policy set - <<END

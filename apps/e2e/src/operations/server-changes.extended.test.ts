@@ -26,12 +26,12 @@ said 'admins: ."root"'
 install -d -m 755 /etc/xylem
 echo https://127.0.0.1:1/hook > /etc/xylem/url
 openssl req -x509 -newkey ed25519 -nodes -subj /CN=test -keyout /etc/xylem/web.key -out /etc/xylem/web.pem
-cp /etc/xylem/url /root/secret
+cp /etc/xylem/url /home/secret
 touch $dir/empty
 cat >> $dir/registry.yaml <<END
 accessRequests: { webhook: { urlFile: /etc/xylem/url } }
 backup: { dir: /srv/backups, passphraseFile: $dir/empty }
-oidc: { issuer: 'https://127.0.0.1:1', clientId: xylem, clientSecretFile: /root/secret }
+oidc: { issuer: 'https://127.0.0.1:1', clientId: xylem, clientSecretFile: /home/secret }
 END
 echo 'web: { cert: /etc/xylem/web.pem, key: /etc/xylem/web.key }' >> $dir/root-proxy.yaml
 refused
@@ -86,7 +86,7 @@ for command in 'users reset-mfa sam' 'identities revoke user/sam' 'users disable
 done
 
 fails uninstall
-said 'the logins and settings in /root/.config/xylem.*xylem logout'
+said 'the logins and settings in .*/.config/xylem.*xylem logout'
 fails uninstall --purge
 said 'the CA key'
 mkdir /srv/mine
@@ -95,7 +95,7 @@ run uninstall --purge --dir /srv/mine --yes
 test -s /srv/mine/registry.yaml
 run uninstall --purge --yes
 test -z "$(find /var/lib/xylem /var/lib/private/xylem -mindepth 1)"
-test ! -e /root/.config/xylem
+test ! -e ~/.config/xylem
 `;
 
 for (const [name, script] of [

@@ -1,7 +1,13 @@
 /** Tells an administrator what else a change has taken from a user. */
-import type { AccessServices } from '../access/open-access.ts';
 import { fingerprintSshKey } from './ssh-key.ts';
 import type { UserRecord } from './user-record.ts';
+
+interface Sources {
+  readonly users: { read(name: string): Promise<{ readonly record: UserRecord | undefined }> };
+  readonly factors: {
+    of(name: string): Promise<{ readonly totp?: unknown; readonly recoveryCodes: readonly unknown[] }>;
+  };
+}
 
 export function describePublications(record: UserRecord | undefined): string[] {
   return (record?.published ?? []).map(({ at, keys = [] }) =>
@@ -10,7 +16,7 @@ export function describePublications(record: UserRecord | undefined): string[] {
 }
 
 /** Call it before a change. The function that it resolves with returns a warning for what is gone afterwards. */
-export async function trackLosses({ users, factors }: AccessServices, name: string): Promise<() => Promise<string[]>> {
+export async function trackLosses({ users, factors }: Sources, name: string): Promise<() => Promise<string[]>> {
   const list = async (): Promise<readonly string[]> => {
     const [{ record }, { totp, recoveryCodes }] = await Promise.all([users.read(name), factors.of(name)]);
     if (record === undefined) return [];
