@@ -9,8 +9,8 @@ export const ADDRESS_OPERATIONS: readonly Operation[] = [
     caller: 'auditor',
     viaRootProxy: 'any-login',
     handle: async (_request, { addresses, root }) => {
-      const { current, earlier } = await addresses.read();
-      return { root, current: [...current], earlier: [...earlier] };
+      const { current, earlier, retired } = await addresses.read();
+      return { root, current: [...current], earlier: [...earlier], retired: [...retired] };
     },
   }),
   operation(AdminService.addAddress, {

@@ -16,12 +16,16 @@ const addressRecord = z.object({
   announced: z.array(z.string()),
   /** Newest first. */
   earlier: z.array(z.string()),
+  /** Earlier addresses that are no longer announced, newest first. */
+  retired: z.array(z.string()).default([]),
 });
 
 type AddressRecord = z.output<typeof addressRecord>;
 
 const ID = 'addresses';
-const EMPTY: AddressRecord = { revision: 0, roots: {}, announced: [], earlier: [] };
+export const ADDRESSES_KEY = `${AUTHORITY_PREFIX}${ID}`;
+const EMPTY: AddressRecord = { revision: 0, roots: {}, announced: [], earlier: [], retired: [] };
+const MAX_RETIRED = 64;
 const RETRY_MS = 10_000;
 
 /** The addresses that agents and clients learn. A registry's previous `root` stays listed, in case the new one is wrong. */
@@ -42,8 +46,9 @@ export class PublicAddresses {
     return toStatement(this.#records.peek(ID));
   }
 
-  async read(): Promise<AddressStatement> {
-    return toStatement((await this.#records.read(ID)).record);
+  async read(): Promise<AddressStatement & { readonly retired: readonly string[] }> {
+    const { record = EMPTY } = await this.#records.read(ID);
+    return { ...toStatement(record), retired: record.retired };
   }
 
   /** Records this registry's `root`. If the store is unwritable, it resolves and keeps trying. */
@@ -109,17 +114,27 @@ export class PublicAddresses {
         if (changed === undefined) return { result: false };
         // The time keeps the revision rising after a restore.
         const revision = Math.max(record.revision + 1, Date.now());
-        return { result: true, entry, record: { ...changed, revision, earlier: [...toStatement(changed).earlier] } };
+        const { current, earlier } = toStatement(changed);
+        const retired = [...new Set([...record.earlier, ...record.retired])]
+          .filter((address) => !current.includes(address) && !earlier.includes(address))
+          .slice(0, MAX_RETIRED);
+        return { result: true, entry, record: { ...changed, revision, earlier: [...earlier], retired } };
       },
       this.#audit,
     );
   }
 }
 
-function without({ revision, roots, announced, earlier }: AddressRecord, address: string): AddressRecord {
+/** Takes and returns the stored form of the record. */
+export function addRetiredAddress(text: string | undefined, address: string): string {
+  const record = jsonDecoder(addressRecord)(text ?? '') ?? EMPTY;
+  return JSON.stringify({ ...record, retired: [...new Set([address, ...record.retired])].slice(0, MAX_RETIRED) });
+}
+
+function without({ roots, announced, earlier, ...rest }: AddressRecord, address: string): AddressRecord {
   const isOther = (each: string): boolean => each !== address;
   const otherRoots = Object.fromEntries(Object.entries(roots).filter(([, root]) => isOther(root)));
-  return { revision, roots: otherRoots, announced: announced.filter(isOther), earlier: earlier.filter(isOther) };
+  return { ...rest, roots: otherRoots, announced: announced.filter(isOther), earlier: earlier.filter(isOther) };
 }
 
 function toStatement({ revision, roots, announced, earlier }: AddressRecord = EMPTY): AddressStatement {

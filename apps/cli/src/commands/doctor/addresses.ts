@@ -6,6 +6,7 @@ import { isUnimplemented } from '@xylem/client/cluster/status-error';
 import type { Finding } from '@xylem/client/terminal/finding';
 import type { access } from '@xylem/wire/access';
 import { fetchAddressUsage, findLagging, nameMachine, portOf } from '../../admin/address-usage.ts';
+import type { AddressUsage } from '../../admin/address-usage.ts';
 import { formatServerCommand, readListeners } from '../../host/server/ports.ts';
 
 const MAX_NAMED = 5;
@@ -23,22 +24,32 @@ export async function diagnoseAddresses(registry: Registry, adminDir: string): P
   const proxyFile = join(directory, 'root-proxy.yaml');
   if (!existsSync(proxyFile)) return findings;
   const { main, earlier, http } = readListeners(proxyFile);
-  const open = new Set([0, ...[main, http, ...earlier, ...usage.current].map(portOf)]);
-  const findClosedPort = ({ root, absentMs }: access.KnownAgent): number | undefined => {
-    if (root === undefined) return undefined;
-    const hasMoved = root.configured !== root.inUse;
-    // After a restart of the server, the inventory can still show a machine as connected.
-    const last = root.known.includes(usage.root) ? 0 : root.acceptedPort;
-    // A machine whose disk was rolled back may know only its configured address.
-    const others = absentMs > 0n ? [root.acceptedPort, hasMoved ? portOf(root.configured) : 0] : [];
-    return [last, ...others].find((port) => !open.has(port));
-  };
-  for (const [port, agents] of Map.groupBy(usage.agents, findClosedPort)) {
-    if (port === undefined) continue;
-    const remedy = `to open it again, run: ${formatServerCommand(directory, '--keep-port', `${port}`)}`;
-    findings.push(warn(`may be waiting at the closed port ${port}`, agents, remedy));
+  const open = new Set([0, ...[main, http, ...earlier, usage.root].map(portOf)]);
+  const listClosed = (agent: access.KnownAgent): string =>
+    [...new Set(listPossiblePorts(agent, usage))]
+      .filter((port) => !open.has(port))
+      .toSorted((a, b) => a - b)
+      .join(' or ');
+  for (const [ports, agents] of Map.groupBy(usage.agents, listClosed)) {
+    if (ports === '') continue;
+    const flags = ports.split(' or ').flatMap((port) => ['--keep-port', port]);
+    const remedy = `to open it again, run: ${formatServerCommand(directory, ...flags)}`;
+    findings.push(warn(`may be waiting at the closed port ${ports}`, agents, remedy));
   }
   return findings;
+}
+
+/** Returns the ports at which a machine may be looking for the server. */
+function listPossiblePorts({ root, absentMs }: access.KnownAgent, usage: AddressUsage): readonly number[] {
+  // After a restart of the server, the inventory can still show a machine as connected.
+  if (absentMs === 0n) return root === undefined || root.known.includes(usage.root) ? [] : [root.acceptedPort];
+  const former = [...usage.earlier, ...usage.retired].map(portOf);
+  if (root === undefined) return former;
+  if (!root.learns || root.configured === usage.root) return [root.acceptedPort];
+  // A configured address that is still in use may be a private route, with a port that the server never had.
+  const configured = root.configured === root.inUse ? [] : [portOf(root.configured)];
+  // A disk that is read-only or was rolled back can be from any time since the machine joined.
+  return [root.acceptedPort, ...configured, ...former];
 }
 
 function warn(problem: string, agents: readonly access.KnownAgent[], remedy: string): Finding {

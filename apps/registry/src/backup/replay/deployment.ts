@@ -1,4 +1,4 @@
-/** Handles the changes that the audit log cannot reproduce: pinned certificates and the CA. */
+/** Handles the changes that the audit log cannot reproduce: addresses, pinned certificates and the CA. */
 import { TRUST_KEY, advanceRotation, encodeRecord, rollBackRotation } from '@xylem/pki';
 import type { TrustRecord } from '@xylem/pki';
 import {
@@ -8,6 +8,7 @@ import {
   markCompromised,
   retireRoot,
 } from '../../ca/retired-roots.ts';
+import { ADDRESSES_KEY, addRetiredAddress } from '../../membership/public-addresses.ts';
 import type { ReplayEvent } from './events.ts';
 import { xylem } from './restored-store.ts';
 import type { RestoredStore } from './restored-store.ts';
@@ -19,6 +20,12 @@ export function replayDeployment(store: RestoredStore, events: readonly Deployme
   const restored = removeDistrustedRoot(store, events, trust);
   for (const event of events) {
     switch (event.kind) {
+      case 'address.added':
+      case 'address.removed':
+        // A log cannot announce an address, but `xylem doctor` must know where machines may be waiting.
+        if (!store.includes(event))
+          store.put(ADDRESSES_KEY, addRetiredAddress(store.get(ADDRESSES_KEY, String), event.subject));
+        break;
       case 'app.pinned':
         if (store.includes(event)) break;
         store.undecided.push({

@@ -53,6 +53,8 @@ const TOPICS = {
   'access.denied': ['grants'],
   'access.revoked': ['grants'],
   'policy.set': ['policy'],
+  'address.added': ['deployment'],
+  'address.removed': ['deployment'],
   'app.pinned': ['deployment'],
   'authority.rotated': ['deployment'],
   'authority.distrusted': ['deployment'],
@@ -80,8 +82,6 @@ const TOPICS = {
   'backup.restored': [],
 
   // These change no record that controls access.
-  'address.added': [],
-  'address.removed': [],
   'identity.refused': [],
   'identity.rivals': [],
   'identity.locked': [],

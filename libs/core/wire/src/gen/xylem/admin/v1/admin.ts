@@ -933,6 +933,8 @@ export interface GetAddressesResponse {
   current: string[];
   /** The addresses that agents leave as soon as a current one works, newest first. */
   earlier: string[];
+  /** Earlier addresses that are no longer announced, newest first. A disk that was rolled back may know no later one. */
+  retired: string[];
   _unknownFields?: { [key: number]: Uint8Array[] } | undefined;
 }
 
@@ -9507,7 +9509,7 @@ export const GetAddressesRequest: MessageFns<GetAddressesRequest> = {
 };
 
 function createBaseGetAddressesResponse(): GetAddressesResponse {
-  return { root: "", current: [], earlier: [], _unknownFields: {} };
+  return { root: "", current: [], earlier: [], retired: [], _unknownFields: {} };
 }
 
 export const GetAddressesResponse: MessageFns<GetAddressesResponse> = {
@@ -9520,6 +9522,9 @@ export const GetAddressesResponse: MessageFns<GetAddressesResponse> = {
     }
     for (const v of message.earlier) {
       writer.uint32(26).string(v!);
+    }
+    for (const v of message.retired) {
+      writer.uint32(34).string(v!);
     }
     if (message._unknownFields !== undefined) {
       for (const [key, values] of globalThis.Object.entries(message._unknownFields)) {
@@ -9569,6 +9574,14 @@ export const GetAddressesResponse: MessageFns<GetAddressesResponse> = {
             message.earlier.push(reader.string());
             continue;
           }
+          case 4: {
+            if (tag !== 34) {
+              break;
+            }
+
+            message.retired.push(reader.string());
+            continue;
+          }
         }
         if ((tag & 7) === 4 || tag === 0) {
           break;
@@ -9597,6 +9610,7 @@ export const GetAddressesResponse: MessageFns<GetAddressesResponse> = {
     message.root = object.root ?? "";
     message.current = object.current?.map((e) => e) || [];
     message.earlier = object.earlier?.map((e) => e) || [];
+    message.retired = object.retired?.map((e) => e) || [];
     return message;
   },
 };
