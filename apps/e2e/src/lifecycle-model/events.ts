@@ -1,0 +1,227 @@
+/** What happens in a deployment's life. Conditions read only the model's state, so a seed always gives the same steps. */
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { parseDocument } from 'yaml';
+import { Computer } from './computer.ts';
+import { Device } from './device.ts';
+import { awaitFollowers, checkLastingly, checkProperty } from './property.ts';
+import { CERTIFICATE_TTL_MS } from './world.ts';
+import type { Machine, World } from './world.ts';
+
+export interface LifeEvent<Subject> {
+  readonly weight: number;
+  /** Whether the event runs commands that can be killed. */
+  readonly isCommand?: true;
+  /** The values of its argument. */
+  readonly values?: readonly number[];
+  readonly when?: (subject: Subject, world: World) => boolean;
+  readonly run: (subject: Subject, world: World, value: number) => unknown;
+}
+
+const MAX_MACHINES = 5;
+const YEAR_HOURS = 365 * 24;
+/** A wrong time zone, a wrong year, and dates outside of the root certificate's validity. */
+const CLOCK_ERRORS = [-2, 2, YEAR_HOURS, -20 * YEAR_HOURS, 11 * YEAR_HOURS];
+/** Longer than `authority.absenceMs`. */
+const LONG_ABSENCE_HOURS = 40 * 24;
+/** libfaketime and the services each read the clock once a second. */
+const CLOCK_NOTICED_MS = 3_000;
+
+const isCurrent = (world: World): boolean => !world.isDowngraded(world.server);
+const hasRoom = (world: World): boolean => isCurrent(world) && world.machines.length < MAX_MACHINES;
+const backupFile = (world: World): string => join(world.options.directory, 'backup');
+const isCommand = true;
+
+export const SERVER_EVENTS: Readonly<Record<string, LifeEvent<World>>> = {
+  check: { weight: 12, run: (world) => checkProperty(world) },
+  'check-unaided': { weight: 0, run: (world) => checkProperty(world, false) },
+  'check-lastingly': { weight: 2, run: checkLastingly },
+  wait: { weight: 5, run: () => delay(CERTIFICATE_TTL_MS * 1.2) },
+  join: { weight: 2, isCommand, when: hasRoom, run: (world) => world.join() },
+  'join-unattended': { weight: 1, isCommand, when: hasRoom, run: (world) => world.join('--unattended-return') },
+  'new-port': { weight: 4, isCommand, when: isCurrent, run: changePort },
+  'close-port': {
+    weight: 5,
+    isCommand,
+    when: (world) => isCurrent(world) && world.earlierPorts.length > 0,
+    run: closePort,
+  },
+  'new-name': { weight: 2, isCommand, when: isCurrent, run: changeName },
+  'new-server': { weight: 2, isCommand, when: isCurrent, run: moveToNewServer },
+  backup: { weight: 3, isCommand, run: takeBackup },
+  // A backup from before a CA rotation is an exception.
+  restore: { weight: 4, isCommand, when: (world) => isCurrent(world) && world.caStepsSinceBackup < 2, run: restore },
+  'rotate-ca': { weight: 5, isCommand, run: (world) => stepCa(world, 'rotate', /^0 /) },
+  'roll-back-ca': { weight: 1, isCommand, run: (world) => stepCa(world, 'rollback', /^0 |no .*rotation/) },
+  'downgrade-server': { weight: 2, isCommand, when: isCurrent, run: downgradeServer },
+  'upgrade-server': { weight: 15, isCommand, when: (world) => !isCurrent(world), run: upgradeServer },
+  'kill-server': { weight: 2, run: (world) => world.server.service?.signal('SIGKILL') },
+  'wrong-server-clock': {
+    weight: 1,
+    values: CLOCK_ERRORS,
+    when: isCurrent,
+    run: (world, _, hours) => upsetServerClock(world, hours),
+  },
+  'weeks-pass': { weight: 1, run: passWeeks },
+};
+
+const isWritable = ({ device }: Machine): boolean => device.disk === 'writable';
+const hasClone = ({ clone }: Machine): boolean => clone !== undefined;
+const runsTested = ({ device }: Machine, world: World): boolean => !world.isDowngraded(device);
+
+export const MACHINE_EVENTS: Readonly<Record<string, LifeEvent<Machine>>> = {
+  off: { weight: 4, when: ({ device }) => device.isOn, run: ({ device }) => device.stop() },
+  on: { weight: 6, when: ({ device }) => !device.isOn, run: ({ device }) => device.boot() },
+  kill: { weight: 3, when: ({ device }) => device.isOn, run: ({ device }) => device.service?.signal('SIGKILL') },
+  snapshot: { weight: 3, run: ({ device }) => device.takeSnapshot() },
+  'roll-back-disk': { weight: 5, when: runsTested, run: rollBackDisk },
+  clone: { weight: 2, when: (machine, world) => runsTested(machine, world) && !hasClone(machine), run: cloneDisk },
+  'discard-clone': { weight: 4, when: hasClone, run: (machine) => keepOnly(machine, machine.device) },
+  'discard-original': { weight: 4, when: hasClone, run: (machine) => keepOnly(machine, machine.clone) },
+  'fill-disk': { weight: 2, when: isWritable, run: ({ device }) => device.fillDisk() },
+  'read-only': { weight: 2, when: isWritable, run: ({ device }) => device.whileOff(() => device.mountReadOnly()) },
+  'repair-disk': { weight: 4, when: (machine) => !isWritable(machine), run: ({ device }) => device.repairDisk() },
+  'wrong-clock': { weight: 3, values: CLOCK_ERRORS, run: setClockError },
+  'correct-clock': { weight: 8, when: ({ device }) => device.clockErrorHours !== 0, run: setClockError },
+  downgrade: {
+    weight: 2,
+    when: (machine, world) => runsTested(machine, world) && isCurrent(world) && !machine.needsThisRelease,
+    run: (machine, world) => installRelease(machine, world, 'earlier'),
+  },
+  upgrade: {
+    weight: 4,
+    when: (machine, world) => !runsTested(machine, world),
+    run: (machine, world) => installRelease(machine, world, 'tested'),
+  },
+  'allow-unattended': {
+    weight: 1,
+    isCommand,
+    when: ({ isRemoved }, world) => !isRemoved && isCurrent(world),
+    run: ({ name }, world) => world.admin(['machines', 'set', `${name}/${name}`, '--unattended-return']),
+  },
+  remove: {
+    weight: 1,
+    isCommand,
+    when: ({ isRemoved }, { machines }) => !isRemoved && machines.filter((each) => !each.isRemoved).length > 2,
+    run: removeMachine,
+  },
+};
+
+function changePort(world: World): Promise<void> {
+  world.earlierPorts.push(world.port);
+  world.portChanges += 1;
+  return world.restartServer('--port', `${world.port}`);
+}
+
+function closePort(world: World): Promise<void> {
+  for (const machine of world.machines) machine.needsThisRelease = true;
+  return world.restartServer('--close-port', `${world.earlierPorts.shift()}`, '--force');
+}
+
+async function changeName(world: World): Promise<void> {
+  world.host = `192.0.2.${world.nextSerial()}`;
+  await world.restartServer('--address', world.host);
+  world.killAtChange = undefined;
+  await awaitFollowers(world, world.host);
+  await world.restartServer();
+}
+
+/** Follows docs/operate/move.md. */
+async function moveToNewServer(world: World): Promise<void> {
+  const { killAtChange } = world;
+  const host = `192.0.2.${world.nextSerial()}`;
+  await world.admin(['addresses', 'add', host]);
+  world.killAtChange = undefined;
+  await awaitFollowers(world, host);
+  world.killAtChange = killAtChange;
+  await takeBackup(world);
+  world.host = host;
+  await restore(world);
+}
+
+async function takeBackup(world: World): Promise<void> {
+  await world.admin(['backup', '--force', backupFile(world)]);
+  world.caStepsSinceBackup = 0;
+  world.auditLogs = [];
+}
+
+/** Loses the server, and restores the last backup on another computer. */
+async function restore(world: World): Promise<void> {
+  await world.server.stop();
+  world.auditLogs.push(join(world.server.dir, 'registry.audit'));
+  world.server = world.create(Computer, 'server');
+  const logs = world.auditLogs.flatMap((file) => ['--audit-log', file]);
+  await world.onServer(['restore', '--force', '--dir', world.server.dir, ...logs, backupFile(world)]);
+  await world.restartServer('--address', world.address);
+}
+
+async function stepCa(world: World, verb: string, expected: RegExp): Promise<void> {
+  // A command that was killed may have taken its step too.
+  world.caStepsSinceBackup += world.killAtChange === undefined ? 1 : 2;
+  await world.admin(['ca', verb, '--force'], expected);
+}
+
+/** Follows docs/operate/upgrade.md, which closes every earlier port but one. */
+async function downgradeServer(world: World): Promise<void> {
+  const file = join(world.server.dir, 'root-proxy.yaml');
+  const config = parseDocument(readFileSync(file, 'utf8'));
+  config.delete('extraListen');
+  writeFileSync(file, String(config));
+  if (world.portChanges > 1) for (const machine of world.machines) machine.needsThisRelease = true;
+  world.server.program = world.options.earlier;
+  await world.restartServer();
+}
+
+function upgradeServer(world: World): Promise<void> {
+  world.server.program = world.options.tested;
+  return world.restartServer();
+}
+
+async function upsetServerClock({ server, elapsedHours }: World, hours: number): Promise<void> {
+  server.setClock(elapsedHours + hours);
+  await delay(CERTIFICATE_TTL_MS);
+  server.setClock(elapsedHours);
+  await delay(CLOCK_NOTICED_MS);
+}
+
+async function passWeeks(world: World): Promise<void> {
+  world.elapsedHours += LONG_ABSENCE_HOURS;
+  for (const each of [world.server, world.laptop]) each.setClock(world.elapsedHours);
+  for (const each of world.devices) each.setClock(world.elapsedHours + each.clockErrorHours);
+  for (const machine of world.machines) machine.needsThisRelease = true;
+  await delay(CLOCK_NOTICED_MS);
+}
+
+function setClockError({ device }: Machine, world: World, hours: number): void {
+  device.clockErrorHours = hours;
+  device.setClock(world.elapsedHours + hours);
+}
+
+function rollBackDisk(machine: Machine): Promise<void> {
+  machine.needsThisRelease = true;
+  return machine.device.whileOff(() => machine.device.rollBack());
+}
+
+function cloneDisk(machine: Machine, world: World): Promise<void> {
+  machine.needsThisRelease = true;
+  machine.clone = world.create(Device, machine.name);
+  return machine.device.cloneTo(machine.clone);
+}
+
+async function keepOnly(machine: Machine, kept = machine.device): Promise<void> {
+  await (kept === machine.device ? machine.clone : machine.device)?.stop();
+  machine.device = kept;
+  machine.clone = undefined;
+}
+
+function installRelease(machine: Machine, { options }: World, release: 'tested' | 'earlier'): Promise<void> {
+  // Release 0.5 returns to the configured port, which may be closed.
+  machine.needsThisRelease = true;
+  return machine.device.whileOff(() => (machine.device.program = options[release]));
+}
+
+async function removeMachine(machine: Machine, world: World): Promise<void> {
+  await world.admin(['machines', 'rm', `${machine.name}/${machine.name}`, '--yes', '--force']);
+  machine.isRemoved = true;
+}

@@ -1,0 +1,71 @@
+/** `npm run lifecycle` runs the lifecycle model. It exits with 1 on a failure, and with 2 on a usage error. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { errorMessage } from '@xylem/base';
+import { xylemCommand } from '@xylem/harness';
+import { loadConfig } from '@xylem/service';
+import { VERSION } from '@xylem/service/version';
+import { findRelease, readReleases, shippedReleaseCommand } from '@xylem/testkit';
+import * as z from 'zod';
+import { findObstacle, prepareNamespaces, runIsolated } from './isolation.ts';
+import { OPENINGS, drawSteps, takeStep } from './steps.ts';
+import { World } from './world.ts';
+
+const count = z.coerce.number().int().min(1);
+const releases = readReleases().map(({ name }) => name);
+const schema = z.strictObject({
+  seed: count.max(0xffff_ffff).default(1).describe('seed of the random sequence'),
+  steps: count.max(2_000).default(80).describe('length of the random sequence'),
+  opening: z.enum(Object.keys(OPENINGS)).optional().describe('run this scripted sequence instead'),
+  script: z.string().optional().describe('run these steps instead, as a failure prints them'),
+  release: z.enum(releases).optional().describe('test this release instead of the checkout'),
+  patienceMs: count.default(120_000).describe('how long a machine may take to return'),
+});
+
+async function follow(world: World, steps: Iterable<string>): Promise<number> {
+  const taken: string[] = [];
+  try {
+    await world.install();
+    for (const step of steps) {
+      console.log(`${new Date().toISOString().slice(11, 19)} step ${taken.push(step)}: ${step}`);
+      await takeStep(world, step);
+    }
+    console.log(`passed ${taken.length} steps`);
+    return 0;
+  } catch (error) {
+    console.error(`${errorMessage(error)}\nthe server's log ends with:\n${world.server.logTail}`);
+    console.error(`to repeat these steps, pass: --script '${taken.join(', ')}'`);
+    return 1;
+  }
+}
+
+async function main(config: z.output<typeof schema>): Promise<number> {
+  const { seed, steps, opening = '', script = OPENINGS[opening], release, patienceMs } = config;
+  // The outer process builds the releases, because the inner one has no network.
+  const earlier = await shippedReleaseCommand(findRelease('0.5'));
+  const tested = release === undefined ? xylemCommand() : await shippedReleaseCommand(findRelease(release));
+  if (prepareNamespaces()) {
+    const world = new World({ directory: process.cwd(), tested, earlier, patienceMs });
+    return follow(world, script?.split(/\s*,\s*/) ?? drawSteps(world, seed, steps));
+  }
+  const directory = mkdtempSync(join(tmpdir(), 'xylem-lifecycle-'));
+  const status = await runIsolated(directory);
+  if (status === 0) rmSync(directory, { recursive: true });
+  else console.error(`the logs are in ${directory}`);
+  return status;
+}
+
+const summary = "Checks that every machine becomes reachable again, whatever happens in a deployment's life.";
+const input = { argv: process.argv.slice(2), env: {} };
+const outcome = loadConfig({ service: 'npm run lifecycle --', version: VERSION, summary, schema }, input);
+const obstacle = findObstacle();
+if (outcome.kind === 'shown') {
+  console.log(outcome.text);
+} else if (outcome.kind !== 'loaded' || obstacle) {
+  console.error(outcome.kind === 'loaded' ? `the lifecycle model ${obstacle}` : outcome.text);
+  process.exitCode = 2;
+} else {
+  // The end of the inner process ends every other process in its namespace.
+  process.exit(await main(outcome.config));
+}

@@ -1,0 +1,8 @@
+/** The short run of the lifecycle model. See "No stuck state" in docs/internals/guarantees.md. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { findObstacle, runModel } from './isolation.ts';
+
+test('every machine returns, except the removed one', { skip: findObstacle(), timeout: 600_000 }, async (t) => {
+  assert.match(await runModel(t.signal, '--opening', 'short'), /^0 /);
+});

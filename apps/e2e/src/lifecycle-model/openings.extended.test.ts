@@ -1,0 +1,23 @@
+import assert from 'node:assert/strict';
+import { rmSync } from 'node:fs';
+import { describe, test } from 'node:test';
+import { findObstacle, runModel } from './isolation.ts';
+import { OPENINGS } from './steps.ts';
+
+const timeout = 1_700_000;
+const STUCK_IN_0_5 = {
+  'new-port': /^1 .*step 4: check-unaided\nm1 is stuck: .*:7200: connection refused/s,
+  'rolled-back-disk': /^1 .*step 5: check\nm1 is stuck: .*has a newer certificate.*exited with status 2/s,
+};
+
+describe('the scripted sequences of the lifecycle model', { skip: findObstacle(), concurrency: 3, timeout }, () => {
+  for (const name of Object.keys(OPENINGS).filter((each) => each !== 'short'))
+    test(name, { timeout }, async (t) => assert.match(await runModel(t.signal, '--opening', name), /^0 /));
+
+  for (const [name, failure] of Object.entries(STUCK_IN_0_5))
+    test(`release 0.5 leaves a machine stuck: ${name}`, { timeout }, async (t) => {
+      const result = await runModel(t.signal, '--opening', name, '--release', '0.5', '--patience-ms', '45000');
+      assert.match(result, failure);
+      rmSync(/^the logs are in (.*)$/m.exec(result)?.[1] ?? assert.fail(result), { recursive: true });
+    });
+});

@@ -1,0 +1,90 @@
+/** Checks "No stuck state" of docs/internals/guarantees.md. */
+import assert from 'node:assert/strict';
+import { setTimeout as delay } from 'node:timers/promises';
+import { eventually } from '@xylem/testkit/eventually';
+import { CERTIFICATE_TTL_MS } from './world.ts';
+import type { Machine, World } from './world.ts';
+
+/** How long a machine has to return by itself before the administrator runs `doctor`. */
+const UNAIDED_MS = 8_000;
+const POLL_MS = 2_000;
+
+/** Rejects unless every machine becomes reachable, and no removed one does. */
+export async function checkProperty(world: World, mayHelp = true): Promise<void> {
+  await world.logIn();
+  const waiting = new Map(world.machines.filter((each) => mustReturn(world, each)).map((each) => [each, '']));
+  const used = new Set<string>();
+  for (let since = performance.now(); ; await delay(POLL_MS)) {
+    const waitedMs = performance.now() - since;
+    await Promise.all(
+      [...waiting.keys()].map(async (machine) => {
+        const problem = await world.dial(machine);
+        if (problem === undefined) waiting.delete(machine);
+        else waiting.set(machine, problem);
+      }),
+    );
+    if (waiting.size === 0) break;
+    if (waitedMs > world.options.patienceMs) {
+      const stuck = [...waiting].map(([{ name, device }, problem]) => `${name} is stuck: ${problem}${device.logTail}`);
+      throw new Error(`${stuck.join('\n')}\ndoctor exits with ${await runDoctor(world)}`);
+    }
+    if (mayHelp && waitedMs > UNAIDED_MS && (await followDoctor(world, [...waiting.keys()], used)))
+      since = performance.now();
+  }
+  for (const machine of world.machines.filter(({ isRemoved }) => isRemoved)) {
+    assert.ok(await world.dial(machine), `${machine.name} was removed, but is reachable`);
+    assert.deepEqual(findRemedies(await runDoctor(world), machine), [], `doctor offers to bring ${machine.name} back`);
+  }
+}
+
+/** Waits until `xylem addresses ls` says that the machines which can learn a host have done so. */
+export async function awaitFollowers(world: World, host: string): Promise<void> {
+  await checkProperty(world);
+  for (const machine of world.machines) {
+    const { name, device, clone } = machine;
+    if (!mustReturn(world, machine) || world.isDowngraded(device) || device.disk !== 'writable' || clone) continue;
+    const hasFollowed = (text: string): boolean => !text.includes(`${name}/${name}:`);
+    const wait = { timeoutMs: world.options.patienceMs, intervalMs: POLL_MS };
+    await eventually(() => world.admin(['addresses', 'ls']), hasFollowed, wait);
+    device.savedHost = host;
+  }
+}
+
+function mustReturn(world: World, { device, isRemoved, needsThisRelease }: Machine): boolean {
+  if (isRemoved || !device.isOn || device.clockErrorHours !== 0) return false;
+  return !(needsThisRelease && world.isDowngraded(world.server));
+}
+
+function runDoctor(world: World): Promise<string> {
+  return world.admin(['doctor'], /^[01] /);
+}
+
+/** Returns the arguments of the commands that `doctor` prints to bring a machine back. */
+function findRemedies(report: string, { name }: Machine): string[][] {
+  const pattern = new RegExp(`\\b${name}\\b.*run: xylem ((?:server|machines approve) [^;\\n]*)`, 'g');
+  return [...report.matchAll(pattern)].map(([, command = '']) => command.split(' '));
+}
+
+/** Runs the commands that `doctor` prints, and returns whether there were any. A machine gets each kind only once. */
+async function followDoctor(world: World, waiting: readonly Machine[], used: Set<string>): Promise<boolean> {
+  const report = await runDoctor(world);
+  const before = used.size;
+  for (const machine of waiting)
+    for (const [command = '', ...args] of findRemedies(report, machine)) {
+      if (used.has(`${machine.name} ${command}`)) continue;
+      used.add(`${machine.name} ${command}`);
+      console.log(`  for ${machine.name}, doctor prints: xylem ${command} ${args.join(' ')}`);
+      await (command === 'server' ? world.restartServer(...args) : world.admin([command, ...args]));
+      if (command === 'server') return true;
+    }
+  return used.size > before;
+}
+
+/** Checks again once every certificate has expired and every tunnel has closed, because a tunnel outlives its key. */
+export async function checkLastingly(world: World): Promise<void> {
+  await checkProperty(world);
+  await delay(CERTIFICATE_TTL_MS);
+  await world.restartServer();
+  await checkProperty(world);
+  for (const each of world.machines) if (mustReturn(world, each) && !each.clone) each.needsThisRelease = false;
+}
