@@ -55,7 +55,15 @@ export class PublicAddresses {
   async recordRoot(): Promise<void> {
     const { id, root } = this.#settings;
     if (root === undefined || this.#isClosed) return;
-    await this.#update(undefined, (record) => {
+    // From this event, a restore learns of a move that its backup lacks.
+    const entry = {
+      kind: 'address.added',
+      actor: `registry/${id}`,
+      subject: root,
+      details: { isEarlier: false },
+    } as const;
+    const describe = ({ roots }: AddressRecord): ChangeEntry | undefined => (id in roots ? entry : undefined);
+    await this.#update(describe, (record) => {
       const previous = record.roots[id];
       if (previous === root) return undefined;
       const announced = record.announced.filter((each) => each !== root);
@@ -104,7 +112,7 @@ export class PublicAddresses {
 
   /** Resolves with whether `change` returned a record. */
   #update(
-    entry: ChangeEntry | undefined,
+    event: ChangeEntry | ((before: AddressRecord) => ChangeEntry | undefined),
     change: (record: AddressRecord) => AddressRecord | undefined,
   ): Promise<boolean> {
     return this.#records.update(
@@ -118,6 +126,7 @@ export class PublicAddresses {
         const retired = [...new Set([...record.earlier, ...record.retired])]
           .filter((address) => !current.includes(address) && !earlier.includes(address))
           .slice(0, MAX_RETIRED);
+        const entry = typeof event === 'function' ? event(record) : event;
         return { result: true, entry, record: { ...changed, revision, earlier: [...earlier], retired } };
       },
       this.#audit,
