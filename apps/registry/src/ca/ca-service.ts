@@ -10,7 +10,7 @@ import type { DuplicateIdentity } from './enrolments.ts';
 import { Keyring } from './keyring.ts';
 import { OwnIdentity } from './own-identity.ts';
 import { JoinTokenStore } from './join-tokens.ts';
-import { pruneExpiredIdentities } from './prune-identities.ts';
+import { chooseSweepTime, pruneExpiredIdentities } from './prune-identities.ts';
 import { ReturnQueue } from './returns.ts';
 import { RevocationKeeper } from './revocation-keeper.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
@@ -205,7 +205,8 @@ export class CaService {
     const now = performance.now();
     if (now < this.#sweepAt) return;
     await this.#revocations.recreateExpired();
-    await pruneExpiredIdentities(this.store, Date.now(), this.#options.absenceMs);
+    const { absenceMs } = this.#options;
+    await pruneExpiredIdentities(this.store, await chooseSweepTime(this.store, Date.now(), absenceMs), absenceMs);
     this.#sweepAt = now + SWEEP_INTERVAL_MS;
   }
 }

@@ -20,6 +20,7 @@ const DAY_MS = 24 * 60 * 60_000;
 /** How long after the end of `absenceMs` a machine can still ask for approval. */
 const RETURN_WINDOW_MS = 730 * DAY_MS;
 const BATCH = 64;
+const MAX_SWEEP_STEP_MS = 7 * DAY_MS;
 
 /**
  * Returns a time before which every certificate of a deleted record expired. Such a certificate is never renewed, even
@@ -27,6 +28,11 @@ const BATCH = 64;
  */
 export async function readPruningCutoff(store: RegistryStore, nowMs: number): Promise<number> {
   return (await readCutoff(store)).record ?? nowMs - DAY_MS;
+}
+
+/** Returns the time as of which to prune. It advances in steps, so that a clock that is years ahead strands no machine. */
+export async function chooseSweepTime(store: RegistryStore, nowMs: number, absenceMs: number): Promise<number> {
+  return Math.min(nowMs, (await readPruningCutoff(store, nowMs)) + absenceMs + DAY_MS + MAX_SWEEP_STEP_MS);
 }
 
 /**

@@ -100,7 +100,7 @@ async function renew(body: unknown, context: EnrolmentContext): Promise<object> 
   }
   const input = parseBody(renewBody, body);
   const intermediate = findTrustedIntermediate(input.certificate, keyring.issuer.ca);
-  const verified = verifySignedRequest(RENEW_PATH, input, intermediate ?? keyring.issuer.ca, domain);
+  const verified = verifySignedRequest(RENEW_PATH, input, intermediate ?? keyring.issuer.ca, domain, true);
   const presented =
     verified.kind === 'problem' ? ((await verifyWithRetiredRoot(input, context)) ?? verified) : verified;
   if (presented.kind === 'problem')
@@ -115,7 +115,7 @@ async function verifyWithRetiredRoot(
   { rotation: { retiredRoots }, domain }: EnrolmentContext,
 ): Promise<(PresentedCertificate & { readonly isFromRetiredRoot: true }) | undefined> {
   for (const { fingerprint, pem } of retiredRoots.mirrored) {
-    const presented = verifySignedRequest(RENEW_PATH, request, pem, domain);
+    const presented = verifySignedRequest(RENEW_PATH, request, pem, domain, true);
     if (presented.kind === 'problem') continue;
     // The mirror may not show yet that the key was declared compromised.
     const { record } = await retiredRoots.read(fingerprint);

@@ -3,7 +3,7 @@ import { explainDescriptorError } from '@xylem/net';
 import { assertSameIdentity } from '../joining/enrolment.ts';
 import type { RenewalTransport } from '../joining/enrolment.ts';
 import { EnrolmentError } from '../joining/enrolment-error.ts';
-import { readIdentityMetadata, readIdentityDirectory, repairIdentityDirectory } from '@xylem/pki';
+import { BACKDATE_MS, readIdentityMetadata, readIdentityDirectory, repairIdentityDirectory } from '@xylem/pki';
 import type { EnrolmentAddress, IdentityMetadata, StoredIdentity, TlsMaterial, TlsSource } from '@xylem/pki';
 import { onClockJump } from '@xylem/platform';
 import { Renewer } from './renewer.ts';
@@ -106,6 +106,7 @@ export class AutoRenewingIdentity implements TlsSource {
     this.#state = this.#begin();
     this.#stopWatchingClock = onClockJump(() => this.#clockJumped());
     this.#poll();
+    this.#renewIfPostdated();
   }
 
   current(): TlsMaterial {
@@ -211,6 +212,12 @@ export class AutoRenewingIdentity implements TlsSource {
     if (this.#failures > 0 && this.#renewAt !== undefined) this.#renewAt = performance.now();
     this.#failures = 0;
     this.#poll();
+    this.#renewIfPostdated();
+  }
+
+  /** Peers refuse a certificate that was issued while the registry's clock was ahead. */
+  #renewIfPostdated(): void {
+    if (this.#stored.facts.issuedAtMs - BACKDATE_MS > Date.now()) this.#renewEarly();
   }
 
   #followClock(): void {

@@ -159,3 +159,11 @@ test('a legitimate holder always renews despite lost responses; of two holders o
     { numRuns: 500 },
   );
 });
+
+test('a certificate from a clock that was ahead renews only while its key is on record', () => {
+  const { records, holder } = joined();
+  assert.equal(renew(records, holder, 'k2', NOW + DAY_MS), 'generation 2');
+  const copy = { ...holder };
+  assert.equal(renew(records, holder, 'k3', NOW + HOUR_MS), 'generation 3');
+  assert.equal(renew(records, copy, 'k4', NOW + HOUR_MS), 'replaced');
+});

@@ -1,3 +1,4 @@
+import { BACKDATE_MS } from '../certificates/verified-certificate.ts';
 import { rejectEnrolment } from './join.ts';
 import type { CertificateGrant, IssuanceDetails, EnrolmentRejection } from './join.ts';
 import { getLineage, interruptLineage } from './lineage.ts';
@@ -89,7 +90,10 @@ export function decideRenewal(
     const detail = 'the certificate is from a retired root CA, and is not the latest one on record for this identity';
     return rejectEnrolment('replaced', detail, rejoin);
   }
-  const isNewest = record === undefined || presented.key === record.key || presented.issuedAtMs > record.issuedAtMs;
+  // A date in the future comes from a wrong clock, and does not show that the key is newer.
+  const isLater =
+    presented.issuedAtMs > (record?.issuedAtMs ?? -Infinity) && presented.issuedAtMs <= nowMs + BACKDATE_MS;
+  const isNewest = presented.key === record?.key || isLater;
   if (!isNewest) {
     const detail = 'another machine has a newer certificate of this identity';
     return rejectEnrolment('replaced', detail, `stop one of the two; to keep using this machine, ${rejoin}`);

@@ -12,6 +12,8 @@ export const BACKDATE_MS = 5 * 60_000;
 
 /** The trust domain and extended key usage that a certificate must have. */
 export interface CertificatePurpose {
+  /** Only for a renewal, which compares the key with the one on record. */
+  readonly mayBePostdated?: boolean;
   readonly domain: string;
   readonly eku: 'client' | 'server';
 }
@@ -135,10 +137,11 @@ function isSignedBy({ x509 }: Certificate, root: Certificate): boolean {
 function checkCertificate(
   certificate: Certificate,
   nowMs: number,
-  { domain, eku }: CertificatePurpose,
+  { domain, eku, mayBePostdated = false }: CertificatePurpose,
 ): VerifiedCertificate | IdentityProblem {
   const { x509, publicKey, notBeforeMs, notAfterMs, usages } = certificate;
-  if (nowMs < notBeforeMs) return { ...problem('the certificate is not valid yet'), isUntimely: true };
+  if (nowMs < notBeforeMs && !mayBePostdated)
+    return { ...problem('the certificate is not valid yet'), isUntimely: true };
   if (nowMs > notAfterMs) return { ...problem('the certificate has expired'), isUntimely: true };
   if (!isP256(publicKey)) return problem('the certificate key is not ECDSA P-256');
   if (x509.ca) return problem(CA_IS_NOT_AN_IDENTITY);

@@ -37,15 +37,18 @@ export function signRequest(path: string, { cert, key }: TlsMaterial, request: s
  * caller decides whether to accept it.
  *
  * @param trust The trusted roots, as PEM.
+ * @param mayBePostdated Also accepts a certificate that a registry issued while its clock was ahead.
  */
 export function verifySignedRequest(
   path: string,
   { certificate, request, signature }: SignedRequest,
   trust: string,
   domain: string,
+  mayBePostdated = false,
 ): PresentedCertificate | IdentityProblem {
   const [der] = pemToDer(certificate);
-  const verified = verifyCertificate(der, trust, Math.min(Date.now(), readExpiry(der)), { domain, eku: 'client' });
+  const purpose = { domain, eku: 'client', mayBePostdated } as const;
+  const verified = verifyCertificate(der, trust, Math.min(Date.now(), readExpiry(der)), purpose);
   if (verified.kind === 'problem') return verified;
   const { publicKey } = verified;
   if (!verify('sha256', signedText(path, certificate, request), publicKey, Buffer.from(signature, 'base64'))) {
