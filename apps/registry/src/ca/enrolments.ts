@@ -41,7 +41,7 @@ import type {
 import type { Keyring } from './keyring.ts';
 import { readPruningCutoff } from './prune-identities.ts';
 import type { LateRenewal, ReturnQueue } from './returns.ts';
-import { decideJoinSuccession, decideReturnSuccession, describeSuperseded } from './succession.ts';
+import { buildCutRevocation, decideJoinSuccession, decideReturnSuccession, describeSuperseded } from './succession.ts';
 import type { RenewedCertificate, Succession } from './succession.ts';
 import type { RegistryStore } from '../store/registry-store.ts';
 import { listPlannedLabels, planTokenLabels } from './token-labels.ts';
@@ -354,7 +354,7 @@ export class EnrolmentService {
     const follows = announcesHandovers(request) && { followsHandovers: true as const };
     const issuance = { key, issuedAtMs, notAfterMs, root, trust, address, ...follows };
     const lineage = buildLineage && { lineage: buildLineage(issuance) };
-    const revocation = cut && { identity: grant.identity, beforeMs: toCertificateTime(issuedAtMs), reason: cut.reason };
+    const revocation = cut && buildCutRevocation(grant.identity, issuedAtMs, cut.reason, lineage?.lineage);
     const steps = revocation === undefined ? [] : [putRevocation(revocation, this.#deps.now())];
     const plan = mergeTransactions(buildPlan({ ...issuance, ...lineage }), { compares: [], steps });
     if (!(await store.commit(plan))) return undefined;

@@ -1,6 +1,13 @@
 /** Decides what a join or a return means for the earlier certificates of a name. */
 import { getLineage, startLineage, toCertificateTime } from '@xylem/pki';
-import type { IdentityRecord, IssuanceDetails, Lineage, PresentedCertificate, TokenRecord } from '@xylem/pki';
+import type {
+  IdentityRecord,
+  IssuanceDetails,
+  Lineage,
+  PresentedCertificate,
+  RevocationRecord,
+  TokenRecord,
+} from '@xylem/pki';
 import type { ReturnRequest } from './return-records.ts';
 
 export type RenewedCertificate = PresentedCertificate & {
@@ -12,6 +19,17 @@ export interface Succession {
   readonly buildLineage: (issued: IssuanceDetails) => Lineage;
   /** If set, all earlier certificates are revoked. The newest of them was issued at `issuedAtMs`. */
   readonly cut?: { readonly reason: string; readonly issuedAtMs: number };
+}
+
+/** Returns the revocation for the `cut` of a succession that led to this lineage. */
+export function buildCutRevocation(
+  identity: string,
+  issuedAtMs: number,
+  reason: string,
+  lineage: Lineage | undefined,
+): RevocationRecord {
+  const beforeMs = toCertificateTime(issuedAtMs);
+  return { identity, beforeMs, reason, ...(lineage?.cutAtMs === beforeMs && { lastingBeforeMs: lineage.sinceMs }) };
 }
 
 /** @param heldKey A key that the joining machine has proven to hold. With the newest one, it replaces nobody. */

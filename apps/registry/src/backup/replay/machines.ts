@@ -11,12 +11,12 @@ import {
   getLineage,
   interruptLineage,
   startLineage,
-  toCertificateTime,
   identityKey,
   inventoryKey,
 } from '@xylem/pki';
 import type { IdentityRecord, TrustRecord } from '@xylem/pki';
 import * as z from 'zod';
+import { buildCutRevocation } from '../../ca/succession.ts';
 import { formatWorkloadOwner } from '../../ca/workload-owner.ts';
 import { ASSUMED_CERTIFICATE_TTL_MS } from '../../membership/unknown-agents.ts';
 import type { ReplayEvent } from './events.ts';
@@ -96,8 +96,7 @@ export function markKeysUnverified(store: RestoredStore): void {
 function applySuccession(store: RestoredStore, before: IdentityRecord, event: MachineEvent): IdentityRecord {
   const record = applyIssuance(before, event);
   const { lineage, cut: reason } = successionChange.safeParse(event.change).data ?? {};
-  const beforeMs = toCertificateTime(record.issuedAtMs);
-  if (reason !== undefined && store.revoke({ identity: record.identity, beforeMs, reason }))
+  if (reason !== undefined && store.revoke(buildCutRevocation(record.identity, record.issuedAtMs, reason, lineage)))
     store.withdrawn.add(`${record.identity}: revoked the certificates from before it joined again`);
   // Earlier releases log no lineage.
   const isJoin = event.kind === 'identity.joined' && event.values.awayMs === undefined;

@@ -114,7 +114,9 @@ export function decodeRevocation(text: string): RevocationRecord | undefined {
   const reason = asString(fields?.['reason']);
   if (identity === undefined || beforeMs === undefined || reason === undefined) return undefined;
   const untilMs = asInteger(fields?.['untilMs']);
-  return { identity, beforeMs, reason, ...(untilMs !== undefined && { untilMs }) };
+  const lastingBeforeMs = asInteger(fields?.['lastingBeforeMs']);
+  const lasting = lastingBeforeMs !== undefined && { lastingBeforeMs };
+  return { identity, beforeMs, reason, ...(untilMs !== undefined && { untilMs }), ...lasting };
 }
 
 export function decodeTrust(text: string): TrustRecord | undefined {

@@ -109,7 +109,8 @@ export function getRevocationCutoff(
   record: IdentityRecord | undefined,
   revocation: RevocationRecord | undefined,
 ): number {
-  return revocation === undefined || revocation.beforeMs === record?.lineage?.cutAtMs ? 0 : revocation.beforeMs;
+  if (revocation === undefined || revocation.beforeMs === record?.lineage?.cutAtMs) return 0;
+  return revocation.lastingBeforeMs ?? revocation.beforeMs;
 }
 
 export function planRenewal(

@@ -23,11 +23,11 @@ export function getLatestExpiry({ latestExpiryMs, issuedAtMs, notAfterMs }: Iden
  * @param latestExpiryMs When the last of them expires. The default holds for everything that a registry can issue.
  */
 export function putRevocation(
-  { identity, beforeMs, reason }: RevocationRecord,
+  { identity, beforeMs, reason, lastingBeforeMs }: RevocationRecord,
   nowMs: number,
   latestExpiryMs: number = beforeMs + MAX_CREDENTIAL_LIFETIME_MS,
 ): Extract<TransactionStep, { type: 'putFor' }> {
   const untilMs = latestExpiryMs + EXPIRY_MARGIN_MS;
-  const value = encodeRecord({ identity, beforeMs, reason, untilMs });
+  const value = encodeRecord({ identity, beforeMs, reason, untilMs, lastingBeforeMs });
   return { type: 'putFor', key: revocationKey(identity), value, ttlMs: untilMs - nowMs };
 }

@@ -106,6 +106,8 @@ export interface RevocationRecord {
   readonly reason: string;
   /** When the record expires. Absent if an earlier release wrote it, with a lifetime taken from its settings. */
   readonly untilMs?: number;
+  /** Set by a return: only earlier certificates are revoked for good. Unlike a lineage, it survives an older registry. */
+  readonly lastingBeforeMs?: number | undefined;
 }
 
 /** The phase of a root CA rotation: none in progress, new root trusted, or new root signing. */
