@@ -51,3 +51,18 @@ test('a request that outlasts a failover and then fails is repeated at once', as
   await sleep(0);
   assert.deepEqual([cache.get('berlin'), requests.length], ['renewed', 4]);
 });
+
+test('a statement from a registry whose clock was wrong is soon fetched again', async (t) => {
+  const expired = `.${Buffer.from('{"iat":1,"exp":2}').toString('base64url')}.`;
+  const statements = [expired, 'timely'];
+  const cache = new StatementCache({
+    fetchStatement: async () => ({ statement: statements.shift(), validMs: VALID_MS }),
+    renewed: () => undefined,
+    onProblem: (_key, detail) => assert.fail(detail),
+  });
+  t.after(() => cache.close());
+  assert.equal(await cache.obtain('berlin', VALID_MS), expired);
+  const realNow = performance.now.bind(performance);
+  t.mock.method(performance, 'now', () => realNow() + 10_000);
+  await eventually(() => cache.get('berlin') === 'timely');
+});

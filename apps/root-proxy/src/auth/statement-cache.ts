@@ -1,5 +1,7 @@
+import { CLOCK_TOLERANCE_MS } from '@xylem/pki/statements';
 import { onClockJump } from '@xylem/platform';
 import { now } from '@xylem/proxy/clock';
+import { readClaims } from './statement-claims.ts';
 
 export interface StatementCacheDeps {
   /** Requests a statement from the current registry. Rejects with an Error. `ageMs` brings its renewal forward. */
@@ -195,6 +197,8 @@ export class StatementCache {
       const { statement, validMs, ageMs = 0 } = await this.#deps.fetchStatement(key, FETCH_TIMEOUT_MS);
       held.until = requestedAt + validMs;
       held.due = now() + Math.max(MIN_RENEWAL_MS, (validMs + ageMs) / RENEWALS - ageMs);
+      // Nothing else tells this root proxy when a registry's wrong clock has been corrected.
+      if (isUntimely(statement)) held.due = Math.min(held.due, now() + RETRY_MS);
       held.statement = statement;
       held.problem = undefined;
       this.#deps.renewed(key, statement);
@@ -205,4 +209,9 @@ export class StatementCache {
       this.#deps.onProblem(key, error.message);
     }
   }
+}
+
+function isUntimely(statement: string): boolean {
+  const { iat, exp } = readClaims(statement);
+  return Math.max(Number(iat) * 1_000 - Date.now(), Date.now() - Number(exp) * 1_000) > CLOCK_TOLERANCE_MS;
 }
