@@ -23,7 +23,8 @@ export function loadOwnProxy(files: ServerFiles): ConfigResult<ProxyConfig> {
   if (outcome.kind !== 'loaded' || outcome.config.access === undefined) return outcome;
   // `access.listen` holds an earlier port, without which the server must still start.
   const { access, ...config } = outcome.config;
-  return { ...outcome, config: { ...config, extraListen: [access.listen, ...config.extraListen] } };
+  const warnings = outcome.warnings?.filter((line) => !line.includes('access.listen')) ?? [];
+  return { ...outcome, warnings, config: { ...config, extraListen: [access.listen, ...config.extraListen] } };
 }
 
 /** Loads both configuration files. Each process prints the warnings of its own. */

@@ -1,7 +1,14 @@
 import type { X509Certificate } from 'node:crypto';
 import { connect as startTls } from 'node:tls';
 import type { ConnectionOptions, TLSSocket } from 'node:tls';
-import { clientTransport, ConnectError, formatHostPort, openTls, WebSocketConnectError } from '@xylem/net';
+import {
+  clientTransport,
+  ConnectError,
+  formatHostPort,
+  openTls,
+  parseHostPort,
+  WebSocketConnectError,
+} from '@xylem/net';
 import type { ConnectReason } from '@xylem/net';
 import { EnrolmentError } from './enrolment-error.ts';
 import { sendEnrolmentRequest } from './enrolment-exchange.ts';
@@ -185,8 +192,9 @@ async function connect(
     const { stage, reason, detail, cause } = error;
     // The message of a blocked WebSocket ends with its own remedy.
     const advised = error instanceof WebSocketConnectError ? 'other' : reason;
+    const [dialled] = transport?.redirect(address)?.address ?? [];
     throw withAddress(
-      target,
+      { ...target, ...parseHostPort(dialled ?? '') },
       cause instanceof EnrolmentError
         ? cause
         : new EnrolmentError(addDefaultPort(detail, advised), { stage, reason, cause, remedy: suggestRemedy(advised) }),
