@@ -1,4 +1,4 @@
-import { execFile } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
 import { chownSync, existsSync, lstatSync, readdirSync, realpathSync, statSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { basename, join } from 'node:path';
@@ -66,14 +66,33 @@ export async function withDirectoryOwnership<T>(directory: string, work: () => P
     void returnDirectory(directory, owner).finally(() => process.kill(process.pid, signal));
   const fatal = TERMINATION_SIGNALS.filter((signal) => process.listenerCount(signal) === 0);
   for (const signal of fatal) process.once(signal, interrupt);
-  chownSync(directory, ROOT, owner.gid);
+  const stopWatchdog = startWatchdog(directory, owner);
   try {
+    chownSync(directory, ROOT, owner.gid);
     return await work();
   } finally {
-    await repeatAfterHangup(() => returnDirectory(directory, owner)).finally(() =>
-      fatal.forEach((signal) => process.off(signal, interrupt)),
-    );
+    await repeatAfterHangup(() => returnDirectory(directory, owner)).finally(() => {
+      stopWatchdog();
+      fatal.forEach((signal) => process.off(signal, interrupt));
+    });
   }
+}
+
+/**
+ * Starts a process that returns the directory if this one is killed, and returns a function that stops it. An agent that
+ * cannot read its directory refuses all connections, so nobody could repeat the command remotely.
+ */
+function startWatchdog(directory: string, { uid, gid }: Record<'uid' | 'gid', number>): () => void {
+  // `read` returns when the pipe closes. Root must not traverse a directory that the service already owns again.
+  const script = `read -r line; [ -O "$2" ] || exit
+    find "$2" -mindepth 1 -maxdepth 1 -user ${ROOT} -exec chown -hR "$1" {} +; chown "$1" "$2"`;
+  const watchdog = spawn('/bin/sh', ['-c', script, 'sh', `${uid}:${gid}`, realpathSync(directory)], {
+    detached: true,
+    stdio: ['pipe', 'ignore', 'ignore'],
+  });
+  // The command also works on a system that has no shell.
+  watchdog.on('error', () => undefined);
+  return () => void (watchdog.pid !== undefined && watchdog.kill('SIGKILL'));
 }
 
 async function returnDirectory(directory: string, owner: Record<'uid' | 'gid', number>): Promise<void> {
