@@ -90,7 +90,9 @@ function removalText(subject: string, { agents, tokens, rules, apps, published }
   return [
     `${subject} removed\n${revoked}`,
     references === '' ? '' : `the following still refer to it:\n${references}${remedy}`,
-    agents.length === 0 ? '' : 'to remove the agent from its machine, run there: xylem uninstall\n',
+    agents.length === 0
+      ? ''
+      : 'unless the machine now runs under a new name, remove its agent there with: xylem uninstall\n',
   ].join('');
 }
 

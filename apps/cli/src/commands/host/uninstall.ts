@@ -28,7 +28,8 @@ function listLeftovers({ dataDirectories, agents, kept, unmanaged }: UninstallPl
     ),
     ...kept,
     ...agents.map(
-      ({ site, name }) => `the agent's identity; an administrator revokes it with: xylem machines rm ${site}/${name}`,
+      ({ site, name }) =>
+        `the agent's identity; unless another machine has taken over its name, an administrator revokes it with: xylem machines rm ${site}/${name}`,
     ),
     ...(isSea() ? [`the program ${process.execPath}`] : []),
   ];
