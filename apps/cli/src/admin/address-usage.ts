@@ -55,7 +55,7 @@ export function explainMachine({ root, absentMs }: access.KnownAgent, current: r
   if (!learns) return `${uses}; its owner has turned learning off, so ${edit}`;
   const missing = current.filter((address) => !known.includes(address)).join(', ');
   if (missing !== '' && offline !== '') return `${uses}; it learns ${missing} when it connects`;
-  if (missing !== '') return `${uses}; it has not saved ${missing}, so check its disk, or ${edit}`;
+  if (missing !== '') return `${uses}; it has not saved ${missing} yet; if that persists, check its disk, or ${edit}`;
   const others = current.filter((address) => address !== inUse).join(', ');
   return others === '' ? uses : `${uses}; it knows ${others}, but has not connected there`;
 }

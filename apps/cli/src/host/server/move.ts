@@ -1,4 +1,5 @@
 /** What `xylem server` checks before it changes its address or closes a port, and what it reports afterwards. */
+import { lookup } from 'node:dns/promises';
 import { existsSync } from 'node:fs';
 import { errorMessage } from '@xylem/base';
 import { withRegistry } from '@xylem/client/admin/admin-client';
@@ -60,6 +61,7 @@ export async function finishMove(
   }
   const kept = settings.proxy.extraListen.map((address) => `${portOf(address)}`);
   return [
+    ...(hasMoved ? await checkResolution(settings) : []),
     ...(hasMoved ? describeMove(previousRoot, settings) : []),
     ...kept.map(
       (port) => `port ${port} stays open until you run: ${formatServerCommand(directory, '--close-port', port)}`,
@@ -67,10 +69,22 @@ export async function finishMove(
   ];
 }
 
+/** Only warns, because the name may resolve elsewhere, or later. */
+function checkResolution({ registry: { root = '' } }: ServerSettings): Promise<readonly string[]> {
+  const host = parseHostPort(root)?.host ?? root;
+  return lookup(host).then(
+    () => [],
+    () => [`warning: ${host} does not resolve on this server; check its DNS record, or correct --address`],
+  );
+}
+
 function describeMove(previous: string, { registry: { root = '', oidc, acme } }: ServerSettings): readonly string[] {
   const [from, to] = [previous, root].map((address) => parseHostPort(address)?.host);
   const withAddress = [
     'join tokens, invitation links, bookmarks, the SCIM URL and commands with --root have the old address',
+    ...(portOf(previous) === portOf(root)
+      ? []
+      : ['share links and the URLs of webhooks and web apps have the old port']),
     ...(oidc === undefined ? [] : [`the single sign-on provider must allow redirects to https://${root}`]),
   ];
   const withName = [
