@@ -149,7 +149,7 @@ function checkLeaves({ leaves, absences, conflicts }: StatusMatrix, found: Found
   }
   for (const { leaf, agent, text } of absences) {
     const what = agent === '' ? `leaf ${leaf}` : `agent ${leaf}/${agent}`;
-    const remedy = `start it or check its log; if it was decommissioned: xylem machines rm ${agent === '' ? leaf : `${leaf}/${agent}`}`;
+    const remedy = `start it or check its log; to see whether it waits for approval: xylem machines ls --pending; if it was decommissioned: xylem machines rm ${agent === '' ? leaf : `${leaf}/${agent}`}`;
     found({ state: 'warn', what: escapeUnprintable(what), text: escapeUnprintable(`${text}; ${remedy}`) });
   }
   for (const { node, leaf, text } of conflicts) {
