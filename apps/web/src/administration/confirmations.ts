@@ -70,7 +70,7 @@ export function userResetConfirmation(name: string): Confirmation {
     title: `Reset the credentials of ${name}?`,
     verb: 'Reset',
     consequences: [
-      'Their logins are revoked and their open connections are closed. Their password, second factors, passkeys, SSH keys and published ports are deleted.',
+      'Their logins are revoked and their open connections are closed. Their password, second factors, passkeys and SSH keys are deleted.',
       'You get a single-use link with which they choose a new password or passkey.',
     ],
   };

@@ -123,7 +123,7 @@ function SecondFactorReset({ name, users }: { readonly name: string } & Pick<Dia
     title: `Reset the second factors of ${name}?`,
     verb: 'Reset second factors',
     consequences: [
-      'Their authenticator app, recovery codes, passkeys and published ports are removed, and their logins are revoked.',
+      'Their authenticator app, recovery codes and passkeys are removed, and their logins are revoked.',
       'Anyone who knows their password can then set up a new factor, so verify the identity of the person who requested the reset.',
     ],
   };
