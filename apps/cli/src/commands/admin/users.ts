@@ -125,7 +125,7 @@ function formatAddedUser(
   const reach =
     replace || groups.length > 0 ? '' : `the policy controls what ${name} can access; see: xylem policy --help\n`;
   const state = replace ? 'changed; to log in' : 'added; for the first login';
-  return `user ${name} is ${state}:\n  ${loginCommand}\n${reach}${warningLines(warnings)}`;
+  return `user ${name} is ${state}:\n  ${loginCommand}\n${reach}${warningLines(warnings.filter((text) => text !== endedLoginsWarning(name)))}`;
 }
 
 const LISTED_WARNINGS = 20;
@@ -284,7 +284,10 @@ function addUsersAddCommand(users: Command, terminal: Terminal): void {
         if (replace && (groups ?? sshKeys ?? logins) !== undefined)
           await warnIfManaged(registry, { kind: 'User', name: known }, terminal);
         const added = await addUser(registry, user);
-        return options.json === true ? formatJsonOutput({ name: known, ...added }) : formatAddedUser(user, added);
+        if (options.json === true) return formatJsonOutput({ name: known, ...added });
+        // Scripts take the login command from the last line of standard output.
+        terminal.note(warningLines(added.warnings.filter((text) => text === endedLoginsWarning(known))));
+        return formatAddedUser(user, added);
       });
     });
 }
