@@ -148,7 +148,7 @@ test('idle lanes close with the last tunnel to their root proxy', async (t) => {
   await withinTestTimeout(lane.closed, 'the end at the root proxy');
 });
 
-test('A26: limits a root proxy to 256 idle lanes, and starts with 8 at a time', async (t) => {
+test('A26: limits a root proxy to 256 idle lanes, and starts with 4 at a time', async (t) => {
   const balancer = await startBalancer(t);
   const checkCertificate = t.mock.fn(() => undefined);
   const lanes = await lanesTo(balancer, { refusal: checkCertificate });
@@ -158,7 +158,7 @@ test('A26: limits a root proxy to 256 idle lanes, and starts with 8 at a time', 
   for (let wanted = 0; wanted < 2_000; wanted += 1) lanes.wanted('p1');
   await setImmediate();
   const ports = connects.mock.calls.map((call) => (call.arguments.flat()[0] as unknown as { port: number }).port);
-  assert.equal(ports.filter((port) => balancer.address.endsWith(`:${port}`)).length, 8);
+  assert.equal(ports.filter((port) => balancer.address.endsWith(`:${port}`)).length, 4);
   await lanes.opened('p1');
   assert.equal(checkCertificate.mock.callCount(), 256);
 });

@@ -482,7 +482,9 @@ test('where the log of an earlier release does not say what was withdrawn, every
   await stop();
   const file = join(logs, 'r1.audit');
   const added = /,"(?:endsLogins|removed\w+|keyFingerprint|issuedAtMs|notAfterMs|sequence|chain)":(?:"[^"]*"|\w+)/g;
-  const text = readFileSync(file, 'utf8').replaceAll(/,"change":\{[^}]*\}/g, '');
+  const text = readFileSync(file, 'utf8').replaceAll(/.+/g, (line) =>
+    JSON.stringify({ ...JSON.parse(line), change: undefined }),
+  );
   writeFileSync(file, text.replaceAll(added, ''));
 
   const r3 = await restore(backup, [file]);
