@@ -41,7 +41,11 @@ export function findLagging(usage: AddressUsage): access.KnownAgent[] {
   const dependents = new Set(earlier.flatMap((address) => findDependents(usage, address)));
   const isUnaware = ({ root }: access.KnownAgent): boolean =>
     current.length > 1 && !current.every((address) => root?.known.includes(address));
-  return agents.filter((agent) => dependents.has(agent) || isUnaware(agent));
+  const usesReopenedPort = ({ root }: access.KnownAgent): boolean =>
+    root?.inUse === '' &&
+    usage.retired.map(portOf).includes(root.acceptedPort) &&
+    !current.map(portOf).includes(root.acceptedPort);
+  return agents.filter((agent) => dependents.has(agent) || isUnaware(agent) || usesReopenedPort(agent));
 }
 
 /** Says which address a machine uses, and what lets it follow a move. */

@@ -50,6 +50,10 @@ test('machines and logins follow a server to another port', { timeout: 400_000 }
     assert.match(refusal, /^1 .*still need port \d+:\n +berlin\/fixed.*\n +berlin\/old.*\nnothing was changed/);
     assert.match(await admin('addresses', 'rm', first), /^1 .*still need/);
     assert.match(await admin('addresses', 'rm', second), /is the address of this server/);
+    assert.match(await admin('addresses', 'add', '0.0.0.0'), /^2 .*cannot connect to 0.0.0.0/);
+    assert.match(await machine.run(['server', '--dir', dir, '--close-port', portOf(second)]), /^2 .*is the main port/);
+    const [, internal] = /^listen: .*:(\d+)/m.exec(readFileSync(join(dir, 'registry.yaml'), 'utf8'));
+    assert.match(await machine.run(['server', '--dir', dir, '--keep-port', internal]), /^2 .*uses internally/);
   });
 
   await t.test(
@@ -77,8 +81,12 @@ test('machines and logins follow a server to another port', { timeout: 400_000 }
     assert.equal(readFileSync(config('new'), 'utf8'), configured);
     const pattern = /berlin\/fixed, berlin\/old .*closed port \d+; to open it again, run: xylem server (.*)/;
     const [, remedy = ''] = await eventually(() => admin('doctor'), pattern, LONG_WAIT);
+    machine.program = ['env', `XYLEM_ADMIN_DIR=${join(dir, 'admin')}`, ...xylemCommand()];
+    assert.match(await machine.run(['doctor']), pattern, 'with a login on the server');
+    machine.program = xylemCommand();
     await restart(...remedy.split(' '));
     await machine.waitUntilReachable('old');
+    await untilListed(/have not followed:[^]*old: uses port/);
   });
 
   await t.test('release 0.5 serves both ports after a rollback', STEP, async () => {

@@ -11,7 +11,10 @@ export const LEGACY_KEYS: LegacyKeys = {
   ...LEGACY_TLS_KEYS,
   'tunnel.listen': { status: 'aliased', replacement: 'listen', advice: `use listen; ${KEEP_PORTS}` },
   'tunnel.advertise': { status: 'ignored', reason: `root proxies connect to peer.advertise only; ${KEEP_PORTS}` },
-  'access.listen': { status: 'deprecated', advice: MOVE_CLIENTS },
+  'access.listen': {
+    status: 'deprecated',
+    advice: `${MOVE_CLIENTS}; on a server, use xylem server --close-port, which checks that`,
+  },
   'frontDoor.listen': { status: 'deprecated', advice: MOVE_CLIENTS },
   'frontDoor.anonymous': {
     status: 'refused',

@@ -36,6 +36,11 @@ export function addAddressesCommand(program: Command, terminal: Terminal): void 
     .action((text: string, { json }: JsonFlag, self: Command) =>
       printFromRegistry(terminal, self, async ({ channel, deadlineMs }) => {
         const address = readAddress(text, await channel.unary(AdminService.getAddresses, {}, deadlineMs));
+        if (/^(?:0\.0\.0\.0|\[::\]):/.test(address))
+          throw new CommandError(
+            STATUS.usage,
+            `machines cannot connect to ${address}; give the server's name or IP address`,
+          );
         await channel.unary(AdminService.addAddress, { address, isEarlier: false }, deadlineMs);
         if (json === true) return formatJsonOutput({ address });
         return `announced ${address}; before you move, check that every machine has learned it: xylem addresses ls\n`;

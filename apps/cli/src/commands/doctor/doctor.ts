@@ -42,6 +42,7 @@ import { describeTransport } from './transport.ts';
 import { LOCAL_DIR_OPTION, selectLocalServices } from '../host/local-services.ts';
 import type { LocalServices } from '../host/local-services.ts';
 import { diagnoseAddresses } from './addresses.ts';
+import { hasValidLogin, preferLocalAdmin } from '../../admin/local-admin.ts';
 
 /** Warn when less than this fraction of the certificate lifetime remains. */
 const EXPIRY_WARNING_RATIO = 0.1;
@@ -289,6 +290,23 @@ async function runChecks(
   if (local !== undefined) return diagnoseLocalServices(local, features, found);
   await diagnose(loadDoctorConfig(connectionFlags(command)), Date.now(), found);
   for (const { diagnoseClient } of features) for (const finding of (await diagnoseClient?.()) ?? []) found(finding);
+  await warnOfLocalServer(admin, found);
+}
+
+/**
+ * On a server of the login's deployment, adds what only the registry knows, such as how to get a machine back. These
+ * are warnings, because the exit status describes the login.
+ */
+async function warnOfLocalServer(flags: AdminFlags, found: (finding: Finding) => void): Promise<void> {
+  if (!hasValidLogin()) return;
+  try {
+    const { adminDir } = preferLocalAdmin(flags);
+    if (adminDir === undefined) return;
+    await diagnoseServer({ adminDir }, (finding) => finding.state !== 'ok' && found({ ...finding, state: 'warn' }));
+  } catch (error) {
+    if (!(error instanceof CommandError)) throw error;
+    found({ state: 'warn', what: 'local registry', text: error.message });
+  }
 }
 
 /** Loads the client's settings. If `--config` names a service's file by mistake, the error suggests `--dir`. */

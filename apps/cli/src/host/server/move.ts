@@ -25,7 +25,22 @@ export async function planMove(files: ServerFiles, flags: ServerAddresses, force
   const outcome = existsSync(files.registry) ? loadServer(files) : undefined;
   if (outcome?.kind !== 'loaded') return { closedPorts };
   const { registry, proxy } = outcome.config;
-  const open = [proxy.listen, ...proxy.extraListen].map(portOf);
+  const internal = [
+    registry.listen,
+    registry.enrol.listen,
+    registry.ops.listen,
+    proxy.peer.listen,
+    proxy.ops.listen,
+  ].map(portOf);
+  const taken = flags.keepPort?.find((text) => internal.includes(readPort(text, '--keep-port')));
+  if (taken !== undefined)
+    throw new CommandError(
+      STATUS.usage,
+      `cannot keep port ${taken}, which the server uses internally; see: xylem addresses ls`,
+    );
+  // A main port that stays the main port is refused later, whoever needs it.
+  const mayMove = (flags.port ?? flags.address) !== undefined;
+  const open = [...(mayMove ? [proxy.listen] : []), ...proxy.extraListen].map(portOf);
   for (const port of force ? [] : closedPorts.filter((each) => open.includes(each))) {
     const usage = await withRegistry(serverAdminFlags(registry, files), fetchAddressUsage).catch((cause: unknown) => {
       const problem = `cannot find out which machines need port ${port} (${errorMessage(cause)})`;
