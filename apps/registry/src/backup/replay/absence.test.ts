@@ -99,7 +99,7 @@ test('after a restore without the log, a rotation promises nothing for a machine
   const restored = await bench.restore(backup, []);
   await renew(restored, back);
   assert.deepEqual(await rotate(restored, 3), ['unverified-key', 'follows']);
-  await assert.rejects(renew(restored, away), /not the latest one on record/);
+  await assert.rejects(renew(restored, away), /is waiting for approval/);
   await renew(restored, back);
 });
 
