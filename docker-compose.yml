@@ -88,7 +88,9 @@ services:
     environment:
       HOME: /tmp
       XYLEM_ADMIN_DIR: /var/lib/xylem/registry-1/admin
+      XYLEM_IDENTITY_DIR: /var/lib/xylem/registry-1/admin
       XYLEM_REGISTRY: registry:7100,registry-2:7100
+      XYLEM_ROOT: balancer:7200
     volumes:
       - registry-1:/var/lib/xylem:ro
       - token-p1:/tokens/p1

@@ -254,9 +254,29 @@ async function checkDeployment(): Promise<void> {
     `https://localhost:${PORT}/`,
   ]);
   if (webUiStatus !== '200') throw new Error(`the web UI on local port ${PORT} returned status ${webUiStatus}`);
+  expectOperatorCommands();
   await expectPausedAvoided();
   await expectUpgradeWithoutGap();
   await expectRestartsWork();
+}
+
+function expectOperatorCommands(): void {
+  const commands = [
+    ['berlin-a xylem site close', 'site berlin is closed'],
+    ['berlin-a xylem site open', 'site berlin is open'],
+    ['berlin-a xylem doctor', 'berlin-a of site berlin is running'],
+    ['p1 xylem doctor', 'p1 is running'],
+    ['enrolment xylem machines ls', 'tokyo-a'],
+    ['enrolment xylem status', 'registry connected'],
+  ] as const;
+  for (const [command, expected] of commands) {
+    const output = compose(['exec', '-T', ...command.split(' ')]);
+    if (!output.includes(expected)) throw new Error(`${command} does not print "${expected}":\n${output}`);
+  }
+  const report = compose(['exec', '-T', 'enrolment', 'sh', '-c', '! xylem doctor --production']);
+  if (!report.includes('3 are reachable'))
+    throw new Error(`doctor --production does not count the root proxies:\n${report}`);
+  log('operator commands work in the containers');
 }
 
 function seconds(since: number): string {

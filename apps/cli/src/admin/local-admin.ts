@@ -10,7 +10,7 @@ import {
 } from '@xylem/client/admin/admin-route';
 import type { AdminFlags } from '@xylem/client/admin/admin-route';
 import { parseTimeout } from '@xylem/client/admin/admin-client';
-import { loadClientConfig } from '@xylem/client/profiles/config';
+import { adminEnvironment, loadClientConfig } from '@xylem/client/profiles/config';
 import type { ClientConfig } from '@xylem/client/profiles/config';
 import { namesProfile } from '@xylem/client/profiles/profiles';
 import { identityFiles, openIdentity } from '@xylem/client/cluster/root-proxy-client';
@@ -28,9 +28,17 @@ export function loadLocalAdminConfig(adminDir: string, flags: AdminFlags): Clien
   const registryFile = registryConfigFile(adminDir);
   const own =
     readLocalAddress(join(adminDir, '..', 'root-proxy.yaml'), 'listen') ?? readLocalAddress(registryFile, 'root');
-  const root = flags.root ?? (own === undefined ? undefined : [own]);
+  const root = flags.root ?? (own === undefined ? readEnvironmentRoot(adminDir) : [own]);
   const domain = flags.domain ?? readServiceSetting(registryFile, ['domain']) ?? DEFAULT_DOMAIN;
   return root && { root, isRootGiven: true, domain, timeoutMs: parseTimeout(flags), identityDir: adminDir };
+}
+
+/** Returns XYLEM_ROOT if the environment also names these credentials, as it does in an administration container. */
+function readEnvironmentRoot(adminDir: string): readonly string[] | undefined {
+  const environment = adminEnvironment();
+  return environment.hasRoot && environment.adminDir === adminDir
+    ? loadClientConfig({ identityDir: adminDir }).root
+    : undefined;
 }
 
 /**

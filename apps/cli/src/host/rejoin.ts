@@ -16,7 +16,7 @@ import {
 } from '@xylem/pki';
 import type { StoredIdentity } from '@xylem/pki';
 import { readForeignFile, replaceFile, syncDirectory } from '@xylem/platform';
-import { AGENT_CONFIG_FILE } from '@xylem/client/host/installations';
+import { agentConfigFile } from '@xylem/client/host/installations';
 import { editConfig, readConfigText, withDirectoryOwnership } from '@xylem/client/host/service-directory';
 import { awaitReady } from './readiness.ts';
 
@@ -106,7 +106,7 @@ export async function saveRunningAgent(
   // After an interrupted rename, the files are no longer those of the running agent.
   const [, leaf = leafOf(earlier)] = readUnfinished(directory)?.split('\n') ?? [];
   if (leaf !== leafOf(earlier)) return undefined;
-  const file = join(directory, AGENT_CONFIG_FILE);
+  const file = agentConfigFile(directory);
   const text = readConfigText(file);
   const restoreIdentity = saveIdentity(directory, earlier);
   if (restoreIdentity === undefined) return undefined;

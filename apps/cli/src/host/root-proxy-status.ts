@@ -1,5 +1,6 @@
 /** Reads the state of a root proxy on this machine from its files and its `ops.listen` endpoints. */
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import { findServiceInput } from '@xylem/client/host/container';
 import { readServiceFiles, readServiceProcess } from './service-status.ts';
 import type { LocalServiceStatus, ServiceProcessStatus } from './service-status.ts';
 
@@ -14,7 +15,7 @@ export interface LocalRootProxyStatus extends LocalServiceStatus {
 /** Rejects with a CommandError that lists every problem if the configuration is invalid. */
 export async function readRootProxyStatus(file: string): Promise<LocalRootProxyStatus> {
   const { readConfig } = await import('@xylem/root-proxy/config');
-  const outcome = readConfig({ argv: ['--config', file], env: {} });
+  const outcome = readConfig(findServiceInput('root-proxy', file));
   if (outcome.kind !== 'loaded') throw new CommandError(STATUS.usage, outcome.text.trimEnd());
   const { id: name, registries, ops } = outcome.config;
   const process = await readServiceProcess(ops.listen, name, (metric) => ({

@@ -10,7 +10,7 @@ import { errorMessage } from '@xylem/base';
 import { directFetch, formatHostPort, localHostFor, readHostPort } from '@xylem/net';
 import { isMissingFile, writeCertificateFile } from '@xylem/pki';
 import { replaceFile } from '@xylem/platform';
-import { AGENT_CONFIG_FILE } from '@xylem/client/host/installations';
+import { agentConfigFile, assertConfigEditable } from '@xylem/client/host/installations';
 import { editConfig } from '@xylem/client/host/service-directory';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { readInputFile } from '@xylem/client/terminal/text-file';
@@ -52,7 +52,8 @@ export function writeSwitch(settings: SwitchSettings, open: readonly Opening[]):
 
 /** Sets a top-level key of the agent's configuration, or removes it if the value is undefined. */
 export function setAgentKey(directory: string, key: 'lock' | 'switchDir', value: unknown): void {
-  editConfig(join(directory, AGENT_CONFIG_FILE), (text) => {
+  assertConfigEditable(directory, key);
+  editConfig(agentConfigFile(directory), (text) => {
     const yaml = new YamlText(text);
     return (value === undefined ? yaml.delete(key) : yaml.set([key], value)).text;
   });

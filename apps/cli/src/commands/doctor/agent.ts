@@ -1,11 +1,10 @@
 /** The checks of `xylem doctor` and `xylem status` for an agent on this machine. */
 import { connect } from 'node:net';
-import { join } from 'node:path';
 import { escapeUnprintable, formatPort, isUdp } from '@xylem/base';
 import type { AgentConfig } from '@xylem/agent/config';
 import { parseServiceAddress } from '@xylem/service';
 import { formatApproximateDuration } from '@xylem/status';
-import { AGENT_CONFIG_FILE } from '@xylem/client/host/installations';
+import { agentConfigFile } from '@xylem/client/host/installations';
 import { BOOT_SERVICES } from '@xylem/client/host/boot-services';
 import { shellCommand } from '@xylem/client/terminal/quoting';
 import type { Finding } from '@xylem/client/terminal/finding';
@@ -42,7 +41,7 @@ function checkProcess({ directory, site, name, process }: LocalAgentStatus): Fin
   if (process !== null) return { state: 'ok', what, text: `${name} of site ${site} is running (${directory})` };
   const start = BOOT_SERVICES.has(directory)
     ? BOOT_SERVICES.startCommand(directory, 'start')
-    : `xylem leaf-agent --config ${shellCommand([join(directory, AGENT_CONFIG_FILE)])}`;
+    : `xylem leaf-agent --config ${shellCommand([agentConfigFile(directory)])}`;
   return {
     state: 'fail',
     what,

@@ -15,7 +15,7 @@ import type { Command } from 'commander';
 import { withRegistry } from '@xylem/client/admin/admin-client';
 import type { AdminFlags } from '@xylem/client/admin/admin-client';
 import { identityFiles, rootProxyRemedy, proxyTo, fetchNames } from '@xylem/client/cluster/root-proxy-client';
-import { loadClientConfig } from '@xylem/client/profiles/config';
+import { adminEnvironment, loadClientConfig } from '@xylem/client/profiles/config';
 import type { ClientConfig, ConnectionFlags } from '@xylem/client/profiles/config';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { addClientCommand, adminFlags, connectionFlags, withAdminOptions } from '@xylem/client/options/common';
@@ -288,7 +288,12 @@ async function runChecks(
   if (admin.adminDir !== undefined) return diagnoseServer(admin, found);
   const local = selectLocalServices(command);
   if (local !== undefined) return diagnoseLocalServices(local, features, found);
-  await diagnose(loadDoctorConfig(connectionFlags(command)), Date.now(), found);
+  const config = loadDoctorConfig(connectionFlags(command));
+  // An administration container uses the registry's credentials as its login.
+  const { adminDir } = adminEnvironment();
+  if (adminDir === config.identityDir)
+    return diagnoseLocalServices({ servers: [{ adminDir, config }], agents: [], rootProxies: [] }, features, found);
+  await diagnose(config, Date.now(), found);
   for (const { diagnoseClient } of features) for (const finding of (await diagnoseClient?.()) ?? []) found(finding);
   await warnOfLocalServer(admin, found);
 }

@@ -4,9 +4,15 @@ import { dirname, join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import type { ClientConfig } from '@xylem/client/profiles/config';
 import { PACKAGED_ADMIN_DIRECTORY, PACKAGED_CONFIG_DIRECTORY } from '@xylem/client/admin/packaged-paths';
-import { describeElevation, findServiceDirectories, isAgentDirectory } from '@xylem/client/host/installations';
+import {
+  describeElevation,
+  findContainerAgent,
+  findServiceDirectories,
+  isAgentDirectory,
+} from '@xylem/client/host/installations';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { connectionFlags } from '@xylem/client/options/common';
+import { findContainerService } from '@xylem/client/host/container';
 import { hasValidLogin, loadLocalAdminConfig, namesLogin } from '../../admin/local-admin.ts';
 
 export const LOCAL_DIR_OPTION = [
@@ -40,6 +46,9 @@ export function selectLocalServices(command: Command): LocalServices | undefined
   const { dir } = command.opts<{ dir?: string }>();
   const flags = connectionFlags(command);
   if (dir === undefined && (namesLogin(flags) || hasValidLogin())) return undefined;
+  const [agent, proxy] = dir === undefined ? [findContainerAgent(), findContainerService('root-proxy')] : [];
+  if (agent !== undefined) return { servers: [], agents: [agent], rootProxies: [] };
+  if (proxy !== undefined) return { servers: [], agents: [], rootProxies: [proxy.file] };
   const directories = dir === undefined ? [...findServiceDirectories(dir), ...PACKAGED_DIRECTORIES] : [resolve(dir)];
   const isServer = (directory: string): boolean => existsSync(join(directory, 'admin', 'cert.pem'));
   const servers = directories.filter(isServer).map((directory) => describeServer(directory, flags.root));

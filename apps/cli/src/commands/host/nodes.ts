@@ -1,10 +1,10 @@
-import { join } from 'node:path';
 import { escapeUnprintable, foldCase, formatPort } from '@xylem/base';
 import type { AgentConfig } from '@xylem/agent/config';
 import { formatColumns } from '@xylem/status';
 import type { Command } from 'commander';
 import {
-  AGENT_CONFIG_FILE,
+  agentConfigFile,
+  assertConfigEditable,
   AGENT_DIR_OPTION,
   findAgentDirectory,
   readAgentConfig,
@@ -67,7 +67,8 @@ async function changeNodes(
 ): Promise<void> {
   const note = (text: string): void => terminal.note(text);
   const directory = findAgentDirectory(dir);
-  const file = join(directory, AGENT_CONFIG_FILE);
+  assertConfigEditable(directory, 'nodes');
+  const file = agentConfigFile(directory);
   const config = await readAgentConfig(directory);
   const before = readNodeList(file);
   const after = apply(before);

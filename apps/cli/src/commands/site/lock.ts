@@ -14,6 +14,7 @@ import { confirmOrCancel } from '@xylem/client/terminal/confirm';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { readInputFile } from '@xylem/client/terminal/text-file';
+import { assertConfigEditable } from '@xylem/client/host/installations';
 import { fetchSiteReport, setAgentKey, writeAgentFile } from '../../host/site-files.ts';
 import { confirmState, findSite, formatSigners, printState, readNodeName } from './state.ts';
 import type { SiteFlags } from './state.ts';
@@ -73,6 +74,7 @@ export async function lockSite(names: readonly string[], flags: LockFlags, termi
     join(directory, name)
   );
   try {
+    assertConfigEditable(directory, 'lock');
     setAgentKey(directory, 'lock', {
       ...config.lock,
       revokedKeysFile: revoked === earlier ? earlierFile : install(REVOKED_KEYS_FILE, revoked),

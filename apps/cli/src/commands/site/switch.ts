@@ -1,6 +1,6 @@
 /** `xylem site close` and `xylem site open`. */
 import { unlinkSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { dirname } from 'node:path';
 import type { AgentConfig } from '@xylem/agent/config';
 import { DEFAULT_AGENT_OPS } from '@xylem/agent/owner/report';
 import { findSwitchFile, isOpen, readSwitch } from '@xylem/agent/owner/switch';
@@ -9,7 +9,7 @@ import { errorMessage, matchesNetworkPattern } from '@xylem/base';
 import { isMissingFile } from '@xylem/pki';
 import { syncDirectory } from '@xylem/platform';
 import { readServiceSetting } from '@xylem/client/admin/admin-route';
-import { AGENT_CONFIG_FILE, findAgentDirectory } from '@xylem/client/host/installations';
+import { agentConfigFile, findAgentDirectory } from '@xylem/client/host/installations';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { setAgentKey, writeSwitch } from '../../host/site-files.ts';
@@ -31,7 +31,7 @@ export async function closeSite(node: string | undefined, flags: SiteFlags, term
 /** A running agent ignores an invalid configuration and keeps serving, so the switch must work without a valid one. */
 async function closeDespite(cause: unknown, flags: SiteFlags, terminal: Terminal): Promise<never> {
   const directory = findAgentDirectory(flags.dir);
-  const read = (...path: string[]): string | undefined => readServiceSetting(join(directory, AGENT_CONFIG_FILE), path);
+  const read = (...path: string[]): string | undefined => readServiceSetting(agentConfigFile(directory), path);
   const settings = { switchDir: read('switchDir'), identity: { dir: read('identity', 'dir') ?? directory } };
   const agent = { ops: { listen: read('ops', 'listen') ?? DEFAULT_AGENT_OPS }, tls: { key: read('tls', 'key') } };
   const outcome =

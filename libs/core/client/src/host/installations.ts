@@ -1,11 +1,12 @@
 /** Finds the services that `xylem join` and `xylem server` have set up on this machine. */
-import { existsSync, readdirSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { accessSync, constants, existsSync, readdirSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
 import type { AgentConfig } from '@xylem/agent/config';
 import { SYSTEM_STATE, stateDirectory } from '../profiles/config.ts';
 import { CommandError, STATUS } from '../terminal/exit.ts';
+import { findContainerService, findServiceInput } from './container.ts';
 
-export const AGENT_CONFIG_FILE = 'leaf-agent.yaml';
+const AGENT_CONFIG_FILE = 'leaf-agent.yaml';
 export const AGENT_DIR_OPTION = [
   '--dir <directory>',
   "the agent's directory (default: found under /var/lib/xylem or ~/.local/state/xylem)",
@@ -35,13 +36,40 @@ function listDirectory(parent: string): readonly string[] {
   }
 }
 
+/** Returns the directory of the agent's configuration, if this command runs in an agent's container. */
+export function findContainerAgent(): string | undefined {
+  const service = findContainerService('leaf-agent');
+  return service && dirname(service.file);
+}
+
+export function agentConfigFile(directory: string): string {
+  const file = findContainerService('leaf-agent')?.file;
+  return file !== undefined && dirname(file) === directory ? file : join(directory, AGENT_CONFIG_FILE);
+}
+
 export function isAgentDirectory(directory: string): boolean {
-  return existsSync(join(directory, AGENT_CONFIG_FILE));
+  return directory === findContainerAgent() || existsSync(agentConfigFile(directory));
+}
+
+/** Throws a CommandError if the agent's configuration is mounted read-only into this container. */
+export function assertConfigEditable(directory: string, key: string): void {
+  if (directory !== findContainerAgent()) return;
+  try {
+    accessSync(agentConfigFile(directory), constants.W_OK);
+  } catch (cause) {
+    const remedy = `to set ${key}, change the Helm values or the mounted file`;
+    throw new CommandError(STATUS.failed, `cannot write ${agentConfigFile(directory)} in this container; ${remedy}`, {
+      cause,
+    });
+  }
 }
 
 /** Returns the directory of this machine's only agent. Throws a CommandError if there is none or there are several. */
 export function findAgentDirectory(given: string | undefined): string {
-  const [found, ...others] = findServiceDirectories(given).filter(isAgentDirectory);
+  const named = given ?? findContainerAgent();
+  const [found, ...others] = (named === undefined ? findServiceDirectories(named) : [resolve(named)]).filter(
+    isAgentDirectory,
+  );
   if (found === undefined) throw missingAgentError(given);
   if (others.length === 0) return found;
   throw new CommandError(STATUS.usage, `found several agents: ${[found, ...others].join(', ')}; choose one with --dir`);
@@ -59,7 +87,7 @@ export function missingAgentError(given: string | undefined): CommandError {
 /** Loads an agent's configuration as the agent would. Rejects with a CommandError that lists every problem. */
 export async function readAgentConfig(directory: string): Promise<AgentConfig> {
   const { loadAgentConfig } = await import('@xylem/agent/config');
-  const outcome = loadAgentConfig({ argv: ['--config', join(directory, AGENT_CONFIG_FILE)], env: {} });
+  const outcome = loadAgentConfig(findServiceInput('leaf-agent', agentConfigFile(directory)));
   if (outcome.kind === 'loaded') return outcome.config;
   throw new CommandError(STATUS.usage, outcome.text.trimEnd());
 }

@@ -197,10 +197,11 @@ function settingArguments(flags: ConnectionFlags): string[] {
   ];
 }
 
-/** Reads XYLEM_ADMIN_DIR and the comma-separated XYLEM_REGISTRY. */
+/** Reads XYLEM_ADMIN_DIR and the comma-separated XYLEM_REGISTRY, and whether XYLEM_ROOT is set. */
 export function adminEnvironment(): {
   readonly adminDir: string | undefined;
   readonly registries: readonly string[] | undefined;
+  readonly hasRoot: boolean;
 } {
   const registries = variable('XYLEM_REGISTRY')
     ?.split(',')
@@ -208,6 +209,7 @@ export function adminEnvironment(): {
   for (const text of registries ?? []) checkAddressPath('XYLEM_REGISTRY', text, 'warn');
   return {
     adminDir: pathVariable('XYLEM_ADMIN_DIR'),
+    hasRoot: variable('XYLEM_ROOT') !== undefined,
     registries: registries?.map((text) => normalizeAddress(text, REGISTRY_PORT)),
   };
 }

@@ -1,11 +1,15 @@
 /** `xylem db add`, `ls` and `rm`, which run on an agent's machine. */
 import { randomBytes } from 'node:crypto';
-import { join } from 'node:path';
 import { errorMessage, escapeUnprintable, foldCase } from '@xylem/base';
 import type { AgentConfig } from '@xylem/agent/config';
 import { formatColumns } from '@xylem/status';
 import { failsAsAgent } from '@xylem/client/host/agent-account';
-import { AGENT_CONFIG_FILE, findAgentDirectory, readAgentConfig } from '@xylem/client/host/installations';
+import {
+  agentConfigFile,
+  assertConfigEditable,
+  findAgentDirectory,
+  readAgentConfig,
+} from '@xylem/client/host/installations';
 import { updateSocketGrants } from '@xylem/client/host/node-access';
 import { readDatabaseNodes, readNodeList } from '@xylem/client/host/node-list-file';
 import type { NodeEntry } from '@xylem/client/host/nodes';
@@ -47,7 +51,8 @@ export async function addDatabase(text: string, flags: AddFlags, terminal: Termi
   const given = readDatabaseSettings(text, flags);
   const { name } = given;
   const directory = findAgentDirectory(flags.dir);
-  const before = readConfigText(join(directory, AGENT_CONFIG_FILE));
+  assertConfigEditable(directory, 'databases');
+  const before = readConfigText(agentConfigFile(directory));
   if (flags.replace !== true && listDatabaseNames(before).includes(name))
     throw new CommandError(STATUS.usage, `database ${name} exists; to give it these settings instead, add --replace`);
   try {
@@ -73,8 +78,9 @@ export async function addDatabase(text: string, flags: AddFlags, terminal: Termi
 export async function removeDatabases(given: readonly string[], flags: ManageFlags, terminal: Terminal): Promise<void> {
   const names = [...new Set(given.map(foldCase))];
   const directory = findAgentDirectory(flags.dir);
+  assertConfigEditable(directory, 'databases');
   const edit = (text: string): string => names.reduce(removeDatabaseEntry, text);
-  const config = await loadDraft(directory, edit(readConfigText(join(directory, AGENT_CONFIG_FILE))));
+  const config = await loadDraft(directory, edit(readConfigText(agentConfigFile(directory))));
   await save(directory, config.leaf, edit, [], terminal);
   removeUnusedFiles(directory, names);
   terminal.note('the personal accounts, and the objects that they own, remain on the server\n');
@@ -150,7 +156,7 @@ async function save(
   added: readonly NodeEntry[],
   terminal: Terminal,
 ): Promise<void> {
-  const file = join(directory, AGENT_CONFIG_FILE);
+  const file = agentConfigFile(directory);
   const { nodes } = readNodeList(file);
   const before = [...nodes, ...readDatabaseNodes(file)];
   editConfig(file, edit);

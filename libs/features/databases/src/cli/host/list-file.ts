@@ -1,12 +1,12 @@
 /** Edits the `databases` list in an agent's configuration file and leaves the rest of the file unchanged. */
 import { rmSync } from 'node:fs';
-import { join } from 'node:path';
 import { errorMessage, foldCase } from '@xylem/base';
 import type { AgentConfig } from '@xylem/agent/config';
 import { formatSuggestion } from '@xylem/client/cluster/name-cache';
 import { YamlText } from '@xylem/client/yaml/yaml-text';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
-import { AGENT_CONFIG_FILE } from '@xylem/client/host/installations';
+import { agentConfigFile } from '@xylem/client/host/installations';
+import { findServiceInput } from '@xylem/client/host/container';
 import type { DatabaseSettings } from './entry.ts';
 import { storeFile } from './stored-files.ts';
 
@@ -50,9 +50,10 @@ export async function loadDraft(directory: string, text: string): Promise<AgentC
   const { loadAgentConfig } = await import('@xylem/agent/config');
   const draft = storeFile(directory, 'draft', 'yaml', text);
   try {
-    const outcome = loadAgentConfig({ argv: ['--config', draft], env: {} });
+    const { env } = findServiceInput('leaf-agent', agentConfigFile(directory));
+    const outcome = loadAgentConfig({ argv: ['--config', draft], env });
     if (outcome.kind === 'loaded') return outcome.config;
-    const problems = outcome.text.trimEnd().replaceAll(draft, join(directory, AGENT_CONFIG_FILE));
+    const problems = outcome.text.trimEnd().replaceAll(draft, agentConfigFile(directory));
     throw new CommandError(
       STATUS.usage,
       `nothing was changed, because the agent would refuse the result:\n${problems}`,

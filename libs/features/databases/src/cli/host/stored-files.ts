@@ -20,7 +20,7 @@ import { join } from 'node:path';
 import { writeKeyFile } from '@xylem/pki';
 import { syncDirectory } from '@xylem/platform';
 import { MAX_CONFIG_BYTES } from '@xylem/service';
-import { AGENT_CONFIG_FILE } from '@xylem/client/host/installations';
+import { agentConfigFile } from '@xylem/client/host/installations';
 import { readConfigText } from '@xylem/client/host/service-directory';
 
 const STORED_FILE = /^database-(.+)-[0-9a-f]{8}\.(?:password|secret|pem|yaml)$/;
@@ -53,7 +53,7 @@ export function storeFile(
 
 /** Deletes the files that were stored for these databases and that the configuration does not mention. */
 export function removeUnusedFiles(directory: string, names: readonly string[]): void {
-  const config = readConfigText(join(directory, AGENT_CONFIG_FILE));
+  const config = readConfigText(agentConfigFile(directory));
   for (const file of readdirSync(directory)) {
     if (names.includes(STORED_FILE.exec(file)?.[1] ?? '') && !config.includes(file))
       rmSync(join(directory, file), { force: true });

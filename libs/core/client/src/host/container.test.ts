@@ -1,0 +1,15 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { findContainerService } from './container.ts';
+
+test("a container's service is found with its configuration file and flags", () => {
+  const find = (command) => findContainerService('leaf-agent', command.split(' '));
+  assert.deepEqual(find('/usr/bin/xylem leaf-agent --leaf berlin --config /etc/a.yaml'), {
+    file: '/etc/a.yaml',
+    argv: ['--leaf', 'berlin', '--config', '/etc/a.yaml'],
+  });
+  assert.equal(find('/sbin/docker-init -- xylem leaf-agent --config=/b.yaml').file, '/b.yaml');
+  assert.equal(find('xylem leaf-agent').file, '/etc/xylem/leaf-agent.yaml');
+  assert.equal(find('xylem root-proxy --id leaf-agent'), undefined);
+  assert.equal(find('/sbin/init'), undefined);
+});

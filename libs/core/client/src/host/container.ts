@@ -1,0 +1,42 @@
+/** Finds the service of the container in which a command runs, as with `kubectl exec` or `docker-compose exec`. */
+import { readFileSync } from 'node:fs';
+import { basename, resolve } from 'node:path';
+import { parseArgs } from 'node:util';
+import type { ConfigInput } from '@xylem/service';
+import { serviceEnvironment } from '../profiles/config.ts';
+
+type ServiceName = 'leaf-agent' | 'root-proxy';
+
+interface ContainerService {
+  /** The configuration file. It does not exist if the service has only flags and environment variables. */
+  readonly file: string;
+  readonly argv: readonly string[];
+}
+
+/** Returns the service if it is the container's main command, with or without an init program before it. */
+export function findContainerService(name: ServiceName, command = readMainCommand()): ContainerService | undefined {
+  const index = command.findIndex((word, at) => basename(word) === 'xylem' && command[at + 1] === name);
+  if (index === -1) return undefined;
+  const argv = command.slice(index + 2);
+  const { config } = parseArgs({ args: argv, options: { config: { type: 'string' } }, strict: false }).values;
+  return { file: resolve(String(config ?? (serviceEnvironment()['XYLEM_CONFIG'] || `/etc/xylem/${name}.yaml`))), argv };
+}
+
+/**
+ * Returns the input from which a service loads its configuration. A command in a container has the service's environment.
+ * On a host it has the user's, in which a variable such as XYLEM_ROOT says nothing about the service.
+ */
+export function findServiceInput(name: ServiceName, file: string): ConfigInput {
+  const service = findContainerService(name);
+  return service?.file === file
+    ? { argv: service.argv, env: serviceEnvironment() }
+    : { argv: ['--config', file], env: {} };
+}
+
+function readMainCommand(): readonly string[] {
+  try {
+    return readFileSync('/proc/1/cmdline', 'utf8').split('\0').slice(0, -1);
+  } catch {
+    return [];
+  }
+}
