@@ -11,6 +11,9 @@ image:
 # The initial access policy; see docs/operate/policy.md. Change it later with `xylem policy set`.
 policy: {}
 
+# Writes audit logs to the pods' volumes. objectStorage implies it.
+auditFiles: false
+
 service:
   type: LoadBalancer
   annotations: {}
@@ -50,6 +53,8 @@ ingress:
 
 rootProxy:
   replicas: 2
+  # How long a stopping pod still accepts connections. The load balancer must notice the stop in this time.
+  stopDelaySeconds: 5
   # Extra root-proxy.yaml keys, merged over those that the chart sets.
   config: {}
   # Extra environment variables in the format of a container's `env`, such as HTTPS_PROXY or OTEL_EXPORTER_OTLP_ENDPOINT.
@@ -74,6 +79,8 @@ rootProxy:
 registry:
   # More than one replica requires etcd.
   replicas: 1
+  # Stops the registries for a restore; see docs/operate/kubernetes.md.
+  maintenance: false
   # Extra registry.yaml keys, merged over those that the chart sets.
   config: {}
   # Extra environment variables in the format of a container's `env`, such as HTTPS_PROXY or OTEL_EXPORTER_OTLP_ENDPOINT.
@@ -149,7 +156,7 @@ runtimeClassName: ''
 dnsPolicy: ''
 dnsConfig: {}
 hostAliases: []
-terminationGracePeriodSeconds: null # default: 45 for root proxies, 20 for registries
+terminationGracePeriodSeconds: null # default: 45 or 40 + stopDelaySeconds for root proxies, 20 for registries
 podLabels: {}
 podAnnotations: {}
 statefulSetAnnotations: {}

@@ -73,6 +73,7 @@ const VALUES = {
   xylem: {
     ...COMMON_VALUES,
     address: 'root.example:443',
+    auditFiles: true,
     policy: { rules: [{ name: 'all', allow: ['everyone'], leaves: ['*'], nodes: ['*'] }] },
     service: {
       type: 'LoadBalancer',
@@ -98,8 +99,12 @@ const VALUES = {
       extraHosts: ['*.apps.example'],
       balancers: ['10.42.0.0/16'],
     },
-    rootProxy: { ...COMPONENT_VALUES, downloadsVolume: { persistentVolumeClaim: { claimName: 'releases' } } },
-    registry: { ...COMPONENT_VALUES, adminResources: { limits: { cpu: 1 } } },
+    rootProxy: {
+      ...COMPONENT_VALUES,
+      stopDelaySeconds: 20,
+      downloadsVolume: { persistentVolumeClaim: { claimName: 'releases' } },
+    },
+    registry: { ...COMPONENT_VALUES, maintenance: false, adminResources: { limits: { cpu: 1 } } },
     etcd: { endpoints: ['https://etcd-0.etcd:2379'], secretName: 'etcd-client' },
     objectStorage: {
       bucket: 'logs',

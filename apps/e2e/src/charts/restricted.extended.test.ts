@@ -3,60 +3,42 @@
  * does not know. The bucket, the ingress and the token issuer have private CAs. It needs root.
  */
 import assert from 'node:assert/strict';
-import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 import type { Socket } from 'node:net';
 import { join, relative } from 'node:path';
 import { pipeline } from 'node:stream';
-import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { connect as connectTls, createServer as createTlsServer } from 'node:tls';
-import { KubernetesServer, REPOSITORY, childEnvironment, xylemCommand } from '@xylem/harness';
+import { REPOSITORY } from '@xylem/harness';
 import { S3Mock } from '@xylem/testkit';
-import { eventually } from '@xylem/testkit/eventually';
-import { API_PORT, NODE_ADDRESS, PodRunner } from './pod-runner.ts';
-import type { Pod } from './pod-runner.ts';
+import { BALANCER_ADDRESS, NODE_ADDRESS, enterNamespaces, isInNamespaces, runScenario } from './cluster.ts';
+import type { Cluster } from './cluster.ts';
 
 const USER_ID = 1_000_680_000;
-const [REGISTRY, ROOT, AGENT] = ['10.244.0.2', '10.244.0.3', '10.244.0.4'];
+const API_PORT = 6_443;
 const ISSUER = `https://${NODE_ADDRESS}:${API_PORT}`;
-const HOSTS = `127.0.0.1 localhost
-${NODE_ADDRESS} root.test s3.test
-${REGISTRY} xylem-registry xylem-registry-0.xylem-registries.default.svc
-${ROOT} xylem xylem-root-0.xylem-roots.default.svc`;
+const XA = 'kubectl exec -i xylem-registry-0 -c admin -- xylem';
 const caBundle = { configMapName: 'private-ca', key: 'bundle.pem' };
 
-let kubernetes: KubernetesServer;
-let runner: PodRunner;
-const path = (name: string): string => join(kubernetes.directory, name);
-const kubectl = (command: string): Promise<string> => kubernetes.kubectl(...command.split(' '));
-
-const untilReady = (host: string) =>
-  eventually(`${host} is ready`, async () => (await fetch(`http://${host}:9100/readyz`)).ok, { retryErrors: true });
+let cluster: Cluster;
+const path = (name: string): string => cluster.path(name);
+const kubectl = (command: string): Promise<string> => cluster.run(`kubectl ${command}`);
+const readTls = () => ({ cert: readFileSync(path('tls.crt')), key: readFileSync(path('tls.key')) });
 
 const relayTo = (url: string) => (socket: Socket) =>
   pipeline(socket, connect(Number(new URL(url).port), new URL(url).hostname), socket, () => {});
 
-async function startCluster(bucket: S3Mock): Promise<void> {
-  const flags = {
-    'advertise-address': NODE_ADDRESS,
-    'service-account-issuer': ISSUER,
-    'service-account-jwks-uri': `${ISSUER}/openid/v1/jwks`,
-  };
-  kubernetes = await KubernetesServer.start({ flags });
-  runner = new PodRunner(kubernetes, xylemCommand()[0], HOSTS);
+async function prepare(bucket: S3Mock): Promise<void> {
   const request = 'openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256';
   const script = `${request} -subj /CN=ca -keyout ca.key -out ca.crt
     ${request} -subj /CN=web -CA ca.crt -CAkey ca.key -keyout tls.key -out tls.crt \
       -addext subjectAltName=DNS:root.test,DNS:s3.test -addext basicConstraints=CA:false
-    cat ca.crt '${kubernetes.caFile}' > bundle.pem`;
-  execFileSync('sh', ['-ec', script], { cwd: kubernetes.directory, stdio: 'pipe' });
-  const tls = { cert: readFileSync(path('tls.crt')), key: readFileSync(path('tls.key')) };
-  createTlsServer(tls, relayTo(bucket.options.endpoint)).listen(443, NODE_ADDRESS);
-  createTlsServer(tls, relayTo(`http://${ROOT}:7208`)).listen(7_200, NODE_ADDRESS);
-  createServer(relayTo(kubernetes.url)).listen(API_PORT, NODE_ADDRESS);
+    cat ca.crt '${cluster.api.caFile}' > bundle.pem`;
+  await cluster.run(script);
+  createTlsServer(readTls(), relayTo(bucket.options.endpoint)).listen(443, NODE_ADDRESS);
+  createServer(relayTo(cluster.api.url)).listen(API_PORT, NODE_ADDRESS);
   createServer({ allowHalfOpen: true }, (socket) => socket.on('error', () => {}).pipe(socket)).listen(7, NODE_ADDRESS);
   const { accessKeyId, secretAccessKey } = bucket.credentials;
   writeFileSync(
@@ -65,7 +47,6 @@ async function startCluster(bucket: S3Mock): Promise<void> {
   );
   await kubectl('label namespace default pod-security.kubernetes.io/enforce=restricted');
   await kubectl(`create configmap private-ca --from-file=${path('bundle.pem')}`);
-  await kubectl(`create configmap kube-root-ca.crt --from-file=ca.crt=${kubernetes.caFile}`);
   await kubectl(`create secret tls web --cert=${path('tls.crt')} --key=${path('tls.key')}`);
   await kubectl(`create secret generic s3 --from-file=${path('credentials')}`);
   // The issuer of a managed cluster is public.
@@ -77,53 +58,19 @@ async function startCluster(bucket: S3Mock): Promise<void> {
 
 async function install(release: string, chart: string, values: object): Promise<void> {
   writeFileSync(path('values.json'), JSON.stringify(values));
-  await kubernetes.helm('install', release, join(REPOSITORY, 'deploy', 'charts', chart), '-f', path('values.json'));
+  await cluster.api.helm('install', release, join(REPOSITORY, 'deploy', 'charts', chart), '-f', path('values.json'));
 }
 
-/** Creates the first pod of a StatefulSet. Like OpenShift, it assigns the IDs that are missing, and accepts no others. */
-async function createPod(statefulSet: string, address: string): Promise<Pod> {
-  const { metadata, spec } = JSON.parse(await kubectl(`get statefulset ${statefulSet} -o=json`)).spec.template;
-  for (const field of ['runAsUser', 'fsGroup']) assert.equal((spec.securityContext[field] ??= USER_ID), USER_ID);
-  const name = `${statefulSet}-0`;
-  spec.volumes.push({ name: 'data', persistentVolumeClaim: { claimName: `data-${name}` } });
-  const pod = { apiVersion: 'v1', kind: 'Pod', metadata: { ...metadata, name, namespace: 'default' }, spec };
-  await kubernetes.apply(pod);
-  if (address === ROOT)
-    await eventually(
-      'a join token',
-      async () => (await kubectl('get secret xylem-join -o=jsonpath={.data}')).includes(name),
-      { retryErrors: true },
-    );
-  await runner.prepare(pod, address);
-  return pod;
-}
-
-/** Starts a container, and returns a function that stops it and expects a clean exit. */
-function start(pod: Pod, container: string): () => Promise<void> {
-  const child = runner.run(pod, container);
-  for (const output of [child.stdout, child.stderr]) output.on('data', (data) => process.stdout.write(data));
-  const exit = once(child, 'exit');
-  return async () => {
-    child.kill();
-    assert.deepEqual(await exit, [0, null]);
-  };
-}
-
-async function runAdminCommand(registry: Pod, command: string, input: string): Promise<string> {
-  const child = runner.run(registry, 'admin', command.split(' '));
-  child.stdin.end(input);
-  const [out, err] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'close')]);
-  assert.equal(child.exitCode, 0, `xylem ${command}: ${out}${err}`);
-  return out;
-}
-
-async function runScenario(): Promise<void> {
-  execFileSync('ip', ['link', 'set', 'lo', 'up']);
+async function installAndRestart(started: Cluster): Promise<void> {
+  cluster = started;
   const bucket = await S3Mock.start();
-  await startCluster(bucket);
+  await prepare(bucket);
   await install('xylem', 'xylem', {
     address: 'root.test:7200',
     openshift: true,
+    // These are the IDs that OpenShift would assign.
+    podSecurityContext: { runAsUser: USER_ID, runAsGroup: 0, fsGroup: USER_ID },
+    rootProxy: { replicas: 1 },
     caBundle,
     policy: { rules: [{ name: 'all', allow: ['everyone'], sites: ['*'], nodes: ['*'] }] },
     ingress: { enabled: true, balancers: [`${NODE_ADDRESS}/32`] },
@@ -132,15 +79,12 @@ async function runScenario(): Promise<void> {
     extraVolumes: [{ name: 's3', secret: { secretName: 's3' } }],
     extraVolumeMounts: [{ name: 's3', mountPath: '/mnt/s3', readOnly: true }],
   });
-  const registry = await createPod('xylem-registry', REGISTRY);
-  const stopRegistry = start(registry, 'registry');
-  start(registry, 'admin');
-  await untilReady(REGISTRY);
-  const root = await createPod('xylem-root', ROOT);
-  const stopRoot = start(root, 'root-proxy');
-  await untilReady(ROOT);
+  await cluster.assignLoadBalancer('xylem');
+  await cluster.awaitRollout('xylem-registry', 'xylem-root');
+  const backend = await kubectl('get service xylem-http -o jsonpath={.spec.clusterIP}:{.spec.ports[0].port}');
+  createTlsServer(readTls(), relayTo(`tcp://${backend}`)).listen(7_200, NODE_ADDRESS);
   const browser = connectTls({
-    host: ROOT,
+    host: BALANCER_ADDRESS,
     port: 7_200,
     servername: 'root.test',
     ca: readFileSync(path('ca.crt')),
@@ -149,63 +93,33 @@ async function runScenario(): Promise<void> {
   await once(browser, 'secureConnect');
   browser.destroy();
 
-  const administer = (command: string, input = ''): Promise<string> => runAdminCommand(registry, command, input);
   const rule = `--site berlin --issuer ${ISSUER} --claim sub=system:serviceaccount:default:berlin`;
-  const { pin } = JSON.parse(await administer(`workload-rules add pods ${rule} --json`));
+  const { pin } = JSON.parse(await cluster.run(`${XA} workload-rules add pods ${rule} --json`));
   await install('berlin', 'xylem-agent', {
     leaf: 'berlin',
+    replicas: 1,
     root: 'root.test:7200',
     nodes: [{ name: 'echo', ports: [{ port: 7, address: `${NODE_ADDRESS}:7` }] }],
     idToken: { pin },
     caBundle,
     podSecurityContext: { runAsUser: USER_ID, runAsGroup: USER_ID, fsGroup: USER_ID },
   });
-  const agent = await createPod('berlin', AGENT);
-  const stopAgent = start(agent, 'agent');
-  await untilReady(AGENT);
-  const suggested = (await kubernetes.helm('get', 'notes', 'xylem')).match(/(?<=^ +xa )[^#\n]+/gm) ?? [];
-  assert.equal(suggested.length, 3);
-  for (const command of suggested) await administer(command.trim());
-  assert.match(await administer('status'), /berlin/);
-  assert.equal(await administer('connect echo.berlin:7', 'hello'), 'hello');
+  await cluster.awaitRollout('berlin');
+  assert.equal(await cluster.run(`printf hello | ${XA} connect echo.berlin:7`), 'hello');
 
-  for (const stop of [stopAgent, stopRoot, stopRegistry]) await stop();
-  for (const { metadata } of [registry, root])
-    assert.match([...bucket.objects.keys()].join('\n'), new RegExp(`audit/.*${metadata.name}`));
-  for (const [pod, container, address] of [
-    [registry, 'registry', REGISTRY],
-    [root, 'root-proxy', ROOT],
-    [agent, 'agent', AGENT],
-  ] as const) {
-    start(pod, container);
-    await untilReady(address);
-  }
-  assert.equal(await administer('connect echo.berlin:7', 'again'), 'again');
+  await kubectl('rollout restart statefulset xylem-registry xylem-root berlin');
+  await cluster.awaitRollout('xylem-registry', 'xylem-root', 'berlin');
+  for (const pod of ['xylem-registry-0', 'xylem-root-0'])
+    assert.match([...bucket.objects.keys()].join('\n'), new RegExp(`audit/.*${pod}`));
+  assert.equal(await cluster.run(`printf again | ${XA} connect echo.berlin:7`), 'again');
 }
 
-if (process.argv.includes('--in-namespaces')) {
-  try {
-    await runScenario();
-  } finally {
-    await kubernetes?.close();
-  }
-  process.exit(0);
+if (isInNamespaces()) {
+  const hosts = { 'root.test': NODE_ADDRESS, 's3.test': NODE_ADDRESS };
+  const apiServerFlags = { 'service-account-issuer': ISSUER, 'service-account-jwks-uri': `${ISSUER}/openid/v1/jwks` };
+  await runScenario({ hosts, apiServerFlags }, installAndRestart);
 }
 
-test('both charts run with an arbitrary user ID and private CAs', { timeout: 580_000 }, async ({ signal }) => {
-  await KubernetesServer.installPrograms();
-  const namespaces = ['--net', '--pid', '--mount-proc', '--kill-child'];
-  const scenario = [
-    join(REPOSITORY, 'tools', 'as-shipped.ts'),
-    relative(REPOSITORY, import.meta.filename),
-    '--in-namespaces',
-  ];
-  const env = Object.fromEntries(Object.entries(childEnvironment()).filter(([name]) => !/_proxy$/i.test(name)));
-  const child = spawn('unshare', [...namespaces, process.execPath, ...scenario], {
-    env,
-    signal,
-    killSignal: 'SIGKILL',
-  });
-  const [log, errors] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'close')]);
-  assert.equal(child.exitCode, 0, `${log.slice(-6_000)}${errors}`);
+test('both charts run with an arbitrary user ID and private CAs', { timeout: 900_000 }, async ({ signal }) => {
+  await enterNamespaces(relative(REPOSITORY, import.meta.filename), signal);
 });

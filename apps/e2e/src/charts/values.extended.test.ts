@@ -60,15 +60,18 @@ for (const chart of ['xylem', 'xylem-agent']) {
       { objectStorage: { bucket: 'b', prefix: 2_026, secretName: 's' }, kubectl: { enabled: true, groups: [1] } },
       { service: { type: 'NodePort' }, idToken: { pin: 'sha256:0' }, etcd: { endpoints: ['e'], secretName: 'e' } },
     ];
-    const expected = files.map((values) => render(chart, values, earlier));
+    // The delay before a root proxy stops is the only intended difference.
+    const renderWithoutDelay = (...args) =>
+      JSON.parse(JSON.stringify(render(...args), (key, value) => (key === 'lifecycle' ? undefined : value)));
+    const expected = files.map((values) => renderWithoutDelay(chart, values, earlier));
     assert.deepEqual(
-      files.map((values) => render(chart, values)),
+      files.map((values) => renderWithoutDelay(chart, values)),
       expected,
     );
     // --reuse-values combines the new templates with the earlier defaults.
     update(`charts/${chart}/templates`);
     update(`charts/${chart}/values.schema.json`);
-    assert.deepEqual(render(chart, {}, earlier), expected[0]);
+    assert.deepEqual(renderWithoutDelay(chart, {}, earlier), expected[0]);
   });
 
   test(`${chart} gives a probe one handler, and a node selector only strings`, () => {

@@ -34,8 +34,12 @@
 {{- $_ := set $storage $key (ternary $value (toString $value) (eq $key "instanceRole")) }}
 {{- end }}
 {{- end }}
-{{- $_ := merge $registry (dict "storage" (deepCopy $storage) "audit" (dict "file" "/var/lib/xylem/registry.audit")) }}
-{{- $_ := merge $proxy (dict "storage" $storage "audit" (dict "file" "/var/lib/xylem/root-proxy.audit")) }}
+{{- $_ := set $registry "storage" (deepCopy $storage) }}
+{{- $_ := set $proxy "storage" $storage }}
+{{- end }}
+{{- if or .Values.auditFiles (.Values.objectStorage).bucket }}
+{{- $_ := set $registry "audit" (dict "file" "/var/lib/xylem/registry.audit") }}
+{{- $_ := set $proxy "audit" (dict "file" "/var/lib/xylem/root-proxy.audit") }}
 {{- end }}
 apiVersion: v1
 kind: ConfigMap

@@ -1,6 +1,9 @@
 {{- $name := include "xylem.name" . }}
 {{- $pod := include "xylem.podValues" (list . .Values.registry) | fromJson }}
 {{- $account := ($pod.serviceAccount).name | default $name }}
+{{- $selector := printf "app.kubernetes.io/instance=%s,app.kubernetes.io/component=root-proxy" .Release.Name }}
+{{- $issuer := list "tokens" "kubernetes" (printf "--secret=%s-join" $name) (printf "--selector=%s" $selector) }}
+{{- $isStopped := .Values.registry.maintenance }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -24,19 +27,25 @@ spec:
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: {{ $pod.terminationGracePeriodSeconds | default 20 | int }}
       containers:
+        {{- if $isStopped }}
+        # The registry is stopped. The admin container has its configuration and volumes, for `xylem restore`.
+        - name: admin
+          args: {{ toJson $issuer }}
+        {{- else }}
         - name: registry
-          {{- include "xylem.common.container" (list $pod .Chart.AppVersion) | nindent 10 }}
           args: [registry, --config, /etc/xylem/config/registry.yaml]
-          env:
-            - { name: XYLEM_ID, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
-            - { name: XYLEM_ENROL_ADVERTISE, value: '$(XYLEM_ID).{{ $name }}-registries.{{ .Release.Namespace }}.svc:7101' }
-            {{- include "xylem.common.env" $pod | nindent 12 }}
-          {{- include "xylem.common.fields" (pick $pod "envFrom") | nindent 10 }}
           ports:
             - { name: grpc, containerPort: 7100 }
             - { name: enrol, containerPort: 7101 }
             - { name: ops, containerPort: 9100 }
           {{- include "xylem.probes" $pod | nindent 10 }}
+        {{- end }}
+          {{- include "xylem.common.container" (list $pod .Chart.AppVersion) | nindent 10 }}
+          env:
+            - { name: XYLEM_ID, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+            - { name: XYLEM_ENROL_ADVERTISE, value: '$(XYLEM_ID).{{ $name }}-registries.{{ .Release.Namespace }}.svc:7101' }
+            {{- include "xylem.common.env" $pod | nindent 12 }}
+          {{- include "xylem.common.fields" (pick $pod "envFrom") | nindent 10 }}
           resources: {{- toYaml .Values.registry.resources | nindent 12 }}
           volumeMounts:
             - { name: data, mountPath: /var/lib/xylem }
@@ -45,14 +54,11 @@ spec:
             {{- if .Values.etcd.secretName }}
             - { name: etcd, mountPath: /etc/xylem/etcd, readOnly: true }
             {{- end }}
+        {{- if not $isStopped }}
         # Issues a join token to each root proxy that has not joined yet. Administrators also run their commands here.
         - name: admin
           {{- include "xylem.common.container" (list $pod .Chart.AppVersion) | nindent 10 }}
-          args:
-            - tokens
-            - kubernetes
-            - --secret={{ $name }}-join
-            - --selector=app.kubernetes.io/instance={{ .Release.Name }},app.kubernetes.io/component=root-proxy
+          args: {{ toJson $issuer }}
           env:
             - { name: XYLEM_ADMIN_DIR, value: /var/lib/xylem/registry/admin }
             - { name: XYLEM_IDENTITY_DIR, value: /var/lib/xylem/registry/admin }
@@ -67,6 +73,7 @@ spec:
           volumeMounts:
             - { name: data, mountPath: /var/lib/xylem, readOnly: true }
             - { name: tmp, mountPath: /tmp }
+        {{- end }}
             - { name: kubernetes, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true }
         {{- with $pod.extraContainers }}
         {{- toYaml . | nindent 8 }}

@@ -5,6 +5,9 @@
 {{- if or ($pod.serviceAccount).annotations (and (.Values.objectStorage).bucket (not .Values.objectStorage.secretName)) }}
 {{- $account = $account | default (printf "%s-root" $name) }}
 {{- end }}
+{{- /* Kubernetes has the sleep action since 1.30, and the image has no sleep command. */}}
+{{- $delay := ternary 5 $pod.stopDelaySeconds (kindIs "invalid" .Values.rootProxy.stopDelaySeconds) | int }}
+{{- $delay = ternary $delay 0 (semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -30,7 +33,7 @@ spec:
       serviceAccountName: {{ quote . }}
       {{- end }}
       automountServiceAccountToken: false
-      terminationGracePeriodSeconds: {{ $pod.terminationGracePeriodSeconds | default 45 | int }}
+      terminationGracePeriodSeconds: {{ $pod.terminationGracePeriodSeconds | default (max 45 (add 40 $delay)) | int }}
       {{- if not $pod.topologySpreadConstraints }}
       # Spreads the pods, so that a node failure affects only one root proxy.
       topologySpreadConstraints:
@@ -58,6 +61,10 @@ spec:
             - { name: http, containerPort: 7208 }
             {{- end }}
           {{- include "xylem.probes" $pod | nindent 10 }}
+          {{- if $delay }}
+          # Keeps the port open until the load balancer has stopped sending new connections.
+          lifecycle: { preStop: { sleep: { seconds: {{ min $delay ($pod.terminationGracePeriodSeconds | default $delay) }} } } }
+          {{- end }}
           resources: {{- toYaml .Values.rootProxy.resources | nindent 12 }}
           volumeMounts:
             - { name: data, mountPath: /var/lib/xylem }

@@ -39,7 +39,8 @@ export class KubernetesServer {
 
   private constructor(etcd: EtcdProcess, address: string, bin: readonly [string, string], flags: object) {
     this.#etcd = etcd;
-    this.url = `https://${address}`;
+    // A server that listens on all addresses has localhost in its certificate instead of the loopback address.
+    this.url = `https://${'bind-address' in flags ? address.replace('127.0.0.1', 'localhost') : address}`;
     this.#serverPath = join(bin[0], 'kube-apiserver');
     this.kubectlPath = join(bin[1], 'kubectl');
     const [key, tokens, token] = [join(this.directory, 'accounts.pem'), join(this.directory, 'tokens'), randomUUID()];
@@ -123,7 +124,11 @@ export class KubernetesServer {
 
   /** Runs Helm as an administrator and returns its output. Rejects if it fails. */
   async helm(...args: readonly string[]): Promise<string> {
-    return this.#run(join(await installCondaPackage(`kubernetes-helm=${HELM_VERSION}`), 'helm'), args);
+    return this.#run(await this.helmPath(), args);
+  }
+
+  async helmPath(): Promise<string> {
+    return join(await installCondaPackage(`kubernetes-helm=${HELM_VERSION}`), 'helm');
   }
 
   /** Creates or updates objects. */
