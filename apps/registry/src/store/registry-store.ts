@@ -61,6 +61,8 @@ const OPERATION_MS = 1_500;
 const BUDGET_MS = 4_000;
 const RETRY_MS = 100;
 const PAGE_SIZE = 1_000;
+/** A scan often ends early, and a thousand large records would be read again for each page of a list. */
+const FIRST_SCAN_SIZE = 50;
 const MS_PER_SECOND = 1_000;
 
 /** @param registry The name in the stamps of this process. Without it, transactions are not stamped. */
@@ -113,7 +115,7 @@ class Store implements RegistryStore {
   }
 
   async *scan(prefix: string, after: string): AsyncIterable<KeyValue> {
-    for await (const { kvs } of this.#pages(`${prefix}${after}\0`, endOfPrefix(prefix))) yield* kvs;
+    for await (const { kvs } of this.#pages(`${prefix}${after}\0`, endOfPrefix(prefix), FIRST_SCAN_SIZE)) yield* kvs;
   }
 
   async commit(plan: TransactionPlan): Promise<boolean> {
@@ -197,10 +199,10 @@ class Store implements RegistryStore {
     return { kvs: pages.flatMap(({ kvs }) => kvs), revision: pages[0]?.revision ?? 0n };
   }
 
-  async *#pages(start: string, end: string): AsyncIterable<Range> {
+  async *#pages(start: string, end: string, firstSize = PAGE_SIZE): AsyncIterable<Range> {
     let revision = 0n;
-    for (let key = start; ;) {
-      const page = await this.#runWithRetry({ type: 'range', key, end, revision, limit: PAGE_SIZE });
+    for (let key = start, limit = firstSize; ; limit = Math.min(2 * limit, PAGE_SIZE)) {
+      const page = await this.#runWithRetry({ type: 'range', key, end, revision, limit });
       if (page.result.type !== 'range') throw new StoreDownError('unexpected response to a range request');
       // Read all pages at the revision of the first one.
       if (revision === 0n) revision = page.header.revision;
