@@ -190,6 +190,7 @@ function pushComponentClosers(components: ProxyComponents, closers: CloserStack)
   closers.push(() => components.dials.stop());
   closers.push(() => components.acceptor.close());
   closers.push(() => components.peers.close());
+  closers.push(() => components.registryMonitor.close());
   closers.push(() => components.enrolments.abortAll());
   closers.push(() => components.relays.abortAll());
   closers.push(() => components.dials.abortAll('shutdown', 'the root proxy is shutting down'));

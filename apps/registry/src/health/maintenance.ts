@@ -76,6 +76,13 @@ export class RegistryMaintenance {
     ];
   }
 
+  warnings(): Problem[] {
+    return this.#monitor.failedMembers.map((address) => ({
+      component: 'membership',
+      detail: `the etcd member at ${address} does not serve requests; check it with etcdctl endpoint health, or remove it from store.endpoints`,
+    }));
+  }
+
   async close(): Promise<void> {
     this.#monitor.close();
     await this.#schedule?.close();

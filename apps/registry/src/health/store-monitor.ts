@@ -38,6 +38,10 @@ export class StoreMonitor {
     return this.#problem;
   }
 
+  get failedMembers(): readonly string[] {
+    return this.#maintenance.listFailedMembers?.() ?? [];
+  }
+
   /** Resolves after the first check, so that a registry never starts out as ready on a full store. */
   async start(): Promise<void> {
     await this.#check();

@@ -38,7 +38,7 @@ export const ROOT_PROXY_OPERATIONS: readonly Operation[] = [
       storeSilentMs: BigInt(Math.ceil(store.mirror.behindMs)),
       agents: [...inventory.list()],
       problems: listProblems(services),
-      warnings: { entries: services.confirmations.listWarnings() },
+      warnings: { entries: listWarnings(services) },
       webCertificate: webCertificate(),
     }),
   }),
@@ -48,7 +48,7 @@ export const ROOT_PROXY_OPERATIONS: readonly Operation[] = [
     viaRootProxy: 'any-login',
     handle: (_request, services) => ({
       registry: services.settings.id,
-      problems: [...listProblems(services), ...services.confirmations.listWarnings()],
+      problems: [...listProblems(services), ...listWarnings(services)],
     }),
   }),
   operation(RegistryService.searchAudit, {
@@ -90,4 +90,11 @@ function listProblems({
   rollbacks,
 }: Pick<RegistryServices, 'maintenance' | 'rollbacks'>): access.HealthProblem[] {
   return [...rollbacks.problems(), ...maintenance.problems()];
+}
+
+function listWarnings({
+  confirmations,
+  maintenance,
+}: Pick<RegistryServices, 'confirmations' | 'maintenance'>): access.HealthProblem[] {
+  return [...confirmations.listWarnings(), ...maintenance.warnings()];
 }

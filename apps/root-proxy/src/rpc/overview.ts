@@ -22,6 +22,7 @@ import { proxyToWire } from '../tunnels/tunnel.ts';
 import type { TunnelServer } from '../tunnels/tunnel-server.ts';
 import type { ProxyFeature } from '@xylem/proxy/feature';
 import { splitStatement } from '@xylem/discovery';
+import type { MemberMonitor } from '@xylem/net';
 import type { RecentOverloads } from '../telemetry/overloads.ts';
 
 /** Timeout for a peer's status. A peer that misses it is reported as unresponsive. */
@@ -38,6 +39,7 @@ export interface DeploymentOverviewDeps {
   readonly tunnelServer: TunnelServer;
   readonly dials: DialRouter;
   readonly recorder: { readonly overloads: RecentOverloads };
+  readonly registryMonitor: MemberMonitor;
   readonly link: RegistryChannel;
   readonly peers: PeerPool;
   readonly audit: Pick<AuditLog, 'healthy'>;
@@ -85,10 +87,22 @@ export class DeploymentOverview {
       clockMs: BigInt(Date.now()),
       notAfterMs: BigInt(Math.round(this.#deps.tls.notAfterMs())),
       problems: this.#problems(),
-      warnings: this.#deps.recorder.overloads.describe(),
+      warnings: this.#warnings(),
       retention: this.#deps.retention,
       webCertificate: web && { notBeforeMs: BigInt(web.notBeforeMs), notAfterMs: BigInt(web.notAfterMs), failures: [] },
     };
+  }
+
+  #warnings(): access.Warnings | undefined {
+    const { recorder, registryMonitor } = this.#deps;
+    const entries = [
+      ...recorder.overloads.describe(),
+      ...registryMonitor.listFailed().map((address) => ({
+        component: 'membership',
+        detail: `the registry at ${address} is unreachable or not ready; see its log, or remove it from registries`,
+      })),
+    ];
+    return entries.length === 0 ? undefined : { entries };
   }
 
   #problems(): access.ProxyStatus['problems'] {

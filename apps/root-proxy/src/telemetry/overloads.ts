@@ -15,13 +15,12 @@ export class RecentOverloads {
     if (this.#latest.size > MAX_SITES) this.#latest.delete(oldest);
   }
 
-  describe(): access.Warnings | undefined {
-    const entries = [...this.#latest]
+  describe(): access.HealthProblem[] {
+    return [...this.#latest]
       .filter(([, { at }]) => now() - at < REMEMBER_MS)
       .map(([leaf, { at, detail }]) => ({
         component: 'capacity',
         detail: `a connection to site ${leaf} was refused ${Math.round((now() - at) / 1_000)} s ago: ${detail}`,
       }));
-    return entries.length === 0 ? undefined : { entries };
   }
 }

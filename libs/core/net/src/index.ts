@@ -67,3 +67,4 @@ export { Preconnector } from './preconnector.ts';
 export { MAX_ROOT_ADDRESSES, ROOT_ADDRESSES_FILE, RootAddresses } from './root-addresses.ts';
 export type { DialRedirect } from './transport-selector.ts';
 export { HandshakePacer, HandshakeWindow } from './handshake-window.ts';
+export { MemberMonitor } from './member-monitor.ts';

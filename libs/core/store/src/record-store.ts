@@ -57,6 +57,8 @@ export interface StoreMaintenance {
   check(): Promise<StoreHealth>;
   /** Discards old history if that is due, and resolves with the revision it compacted to. Call it every few seconds. */
   compact(): Promise<bigint | undefined>;
+  /** Returns the host:port of each etcd member that does not serve requests. */
+  listFailedMembers?(): readonly string[];
   /** Size on disk. */
   sizeBytes(): Promise<number>;
   /** Returns the remaining lifetime of a lease, or 0 if it has expired. */

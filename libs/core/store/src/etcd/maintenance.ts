@@ -1,3 +1,4 @@
+import type { MemberMonitor } from '@xylem/net';
 import type { StoreOperation } from '../types.ts';
 import type { StoreHealth, StoreMaintenance } from '../record-store.ts';
 import { BASE_KEY } from './base.ts';
@@ -33,6 +34,7 @@ const REPLACED = {
 /** Checks that etcd accepts writes, and compacts its history. */
 export class EtcdMaintenance implements StoreMaintenance {
   readonly #requests: StoreRequests;
+  readonly #members: MemberMonitor;
   readonly #planner = new CompactionPlanner();
   /**
    * Value of `BASE_KEY` at the first check. Store clients read the base only once, so the registry must restart if the
@@ -43,6 +45,11 @@ export class EtcdMaintenance implements StoreMaintenance {
 
   constructor(requests: StoreRequests) {
     this.#requests = requests;
+    this.#members = requests.monitorMembers();
+  }
+
+  listFailedMembers(): readonly string[] {
+    return this.#members.listFailed();
   }
 
   async check(): Promise<StoreHealth> {
@@ -98,6 +105,7 @@ export class EtcdMaintenance implements StoreMaintenance {
   }
 
   close(): void {
+    this.#members.close();
     this.#requests.close();
   }
 }

@@ -1,5 +1,5 @@
 import { errorMessage } from '@xylem/base';
-import { raceConnections, withDeadline } from '@xylem/net';
+import { MemberMonitor, raceConnections, withDeadline } from '@xylem/net';
 import type { Etcd3, IOptions } from 'etcd3';
 import type { StoreOperation, StoreOutcome, StoreResult, StoreHeader } from '../types.ts';
 import { clientOptions, EndpointRing, isSecure } from './endpoints.ts';
@@ -26,6 +26,7 @@ const PROBE = { key: Buffer.from('/xylem/'), serializable: true, count_only: tru
 export class StoreRequests {
   readonly endpointCount: number;
   readonly #clients: Promise<readonly Etcd3[]>;
+  readonly #targets: readonly string[];
   readonly #ring: EndpointRing;
   /**
    * Maximum keys per range request. etcd has no byte limit, so this adapts to the size of the most recently read
@@ -38,6 +39,7 @@ export class StoreRequests {
 
   constructor(endpoints: readonly EtcdEndpoint[], tls: EtcdTls | undefined) {
     this.endpointCount = endpoints.length;
+    this.#targets = endpoints.map(({ target }) => target);
     this.#ring = new EndpointRing(endpoints);
     this.#clients = connect(endpoints, tls);
   }
@@ -114,6 +116,16 @@ export class StoreRequests {
     // If no member responds, the operation itself reports why.
     const first = await raceConnections(this.#ring.indexes(), SILENT_MS, ask).catch(() => undefined);
     if (first !== undefined) this.#ring.select(first.index);
+  }
+
+  /** The probe needs the leader, so a member that is cut off from the others fails it. */
+  monitorMembers(): MemberMonitor {
+    return new MemberMonitor(this.#targets, async (_, index) =>
+      (await this.#clients)[index]?.kv.range(
+        { ...PROBE, serializable: false },
+        { deadline: Date.now() + PROBE_TIMEOUT_MS },
+      ),
+    );
   }
 
   close(): void {
