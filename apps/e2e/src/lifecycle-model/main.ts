@@ -1,14 +1,9 @@
 /** `npm run lifecycle` runs the lifecycle model. It exits with 1 on a failure, and with 2 on a usage error. */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { errorMessage } from '@xylem/base';
 import { xylemCommand } from '@xylem/harness';
-import { loadConfig } from '@xylem/service';
-import { VERSION } from '@xylem/service/version';
 import { findRelease, readReleases, shippedReleaseCommand } from '@xylem/testkit';
 import * as z from 'zod';
-import { findObstacle, prepareNamespaces, runIsolated } from './isolation.ts';
+import { readModelFlags, runIsolated } from './isolation.ts';
 import { OPENINGS, drawSteps, takeStep } from './steps.ts';
 import { World } from './world.ts';
 
@@ -40,32 +35,13 @@ async function follow(world: World, steps: Iterable<string>): Promise<number> {
   }
 }
 
-async function main(config: z.output<typeof schema>): Promise<number> {
-  const { seed, steps, opening = '', script = OPENINGS[opening], release, patienceMs } = config;
-  // The outer process builds the releases, because the inner one has no network.
-  const earlier = await shippedReleaseCommand(findRelease('0.5'));
-  const tested = release === undefined ? xylemCommand() : await shippedReleaseCommand(findRelease(release));
-  if (prepareNamespaces()) {
-    const world = new World({ directory: process.cwd(), tested, earlier, patienceMs });
-    return follow(world, script?.split(/\s*,\s*/) ?? drawSteps(world, seed, steps));
-  }
-  const directory = mkdtempSync(join(tmpdir(), 'xylem-lifecycle-'));
-  const status = await runIsolated(directory);
-  if (status === 0) rmSync(directory, { recursive: true });
-  else console.error(`the logs are in ${directory}`);
-  return status;
-}
-
 const summary = "Checks that every machine becomes reachable again, whatever happens in a deployment's life.";
-const input = { argv: process.argv.slice(2), env: {} };
-const outcome = loadConfig({ service: 'npm run lifecycle --', version: VERSION, summary, schema }, input);
-const obstacle = findObstacle();
-if (outcome.kind === 'shown') {
-  console.log(outcome.text);
-} else if (outcome.kind !== 'loaded' || obstacle) {
-  console.error(outcome.kind === 'loaded' ? `the lifecycle model ${obstacle}` : outcome.text);
-  process.exitCode = 2;
-} else {
-  // The end of the inner process ends every other process in its namespace.
-  process.exit(await main(outcome.config));
-}
+const flags = readModelFlags('lifecycle', summary, schema);
+const { opening = '', script = OPENINGS[opening], release, patienceMs } = flags;
+// The outer process builds the releases, because the inner one has no network.
+const earlier = await shippedReleaseCommand(findRelease('0.5'));
+const tested = release === undefined ? xylemCommand() : await shippedReleaseCommand(findRelease(release));
+await runIsolated('lifecycle', () => {
+  const world = new World({ directory: process.cwd(), tested, earlier, patienceMs });
+  return follow(world, script?.split(/\s*,\s*/) ?? drawSteps(world, flags.seed, flags.steps));
+});

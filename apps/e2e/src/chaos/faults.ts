@@ -1,0 +1,106 @@
+/** The faults of the chaos test. With at most one from each tier, a healthy path to the node always remains. */
+import { connect } from 'node:net';
+import type { Socket } from 'node:net';
+import { PORTS } from './deployment.ts';
+import type { Deployment, Host } from './deployment.ts';
+
+export interface Fault {
+  readonly name: string;
+  readonly tier: 'registry' | 'proxy' | 'agent' | 'visitors';
+  /** What a warning or failure of `xylem doctor` must say. Undefined for the documented exceptions. */
+  readonly diagnosis: RegExp | undefined;
+  /** A root proxy that cannot answer `xylem doctor` during this fault. */
+  readonly silences?: Host;
+  set(isActive: boolean): void;
+}
+
+const CROWD = { size: 1_300, intervalMs: 15 } as const;
+/** Minutes. The first two are within the tolerance of every signature, and the others are not. */
+const CLOCK_ERRORS = [0.5, -0.5, 30, -30];
+
+export function listFaults({ balancer, registries, proxies, agents }: Deployment): readonly Fault[] {
+  const others = (hosts: readonly Host[], host: Host): readonly Host[] => hosts.filter((each) => each !== host);
+  return [
+    ...registries.flatMap((host): Fault[] => {
+      const [tier, diagnosis] = ['registry', new RegExp(`${host.address}:7100`)] as const;
+      const etcd = new RegExp(`${host.address}:2379`);
+      const pauseEtcd = (isActive: boolean): void => void host.daemon?.kill(isActive ? 'SIGSTOP' : 'SIGCONT');
+      return [
+        { tier, diagnosis, ...pause(host) },
+        { tier, diagnosis: etcd, name: `pause etcd on ${host.name}`, set: pauseEtcd },
+        ...partitions(host, others(registries, host)).map((each) => ({ tier, diagnosis: etcd, ...each })),
+        ...CLOCK_ERRORS.slice(0, 2).map((minutes) => ({ tier, diagnosis: undefined, ...skew(host, minutes) })),
+      ];
+    }),
+    ...proxies.flatMap((host): Fault[] => {
+      const [tier, diagnosis] = ['proxy', new RegExp(`\\b${host.name}\\b`)] as const;
+      return [
+        { tier, diagnosis, silences: host, ...pause(host) },
+        ...partitions(host, registries).map((each) => ({ tier, diagnosis, ...each })),
+        ...partitions(host, others(proxies, host))
+          .slice(1)
+          .map((each) => ({ tier, diagnosis: /root proxy p\d/, ...each })),
+        ...partitions(host, [balancer]).map((each) => ({ tier, diagnosis: undefined, ...each })),
+        ...CLOCK_ERRORS.map((minutes) => ({
+          tier,
+          diagnosis,
+          ...(Math.abs(minutes) > 1 && { silences: host }),
+          ...skew(host, minutes),
+        })),
+      ];
+    }),
+    ...agents.flatMap((host) =>
+      [pause(host), ...partitions(host, [balancer]), ...CLOCK_ERRORS.map((minutes) => skew(host, minutes))].map(
+        (each): Fault => ({ tier: 'agent', diagnosis: new RegExp(`berlin/${host.name}`), ...each }),
+      ),
+    ),
+    { tier: 'visitors', diagnosis: /capacity/, ...crowd(balancer) },
+  ];
+}
+
+type Effect = Pick<Fault, 'name' | 'set'>;
+
+function pause(host: Host): Effect {
+  return { name: `pause ${host.name}`, set: (isActive) => host.service?.signal(isActive ? 'SIGSTOP' : 'SIGCONT') };
+}
+
+function skew(host: Host, minutes: number): Effect {
+  return {
+    name: `clock of ${host.name} off by ${minutes} min`,
+    set: (isActive) => host.setClock(isActive ? minutes / 60 : 0),
+  };
+}
+
+/** Returns the two one-way partitions between a host and its peers. */
+function partitions(host: Host, peers: readonly Host[]): readonly Effect[] {
+  const names = peers.map(({ name }) => name).join('+');
+  return [
+    {
+      name: `drop ${names} to ${host.name}`,
+      set: (isActive) => peers.forEach((peer) => host.setDropping(peer, isActive)),
+    },
+    {
+      name: `drop ${host.name} to ${names}`,
+      set: (isActive) => peers.forEach((peer) => peer.setDropping(host, isActive)),
+    },
+  ];
+}
+
+/** Idle visitors of the published port keep arriving, in greater numbers than both agents admit. */
+function crowd({ address }: Host): Effect {
+  const visitors = new Set<Socket>();
+  let timer: NodeJS.Timeout | undefined;
+  const visit = (): void => {
+    if (visitors.size >= CROWD.size) return;
+    const socket = connect(PORTS.published, address).resume();
+    visitors.add(socket.on('error', () => undefined).on('close', () => visitors.delete(socket)));
+  };
+  return {
+    name: 'crowd',
+    set(isActive) {
+      clearInterval(timer);
+      if (isActive) timer = setInterval(visit, CROWD.intervalMs);
+      else for (const socket of visitors) socket.destroy();
+    },
+  };
+}
