@@ -13,6 +13,7 @@ import type { RouterDialRequest } from '@xylem/proxy/routing/types';
 import { stopEarlyData } from './pending-dial.ts';
 import type { AttemptResult, PendingDial } from './pending-dial.ts';
 import type { DialRouterDeps } from './deps.ts';
+import { principalOf } from './quotas.ts';
 
 /** How long to wait for a connection to a peer before trying the next one. */
 const PEER_CONNECT_MS = 1_000;
@@ -65,7 +66,7 @@ export class NextHopDialler {
   ): Promise<AttemptResult | undefined> {
     const { request, deadline } = pending;
     const giveUpAt = deadline - deadlineMargin(deadline - now());
-    const lane = await this.#acquireLane(route, Math.max(1, giveUpAt - now()), request.seal !== undefined);
+    const lane = await this.#acquireLane(route, Math.max(1, giveUpAt - now()), request);
     if (lane === undefined) return undefined;
     // The dial ended while the lane was being opened.
     if (pending.isOver) {
@@ -113,14 +114,17 @@ export class NextHopDialler {
     return { outcome, reason, detail: outcome === 'connected' ? '' : toPrintableAscii(response.detail) };
   }
 
-  #acquireLane(route: LaneRoute, withinMs: number, isSealed: boolean): Promise<Lane | undefined> {
+  #acquireLane(route: LaneRoute, withinMs: number, request: RouterDialRequest): Promise<Lane | undefined> {
     const { lanePool, peers } = this.#deps;
     if (route.kind === 'peer') return peers.takeLane(route.proxy, Math.min(withinMs, PEER_CONNECT_MS));
     const { connection, isUnresponsive } = route.tunnel;
     // An unresponsive tunnel is the last resort, so the dial waits for it even if its relay is silent.
     const relay = connection.via === undefined || isUnresponsive ? undefined : peers.get(connection.via);
     // If the agent opens no lane, the dial times out just as if the agent had not responded.
-    return lanePool.take(route.tunnel, withinMs + ANSWER_MARGIN_MS, relay, isSealed);
+    return lanePool.take(route.tunnel, withinMs + ANSWER_MARGIN_MS, relay, {
+      isSealed: request.seal !== undefined,
+      principal: principalOf(request).name,
+    });
   }
 
   /** Returns a lane to its pool for reuse. */

@@ -6,8 +6,8 @@ import type { Tunnel } from './tunnel.ts';
 interface Agent {
   tunnels: number;
   readonly idle: IdleLanePool;
-  /** Dials that are waiting for a lane, oldest first. */
-  readonly waiting: Set<(lane: Lane) => void>;
+  /** Dials that are waiting for a lane, by user or publication. These take turns, so that nobody waits behind a crowd. */
+  readonly waiting: Map<string, Set<(lane: Lane) => void>>;
 }
 
 /** Maximum number of idle lanes per agent. Each uses about 50 KB, and excess lanes are closed. */
@@ -22,7 +22,7 @@ export class AgentLanePool {
 
   tunnelOpened(tunnel: Tunnel): void {
     const name = agentOf(tunnel);
-    const agent = this.#agents.get(name) ?? { tunnels: 0, idle: new IdleLanePool(), waiting: new Set() };
+    const agent: Agent = this.#agents.get(name) ?? { tunnels: 0, idle: new IdleLanePool(), waiting: new Map() };
     agent.tunnels += 1;
     this.#agents.set(name, agent);
   }
@@ -47,7 +47,7 @@ export class AgentLanePool {
     tunnel: Tunnel,
     withinMs: number,
     relay?: Pick<Peer, 'watch'>,
-    isSealed = false,
+    { isSealed = false, principal = '' } = {},
   ): Promise<Lane | undefined> {
     const agent = this.#agents.get(agentOf(tunnel));
     if (agent === undefined) return undefined;
@@ -56,11 +56,13 @@ export class AgentLanePool {
       lane.fail('protocol-error', 'unexpected message from the agent on an idle lane');
     }
     tunnel.send({ $case: 'laneWanted', value: isSealed ? { sealed: true } : {} });
+    const queue = agent.waiting.get(principal) ?? new Set();
+    agent.waiting.set(principal, queue);
     return new Promise((resolve) => {
       const settle = (opened: Lane | undefined): void => {
         clearTimeout(late);
         unwatch?.();
-        agent.waiting.delete(settle);
+        if (queue.delete(settle) && queue.size === 0) agent.waiting.delete(principal);
         resolve(opened);
       };
       const late = setTimeout(settle, withinMs, undefined);
@@ -68,7 +70,7 @@ export class AgentLanePool {
         tunnel.recordDialResult(false);
         settle(undefined);
       });
-      agent.waiting.add(settle);
+      queue.add(settle);
     });
   }
 
@@ -86,9 +88,13 @@ export class AgentLanePool {
   #put(name: string, lane: Lane): void {
     const agent = this.#agents.get(name);
     if (agent === undefined || agent.idle.size >= MAX_FREE) return lane.close();
-    const [next] = agent.waiting;
-    if (next !== undefined && lane.isOpen) next(lane);
-    else agent.idle.put(lane, !this.#viaPeer.has(lane));
+    const [turn] = agent.waiting;
+    if (turn === undefined || !lane.isOpen) return agent.idle.put(lane, !this.#viaPeer.has(lane));
+    const [principal, queue] = turn;
+    agent.waiting.delete(principal);
+    agent.waiting.set(principal, queue);
+    const [next] = queue;
+    next?.(lane);
   }
 }
 
