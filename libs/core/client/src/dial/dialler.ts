@@ -52,6 +52,7 @@ import { ClientLanes } from './client-lanes.ts';
 import { DialRequests } from './dial-requests.ts';
 import { refuseClient } from './dial-hooks.ts';
 import type { DialHooks, FailedDial } from './dial-hooks.ts';
+import { OutageNotices } from './outage-notices.ts';
 
 /** Delay before retrying a dial whose route was lost. */
 const LOST_PAUSE_MS = 100;
@@ -98,6 +99,8 @@ export class Dialler {
   readonly #tls: FileTlsSource;
   readonly #lanes: ClientLanes;
   readonly #requests: DialRequests;
+  /** A command with one connection may share its terminal with a full-screen program. */
+  readonly #outages = new OutageNotices((text) => void (this.#dialsOnce || this.#note(text)));
   readonly #dialsOnce: boolean;
   readonly #hooks: readonly DialHooks[];
   readonly #resumes = new ResumeScheduler(SYSTEM_CLOCK, SYSTEM_RANDOM);
@@ -225,7 +228,10 @@ export class Dialler {
       const agent = sealedTo ?? response?.via.at(-1) ?? '';
       const side = new ResumableClientEndpoint(
         lane,
-        this.#requests.resumePath(target, userRequest, agent, sealedTo !== undefined),
+        this.#outages.watch(
+          formatTarget(target),
+          this.#requests.resumePath(target, userRequest, agent, sealedTo !== undefined),
+        ),
         this.#resumes,
       );
       const node = onHostKey === undefined ? side : this.#withHostKeyCheck(side, target, userRequest, onHostKey);
@@ -262,7 +268,12 @@ export class Dialler {
       throw new RouteLostError(STATUS.unavailable, `${formatTarget(target)} ${OUTCOME_TEXT['tunnel-lost']}`);
     if (recovery.kind === 'unknown')
       throw new UnknownOutcomeError(STATUS.unavailable, `${formatTarget(target)}: ${recovery.detail}`);
-    const node = new ResumableClientEndpoint(recovery.lane, path, this.#resumes, recovery);
+    const node = new ResumableClientEndpoint(
+      recovery.lane,
+      this.#outages.watch(formatTarget(target), path),
+      this.#resumes,
+      recovery,
+    );
     this.#dialled.set(node, { target, grant: undefined });
     return node;
   }

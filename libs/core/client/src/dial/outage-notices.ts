@@ -1,0 +1,33 @@
+import { RESUME_TIMEOUT_MS } from '@xylem/connection';
+import type { ResumePath } from '@xylem/connection';
+
+/** A restart or a failover is over by then, and needs no message. */
+const QUIET_MS = 10_000;
+
+/** Says why connections hang while they have no route, because programs such as psql just wait. */
+export class OutageNotices {
+  readonly #note: (text: string) => void;
+  #notedAt = -Infinity;
+
+  constructor(note: (text: string) => void) {
+    this.#note = note;
+  }
+
+  watch(target: string, path: ResumePath): ResumePath {
+    let failingSince: number | undefined;
+    const resume: ResumePath['resume'] = async (request) => {
+      const since = (failingSince ??= performance.now());
+      const result = await path.resume(request);
+      const now = performance.now();
+      if (result.kind !== 'retryable') failingSince = undefined;
+      else if (now - since >= QUIET_MS && now - this.#notedAt >= RESUME_TIMEOUT_MS) {
+        this.#notedAt = now;
+        this.#note(
+          `xylem: the connection to ${target} is interrupted (${result.detail}); retrying for up to ${RESUME_TIMEOUT_MS / 60_000} minutes\n`,
+        );
+      }
+      return result;
+    };
+    return { ...path, resume };
+  }
+}
