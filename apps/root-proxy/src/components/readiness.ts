@@ -1,3 +1,4 @@
+import { X509Certificate } from 'node:crypto';
 import { MAX_POLICY_LIFETIME_MS } from '@xylem/pki/statements';
 import { tunnel } from '@xylem/wire';
 import { PeerService } from '@xylem/wire/peer';
@@ -25,13 +26,15 @@ export class ProxyReadiness {
 
   /** Returns the reason why the root proxy is not ready, or nothing. */
   problems(): string[] {
-    const [{ config, audit, tls }, { link, tunnelServer, security }] = [this.#context, this.#core];
+    const [{ config, audit, tls }, { link, peers, tunnelServer, security }] = [this.#context, this.#core];
     const { incarnation, problem } = link.status();
     const { silentMs } = link.silence();
     if (tunnelServer.status().draining) return ['draining'];
     if (incarnation === 0n) return [problem ?? 'no registry has registered this root proxy yet'];
     if (security.authorizer.version === undefined) return ['no policy has been received from a registry yet'];
     if (tls.notAfterMs() <= Date.now()) return ['its certificate has expired; its log says why it was not renewed'];
+    if (peers.names().length > 0 && Date.parse(new X509Certificate(tls.current().cert).validFrom) > Date.now())
+      return ['its certificate is not valid yet; check its clock'];
     if (config.audit.required && !audit.healthy) return ['it cannot write its audit file, and audit.required is set'];
     if (silentMs > MAX_POLICY_LIFETIME_MS) return ['it has had no registry for so long that agents refuse its dials'];
     const isIsolated = silentMs > 0 && this.#isolatedChecks >= ISOLATION.checks;

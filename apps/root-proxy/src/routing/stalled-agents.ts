@@ -24,7 +24,7 @@ export function watchForStalls(tables: RouterTables): () => void {
       if (ofSite.size < 2) continue;
       for (const tunnel of ofSite) {
         const isWatched = tunnel.uses > 0 && tunnel.hello.metered !== true && hasSpare(tunnel, ofSite);
-        if (isWatched && tunnel.probeForStall()) divert(tunnel, [...ofSite], tables);
+        if (isWatched && (tunnel.probeForStall() || tunnel.clock.isWrong)) divert(tunnel, [...ofSite], tables);
       }
     }
   };

@@ -1,4 +1,8 @@
 import { now } from '@xylem/proxy/clock';
+import { CLOCK_TOLERANCE_MS } from '@xylem/pki/statements';
+
+/** Older agents report their clock only when they connect, and may have corrected it since. */
+const FRESH_MS = 120_000;
 
 /** Limit on the clock offset, which keeps an invalid timestamp within the range of the protocol's integers. */
 const MAX_AHEAD_MS = 1e13;
@@ -26,5 +30,11 @@ export class AgentClock {
   status(): { readonly clockAheadMs: bigint; readonly clockAgeMs: bigint } {
     const ageMs = Math.round(now() - this.#readAt);
     return { clockAheadMs: BigInt(Math.round(this.#readingMs + ageMs - Date.now())), clockAgeMs: BigInt(ageMs) };
+  }
+
+  /** Whether the clock is so far off that the agent rejects the signatures of dials. */
+  get isWrong(): boolean {
+    const ageMs = now() - this.#readAt;
+    return ageMs < FRESH_MS && Math.abs(this.#readingMs + ageMs - Date.now()) > CLOCK_TOLERANCE_MS;
   }
 }

@@ -173,9 +173,9 @@ export class Tunnel implements PingHost {
     this.#unresponsiveUntil = isAnswered ? 0 : now() + MUTE_MS;
   }
 
-  /** Whether the agent recently failed to respond to a dial, in which case other routes are preferred. */
+  /** Whether the agent recently failed to respond to a dial or would refuse one, so that other routes are preferred. */
   get isUnresponsive(): boolean {
-    return this.#isStalled || now() < this.#unresponsiveUntil;
+    return this.#isStalled || this.clock.isWrong || now() < this.#unresponsiveUntil;
   }
 
   /** Sends frequent PINGs. Returns true once if one is overdue; the tunnel is then unresponsive until its answer. */
