@@ -14,6 +14,8 @@ const ALLOWED_SKIPS: readonly AllowedSkip[] = [
   { name: /^under systemd, ssh works/, needs: 'root and systemd, to boot a container' },
   { name: /^every access path agrees with the manual/, needs: 'root, for a mount namespace' },
   { name: /^a power cut loses nothing/, needs: 'root and loop devices, to mount a disk' },
+  { name: /^every machine returns, except/, needs: 'root and loop devices, for namespaces and disks' },
+  { name: /^a service gets its directory back/, needs: 'root, to change file owners' },
   { name: /^systemd understands each unit/, needs: 'systemd-analyze' },
   { name: /^chart \S+ installs with every value/, needs: 'micromamba, which installs the Kubernetes API server' },
   { name: /^pods have tokens until they have joined/, needs: 'micromamba, which installs the Kubernetes API server' },

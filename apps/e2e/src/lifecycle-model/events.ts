@@ -173,9 +173,15 @@ async function downgradeServer(world: World): Promise<void> {
   await world.restartServer();
 }
 
-function upgradeServer(world: World): Promise<void> {
+async function upgradeServer(world: World): Promise<void> {
   world.server.program = world.options.tested;
-  return world.restartServer();
+  await world.restartServer();
+  // A documented exception: release 0.5 takes a recent approval for a revocation of the machine's earlier keys.
+  for (const { name, device, wasApproved, isRemoved } of world.machines) {
+    if (!wasApproved || isRemoved || !/was revoked.*exited with status 2/s.test(device.logTail)) continue;
+    console.log(`  ${name} needs a restart, because release 0.5 said that it was revoked`);
+    await device.whileOff(() => undefined);
+  }
 }
 
 async function upsetServerClock({ server, elapsedHours }: World, hours: number): Promise<void> {

@@ -76,6 +76,7 @@ async function followDoctor(world: World, waiting: readonly Machine[], used: Set
       console.log(`  for ${machine.name}, doctor prints: xylem ${command} ${args.join(' ')}`);
       await (command === 'server' ? world.restartServer(...args) : world.admin([command, ...args]));
       if (command === 'server') return true;
+      machine.wasApproved = true;
     }
   return used.size > before;
 }

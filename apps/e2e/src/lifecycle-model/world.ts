@@ -19,6 +19,7 @@ export interface Machine {
   device: Device;
   clone?: Device | undefined;
   isRemoved?: boolean;
+  wasApproved?: boolean;
   /** Whether something that release 0.5 cannot recover from has happened since the machine was last reached. */
   needsThisRelease?: boolean;
 }
