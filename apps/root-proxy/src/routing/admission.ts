@@ -48,7 +48,9 @@ export class DialAdmission {
     }
     if (result.kind === 'refused' && result.limit !== undefined && isAllowed()) {
       const site = result.limit === 'site' ? request.leaf : undefined;
-      result = this.#admitByEviction(request, () => this.#shares.evictFor(principal, site)) ?? result;
+      // Checking the counts uses up the site's dial rate, which a crowd that is refused anyway must not do.
+      const evict = this.#shares.planEviction(principal, site);
+      if (evict !== undefined) result = this.#admitByEviction(request, evict) ?? result;
     }
     if (result.kind === 'refused') {
       reserved?.release();
@@ -76,12 +78,11 @@ export class DialAdmission {
   }
 
   /** The user's own limits are checked first. An evicted connection releases its counts a moment later. */
-  #admitByEviction(request: RouterDialRequest, evict: () => boolean): QuotaAdmission | undefined {
+  #admitByEviction(request: RouterDialRequest, evict: () => void): QuotaAdmission | undefined {
     const result = this.#checkCounts(request, true);
     if (result.kind === 'refused') return undefined;
-    if (evict()) return result;
-    result.leave();
-    return undefined;
+    evict();
+    return result;
   }
 
   #checkCounts(request: RouterDialRequest, hasHeadroom: boolean): QuotaAdmission {

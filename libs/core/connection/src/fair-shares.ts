@@ -62,16 +62,24 @@ export class FairShares {
 
   /** Closes visitors of the publication that has the most, if it then still has more. Returns whether it did. */
   evictFor(principal: Principal, group?: string): boolean {
+    const evict = this.planEviction(principal, group);
+    evict?.();
+    return evict !== undefined;
+  }
+
+  /** Like `evictFor`, but returns a function that closes the visitors, or undefined if none would be closed. */
+  planEviction(principal: Principal, group?: string): (() => void) | undefined {
     const needed = principal.isAnonymous ? 1 : VISITORS_PER_USER;
     let largest: Holder['evictable'] = new Map();
     for (const holder of this.#holders.values())
       if (holder.evictable.size > largest.size && holder.group === (group ?? holder.group)) largest = holder.evictable;
-    if (largest.size - needed <= this.#count(principal)) return false;
-    for (const [share, close] of [...largest].slice(0, needed)) {
-      share.release();
-      close(EVICTED);
-    }
-    return true;
+    if (largest.size - needed <= this.#count(principal)) return undefined;
+    return () => {
+      for (const [share, close] of [...largest].slice(0, needed)) {
+        share.release();
+        close(EVICTED);
+      }
+    };
   }
 
   #count({ name }: Principal): number {
