@@ -1,0 +1,26 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { ChangeConfirmations } from './confirmations.ts';
+
+test('a cloned root proxy is named once, until a minute after its last attempt to register', (t) => {
+  t.mock.timers.enable({ apis: ['setInterval', 'Date'] });
+  const confirmations = new ChangeConfirmations({
+    store: { mirror: { onKeysChanged: () => undefined, under: () => [], behindMs: 0 } },
+    replica: { members: () => [], rollbackError: '' },
+    metrics: { observe: () => undefined },
+    flush: () => 0n,
+  });
+  t.after(() => confirmations.close());
+  confirmations.refusedClone('p1', '192.0.2.7:40000');
+  t.mock.timers.tick(50_000);
+  confirmations.refusedClone('p1', '192.0.2.7:40001');
+  t.mock.timers.tick(60_000);
+  assert.deepEqual(confirmations.listWarnings(), [
+    {
+      component: 'membership',
+      detail: 'a second root proxy named p1 runs at 192.0.2.7:40001; stop it, or join it under a name of its own',
+    },
+  ]);
+  t.mock.timers.tick(10_000);
+  assert.deepEqual(confirmations.listWarnings(), []);
+});
