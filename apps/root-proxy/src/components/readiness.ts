@@ -53,7 +53,10 @@ export class ProxyReadiness {
         ? []
         : await callPeers(peers, PeerService.describe, { leaf: '-' }, ISOLATION.deadlineMs);
     const isAlone = answers.some(
-      ({ status }) => status?.registryConnected === true && status.proxy?.state === tunnel.ProxyState.PROXY_STATE_READY,
+      ({ status }) =>
+        status?.registryConnected === true &&
+        !status.problems.some(({ component }) => component === 'audit') &&
+        status.proxy?.state === tunnel.ProxyState.PROXY_STATE_READY,
     );
     this.#isolatedChecks = isAlone ? this.#isolatedChecks + 1 : 0;
   }

@@ -52,6 +52,7 @@ export interface TunnelObserver {
 
 /** How long other routes are preferred after an agent ignored a dial, so that it delays at most one user per period. */
 const MUTE_MS = 60_000;
+const CLOCK_READING_MS = 15_000;
 const STALL = { intervalMs: 750, deadlineMs: 1_400, roundTrips: 3 } as const;
 /** Time allowed for GOODBYE to be sent before the socket is closed. */
 const GOODBYE_GRACE_MS = 1_000;
@@ -246,6 +247,8 @@ export class Tunnel implements PingHost {
     switch (message?.$case) {
       case 'poolReport':
         this.#pool = readPool(message.value);
+        // An agent that cannot reach another root proxy reports so often that no keepalive carries its clock.
+        if (!this.#hello.metered) this.measureRoundTrip(CLOCK_READING_MS);
         return;
       case 'offer': {
         const nodes = parseOfferedNodes(message.value.nodes, this.#hello);
