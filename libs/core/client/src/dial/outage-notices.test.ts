@@ -13,6 +13,7 @@ test('a long interruption is reported once, and short ones are not', async (t) =
     kind = now === 9_000 ? 'connected' : 'retryable';
     await path.resume({});
   }
-  const text = 'xylem: the connection to db.berlin:5432 is interrupted (no agent); retrying for up to 2 minutes\n';
+  const text =
+    'xylem: the connection to db.berlin:5432 is interrupted (no agent); it is closed after 2 minutes without a route\n';
   assert.deepEqual(notes, [[30_000, text]]);
 });

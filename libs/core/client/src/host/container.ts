@@ -1,6 +1,6 @@
 /** Finds the service of the container in which a command runs, as with `kubectl exec` or `docker-compose exec`. */
-import { readFileSync } from 'node:fs';
-import { basename, resolve } from 'node:path';
+import { readFileSync, readlinkSync } from 'node:fs';
+import { basename, isAbsolute, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import type { ConfigInput } from '@xylem/service';
 import { serviceEnvironment } from '../profiles/config.ts';
@@ -19,7 +19,15 @@ export function findContainerService(name: ServiceName, command = readMainComman
   if (index === -1) return undefined;
   const argv = command.slice(index + 2);
   const { config } = parseArgs({ args: argv, options: { config: { type: 'string' } }, strict: false }).values;
-  return { file: resolve(String(config ?? (serviceEnvironment()['XYLEM_CONFIG'] || `/etc/xylem/${name}.yaml`))), argv };
+  const file = String(config ?? (serviceEnvironment()['XYLEM_CONFIG'] || `/etc/xylem/${name}.yaml`));
+  if (isAbsolute(file)) return { file: resolve(file), argv };
+  const absolute = resolve(readlinkSync('/proc/1/cwd'), file);
+  return {
+    file: absolute,
+    argv: argv.map((word) =>
+      [file, `--config=${file}`].includes(word) ? word.slice(0, -file.length) + absolute : word,
+    ),
+  };
 }
 
 /**
