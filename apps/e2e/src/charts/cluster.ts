@@ -193,6 +193,6 @@ function createVolume(path: string): object {
   mkdirSync(path);
   const matchExpressions = [{ key: 'kubernetes.io/hostname', operator: 'Exists' }];
   const nodeAffinity = { required: { nodeSelectorTerms: [{ matchExpressions }] } };
-  const spec = { capacity: { storage: '2Gi' }, accessModes: ['ReadWriteOnce'], local: { path }, nodeAffinity };
+  const spec = { capacity: { storage: '8Gi' }, accessModes: ['ReadWriteOnce'], local: { path }, nodeAffinity };
   return { apiVersion: 'v1', kind: 'PersistentVolume', metadata: { name: basename(path) }, spec };
 }
