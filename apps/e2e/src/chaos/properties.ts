@@ -90,6 +90,7 @@ export async function checkReports(deployment: Deployment, faults: readonly Faul
       const problems = report.match(/^(?:warn|fail) .*/gim)?.join('\n') ?? '';
       // Without a registry, a root proxy can report only that.
       if (problems.includes(`no registry has responded to ${proxy.name}`)) return true;
+      assert.match(report, /^ok +store/m, `${proxy.name} uses a registry without a store: ${report}`);
       for (const { name, diagnosis } of faults)
         assert.ok(diagnosis?.test(problems) ?? true, `${name} is missing in: ${report}`);
       return true;

@@ -61,7 +61,7 @@ export function buildTunnelCore(context: BuildContext): TunnelCore {
   tunnelServer.on('closed', (tunnel) => history.observe(tunnel));
   telemetry.metrics.observe(METRIC.databasesUnconfirmed, () => tunnelServer.countUnconfirmedRevocations());
   runner.serve(tunnelServer);
-  const registryMonitor = monitorRegistries(config.registries, domain, tls);
+  const registryMonitor = monitorRegistries({ addresses: config.registries, domain, tls, link });
   return { runner, link, registryMonitor, security, peers, leaves, lanePool, history, dials, tunnelServer };
 }
 
