@@ -1,4 +1,4 @@
-/** The owner's commands on a disk that cannot be written. It is a small tmpfs in a private mount namespace. */
+/** The owner's commands on a disk that cannot be written. It is a small loop device in a private mount namespace. */
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -33,7 +33,7 @@ before(async () => {
     '-m',
     'sh',
     '-c',
-    'mount -t tmpfs -o size=1m,mode=700 tmpfs "$0" && echo && cat',
+    'mkfs.ext4 -q -m 0 -O ^has_journal "$0.img" 1M >&2 && mount -o loop,nodelalloc "$0.img" "$0" && chmod 700 "$0" && echo && cat',
     disk,
   ]);
   await once(namespace.stdout, 'data');
@@ -72,7 +72,7 @@ test('a key is removed on a read-only disk', LONG, async () => {
 });
 
 test('a key is revoked on a full disk, and the next command stores that', LONG, async () => {
-  shell('cat /dev/zero > "$0/filler" 2> /dev/null; true');
+  shell('dd if=/dev/zero of="$0/filler" 2> /dev/null; true');
   assert.match(await lock('--revoked', keys.path('alice.pub')), UNSAVED);
   assert.match(await dial(), /^77 .*is revoked/);
   shell('rm "$0/filler"');
@@ -90,7 +90,7 @@ test('a deleted list of revoked keys has a remedy that works', LONG, async () =>
 });
 
 test('a full disk still stores a closure, and the log names the delegate that it refuses', LONG, async () => {
-  shell('cat /dev/zero > "$0/filler" 2> /dev/null; true');
+  shell('dd if=/dev/zero of="$0/filler" 2> /dev/null; true');
   assert.match(await site('close', '--json'), /^0 .*"durable": true/s);
   const target = `a1.berlin:${/a1:(\d+)/.exec(await site('log'))[1]}`;
   assert.match(
