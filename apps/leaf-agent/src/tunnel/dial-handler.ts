@@ -318,6 +318,8 @@ export class TunnelDialHandler {
     observer.judged(issued, target.port);
     if (issued.kind === 'failed') return issued;
     if (issued.kind === 'refused') {
+      // After a pause of this process, or once a clock is corrected, a newly signed request can still resume.
+      if (issued.cause === 'stale' && resume !== undefined) return nodeDialFailure('timed-out', issued.detail);
       const isTransient = issued.cause === 'full' || issued.cause === 'no-policy';
       return { ...nodeDialFailure(isTransient ? 'overloaded' : 'denied', issued.detail), reason: issued.reason };
     }
