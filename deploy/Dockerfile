@@ -28,7 +28,7 @@ FROM ${DEBIAN_IMAGE} AS files
 COPY --from=build /usr/bin/xylem /usr/bin/xylem
 WORKDIR /image
 # The charts mount tokens below /run/xylem, and may run as any user.
-RUN mkdir -m 1777 tmp && mkdir -p etc/xylem usr/bin && cp --parents $(ldd /usr/bin/xylem | grep -o '/[^ ]*') . \
+RUN mkdir -m 1777 tmp && mkdir -p etc/xylem etc/ssl/certs usr/bin && cp --parents $(ldd /usr/bin/xylem | grep -o '/[^ ]*') . \
  && echo 'xylem:x:10001:10001::/var/lib/xylem:/sbin/nologin' >etc/passwd && echo 'xylem:x:10001:' >etc/group \
  && install -d -o 10001 -g 10001 -m 700 var/lib/xylem && install -d -o 10001 -g 10001 -m 711 run/xylem
 
