@@ -8,6 +8,7 @@ import { once } from 'node:events';
 import { mkdirSync, openSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { text } from 'node:stream/consumers';
+import { setTimeout as delay } from 'node:timers/promises';
 import { KubernetesServer, REPOSITORY, childEnvironment } from '@xylem/harness';
 import { installCondaPackage, installDebianPackages } from '@xylem/testkit';
 import { eventually } from '@xylem/testkit/eventually';
@@ -22,6 +23,8 @@ const NODE_PROGRAMS = 'kubernetes-server=1.34.3';
 const VOLUMES = 12;
 const START_TIMEOUT_MS = 300_000;
 const COMMAND_TIMEOUT_MS = 330_000;
+/** kube-proxy applies changes of endpoints at most once a second, and reports that nowhere in the API. */
+const ENDPOINT_SYNC_MS = 3_000;
 const INSIDE_FLAG = '--in-namespaces';
 
 export interface ClusterOptions {
@@ -58,6 +61,7 @@ export class Cluster {
 
   async awaitRollout(...statefulSets: readonly string[]): Promise<void> {
     for (const name of statefulSets) await this.run(`kubectl rollout status statefulset/${name} --timeout=300s`);
+    await delay(ENDPOINT_SYNC_MS);
   }
 
   /** Does what a cloud provider would do. kube-proxy then forwards the address. */

@@ -74,32 +74,37 @@ test(
   },
 );
 
-test('a server that was off for a year starts by itself, and forgets a machine that stays away', LIMIT, async (t) => {
-  const { machine, directory, server, agent, setClock, administer, reach } = await startSite(t);
-  await Promise.all([server.stop('SIGKILL'), agent.stop('SIGKILL')]);
-  setClock('+366d');
-  const restarted = machine.start(['server', '--dir', directory]);
-  await restarted.until(/more machines/);
-  const returning = machine.start(['leaf-agent', '--config', join(machine.home, 'a1', 'leaf-agent.yaml')]);
-  const [, id = ''] = /machines approve (\w+)/.exec(await returning.until(/machines approve \w{12}/)) ?? [];
-  assert.match(
-    await administer('machines', 'ls'),
-    new RegExp(`^${id} +pending +berlin +a1 .*returning after 366 d$`, 'm'),
-  );
-  const diagnosis = await administer('doctor');
-  t.diagnostic(diagnosis);
-  assert.match(diagnosis, /^warn +leaf\/berlin\/agent\/a1: .* ago, and it is waiting for approval; /m);
-  assert.match(diagnosis, /^warn +approvals: 1 machine is waiting for approval; see: xylem machines ls --pending$/m);
-  assert.match(await administer('machines', 'approve', '--all', '--yes'), /skipping returning devices \(1\)/);
-  assert.match(await administer('machines', 'approve', id), /^0 /);
-  await reach();
+test(
+  'a server that was off for a year starts by itself, and a jump of its clock forgets no machine',
+  LIMIT,
+  async (t) => {
+    const { machine, directory, server, agent, setClock, administer, reach } = await startSite(t);
+    await Promise.all([server.stop('SIGKILL'), agent.stop('SIGKILL')]);
+    setClock('+366d');
+    const restarted = machine.start(['server', '--dir', directory]);
+    await restarted.until(/more machines/);
+    const returning = machine.start(['leaf-agent', '--config', join(machine.home, 'a1', 'leaf-agent.yaml')]);
+    const [, id = ''] = /machines approve (\w+)/.exec(await returning.until(/machines approve \w{12}/)) ?? [];
+    assert.match(
+      await administer('machines', 'ls'),
+      new RegExp(`^${id} +pending +berlin +a1 .*returning after 366 d$`, 'm'),
+    );
+    const diagnosis = await administer('doctor');
+    t.diagnostic(diagnosis);
+    assert.match(diagnosis, /^warn +leaf\/berlin\/agent\/a1: .* ago, and it is waiting for approval; /m);
+    assert.match(diagnosis, /^warn +approvals: 1 machine is waiting for approval; see: xylem machines ls --pending$/m);
+    assert.match(await administer('machines', 'approve', '--all', '--yes'), /skipping returning devices \(1\)/);
+    assert.match(await administer('machines', 'approve', id), /^0 /);
+    await reach();
 
-  assert.doesNotMatch(await administer('doctor'), /approval/);
-  await returning.stop();
-  await eventually(() => machine.run(['status']), /berlin: OFFLINE/, LONG_WAIT);
-  setClock('+1130d');
-  await eventually(() => machine.logIn(), /^0 /, LONG_WAIT);
-  await assertForgotten(machine);
-  assert.match(await administer('machines', 'rm', 'berlin', '--yes'), /^0 site berlin removed/);
-  assert.match(await administer('labels', 'ls'), /no labels found/);
-});
+    assert.doesNotMatch(await administer('doctor'), /approval/);
+    await returning.stop();
+    await eventually(() => machine.run(['status']), /berlin: OFFLINE/, LONG_WAIT);
+    setClock('+1130d');
+    await eventually(() => machine.logIn(), /^0 /, LONG_WAIT);
+    assert.match(await machine.run(['status']), /berlin: OFFLINE for 764 d/);
+    assert.match(await administer('machines', 'rm', 'berlin', '--yes'), /^0 site berlin removed/);
+    await eventually(() => machine.run(['status']), /^0 (?![^]*berlin)/, LONG_WAIT);
+    assert.match(await administer('labels', 'ls'), /no labels found/);
+  },
+);
