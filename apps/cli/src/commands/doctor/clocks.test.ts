@@ -67,3 +67,7 @@ test('an old measurement is not counted as agreement', () => {
     /^ok 3 agree within 10 s; not checked: agent berlin\/a1 \(measured 2 h ago/,
   );
 });
+
+test('the root proxy that answers is blamed if most other clocks agree', () => {
+  assert.match(report({ client: -30, registry: -30, agent: -30 }), /^warn root proxy p1 is 30 s ahead of [^\n]*$/);
+});

@@ -124,12 +124,19 @@ function violations(clocks: readonly Clock[]): readonly ClockFinding[] {
   });
 }
 
-/** Returns the clocks that differ from the responding root proxy's, or else the two that are furthest apart. */
+/**
+ * Returns the clocks that differ from the responding root proxy's, or from the majority if that root proxy is not part of
+ * it. If there are none, returns the two that are furthest apart.
+ */
 function drifts(clocks: readonly Clock[], answeredBy: string): readonly ClockFinding[] {
-  const reference: Clock = { name: `root proxy ${answeredBy}`, role: 'proxy', aheadMs: 0, ageMs: 0 };
+  const own: Clock = { name: `root proxy ${answeredBy}`, role: 'proxy', aheadMs: 0, ageMs: 0 };
   const sorted = clocks.toSorted((a, b) => a.aheadMs - b.aheadMs);
+  const listDiffering = (from: Clock): Clock[] =>
+    clocks.filter(({ aheadMs }) => Math.abs(aheadMs - from.aheadMs) > WARNING_MS);
+  const median = sorted[Math.floor(sorted.length / 2)] ?? own;
+  const reference = [own, median].find((each) => listDiffering(each).length < clocks.length / 2) ?? own;
   const [earliest = reference, latest = reference] = [sorted[0], sorted.at(-1)];
-  const texts = clocks.filter(({ aheadMs }) => Math.abs(aheadMs) > WARNING_MS).map((one) => difference(one, reference));
+  const texts = listDiffering(reference).map((one) => difference(one, reference));
   if (texts.length === 0 && latest.aheadMs - earliest.aheadMs > WARNING_MS) texts.push(difference(latest, earliest));
   return texts.map((text) => ({ state: 'warn', what: 'clock', text: `${text}; ${REMEDY}` }));
 }
