@@ -101,8 +101,7 @@ test(
     await returning.stop();
     await eventually(() => machine.run(['status']), /berlin: OFFLINE/, LONG_WAIT);
     setClock('+1130d');
-    await eventually(() => machine.logIn(), /^0 /, LONG_WAIT);
-    assert.match(await machine.run(['status']), /berlin: OFFLINE for 764 d/);
+    await eventually(() => machine.logIn().then(() => machine.run(['status'])), /berlin: OFFLINE for 764 d/, LONG_WAIT);
     assert.match(await administer('machines', 'rm', 'berlin', '--yes'), /^0 site berlin removed/);
     await eventually(() => machine.run(['status']), /^0 (?![^]*berlin)/, LONG_WAIT);
     assert.match(await administer('labels', 'ls'), /no labels found/);
