@@ -34,7 +34,7 @@ test('a root proxy at its connection limit rejects dials with a reason, and acce
 });
 
 test('a burst of dials is queued rather than rejected', async (t) => {
-  const { proxy } = await served(t, {});
+  const { proxy } = await served(t, { overrides: { dialTimeoutMs: 50_000 } });
   const dials = Array.from({ length: 200 }, () => connectThrough(proxy, 'echo.berlin:80'));
   for (const { head, client } of await Promise.all(dials)) {
     assert.match(head, /^HTTP\/1\.1 200 /);

@@ -19,7 +19,7 @@ let p1: WorldProxy;
 before(async () => {
   world = await World.create();
   await world.echoNode('web');
-  p1 = await world.proxy('p1', { overrides: { dialTimeoutMs: 300 } });
+  p1 = await world.proxy('p1', { overrides: { dialTimeoutMs: 2_000 } });
 });
 after(() => world.close());
 

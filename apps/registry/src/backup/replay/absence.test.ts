@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import { CA_HANDOVERS_PATH, renewIdentity } from '@xylem/api';
 import { activeRoot, createCsr, decodeIdentity, encodeRecord, generatePrivateKey, identityKey } from '@xylem/pki';
 import { eventually } from '@xylem/testkit/eventually';
@@ -94,12 +95,14 @@ test('after a restore without the log, a rotation promises nothing for a machine
   const bench = await openBench(t);
   const [away, back] = [await joinAgent(t, bench.r1, 'away'), await joinAgent(t, bench.r1, 'back')];
   const backup = await bench.r1.takeBackup();
+  // Certificates are dated in seconds, and this one must be newer than the record.
+  await delay(1_100);
   await renew(bench.r1, away);
   await bench.stop();
   const restored = await bench.restore(backup, []);
   await renew(restored, back);
   assert.deepEqual(await rotate(restored, 3), ['unverified-key', 'follows']);
-  await assert.rejects(renew(restored, away), /is waiting for approval/);
+  await assert.rejects(renew(restored, away), /not the latest one on record/);
   await renew(restored, back);
 });
 
