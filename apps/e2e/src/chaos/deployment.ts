@@ -1,4 +1,4 @@
-/** The deployment of docs/operate/high-availability.md, with the page's own files and a network namespace per machine. */
+/** Builds the deployment from the examples in docs/operate/high-availability.md, with a network namespace per machine. */
 import { execFileSync, spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { openSync, readFileSync, writeFileSync } from 'node:fs';

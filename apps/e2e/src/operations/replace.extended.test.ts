@@ -10,7 +10,9 @@ import { runUnderSystemd, systemdSkipReason } from '@xylem/e2e-kit/systemd';
 const page = readFileSync(join(REPOSITORY, 'docs/operate/replace.md'), 'utf8');
 
 function documented(start: string): string {
-  const line = page.split('\n').find((each) => each.startsWith(start)) ?? assert.fail(`the page lacks ${start}`);
+  const line =
+    page.split('\n').find((each) => each.startsWith(start)) ??
+    assert.fail(`the guide has no command that starts with ${start}`);
   return line.replace(/ +#.*/, '').replaceAll('sudo ', '');
 }
 
