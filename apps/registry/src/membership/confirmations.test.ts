@@ -24,3 +24,21 @@ test('a cloned root proxy is named once, until a minute after its last attempt t
   t.mock.timers.tick(10_000);
   assert.deepEqual(confirmations.listWarnings(), []);
 });
+
+test('a root proxy that is lost before its first answer is named', (t) => {
+  const stored = new Map();
+  const confirmations = new ChangeConfirmations({
+    store: {
+      mirror: { onKeysChanged: () => undefined, get: () => undefined, under: () => [...stored.values()], revision: 7n },
+      commit: async ({ steps: [{ key, value }] }) => stored.set(key, value),
+    },
+    replica: { members: () => [], rollbackError: '' },
+    metrics: { observe: () => undefined },
+    flush: () => 7n,
+  });
+  t.after(() => confirmations.close());
+  const session = { proxy: 'p2', ask: () => undefined };
+  confirmations.attach(session);
+  confirmations.detach(session, false);
+  assert.match(confirmations.listWarnings()[0].detail, /^root proxy p2 has no connection to a registry/);
+});

@@ -87,6 +87,8 @@ export class ChangeConfirmations {
 
   attach(session: ConfirmingSession): void {
     this.#sessions.set(session, { asked: 0n });
+    // Without a record, a root proxy that is lost before its first answer would go unnoticed.
+    if (session.ask !== undefined && !this.#readRecords().has(session.proxy)) this.#save(session.proxy, 0n);
     this.#askAndSave([session]);
   }
 
