@@ -1,5 +1,6 @@
 /** Serves a dial whose client has announced an SSH login or asked for the server's host key. */
 import { X509Certificate } from 'node:crypto';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { AgentContext } from '@xylem/agent/feature';
 import { connectNode, nodeDialFailure } from '@xylem/agent/nodes/connect';
 import type { NodeDialFailure } from '@xylem/agent/nodes/connect';
@@ -18,28 +19,39 @@ interface SshDialDeps extends Pick<AgentContext, 'nodes' | 'own'> {
   readonly recording: RecordingGateway;
 }
 
-type RequestedHostKey =
-  | { readonly kind: 'unasked' }
-  | { readonly kind: 'known'; readonly key: Buffer; readonly attest: (key: Buffer) => Buffer };
+interface RequestedHostKey {
+  readonly kind: 'known';
+  readonly key: Buffer;
+  readonly attest: (key: Buffer) => Buffer;
+}
 
 /** Connects the client to the node's SSH server, or to the agent's own if the agent has to log in for it. */
 export async function openSshDial(dial: GrantedDial, deps: SshDialDeps): Promise<OpenedNode | NodeDialFailure> {
   const { hostKeys, accounts, recording } = deps;
   const { issued, address, proxy } = dial;
   const { user, node, leaf, port } = issued.request;
-  const { sshLogin, who } = dial.open.userRequest ?? {};
+  const { sshLogin, who, signature, wantsHostKey } = dial.open.userRequest ?? {};
   if (sshLogin !== undefined) {
     const delegate = issued.request.delegation?.name;
     const failure = await accounts.check({ ...sshLogin, user, delegate, node: `${node}.${leaf}`, port, address });
     if (failure !== undefined) return failure;
   }
-  const hostKey = await findHostKey(dial, deps);
-  if (hostKey.kind === 'failed') return hostKey;
+  const isAsked = wantsHostKey === true && signature !== undefined;
   const mustRecord = issued.request.isRecordedByAgent === true;
-  if (mustRecord && (hostKey.kind === 'unasked' || who?.$case !== 'certificate'))
+  if (mustRecord && (!isAsked || who?.$case !== 'certificate'))
     return nodeDialFailure('denied', 'sessions on this node are recorded, and this one cannot be; use xylem ssh');
-  if (hostKey.kind === 'unasked' || isUdp(port)) return PLAIN_PROTOCOL.open(dial);
-  const result = await connectNode(dial);
+  if (!isAsked) return PLAIN_PROTOCOL.open(dial);
+  const finding = findHostKey(dial, signature, deps);
+  // Connect during a probe, but not after a cached failure, because sshd penalizes a connection without a login.
+  const isProbing = (await Promise.race([finding, nextTurn()])) === undefined;
+  const early = isProbing && !isUdp(port) ? connectNode(dial) : undefined;
+  const hostKey = await finding;
+  if (hostKey.kind === 'failed') {
+    void early?.then((unused) => unused.kind === 'connected' && unused.socket.destroy());
+    return hostKey;
+  }
+  if (isUdp(port)) return PLAIN_PROTOCOL.open(dial);
+  const result = await (early ?? connectNode(dial));
   if (result.kind === 'failed') return result;
   const refusal = await hostKeys.refusalOn(result.socket, address);
   if (refusal !== undefined) {
@@ -62,13 +74,12 @@ export async function openSshDial(dial: GrantedDial, deps: SshDialDeps): Promise
   return { kind: 'connected', side: new NodeEndpoint(result.socket), endsInAgent: false };
 }
 
-/** Returns the node's SSH host key, if the client requested it. A key is attested before the server's first bytes. */
+/** Returns the node's SSH host key. A key is attested before the server's first bytes. */
 async function findHostKey(
-  { open, issued, address }: GrantedDial,
+  { issued, address }: GrantedDial,
+  signature: { readonly port: number; readonly nonce: Buffer },
   { nodes, hostKeys, own }: SshDialDeps,
 ): Promise<RequestedHostKey | NodeDialFailure> {
-  const { signature, wantsHostKey } = open.userRequest ?? {};
-  if (wantsHostKey !== true || signature === undefined) return { kind: 'unasked' };
   const { leaf, node, port } = issued.request;
   // Every spelling of an IPv6 address shares one pinned key.
   const literal = nodes.addresses.has(node) ? undefined : parseAddressLabel(node);
