@@ -19,6 +19,8 @@ export interface ShutdownDeps extends Pick<AgentComponents, 'agent' | 'handover'
 
 /** How long before the end of their sessions users are warned. */
 const WARNINGS_MS = [600_000, 60_000] as const;
+/** Time for the cause of a disconnection to leave before the deadline. */
+const DISCONNECT_MS = 500;
 
 export class AgentShutdown {
   readonly #deps: ShutdownDeps;
@@ -109,6 +111,12 @@ export class AgentShutdown {
     const warnings = new Set(WARNINGS_MS.map((leftMs) => Math.min(leftMs, deadlineMs)));
     for (const timer of this.#timers) clearTimeout(timer);
     this.#timers = Array.from(warnings, (leftMs) => setTimeout(warn, deadlineMs - leftMs, leftMs).unref());
+    // A retired process reaches its clients through Unix sockets, which cannot carry the cause of a reset.
+    const disconnect = (): void => {
+      if (!tables.retirement.isRetired) return;
+      for (const feature of features) feature.disconnect?.(`the agent ${cause}; connect again`);
+    };
+    this.#timers.push(setTimeout(disconnect, Math.max(0, deadlineMs - DISCONNECT_MS)).unref());
     this.#timers.push(setTimeout(() => tables.retirement.closeSessions(), deadlineMs).unref());
   }
 }

@@ -62,6 +62,8 @@ export interface AgentFeature {
   drain?(deadlineMs: number): void;
   /** Shows a line in the terminals of its sessions. */
   notify?(text: string): void;
+  /** Ends its sessions with a cause that their clients show. The connections are reset a moment later. */
+  disconnect?(cause: string): void;
   /** Resolves when the recordings that have started so far are stored or given up. The tunnels wait briefly for it. */
   finished?(): Promise<void>;
   /** Releases everything, once the tunnels have closed. */

@@ -145,6 +145,7 @@ test('stopping the agent warns in the terminal, and completes the recordings', L
   await site.kill('berlin/a1', 'SIGTERM');
   await sessions.bob.closed;
   assert.match(sessions.bob.output, /xylem: the agent is stopping or restarting, so this session closes in 2s/);
+  assert.match(sessions.bob.output, /Received disconnect .*xylem: the agent is stopping or restarting; connect again/);
   assert.match(await sessions.bob.psql.query('SELECT 1'), /the agent was upgraded/);
   await eventually(countFinished, /2/);
   await assertRecorded('bob');

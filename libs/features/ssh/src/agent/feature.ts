@@ -31,6 +31,7 @@ export function startSsh(agent: AgentContext): AgentFeature {
     protocol: { name: 'ssh', takesEarlyData: true, open: (dial) => openSshDial(dial, deps) },
     stop: () => watcher?.stop(),
     notify: (text) => recording.notify(text),
+    disconnect: (cause) => recording.disconnect(cause),
     finished: () => recording.finished(),
   };
 }

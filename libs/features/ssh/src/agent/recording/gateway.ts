@@ -41,6 +41,10 @@ export class RecordingGateway {
     for (const show of this.#server?.terminals ?? []) show(text);
   }
 
+  disconnect(cause: string): void {
+    for (const end of this.#server?.connections ?? []) end(cause);
+  }
+
   /** Resolves when the recordings that have started so far are stored or given up. */
   async finished(): Promise<void> {
     await this.#server?.recordings.finished();

@@ -73,6 +73,8 @@ export class RecordingSshServer {
   readonly recordings: AgentRecordings;
   /** Each shows a line to the user of one connection. */
   readonly terminals = new Set<(text: string) => void>();
+  /** Each ends one connection with a cause. */
+  readonly connections = new Set<(cause: string) => void>();
   readonly #deps: RecordingSshServerDeps;
   readonly #certificates: LoginCertificates;
   readonly #trials = new BoundedMap<string, { readonly untilMs: number; readonly isUseful: boolean }>(MAX_TRIALS);
@@ -111,6 +113,8 @@ export class RecordingSshServer {
         else transport.disconnect(`xylem: ${cause}`);
         setTimeout(() => stream.destroy(), LINGER_MS).unref();
       };
+      this.connections.add(end);
+      stream.once('close', () => this.connections.delete(end));
       const onLoggedIn = (login: AgentLogin, accept: () => void): void => {
         if (login.isRecorded) transport.send(SshMessage.USERAUTH_BANNER, RECORDING_NOTICE, '');
         login.transport.onProblem = transport.onProblem;
