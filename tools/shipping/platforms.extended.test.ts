@@ -1,7 +1,16 @@
 /** Builds the macOS and Windows executables from the pinned Node.js builds, and inspects them without running them. */
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
-import { copyFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  chownSync,
+  statSync,
+  copyFileSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
@@ -43,6 +52,27 @@ async function build(platform: ExecutablePlatform): Promise<{ readonly file: str
   return { file, image };
 }
 
+function assertKeepsCodeCache(file: string): void {
+  const home = mkdtempSync(join(directory, 'home-'));
+  const cache = join(home, '.cache/xylem/code/ssh');
+  const uid = process.getuid() || 65_534;
+  chmodSync(directory, 0o755);
+  chownSync(home, uid, process.getgid());
+  const start = () => {
+    assert.match(
+      execFileSync(file, ['ssh', '--help'], { uid, env: { HOME: home }, encoding: 'utf8' }),
+      /^Usage: xylem ssh/,
+    );
+    return statSync(cache).mtimeMs;
+  };
+  assert.equal(start(), start(), 'V8 accepts every entry, so the file is not written again');
+  const bytes = readFileSync(cache);
+  for (const damaged of [bytes.subarray(0, 1_000), Buffer.from(bytes).fill(0xff, 500, 600)]) {
+    writeFileSync(cache, damaged);
+    assert.notEqual(statSync(cache).mtimeMs, start());
+  }
+}
+
 /** Runs a macOS executable's embedded program on the Linux build of the same Node.js version. */
 async function assertRunsOnSameNodeVersion(platform: ExecutablePlatform, blob: Buffer): Promise<void> {
   const version = PINNED_NODE.get(platform)?.version ?? '';
@@ -61,6 +91,7 @@ async function assertRunsOnSameNodeVersion(platform: ExecutablePlatform, blob: B
   assert.equal(xylem('--version'), `${VERSION}\n`);
   assert.match(xylem('--help'), /^Usage: xylem/);
   assert.match(xylem('leaf-agent', '--help'), /^xylem leaf-agent /);
+  assertKeepsCodeCache(file);
 
   const deployment = await JoinedDeployment.create({ certificateTtlMs: 3_600_000 });
   try {
