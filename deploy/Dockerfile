@@ -25,16 +25,21 @@ COPY tools tools
 RUN npm run package -- --executable && mv dist/xylem-* /usr/bin/xylem
 
 FROM ${DEBIAN_IMAGE} AS files
+RUN apt-get update && apt-get install -y --no-install-recommends libjemalloc2
 COPY --from=build /usr/bin/xylem /usr/bin/xylem
 WORKDIR /image
 # The charts mount tokens below /run/xylem, and may run as any user.
-RUN mkdir -m 1777 tmp && mkdir -p etc/xylem etc/ssl/certs usr/bin && cp --parents $(ldd /usr/bin/xylem | grep -o '/[^ ]*') . \
+RUN mkdir -m 1777 tmp && mkdir -p etc/xylem etc/ssl/certs usr/bin \
+ && cp --parents $(LD_PRELOAD=libjemalloc.so.2 ldd /usr/bin/xylem | grep -o '/[^ ]*') . \
+ && install -D -m 644 /usr/share/doc/libjemalloc2/copyright usr/share/doc/libjemalloc2/copyright \
  && echo 'xylem:x:10001:10001::/var/lib/xylem:/sbin/nologin' >etc/passwd && echo 'xylem:x:10001:' >etc/group \
  && install -d -o 10001 -g 10001 -m 700 var/lib/xylem && install -d -o 10001 -g 10001 -m 711 run/xylem
 
 FROM scratch AS xylem
 COPY --from=files /image /
 COPY --from=build /usr/bin/xylem /usr/bin/xylem
+# jemalloc returns the memory of closed connections to the system.
+ENV LD_PRELOAD=libjemalloc.so.2 MALLOC_CONF=background_thread:true,narenas:1
 USER 10001:10001
 ENTRYPOINT ["/usr/bin/xylem"]
 

@@ -2,6 +2,7 @@
 # Stops the services on removal (`remove` from dpkg, 0 from rpm), but not on an upgrade.
 set -e
 case "$1" in remove | 0) ;; *) exit 0 ;; esac
+rm -f /usr/lib/xylem-allocator.env
 [ -d /run/systemd/system ] || exit 0
 if grep -qs '^ExecStart=/usr/bin/xylem ' /etc/systemd/system/xylem.names.service; then
   /usr/bin/xylem names uninstall || true

@@ -7,6 +7,7 @@ import { isCredentialProblem } from '@xylem/api';
 import { reclaimWhenQuiet } from '@xylem/connection';
 import { runService } from '@xylem/service';
 import type { ConfigResult, RunningService } from '@xylem/service';
+import { environmentWithAllocator } from '@xylem/platform';
 import type { RunningAgent } from './app.ts';
 import { ParkedMarker } from './handover/parked-marker.ts';
 import { HANDOVER_SIGNAL, HANDOVER_VARIABLE, announceHandover, findHandoverSocket } from './handover/socket.ts';
@@ -48,7 +49,7 @@ async function supervise(config: SupervisorConfig, ended?: EndedRun): Promise<Ru
     identityDirectory: config.identity.dir,
     installed: ownCommand(),
     flags: process.argv.slice(2),
-    env: process.env,
+    env: environmentWithAllocator(),
     warn: (text) => process.stderr.write(`xylem leaf-agent: warning: ${text}\n`),
     onExit: (status) => process.exit(status),
     suspension: { stopDeadlineMs: service.stopDeadlineMs(config), ended },

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { VERSION } from '@xylem/service/version';
 import { REPOSITORY, xylemCommand } from '@xylem/harness';
+import { installDebianPackages } from '@xylem/testkit';
 
 export const PAUSE_IMAGE = 'localhost/pause:1';
 /** A second tag of the same image, to which the charts can be upgraded. */
@@ -18,11 +19,14 @@ export async function importImages(directory: string): Promise<void> {
   const dockerfile = readFileSync(join(REPOSITORY, 'deploy', 'Dockerfile'), 'utf8');
   const build = /^WORKDIR \/image\n(?:#.*\n)*RUN ((?:.*\\\n)*.*)/m.exec(dockerfile)?.[1];
   assert.ok(build !== undefined, 'deploy/Dockerfile has no RUN instruction in /image');
+  const variables = /^ENV (LD_PRELOAD.*)/m.exec(dockerfile)?.[1]?.split(' ');
+  await installDebianPackages('libjemalloc2');
   await importImage(
     join(directory, 'xylem'),
     [VERSION, NEXT_TAG].map((tag) => `xylem/xylem:${tag}`),
     ['/usr/bin/xylem'],
     `${build.replace('/usr/bin/xylem', `'${executable}'`)}; install '${executable}' usr/bin/xylem`,
+    variables,
   );
   const copySleep = `cp --parents /bin/sleep $(ldd /bin/sleep | grep -o '/[^ ]*') .`;
   await importImage(join(directory, 'pause'), [PAUSE_IMAGE], ['/bin/sleep', 'infinity'], copySleep);
@@ -33,6 +37,7 @@ async function importImage(
   tags: readonly string[],
   entrypoint: readonly string[],
   build: string,
+  variables: readonly string[] = [],
 ): Promise<void> {
   const run = async (script: string): Promise<string> =>
     (await promisify(execFile)('sh', ['-ec', script], { cwd: directory, timeout: TIMEOUT_MS })).stdout;
@@ -43,7 +48,7 @@ async function importImage(
   const config = {
     architecture: process.arch === 'x64' ? 'amd64' : process.arch,
     os: 'linux',
-    config: { User: '10001:10001', Entrypoint: entrypoint, Env: ['PATH=/usr/bin'] },
+    config: { User: '10001:10001', Entrypoint: entrypoint, Env: ['PATH=/usr/bin', ...variables] },
     rootfs: { type: 'layers', diff_ids: [`sha256:${checksum.split(' ')[0]}`] },
   };
   const manifest = [{ Config: 'config.json', RepoTags: tags, Layers: ['layer.tar'] }];

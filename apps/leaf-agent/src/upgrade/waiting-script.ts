@@ -72,8 +72,6 @@ _stopping= _retired= _signalled= _stop_seconds=${toSeconds(plan.stopDeadlineMs)}
 exec 3<&0 </dev/null 5<>${pipe} 6<${pipe}
 command -p rm -f ${pipe}
 unset LISTEN_PID
-# Otherwise each of V8's threads gets an arena of its own, whose free end glibc does not return.
-export MALLOC_ARENA_MAX="\${MALLOC_ARENA_MAX:-2}"
 export LISTEN_FDS=1 LISTEN_FDNAMES=${SOCKET_NAME}
 (export ${role} ${SUPERVISOR_VARIABLE}=$$; exec ${toCommand(plan.agent)} <&6 ${ANNOUNCEMENT_FD}>/dev/null 5>&- 6<&-) &
 _agent=$!

@@ -64,3 +64,25 @@ export function requireProgramSuccess(name: string, { status, stdout, stderr }: 
   const [reason = ''] = (stderr.trim() || stdout.trim()).split(/\r?\n/);
   throw new Error(`${name} failed: ${reason || `exit status ${String(status)}`}`);
 }
+
+/** Makes a service use jemalloc, which returns the memory of closed connections to the system. glibc keeps most of it. */
+export const JEMALLOC_VARIABLES = {
+  LD_PRELOAD: 'libjemalloc.so.2',
+  MALLOC_CONF: 'background_thread:true,narenas:1',
+} as const;
+
+let allocatorVariables: NodeJS.ProcessEnv = {};
+
+/** Keeps jemalloc from the other programs that this process starts. */
+export function hideAllocatorVariables(): void {
+  const { LD_PRELOAD, MALLOC_CONF } = process.env;
+  if (LD_PRELOAD !== JEMALLOC_VARIABLES.LD_PRELOAD) return;
+  allocatorVariables = { LD_PRELOAD, ...(MALLOC_CONF !== undefined && { MALLOC_CONF }) };
+  delete process.env['LD_PRELOAD'];
+  delete process.env['MALLOC_CONF'];
+}
+
+/** Returns the environment for another process of this service, which uses the same allocator. */
+export function environmentWithAllocator(): NodeJS.ProcessEnv {
+  return { ...process.env, ...allocatorVariables };
+}

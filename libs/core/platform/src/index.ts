@@ -45,3 +45,4 @@ export {
 export { onClockJump } from './clock-jumps.ts';
 export { SYSTEM_CLOCK, SYSTEM_RANDOM } from './system-clock.ts';
 export { isVolatile } from './persistence.ts';
+export { environmentWithAllocator, hideAllocatorVariables, JEMALLOC_VARIABLES } from './config.ts';

@@ -2,7 +2,7 @@ import { writeSync } from 'node:fs';
 import { constants } from 'node:os';
 import { errorMessage, escapeUnprintable } from '@xylem/base';
 import { withDeadline } from '@xylem/net';
-import { serviceStopSignals } from '@xylem/platform';
+import { hideAllocatorVariables, serviceStopSignals } from '@xylem/platform';
 import type { ConfigResult } from './config/config.ts';
 
 /** Exit statuses shared by all Xylem processes. 70 is EX_SOFTWARE from sysexits.h. */
@@ -53,6 +53,7 @@ const STOP_NOTICE_MS = 1_000;
  */
 export async function runService<Config>(options: ServiceOptions<Config>): Promise<never> {
   trapUncaughtErrors(options.name);
+  hideAllocatorVariables();
   const outcome = options.load();
   if (outcome.kind === 'shown') return exitWithMessage(EXIT.ok, 1, outcome.text);
   if (outcome.kind === 'invalid') return exitWithMessage(EXIT.configuration, 2, outcome.text);

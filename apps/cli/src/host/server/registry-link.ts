@@ -11,6 +11,7 @@ import { readControlMessage, writeControlMessage } from '@xylem/client/backgroun
 import { SERVER_REGISTRY_COMMAND, selfCommand } from '@xylem/client/host/self-command';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import type { Note } from '@xylem/client/terminal/terminal';
+import { environmentWithAllocator } from '@xylem/platform';
 import { REGISTRY_STOP_MS, responseSchema } from './messages.ts';
 import type { ServerRequest, ServerResponse } from './messages.ts';
 
@@ -140,7 +141,10 @@ export class RegistryLink {
   async #spawn(): Promise<Socket> {
     const [program = '', ...first] = selfCommand();
     const args = [...first, SERVER_REGISTRY_COMMAND, this.#directory];
-    const child = spawn(program, args, { stdio: ['ignore', 'inherit', 'inherit', 'overlapped'] });
+    const child = spawn(program, args, {
+      stdio: ['ignore', 'inherit', 'inherit', 'overlapped'],
+      env: environmentWithAllocator(),
+    });
     await once(child, 'spawn');
     const socket = child.stdio[3] as Socket;
     // A process that hangs would keep the store locked.

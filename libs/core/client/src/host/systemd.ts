@@ -12,6 +12,7 @@ import { handoverSocketName, renderHandoverSettings, renderHandoverSocket } from
 import { lastGoodPath, readLastGood, restoreFiles, saveLastGood } from './last-good.ts';
 import { selfCommand } from './self-command.ts';
 import { REGISTRY_SOCKET_FLAG, endIdMapping, renderServerProcesses } from './server-unit.ts';
+import { renderAllocatorSetting } from './allocator.ts';
 
 /** A systemd service that runs `xylem`. */
 export interface Unit {
@@ -328,7 +329,7 @@ StateDirectory=xylem/${basename(directory)}
 WorkingDirectory=${directory}
 UMask=0077
 Environment=NODE_ENV=production HOME=${directory}
-Restart=always
+${renderAllocatorSetting()}Restart=always
 RestartSec=2
 # Exit status 2 means invalid configuration, which a restart does not fix.
 RestartPreventExitStatus=2
