@@ -1,12 +1,9 @@
 /** Loaded code costs a command time and an agent memory. If a limit is exceeded, find the use that loads the module. */
 import assert from 'node:assert/strict';
-import { execFile } from 'node:child_process';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { promisify } from 'node:util';
-import { childEnvironment } from '@xylem/harness';
 import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { EVENT } from '@xylem/service';
 import { startSshd } from '@xylem/testkit';
@@ -48,7 +45,7 @@ before(
   },
   { timeout: 170_000 },
 );
-after(() => Promise.all([deployment.close(), sshd.dispose()]));
+after(() => run('down').then(() => Promise.all([deployment.close(), sshd.dispose()])));
 
 async function run(command: string): Promise<string> {
   const { status, out, err } = await deployment.xylem(command.split(' '));
@@ -81,22 +78,10 @@ for (const [command, maxKilobytes, absent] of [
 ] as const)
   test(`xylem ${command} loads only what it runs`, (t) => assertLoads(t, () => run(command), maxKilobytes, absent));
 
-async function plainSsh(): Promise<void> {
-  const args = ['-F', join(deployment.directory, '.ssh/config'), 'web.berlin', 'true'];
-  await promisify(execFile)('ssh', args, { env: { ...childEnvironment(), HOME: deployment.directory } });
-}
-
-test('plain ssh starts xylem once', async (t) => {
-  await run('ssh-config --install');
-  await plainSsh();
-  await assertLoads(t, plainSsh, 1_600, ['grpc-js', 'commands/admin', 'kubectl']);
-});
-
-test('with xylem up, commands open no TLS connection of their own', async (t) => {
-  await run('up');
-  t.after(() => run('down'));
+test('beside the resident process, commands open no TLS connection of their own', async (t) => {
   const ls = async () => assert.match(await run('ls'), /web\.berlin/);
-  for (const action of [ls, plainSsh, () => run('ssh web.berlin true')])
+  await run('ssh web.berlin true');
+  for (const action of [ls, () => run('ssh web.berlin true')])
     await assertLoads(t, action, 1_500, ['grpc-js', 'mutual-tls']);
 });
 

@@ -12,6 +12,7 @@ import { clearProgress } from '@xylem/client/terminal/progress';
 import { canRedraw } from '@xylem/client/terminal/terminal';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { REPORT_READINESS_COMMAND, SERVER_REGISTRY_COMMAND, SUPERVISE_COMMAND } from '@xylem/client/host/self-command';
+import { honourNohup } from '@xylem/client/terminal/signals';
 import type { AddCommand } from './commands/base-program.ts';
 import { SERVICES, startService, superviseService } from './host/services.ts';
 import { CONNECT_COMMANDS, loadFeatures } from './features.ts';
@@ -38,6 +39,7 @@ async function run([command = '', ...rest]: readonly string[]): Promise<void> {
   if (command === SUPERVISE_COMMAND) return superviseService(rest);
   if (command === SERVER_REGISTRY_COMMAND) return (await import('./host/server/own-registry.ts')).runOwnRegistry(rest);
   if (command === REPORT_READINESS_COMMAND) return (await import('./host/readiness.ts')).reportReadiness(rest);
+  honourNohup();
   const name = findCommandName([command, ...rest]);
   const own = FREQUENT_COMMANDS.get(name);
   const part = own !== undefined || CONNECT_COMMANDS.includes(name) ? 'connect' : 'all';

@@ -1,15 +1,14 @@
-import type { Socket } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { errorMessage } from '@xylem/base';
-import { TransportSelector, setClientTransport } from '@xylem/net';
 import { VERSION } from '@xylem/service/version';
 import { backgroundFile } from '@xylem/client/background/control';
 import type { ControlRequest } from '@xylem/client/background/control';
-import { nextSignal } from '@xylem/client/terminal/signals';
+import { ignoreHangup, nextSignal } from '@xylem/client/terminal/signals';
 import { lendNodes } from '@xylem/client/cluster/requestable-nodes';
-import { readBackgroundDial } from '@xylem/client/dial/background-dial';
+import { useTransportsByAddress } from '@xylem/client/profiles/full-names';
+import { closeStdout } from '@xylem/client/terminal/stdio';
 import { disableProgress } from '@xylem/client/terminal/progress';
-import type { CliFeature } from '@xylem/client/feature';
+import type { CliFeature, ResidentService } from '@xylem/client/feature';
 import type { NameService } from '@xylem/client/local/name-service';
 import { setNameWatchers } from '@xylem/client/cluster/name-cache';
 import { startControlServer } from './control-server.ts';
@@ -21,6 +20,8 @@ import type { BackgroundStatus } from './status.ts';
 
 /** Commands announce their changes. This check finds those of editors and of earlier releases. */
 const UPDATE_INTERVAL_MS = 5_000;
+/** How long a client that was started on demand waits for the next SSH connection. */
+const ON_DEMAND_IDLE_MS = 300_000;
 
 export interface BackgroundOptions extends SessionOptions {
   /** Web origins that may send requests to nodes by name. */
@@ -29,7 +30,7 @@ export interface BackgroundOptions extends SessionOptions {
   readonly args: readonly string[];
 }
 
-/** The process that `xylem up` starts. It serves names, saved forwards and other commands, for all profiles. */
+/** Serves names, saved forwards, SSH and other commands, for all profiles. `xylem up` starts it, or ssh on demand. */
 export class BackgroundClient {
   readonly #options: BackgroundOptions;
   readonly #features: readonly CliFeature[];
@@ -37,7 +38,9 @@ export class BackgroundClient {
   readonly #profiles: ServedProfiles;
   readonly #startedAt = new Date().toISOString();
   readonly #stopped = Promise.withResolvers<string>();
+  readonly #closed = Promise.withResolvers<null>();
   #names: NameService | undefined;
+  #resident: ResidentService | undefined;
   #updates = Promise.resolve();
 
   /** @param echo Receives a copy of the log. */
@@ -48,40 +51,69 @@ export class BackgroundClient {
     this.#profiles = new ServedProfiles(options, this.#messages, features);
   }
 
-  /** Runs until `xylem down` or a signal. The caller must then end the process. */
+  /** Runs until it is stopped and its SSH sessions have finished. The caller must then end the process. */
   async run(): Promise<void> {
+    const { mode } = this.#options;
     disableProgress();
     setNameWatchers(this.#features);
-    setClientTransport(new TransportSelector({ mode: 'auto', delegate: (to) => this.#profiles.transportFor(to) }));
-    const control = await startControlServer((request, socket) => this.#handle(request, socket));
+    useTransportsByAddress((address) => this.#profiles.transportFor(address));
+    const control = await startControlServer(mode, (request) => this.#handle(request));
     process.on('uncaughtExceptionMonitor', (error) => this.#messages.log(`crashed: ${error.stack}`));
-    void nextSignal().then((signal) => this.#stopped.resolve(`received ${signal}`));
-    this.#names = this.#features
-      .find((feature) => feature.startNameService)
-      ?.startNameService?.({
-        note: (text) => this.#messages.report('names', text),
-        origins: this.#options.origins,
-      });
-    await this.#update();
-    await this.#names?.ready();
-    this.#messages.log(`the background client ${VERSION} is running`);
+    const running = new AbortController();
+    void nextSignal(running.signal).then((signal) => this.#stopped.resolve(`received ${signal}`));
+    await this.#startServices();
+    this.#messages.log(`the background client ${VERSION} is running${mode === 'up' ? '' : ' on demand'}`);
+    // The script that has started this process waits for the end of its output.
+    if (mode === 'on-demand') closeStdout();
     const timer = setInterval(() => {
-      if (control.isCurrent()) void this.#update();
-      else this.#stopped.resolve(`${backgroundFile('endpoint.json')} was removed or replaced`);
+      if (!control.isCurrent())
+        this.#stopped.resolve(`${backgroundFile('endpoint.json', mode)} was removed or replaced`);
+      else if (mode === 'on-demand' && !this.#isInDemand()) this.#stopped.resolve('it is no longer needed');
+      else void this.#update();
     }, UPDATE_INTERVAL_MS);
     const stopWatching = watchNetworkChanges((cause) => {
       this.#messages.log(`reconnecting because ${cause}`);
-      for (const session of this.#profiles.sessions) session.reconnect(cause);
+      for (const each of [...this.#profiles.sessions, this.#profiles.pools]) each.reconnect(cause);
     });
     this.#messages.log(`stopping: ${await this.#stopped.promise}`);
+    // A closing terminal may send SIGHUP more than once. Any other signal now ends the SSH sessions too.
+    ignoreHangup();
+    running.abort();
     clearInterval(timer);
-    stopWatching();
+    const drained = this.#resident?.drain();
     control.close();
     this.#profiles.close();
     // The resets must leave before the names stop working and the process ends.
     await nextTurn();
     this.#names?.close();
     await nextTurn();
+    // Without SSH sessions, the process ends first.
+    setImmediate(this.#closed.resolve, null);
+    await drained;
+    stopWatching();
+  }
+
+  async #startServices(): Promise<void> {
+    const { mode, origins } = this.#options;
+    for (const { startNameService, startResidentService } of this.#features) {
+      if (mode === 'up')
+        this.#names ??= startNameService?.({ note: (text) => this.#messages.report('names', text), origins });
+      this.#resident ??= startResidentService?.({
+        pools: this.#profiles.pools,
+        hooks: this.#features,
+        mode,
+        reload: () => this.#update(),
+        onUpgraded: () => (mode === 'up' ? void this.#resident?.drain() : this.#stopped.resolve('xylem was upgraded')),
+        log: (text) => this.#messages.log(text),
+      });
+    }
+    await this.#update();
+    await this.#names?.ready();
+  }
+
+  #isInDemand(): boolean {
+    const isLoggedIn = this.#profiles.sessions.some(({ logins }) => logins.login !== undefined);
+    return isLoggedIn && (this.#resident?.idleMs() ?? Infinity) < ON_DEMAND_IDLE_MS;
   }
 
   #update(): Promise<void> {
@@ -90,14 +122,15 @@ export class BackgroundClient {
       .catch((error: unknown) => this.#messages.report('profiles', errorMessage(error))));
   }
 
-  async #handle(request: ControlRequest, socket: Socket): Promise<unknown> {
-    // The command learns that this process has ended when its socket closes.
-    if (request.kind === 'stop') return this.#stopped.resolve('xylem down');
+  async #handle(request: ControlRequest): Promise<unknown> {
+    if (request.kind === 'stop') {
+      this.#stopped.resolve('xylem down');
+      return this.#closed.promise;
+    }
     await this.#update();
     if (request.kind === 'status') return this.#status();
     const session = this.#profiles.sessionAt(request.directory);
     if (session === undefined) return null;
-    if (request.kind === 'dial') return session.relay(socket, request.context, readBackgroundDial(request.open));
     if (request.kind === 'nodes') return lendNodes(session.config, request.context, request.leaf);
     const { logins } = session;
     if (request.kind === 'factor') return logins.obtainFactor(request.target, request.refused);

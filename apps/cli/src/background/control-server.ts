@@ -13,7 +13,7 @@ import {
   readControlMessage,
   writeControlMessage,
 } from '@xylem/client/background/control';
-import type { ControlRequest } from '@xylem/client/background/control';
+import type { BackgroundMode, ControlRequest } from '@xylem/client/background/control';
 import { listenOnUnixSocket } from '@xylem/client/local/local-port';
 import { listenOnNamedPipe } from '@xylem/client/local/named-pipe';
 
@@ -28,15 +28,16 @@ export interface ControlServer {
 /**
  * Rejects with a CommandError if another background client is listening.
  *
- * @param handle Resolves with the response, or with undefined if it has taken over the socket.
+ * @param handle Resolves with the response.
  */
 export async function startControlServer(
-  handle: (request: ControlRequest, socket: Socket) => Promise<unknown>,
+  mode: BackgroundMode,
+  handle: (request: ControlRequest) => Promise<unknown>,
 ): Promise<ControlServer> {
-  const file = backgroundFile('endpoint.json');
+  const file = backgroundFile('endpoint.json', mode);
   const createSecret = (): string => randomBytes(32).toString('base64url');
   const endpoint = {
-    path: choosePath(),
+    path: choosePath(mode),
     pid: process.pid,
     commandSecret: createSecret(),
     clientSecret: createSecret(),
@@ -45,8 +46,7 @@ export async function startControlServer(
     if (!isSameSecret(await readControlMessage(socket, REQUEST_MS), endpoint.commandSecret))
       return void socket.destroy();
     writeControlMessage(socket, endpoint.clientSecret);
-    const response = await handle(controlRequestSchema.parse(await readControlMessage(socket, REQUEST_MS)), socket);
-    if (response === undefined) return;
+    const response = await handle(controlRequestSchema.parse(await readControlMessage(socket, REQUEST_MS)));
     writeControlMessage(socket, response);
     socket.destroySoon();
   };
@@ -61,7 +61,7 @@ export async function startControlServer(
   }
   // A file that exists but cannot be read, for lack of descriptors, says nothing.
   const isCurrent = (): boolean =>
-    existsSync(file) && (readControlEndpoint() ?? endpoint).clientSecret === endpoint.clientSecret;
+    existsSync(file) && (readControlEndpoint(mode) ?? endpoint).clientSecret === endpoint.clientSecret;
   const close = (): void => {
     // Closing the listener deletes the socket file, which may be a successor's by now.
     if (!isCurrent()) return;
@@ -72,8 +72,8 @@ export async function startControlServer(
 }
 
 /** The path is the same for every start, so that it also keeps a second client from starting. */
-function choosePath(): string {
-  const path = resolve(backgroundFile('control.sock'));
+function choosePath(mode: BackgroundMode): string {
+  const path = resolve(backgroundFile('control.sock', mode));
   const name = `xylem-${createHash('sha256').update(path).digest('hex').slice(0, 24)}`;
   if (usesNamedPipes()) return `\\\\.\\pipe\\${name}`;
   return Buffer.byteLength(path) <= maxSocketPathBytes() ? path : `/tmp/${name}.sock`;

@@ -11,6 +11,7 @@ import {
   sendControlRequest,
 } from '@xylem/client/background/control';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
+import type { BackgroundMode } from '@xylem/client/background/control';
 import { backgroundStatusSchema } from './status.ts';
 import type { BackgroundStatus } from './status.ts';
 
@@ -58,20 +59,18 @@ export async function startBackground([program = '', ...args]: readonly string[]
   throw new CommandError(STATUS.unavailable, `cannot start the background client: ${cause}`);
 }
 
-/**
- * Resolves with whether a client was running, once it has ended.
- *
- * @param base The configuration directory of another account. Its client is asked to stop but never killed, because
- *   that account chooses the process ID in the file.
- */
-export async function stopBackground(base?: string): Promise<boolean> {
-  const endpoint = readControlEndpoint(base);
+/** Stops both kinds of background client, which let SSH sessions finish. Resolves with whether `xylem up` was running. */
+export async function stopBackground(): Promise<boolean> {
+  const [wasRunning] = await Promise.all([stop('up'), stop('on-demand')]);
+  return wasRunning;
+}
+
+async function stop(mode: BackgroundMode): Promise<boolean> {
+  const endpoint = readControlEndpoint(mode);
   if (endpoint === undefined) return false;
   const socket = await connectToBackground(RESPONSE_MS, endpoint);
-  if (typeof socket !== 'string') await sendControlRequest(socket, { kind: 'stop' }, RESPONSE_MS);
-  else if (base === undefined) {
-    if (socket === 'unresponsive') process.kill(endpoint.pid, 'SIGKILL');
-    rmSync(backgroundFile('endpoint.json'), { force: true });
-  }
+  if (socket === 'unresponsive') process.kill(endpoint.pid, 'SIGKILL');
+  if (typeof socket === 'string') rmSync(backgroundFile('endpoint.json', mode), { force: true });
+  else await sendControlRequest(socket, { kind: 'stop' }, RESPONSE_MS);
   return socket !== 'absent';
 }

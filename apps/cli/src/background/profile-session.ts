@@ -1,12 +1,10 @@
 import { existsSync } from 'node:fs';
-import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { errorMessage, formatTarget } from '@xylem/base';
 import type { Target } from '@xylem/base';
 import type { Connection, DatagramEndpoint, Endpoint } from '@xylem/connection';
 import type { ClientConfig } from '@xylem/client/profiles/config';
 import { LoginRefusedError } from '@xylem/client/dial/dial-errors';
-import type { DialAttempt } from '@xylem/client/dial/dial-exchange';
 import { Dialler } from '@xylem/client/dial/dialler';
 import type { DialOptions } from '@xylem/client/dial/dialler';
 import { nameProfileInRemedies } from '@xylem/client/profiles/profiles';
@@ -69,10 +67,6 @@ export class ProfileSession {
   async open(target: Target): Promise<Duplex> {
     const node = await this.dial(target);
     return this.#requireDialler().toStream(node);
-  }
-
-  async relay(socket: Socket, context: string, dial: DialAttempt): Promise<void> {
-    await this.#requireDialler().relay(socket, context, dial);
   }
 
   /** Picks up a new login. After a logout, it resets the connections and forgets the key. */

@@ -9,6 +9,8 @@ import { listProfiles, profileExists } from '@xylem/client/profiles/profiles';
 import type { Profile } from '@xylem/client/profiles/profiles';
 import { rootProxies } from '@xylem/client/cluster/root-proxy-client';
 import type { DialHooks } from '@xylem/client/dial/dial-hooks';
+import type { BackgroundMode } from '@xylem/client/background/control';
+import { SharedLanePools } from '@xylem/client/dial/shared-lanes';
 import type { BackgroundMessages } from './messages.ts';
 import { ProfileSession } from './profile-session.ts';
 import { savedListenersFile } from './saved-file.ts';
@@ -16,6 +18,7 @@ import { SavedListeners } from './saved-listeners.ts';
 import type { ProfileStatus } from './status.ts';
 
 export interface SessionOptions {
+  readonly mode: BackgroundMode;
   readonly waitMs: number;
   /** The profile whose login a service account's credential renews. */
   readonly workload: { readonly profile: string; readonly readProof: () => Promise<LoginProof> } | undefined;
@@ -38,6 +41,8 @@ interface Served {
 
 /** Keeps a session and the saved listeners for each profile on disk. A broken profile does not affect the others. */
 export class ServedProfiles {
+  /** Their connections outlast `close`. */
+  readonly pools = new SharedLanePools();
   readonly #options: SessionOptions;
   readonly #messages: BackgroundMessages;
   readonly #hooks: readonly DialHooks[];
@@ -63,7 +68,10 @@ export class ServedProfiles {
     return [...this.#served.values()].map(({ profile: { name, suffix }, running, problem }) => {
       const { login, due = [] } = running?.session.logins ?? {};
       const loginExpiresAt = login && new Date(login.notAfterMs).toISOString();
-      const [connections, listeners] = [running?.session.connectionCount ?? 0, running?.listeners.status ?? []];
+      const [connections, listeners] = [
+        running ? this.#countConnections(running.session) : 0,
+        running?.listeners.status ?? [],
+      ];
       return { name, suffix, user: login?.user, loginExpiresAt, connections, due, listeners, problem };
     });
   }
@@ -90,9 +98,9 @@ export class ServedProfiles {
       this.#served.delete(name);
     }
     for (const profile of listProfiles()) this.#reload(profile);
-    for (const { session, listeners } of this.#running) {
+    for (const { session, listeners } of this.#options.mode === 'up' ? this.#running : []) {
       await listeners.start();
-      session.logins.renewAhead(session.connectionCount > 0);
+      session.logins.renewAhead(this.#countConnections(session) > 0);
     }
     for (const session of this.#draining) {
       session.reloadLogin();
@@ -100,12 +108,17 @@ export class ServedProfiles {
       session.close();
       this.#draining.delete(session);
     }
+    this.pools.closeOutdated();
     return describe() !== before;
   }
 
   close(): void {
     for (const { listeners } of this.#running) listeners.close();
     for (const session of [...this.sessions, ...this.#draining]) session.close();
+  }
+
+  #countConnections({ connectionCount, config }: ProfileSession): number {
+    return connectionCount + this.pools.countConnections(config.identityDir);
   }
 
   #reload(profile: Profile): void {
@@ -119,7 +132,7 @@ export class ServedProfiles {
       served.fileVersions = versions;
       served.running?.session.reloadLogin();
       served.running = this.#configure(served);
-      served.running.listeners.reload();
+      if (this.#options.mode === 'up') served.running.listeners.reload();
       served.problem = undefined;
     } catch (error) {
       if (served.problem !== errorMessage(error)) this.#messages.report(profile.name, errorMessage(error));

@@ -47,7 +47,7 @@ export function createBaseProgram(terminal: Terminal): Command {
 
 /** Adds the features' commands, and lets them watch the names that any command caches. */
 export function addFeatures(program: Command, terminal: Terminal, features: readonly CliFeature[]): void {
-  for (const { addCommands } of features) addCommands?.(program, terminal, features);
+  for (const { addCommands } of features) addCommands?.(program, terminal);
   setNameWatchers(features);
 }
 

@@ -43,7 +43,8 @@ export function addLoginHooks(
     const deployment = await describeChangedDeployment(command);
     if (deployment !== undefined) note(deployment);
     const [use] = features.flatMap(({ loginUse }) => loginUse?.(command) ?? []);
-    return offerLogin(command, use ?? (command.name() === 'connect' ? 'connects' : undefined), note);
+    const isUnattended = (): boolean => features.some((feature) => feature.isUnattended?.(command));
+    return offerLogin(command, use ?? (command.name() === 'connect' ? 'connects' : undefined), note, isUnattended);
   });
   program.hook('postAction', async (_, command) => {
     await refreshCopy();

@@ -9,6 +9,7 @@ import { variable } from '@xylem/client/terminal/config';
 import { listProfiles, standardDirectory } from '@xylem/client/profiles/profiles';
 import { selfCommand } from '@xylem/client/host/self-command';
 import type { UninstallStep, HostHooks } from '@xylem/client/host/host-hooks';
+import { readControlEndpoint } from '@xylem/client/background/control';
 import { queryBackground, stopBackground } from '../background/lifecycle.ts';
 
 const ACCOUNT_TIMEOUT_MS = 60_000;
@@ -23,7 +24,10 @@ export async function planOwnAccount(
     const autostart = new Autostart();
     if (autostart.isEnabled())
       steps.push({ what: `the autostart entry ${autostart.location}`, run: () => autostart.disable() });
-    if (['running', 'unresponsive'].includes((await queryBackground()).state))
+    if (
+      ['running', 'unresponsive'].includes((await queryBackground()).state) ||
+      readControlEndpoint('on-demand') !== undefined
+    )
       steps.push({ what: 'the background client', run: () => stopBackground() });
     for (const { uninstall } of features) steps.push(...(uninstall?.planAccount?.() ?? []));
   } catch (error) {

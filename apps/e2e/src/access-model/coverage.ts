@@ -28,7 +28,7 @@ export const ACCESS_PATHS: Readonly<Record<AccessPath, readonly [Path, ...Path[]
     'connect',
     'up-name',
     'up-forward',
-    'up-connect',
+    'resident-ssh',
     'up-ssh',
     'ssh',
     'ssh-local',

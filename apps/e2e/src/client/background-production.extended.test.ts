@@ -210,9 +210,10 @@ for (const release of [undefined, findRelease('0.3')]) {
       assert.ok(host in JSON.parse(await xylem('ls --ansible')).all.hosts);
     });
 
-    test('SSH sessions outlive a killed client, and the forward returns with the next one', LIMIT, async () => {
+    test('SSH sessions outlive a stopped client, and the forward returns with the next one', LIMIT, async () => {
       const sessions = await openSessions();
-      process.kill(JSON.parse(await xylem('up --json')).pid, 'SIGKILL');
+      assert.match(await xylem('status'), /open connections/);
+      await xylem('down');
       for (const { child } of sessions) child.stdin.write('\n');
       await Promise.all(sessions.map(succeeds));
       await xylem('up');

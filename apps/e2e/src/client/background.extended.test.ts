@@ -179,24 +179,13 @@ describe('the background client', { timeout: 580_000 }, () => {
     assert.deepEqual([await echo(port), readFileSync(file, 'utf8')], ['ping', '[{"local":']);
   });
 
-  test('carries xylem connect, which survives when it is stopped, killed or frozen', slow, async (t) => {
+  test('is not needed by commands while it is frozen, and is replaced by the next one', slow, async (t) => {
     const laptop = await new Laptop(t, cluster).addUser('cem');
-    for (const signal of ['SIGTERM', 'SIGKILL', 'SIGSTOP']) {
-      const { pid } = JSON.parse(await laptop.ok('up --json'));
-      const [child, data] = [laptop.start('connect echo.berlin:7'), randomBytes(8_000_000)];
-      const received = Promise.all([buffer(child.stdout), text(child.stderr), once(child, 'close')]);
-      await eventually(() => laptop.ok('status'), /1 open connection\n/);
-      await new Promise((resolve) => child.stdin.write(data, resolve));
-      process.kill(pid, signal);
-      child.stdin.end(data);
-      const [echoed, err] = await received;
-      assert.equal(child.exitCode, 0, `${signal}: ${err}`);
-      assert.ok(echoed.equals(Buffer.concat([data, data])));
-    }
+    process.kill(JSON.parse(await laptop.ok('up --json')).pid, 'SIGSTOP');
+    assert.match(await laptop.ok('ls'), /echo\.berlin/);
     assert.equal(await laptop.ok('connect echo.berlin:7', 'alone'), 'alone');
     assert.match(await laptop.ok('status'), /does not respond/);
     assert.match(await laptop.ok('up'), /running/);
-    assert.equal(await laptop.ok('connect echo.berlin:7', 'relayed'), 'relayed');
     assert.match((await laptop.run('connect ecko.berlin:7')).err, /did you mean echo.berlin/);
   });
 

@@ -8,7 +8,7 @@ import { JoinedDeployment } from '@xylem/e2e-kit/joined-deployment';
 import { eventually } from '@xylem/testkit/eventually';
 
 test(
-  'A243: xylem up lends its lanes and node list only for its secret, and not after a revocation',
+  'A243: xylem up lends its node list only for its secret, and not after a revocation',
   { timeout: 180_000 },
   async (t) => {
     const deployment = await JoinedDeployment.create({ certificateTtlMs: 3_600_000 });

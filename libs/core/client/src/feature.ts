@@ -9,6 +9,8 @@ import type { DialHooks } from './dial/dial-hooks.ts';
 import type { NameWatcher } from './cluster/name-cache.ts';
 import type { NameService, NameServiceOptions } from './local/name-service.ts';
 import type { LabelledNode } from './cluster/node-selection.ts';
+import type { BackgroundMode } from './background/control.ts';
+import type { SharedLanePools } from './dial/shared-lanes.ts';
 
 /**
  * How a command uses the login, where its options do not show that. A command that `connects` needs a valid login, and
@@ -16,11 +18,32 @@ import type { LabelledNode } from './cluster/node-selection.ts';
  */
 export type LoginUse = 'none' | 'connects' | 'for-program';
 
+export interface ResidentServiceOptions {
+  readonly pools: SharedLanePools;
+  readonly hooks: readonly DialHooks[];
+  readonly mode: BackgroundMode;
+  /** Applies the changes to the profiles on disk. */
+  readonly reload: () => Promise<void>;
+  /** Called if the service must end because `xylem` has been upgraded. */
+  readonly onUpgraded: () => void;
+  readonly log: (text: string) => void;
+}
+
+/** Serves other programs from the background client, so that they need not start `xylem`. */
+export interface ResidentService {
+  /** The time since the last request ended. It is infinite once programs no longer find this process. */
+  idleMs(): number;
+  /** Stops taking requests, and resolves when the open connections have closed. */
+  drain(): Promise<void>;
+}
+
 export interface CliFeature extends DialHooks, HostHooks, NameWatcher {
-  readonly addCommands?: (program: Command, terminal: Terminal, hooks: readonly DialHooks[]) => void;
+  readonly addCommands?: (program: Command, terminal: Terminal) => void;
   /** Places the feature's commands in the full help: each list follows the core's command that is its key. */
   readonly listedAfter?: Readonly<Record<string, readonly string[]>>;
   readonly loginUse?: (command: Command) => LoginUse | undefined;
+  /** Reports whether the user has told the program behind a command never to prompt or wait for a person. */
+  readonly isUnattended?: (command: Command) => boolean;
   /** Replaces the action of `xylem connect` if the user gives the option `name`, which `addOptions` adds. */
   readonly connectMode?: {
     readonly name: string;
@@ -41,4 +64,5 @@ export interface CliFeature extends DialHooks, HostHooks, NameWatcher {
   /** The checks of `xylem doctor` for an agent on this machine. */
   readonly diagnoseAgent?: (directory: string, config: AgentConfig) => Promise<readonly Finding[]>;
   readonly startNameService?: (options: NameServiceOptions) => NameService;
+  readonly startResidentService?: (options: ResidentServiceOptions) => ResidentService | undefined;
 }

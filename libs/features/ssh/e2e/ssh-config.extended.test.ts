@@ -1,5 +1,5 @@
 /**
- * OpenSSH and Ansible on a laptop with two deployments. It needs root: each program runs in a mount namespace with its own
+ * OpenSSH and Ansible on a laptop with two deployments. It needs root: the programs run in a mount namespace with its own
  * accounts, home directory and hosts file, and without DNS. Put another ssh first in PATH to test that client.
  */
 import assert from 'node:assert/strict';
@@ -37,6 +37,7 @@ describe('plain ssh with two deployments', { timeout: 1_200_000 }, () => {
   const path = (...names: string[]) => join(home, ...names);
   const config = path('.ssh', 'config');
   const started = [];
+  let namespace;
   let production;
   let staging;
   let include: string;
@@ -47,7 +48,7 @@ describe('plain ssh with two deployments', { timeout: 1_200_000 }, () => {
   async function attempt(command: string) {
     const PATH = `${path('bin')}:${process.env.PATH}`;
     const env = { ...childEnvironment(), HOME: home, XDG_CONFIG_HOME: path('my config'), PATH, LC_ALL: 'C.UTF-8' };
-    const child = spawn('unshare', ['--mount', path('enter'), 'sh', '-ec', command], {
+    const child = spawn('nsenter', [`--mount=/proc/${namespace.pid}/ns/mnt`, 'sh', '-ec', `cd; ${command}`], {
       env,
       cwd: home,
       stdio: ['ignore', 'pipe', 'pipe'],
@@ -117,12 +118,16 @@ describe('plain ssh with two deployments', { timeout: 1_200_000 }, () => {
     script('enter', `for f in passwd hosts nsswitch.conf ssh; do mount --bind ${home}/$f /etc/$f; done; exec "$@"`);
     script('sshd', `exec unshare --mount ${path('enter')} /usr/sbin/sshd "$@"`);
     script('bin/xylem', `echo "$*" >> ${path('calls')}; exec ${xylemCommand().join(' ')} "$@"`);
+    namespace = spawn('unshare', ['--mount', path('enter'), 'sh', '-c', 'echo; exec cat']);
+    await once(namespace.stdout, 'data');
     await run(`for type in ecdsa rsa; do ssh-keygen -q -t $type -N '' -f host_$type; done`);
     production = await startDeployment('production', 'default');
     await production.addSite('berlin', 'prod', ['web', 'db']);
     await production.addSite('dev', 'staging', ['web']);
   }, LIMIT);
   after(async () => {
+    await run('xylem down');
+    namespace.kill();
     for (const { deployment, sshd } of started) await Promise.all([deployment.close(), sshd.dispose()]);
     rmSync(home, { recursive: true });
   });
@@ -174,7 +179,7 @@ describe('plain ssh with two deployments', { timeout: 1_200_000 }, () => {
     assert.doesNotMatch(await run('cat "my config"/xylem/ssh-client/hosts/*; xylem ssh -G web.dev'), /file .*%[hp]/i);
   });
 
-  test('ssh, git and rsync start xylem once, and leave nothing behind', LIMIT, async () => {
+  test('ssh, git and rsync start no xylem, and leave nothing behind', LIMIT, async () => {
     await run(`mkdir tmp; git init -q --bare repository; head -c 20000000 /dev/urandom > large`);
     for (const command of [
       'ssh web.dev cat < large | cmp - large',
@@ -189,13 +194,13 @@ describe('plain ssh with two deployments', { timeout: 1_200_000 }, () => {
     ]) {
       // This returns once every process has closed standard error.
       await run(`: > calls; export TMPDIR=~/tmp; ${command}`);
-      assert.match(`${command}\n${readFileSync(path('calls'), 'utf8')}`, /^.*\nssh-prepare .*\n$/);
+      assert.match(`${command}\n${readFileSync(path('calls'), 'utf8')}`, /^.*\n$/);
       assert.equal(await run('ls tmp'), '');
     }
   });
 
   test('a missing or full temporary directory prevents no login', LIMIT, async () => {
-    const full = 'mount -t tmpfs -o size=4k none tmp; echo > tmp/filler; TMPDIR=~/tmp';
+    const full = 'trap "umount tmp" EXIT; mount -t tmpfs -o size=4k none tmp; echo > tmp/filler; TMPDIR=~/tmp';
     for (const prefix of ['TMPDIR=/missing', full])
       for (const command of ['ssh', 'xylem ssh']) await reaches(`${prefix} ${command} web.dev`, 'deploy@production');
   });
@@ -217,8 +222,10 @@ describe('plain ssh with two deployments', { timeout: 1_200_000 }, () => {
     await run(`for h in github.com example.de nas 10.0.0.1; do ssh -G $h; done; test ! -s calls`);
     renameSync(path('bin'), path('removed'));
     await logInElsewhere('example.dev').finally(() => renameSync(path('removed'), path('bin')));
+    await run('xylem ssh-config --no-resident');
     assert.match(await logInElsewhere('example.dev'), /^ssh-prepare .*\n$/);
     assert.equal(await logInElsewhere('example.dev'), '');
+    await run('xylem ssh-config --resident');
   });
 
   test('a host or account name never runs as a shell command', LIMIT, async () => {

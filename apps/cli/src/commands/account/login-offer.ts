@@ -32,12 +32,16 @@ const LOCK_FILE = 'login-offer.pid';
 const WORKS_WITHOUT_LOGIN: ReadonlySet<string> = new Set(['login', 'logout', 'doctor', 'status', 'up']);
 
 /** Resolves once the command may run, also if the offer was declined. Rejects with a CommandError if the login fails. */
-export async function offerLogin(command: Command, use: LoginUse | undefined, note: Note): Promise<void> {
-  const isBatchMode = command.args.some((word) => /^(?:-o)?BatchMode[= ]+yes$/i.test(word));
+export async function offerLogin(
+  command: Command,
+  use: LoginUse | undefined,
+  note: Note,
+  isUnattended: () => boolean,
+): Promise<void> {
   // ssh and kubectl may be using the terminal themselves.
-  const mayPrompt = !isRunByOtherProgram(command, use) && !isBatchMode && canPrompt();
+  const mayPrompt = !isRunByOtherProgram(command, use) && canPrompt();
   const login = use !== 'none' && (mayPrompt || use !== undefined) ? findExpiredLogin(command, use) : undefined;
-  if (login === undefined) return;
+  if (login === undefined || isUnattended()) return;
   if (mayPrompt) return offerOnTerminal(login, command, note);
   const directory = login.identityDir;
   await promptInBackground({ kind: 'login', directory }, () =>

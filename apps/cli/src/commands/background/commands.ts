@@ -24,6 +24,7 @@ import { requireProfile } from './saving.ts';
 
 interface UpFlags extends JsonFlag, WorkloadLoginFlags {
   readonly foreground?: boolean;
+  readonly onDemand?: boolean;
   readonly autostart?: boolean;
   readonly wait?: string;
   readonly allowOrigin?: readonly string[];
@@ -46,6 +47,7 @@ export function addBackgroundCommands(program: Command, terminal: Terminal): voi
     .option('--autostart', 'also start with every desktop session')
     .option('--no-autostart', 'no longer start with the desktop session')
     .addOption(new Option('--foreground', 'do not detach, for a service manager or a container').conflicts('json'))
+    .addOption(new Option('--on-demand').hideHelp())
     .option('--wait <duration>', 'how long a connection waits for a login or second factor, up to 10m (default: 2m)')
     .option('--allow-origin <origin>', 'allow web pages from this origin to reach nodes by name (repeatable)', append)
     .option('--id-token-file <file>', "renew a service account's login with the ID token in this file")
@@ -62,13 +64,17 @@ export function addBackgroundCommands(program: Command, terminal: Terminal): voi
     .action((flags: UpFlags, self: Command) => up(flags, self, terminal));
   program
     .command('down')
-    .description('stop the background client and reset its connections; logins and saved forwards are kept')
+    .description(
+      'stop the background client and reset its connections except SSH sessions; logins and saved forwards are kept',
+    )
     .option('--no-autostart', 'also no longer start with the desktop session')
     .option(...JSON_OPTION)
     .action((flags: UpFlags) => down(flags, terminal));
 }
 
 async function up(flags: UpFlags, self: Command, terminal: Terminal): Promise<void> {
+  if (flags.onDemand === true)
+    return runInForeground({ mode: 'on-demand', waitMs: 0, origins: [], args: [], workload: undefined }, terminal);
   const options = await readOptions(flags, self);
   const before = await queryBackground();
   const isRunning = before.state === 'running';
@@ -120,7 +126,8 @@ async function readOptions(flags: UpFlags, self: Command): Promise<BackgroundOpt
   const origins = allowOrigin.map(readOrigin);
   const args = [...(wait === undefined ? [] : [`--wait=${wait}`]), ...origins.map((each) => `--allow-origin=${each}`)];
   const file = apiKeyFile ?? idTokenFile;
-  if (file === undefined && serviceAccount === undefined) return { waitMs, origins, args, workload: undefined };
+  if (file === undefined && serviceAccount === undefined)
+    return { mode: 'up', waitMs, origins, args, workload: undefined };
   if (file === undefined || file === '-')
     throw new CommandError(
       STATUS.usage,
@@ -134,7 +141,7 @@ async function readOptions(flags: UpFlags, self: Command): Promise<BackgroundOpt
     `--${apiKeyFile === undefined ? 'id-token' : 'api-key'}-file=${resolve(file)}`,
   );
   if (serviceAccount !== undefined) args.push(`--service-account=${serviceAccount}`);
-  return { waitMs, origins, args, workload };
+  return { mode: 'up', waitMs, origins, args, workload };
 }
 
 function readOrigin(text: string): string {

@@ -6,7 +6,7 @@ import { greetOn, greetOverHttp } from './channel.ts';
 import type { Observation } from './channel.ts';
 import type { ModelDeployment } from './deployment.ts';
 import { LOOPBACK } from './nodes.ts';
-import { connectThroughBackground, dialByName, sshThroughBackground, useSavedForward } from './paths/background.ts';
+import { plainSshThroughResident, dialByName, sshThroughBackground, useSavedForward } from './paths/background.ts';
 import * as cli from './paths/cli.ts';
 import { queryThroughForward, runPsql } from './paths/database.ts';
 import { openFiles } from './paths/files.ts';
@@ -28,7 +28,7 @@ export const OPENERS: Readonly<Record<Path, Opener>> = {
   connect: cli.runConnect,
   'up-name': dialByName,
   'up-forward': useSavedForward,
-  'up-connect': connectThroughBackground,
+  'resident-ssh': plainSshThroughResident,
   'up-ssh': sshThroughBackground,
   ssh: cli.runSsh,
   'ssh-local': cli.runSsh,

@@ -149,6 +149,9 @@ function judge(state: State, user: User, attempt: Attempt): Verdict {
   const connection = describe(state, user, attempt);
   const verdict = permits(state, user, connection, factor);
   const hasAccount = account !== undefined && connection.needs.includes(account);
+  // For an account on only one port, plain ssh needs that port's CA, which these servers do not trust.
+  if (path === 'resident-ssh' && verdict !== false && hasAccount)
+    return entitlements(state, user, 'web:ssh2').includes(account) ? verdict : undefined;
   if (PATHS[path].isCliSsh) return all(verdict, hasAccount);
   if (path === 'ssh-other-port') {
     const hasCertificate = judge(state, user, { ...attempt, open: 'ssh', target: otherSshPort(target) }) === true;

@@ -110,10 +110,10 @@ const TRAITS = {
   'proxy-socks': { targets: STREAMS, by: 'login', isSealed: true },
   'proxy-http': { targets: ['web:http', 'address:http'], by: 'login', isSealed: true },
   connect: { targets: STREAMS, by: 'login', isSealed: true, isSlow: true },
-  /** Through the background client: a name, a saved forward, and `xylem connect` or `ssh` on one of its lanes. */
+  /** Through the background client: a name, a saved forward, plain ssh with the installed configuration, and `xylem ssh`. */
   'up-name': { targets: STREAMS, by: 'login', isSealed: true, isSlow: true },
   'up-forward': { targets: STREAMS, by: 'login', isSealed: true, isSlow: true },
-  'up-connect': { targets: STREAMS, by: 'login', isSealed: true, isSlow: true },
+  'resident-ssh': { ...CLI_SSH, targets: ['web:ssh'], channels: ['command'] },
   'up-ssh': { ...CLI_SSH, targets: SHELLS, channels: ['command'] },
   ssh: { ...CLI_SSH, targets: SHELLS, channels: ['command', 'terminal', 'files'] },
   /** `xylem ssh -W` to the node's loopback interface. */

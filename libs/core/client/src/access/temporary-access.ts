@@ -51,11 +51,9 @@ export class TemporaryAccessWatch {
         end = findLatestEnd(await this.#lookUp(), end);
       return end;
     };
-    const stop = watchAccessEnd(findEnd, (notice) => {
-      // ssh puts the terminal in raw mode, in which a line feed alone does not start a new line.
-      const newline = isSsh && process.stderr.isTTY ? '\r\n' : '';
-      this.#note(`${newline}xylem: ${escapeUnprintable(formatAccessNotice(name, notice))}${newline || '\n'}`);
-    });
+    const stop = watchAccessEnd(findEnd, (notice) =>
+      this.#note(`xylem: ${escapeUnprintable(formatAccessNotice(name, notice))}\n`),
+    );
     this.#watched.set(name, { requests, untilMs, stop });
   }
 

@@ -5,7 +5,7 @@
  *   command   the command's secret       both secrets are in a file that only this account can read, because
  *   client    the client's secret        another account can create the pipe while no client runs
  *   command   a ControlRequest
- *   client    its response; after that of `dial`, the socket is a lane
+ *   client    its response
  */
 import { createHash, timingSafeEqual } from 'node:crypto';
 import { readFileSync } from 'node:fs';
@@ -16,6 +16,7 @@ import { parseJson } from '@xylem/base';
 import { clientTransport } from '@xylem/net';
 import { VERSION } from '@xylem/service/version';
 import * as z from 'zod';
+import { httpProxyUrlFor } from '@xylem/service';
 import type { ClientConfig } from '../profiles/config.ts';
 import { configDirectory } from '../profiles/profiles.ts';
 
@@ -40,22 +41,23 @@ export const controlRequestSchema = z.discriminatedUnion('kind', [
   /** Asks the user for a login or a second factor, and returns whether it was given. */
   z.object({ kind: z.literal('login'), directory: z.string() }),
   z.object({ kind: z.literal('factor'), directory: z.string(), target: z.string(), refused: z.string().optional() }),
-  /** `open` is a xylem.carry.v1.Open in base64. `context` stands for the command's settings and login. */
-  z.object({ kind: z.literal('dial'), directory: z.string(), context: z.string(), open: z.base64() }),
-  /** Asks a root proxy, and returns its ListNodesResponse in base64. */
+  /** Asks a root proxy, and returns its ListNodesResponse in base64. `context` stands for the command's settings. */
   z.object({ kind: z.literal('nodes'), directory: z.string(), context: z.string(), leaf: z.string() }),
 ]);
 export type ControlRequest = z.output<typeof controlRequestSchema>;
 
+/** `xylem up` has all duties. A client that ssh has started on demand only serves SSH and lists nodes. */
+export type BackgroundMode = 'up' | 'on-demand';
+
 /** Returns the path of one of the background client's own files. */
-export function backgroundFile(name: 'endpoint.json' | 'control.sock' | 'log', base = configDirectory()): string {
-  return join(base, 'background', name);
+export function backgroundFile(name: string, mode: BackgroundMode = 'up'): string {
+  return join(configDirectory(), 'background', mode === 'up' ? name : `on-demand-${name}`);
 }
 
 /** Returns where the background client listens. The file outlives a client that was killed. */
-export function readControlEndpoint(base?: string): ControlEndpoint | undefined {
+export function readControlEndpoint(mode?: BackgroundMode): ControlEndpoint | undefined {
   try {
-    return endpointSchema.safeParse(parseJson(readFileSync(backgroundFile('endpoint.json', base), 'utf8'))).data;
+    return endpointSchema.safeParse(parseJson(readFileSync(backgroundFile('endpoint.json', mode), 'utf8'))).data;
   } catch {
     return undefined;
   }
@@ -63,7 +65,9 @@ export function readControlEndpoint(base?: string): ControlEndpoint | undefined 
 
 /** Returns the settings that a command must have in common with the background client to use its connections. */
 export function describeSettings({ root, isRootGiven, domain }: ClientConfig): string {
-  return JSON.stringify([VERSION, domain, root, isRootGiven, clientTransport()?.modeFor(root[0] ?? '')]);
+  const [address = ''] = root;
+  const route = [clientTransport()?.modeFor(address), httpProxyUrlFor(address)];
+  return JSON.stringify([VERSION, domain, root, isRootGiven, ...route]);
 }
 
 export function writeControlMessage(socket: Socket, message: unknown): void {

@@ -38,9 +38,10 @@ function askForNodes(config: ClientConfig, leaf: string): Promise<access.ListNod
   );
 }
 
-/** Has `xylem up` ask, because it has loaded TLS and gRPC already. After any failure, the command asks by itself. */
+/** Has the background client ask, because it has loaded TLS and gRPC already. Returns undefined after any failure. */
 async function borrowNodes(config: ClientConfig, leaf: string): Promise<access.ListNodesResponse | undefined> {
-  const socket = readControlEndpoint()?.pid === process.pid ? 'absent' : await connectToBackground();
+  const endpoint = readControlEndpoint() ?? readControlEndpoint('on-demand');
+  const socket = endpoint?.pid === process.pid ? 'absent' : await connectToBackground(undefined, endpoint);
   if (typeof socket === 'string') return undefined;
   const request = {
     kind: 'nodes',

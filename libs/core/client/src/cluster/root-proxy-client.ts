@@ -1,4 +1,3 @@
-import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { errorMessage } from '@xylem/base';
 import { StatusError, GrpcChannel } from '@xylem/grpc';
@@ -20,6 +19,7 @@ import { commandFor } from '../profiles/profiles.ts';
 import { withProgress } from '../terminal/progress.ts';
 import { fromGrpcError } from './status-error.ts';
 import { assertMayOpen } from '../profiles/delegated-login.ts';
+import { loginFileExists } from '../profiles/client-file.ts';
 
 /** gRPC status codes. UNIMPLEMENTED usually means that the address belongs to a different service. */
 const PERMISSION_DENIED = 7;
@@ -69,7 +69,7 @@ function readLogin(config: ClientConfig): FileTlsSource {
       return identityFiles(config.identityDir).key;
     },
   };
-  if (!existsSync(files.cert)) {
+  if (!loginFileExists(files.cert)) {
     throw new LoginRequiredError(directory, `you are not logged in: no certificate in ${directory}`);
   }
   try {

@@ -24,8 +24,6 @@ const FROZEN_MEMORY_MS = 60_000;
 /** Interval of the liveness check. A root proxy sends a heartbeat every 5 s. */
 const LIVENESS_INTERVAL_MS = 6_000;
 const MAX_MISSED_HEARTBEATS = 2;
-/** A suspended command keeps its relayed connection for five minutes, as it does at a root proxy by default. */
-const MAX_MISSED_COMMAND_HEARTBEATS = 50;
 
 /** Where a lane leads. */
 interface LaneEntry {
@@ -48,8 +46,6 @@ export class ClientLanes {
   readonly #sealedPacers = new Map<string, HandshakePacer>();
   readonly #entries = new WeakMap<Lane, LaneEntry>();
   readonly #lanes = new Set<Lane>();
-  /** The lanes of the commands whose connections this process relays. */
-  readonly #commandLanes = new Set<Lane>();
   readonly #looks = setInterval(() => this.#closeSilent(), LIVENESS_INTERVAL_MS).unref();
   /** How long it took to open the last lane. */
   #latestOpenMs = 0;
@@ -73,10 +69,6 @@ export class ClientLanes {
       }),
       release: (lane) => this.put(lane),
     });
-  }
-
-  get commandCount(): number {
-    return this.#commandLanes.size;
   }
 
   /** Returns the name of the root proxy at the other end of a lane. */
@@ -135,10 +127,9 @@ export class ClientLanes {
   }
 
   /** Subjects a lane to the liveness check until it closes. */
-  watch(lane: Lane, towards: 'node' | 'command' = 'node'): Lane {
-    const lanes = towards === 'node' ? this.#lanes : this.#commandLanes;
-    lanes.add(lane);
-    void lane.closed.then(() => lanes.delete(lane));
+  #watch(lane: Lane): Lane {
+    this.#lanes.add(lane);
+    void lane.closed.then(() => this.#lanes.delete(lane));
     return lane;
   }
 
@@ -148,7 +139,6 @@ export class ClientLanes {
 
   close(): void {
     this.#isClosed = true;
-    for (const lane of this.#commandLanes) lane.fail('tunnel-lost', 'the background client has stopped');
     clearInterval(this.#looks);
     for (const pool of this.#idle.values()) pool.close();
     this.sealed.close();
@@ -191,7 +181,7 @@ export class ClientLanes {
     const identity = parseIdentity(peer.uris, domain);
     const proxy = identity.kind === 'proxy' ? identity.proxy : '';
     this.#entries.set(lane, { proxy, address, path: address === path ? path : undefined });
-    return this.watch(lane);
+    return this.#watch(lane);
   }
 
   /**
@@ -203,10 +193,6 @@ export class ClientLanes {
       if (isSilent) this.#silenceSeenAt = performance.now();
       if (isSilent) lane.fail('tunnel-lost', 'the root proxy stopped responding');
       else lane.beat();
-    }
-    for (const lane of this.#commandLanes) {
-      if (lane.countSilence() < MAX_MISSED_COMMAND_HEARTBEATS) lane.beat();
-      else lane.fail('timeout', 'the client stopped responding');
     }
     this.sealed.checkLiveness();
   }

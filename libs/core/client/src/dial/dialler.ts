@@ -1,4 +1,3 @@
-import type { Socket } from 'node:net';
 import { duplexPair } from 'node:stream';
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay, setImmediate as turnOver } from 'node:timers/promises';
@@ -21,7 +20,6 @@ import { parseIdentity, readUriSansFromPem, verifyHostKey, isLogin } from '@xyle
 import type { FileTlsSource } from '@xylem/pki';
 import { SYSTEM_CLOCK, SYSTEM_RANDOM } from '@xylem/platform';
 import type { carry } from '@xylem/wire';
-import { describeSettings } from '../background/control.ts';
 import { fetchNames, openIdentity } from '../cluster/root-proxy-client.ts';
 import type { ClientConfig } from '../profiles/config.ts';
 import { CommandError, OverloadError, STATUS, exitStatusForDial } from '../terminal/exit.ts';
@@ -40,9 +38,9 @@ import {
   UnknownOutcomeError,
   resetToError,
 } from './dial-errors.ts';
-import { isConnected, isDeniedFor } from './dial-exchange.ts';
-import type { DialAttempt, Exchange } from './dial-exchange.ts';
-import { answerBackgroundDial, dialThroughBackground } from './background-dial.ts';
+import { isDeniedFor } from './dial-exchange.ts';
+import type { Exchange } from './dial-exchange.ts';
+import type { SharedLanes } from './shared-lanes.ts';
 import { DowngradeGuard } from './downgrade-guard.ts';
 import { sendAccess } from '../access/access-requests.ts';
 import { TemporaryAccessWatch } from '../access/temporary-access.ts';
@@ -76,16 +74,18 @@ export interface DialOptions {
   readonly earlyData?: EarlyDataSource | undefined;
 }
 
-interface DiallerOptions {
-  /** Whether the command opens only one connection. If so, it prefers the background client's lanes. */
+export interface DiallerOptions {
+  /** Whether the command opens only one connection. */
   readonly dialsOnce?: boolean;
   /** Whether to refuse an unsealed connection whatever the policy says, as kubectl does. */
   readonly mustSeal?: boolean;
   /** Whether the user waits at this terminal, and can be asked for a second factor there. Defaults to `dialsOnce`. */
   readonly isWatched?: boolean;
-  /** Replaces the prompt for a second factor. The caller then also warns before the login expires. */
+  /** Replaces the prompt for a second factor. Unless it dials once, the caller then warns before the login expires. */
   readonly factorPrompt?: Pick<DialFactorPrompt, 'renew'>;
   readonly hooks?: readonly DialHooks[];
+  /** Lanes that outlive this Dialler. By default it opens its own. */
+  readonly shared?: SharedLanes;
 }
 
 /**
@@ -98,6 +98,7 @@ export class Dialler {
   readonly #note: (text: string) => void;
   readonly #tls: FileTlsSource;
   readonly #lanes: ClientLanes;
+  readonly #ownsLanes: boolean;
   readonly #requests: DialRequests;
   /** A command with one connection may share its terminal with a full-screen program. */
   readonly #outages = new OutageNotices((text) => void (this.#dialsOnce || this.#note(text)));
@@ -119,34 +120,41 @@ export class Dialler {
   constructor(
     config: ClientConfig,
     note: (text: string) => void,
-    { dialsOnce = false, mustSeal = false, isWatched = dialsOnce, factorPrompt, hooks = [] }: DiallerOptions = {},
+    {
+      dialsOnce = false,
+      mustSeal = false,
+      isWatched = dialsOnce,
+      factorPrompt,
+      hooks = [],
+      shared,
+    }: DiallerOptions = {},
   ) {
     this.#config = config;
     this.#dialsOnce = dialsOnce;
     this.#hooks = hooks;
     this.#note = note;
-    this.#tls = openIdentity(config);
+    this.#tls = shared?.tls ?? openIdentity(config);
     this.#factorPrompt = factorPrompt ?? new DialFactorPrompt(config, note, isWatched);
     const listRequests = async () => (await sendAccess(config, { action: 'list' })).requests;
     this.#temporaryAccess = new TemporaryAccessWatch(listRequests, note);
-    this.#lanes = new ClientLanes(config, this.#tls);
+    this.#lanes = shared?.lanes ?? new ClientLanes(config, this.#tls);
+    this.#ownsLanes = shared === undefined;
     const downgrades = new DowngradeGuard(config, note, mustSeal);
     this.#requests = new DialRequests({
       config,
       tls: this.#tls,
       lanes: this.#lanes,
       downgrades,
-      reusesLanes: !dialsOnce,
+      reusesLanes: !dialsOnce || shared !== undefined,
     });
     this.#stopWarning =
-      factorPrompt === undefined && this.#identity.kind !== 'delegate'
+      (dialsOnce || factorPrompt === undefined) && this.#identity.kind !== 'delegate'
         ? warnBeforeLoginExpiry(this.#tls, (text) => note(nameProfileInRemedies(text, config.identityDir)))
         : undefined;
   }
 
-  /** The number of open connections, including those that are relayed for other commands. */
   get connectionCount(): number {
-    return this.#carried.size + this.#lanes.commandCount;
+    return this.#carried.size;
   }
 
   /** The name of the logged-in user, or an empty string for another kind of identity. */
@@ -206,10 +214,7 @@ export class Dialler {
   ): Promise<Endpoint> {
     const { timeoutMs } = this.#config;
     const dial = { target, traceparent, timeoutMs, wantsHostKey: onHostKey !== undefined, sshLogin };
-    const background = this.#dialsOnce
-      ? await dialThroughBackground(this.#config.identityDir, this.#context(), dial)
-      : undefined;
-    const exchange = background ?? (await this.#requests.exchange({ ...dial, earlyData }));
+    const exchange = await this.#requests.exchange({ ...dial, earlyData });
     const { lane, userRequest, answer, sealedTo, earlyDataToken } = exchange;
     if (answer === undefined && earlyDataToken !== undefined) return this.#recover(target, exchange, earlyDataToken);
     if (answer?.$case === 'reset')
@@ -218,13 +223,8 @@ export class Dialler {
     const outcome: DialOutcome =
       (response && outcomeFromWire(response.code)) ?? (lane.isOpen ? 'timed-out' : 'tunnel-lost');
     if (outcome === 'connected') {
-      if (background === undefined) this.#lanes.freeAfterwards(lane);
-      else
-        void this.#lanes
-          .watch(lane)
-          .done()
-          .then(() => lane.close());
-      if (background === undefined) this.#lanes.paths.review(target);
+      this.#lanes.freeAfterwards(lane);
+      this.#lanes.paths.review(target);
       const agent = sealedTo ?? response?.via.at(-1) ?? '';
       const side = new ResumableClientEndpoint(
         lane,
@@ -241,8 +241,7 @@ export class Dialler {
       this.#temporaryAccess.watch(target, response?.grant, onHostKey !== undefined);
       return node;
     }
-    if (background === undefined) this.#lanes.releaseRefused(exchange);
-    else lane.close();
+    this.#lanes.releaseRefused(exchange);
     const detail = response === undefined || response.detail === '' ? '' : `: ${escapeUnprintable(response.detail)}`;
     if (onHostKey !== undefined && isDeniedFor(answer, 'approval-required'))
       for (const hook of this.#hooks) hook.onAccessEnded?.(this.#config.identityDir, target);
@@ -276,25 +275,6 @@ export class Dialler {
     );
     this.#dialled.set(node, { target, grant: undefined });
     return node;
-  }
-
-  /** Everything that two processes must have in common for one to dial in place of the other. */
-  #context(): string {
-    return describeSettings(this.#config) + this.#tls.current().cert;
-  }
-
-  /** Dials for another command, and relays between the two lanes. Rejects if the command must dial by itself. */
-  async relay(socket: Socket, context: string, dial: DialAttempt): Promise<void> {
-    if (context !== this.#context()) throw new Error('the command has other settings or another login');
-    const exchange = await this.#requests.exchange(dial);
-    const local = await answerBackgroundDial(socket, exchange);
-    if (!isConnected(exchange)) this.#lanes.releaseRefused(exchange);
-    else {
-      this.#lanes.freeAfterwards(exchange.lane);
-      this.#lanes.paths.review(dial.target);
-      await new Connection(this.#lanes.watch(local, 'command'), exchange.lane).closed;
-    }
-    local.close();
   }
 
   /**
@@ -422,6 +402,7 @@ export class Dialler {
     this.#resumes.close('cancelled', 'the command has exited');
     this.#stopWarning?.();
     this.#temporaryAccess.close();
+    if (!this.#ownsLanes) return;
     this.#lanes.close();
     this.#tls.close();
   }

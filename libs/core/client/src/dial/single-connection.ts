@@ -6,15 +6,20 @@ import type { Target } from '@xylem/base';
 import { isSshIdentification, peekEarlyData } from '@xylem/connection';
 import type { Connection } from '@xylem/connection';
 import { CommandError, STATUS } from '../terminal/exit.ts';
-import { TERMINATION_SIGNALS } from '../terminal/signals.ts';
-import { closeStderr } from '../terminal/stdio.ts';
-import { sshWrapperPid } from '../profiles/config.ts';
+import { terminationSignals } from '../terminal/signals.ts';
 import type { ClientConfig } from '../profiles/config.ts';
 import { Dialler } from './dialler.ts';
-import type { DialOptions } from './dialler.ts';
+import type { DiallerOptions, DialOptions } from './dialler.ts';
 import type { DialHooks } from './dial-hooks.ts';
 
 const HANGUP_GRACE_MS = 1_000;
+
+export interface ConnectOptions
+  extends Omit<DialOptions, 'earlyData'>, Pick<DiallerOptions, 'factorPrompt' | 'shared'> {
+  readonly hooks: readonly DialHooks[];
+  /** The signals that reset the connection. By default, all that terminate a command. */
+  readonly signals?: readonly NodeJS.Signals[];
+}
 
 /**
  * Forwards `socket` to the node and resolves when both directions have closed cleanly. Rejects with a CommandError if
@@ -25,28 +30,28 @@ export async function connectTo(
   target: Target,
   socket: Duplex,
   note: (text: string) => void,
-  { hooks, onHostKey, sshLogin }: Omit<DialOptions, 'earlyData'> & { readonly hooks: readonly DialHooks[] },
+  { onHostKey, sshLogin, signals = terminationSignals(), ...options }: ConnectOptions,
 ): Promise<void> {
   if (isUdp(target.port))
     throw new CommandError(
       STATUS.usage,
       `xylem connect does not support UDP; use xylem forward ${formatTarget(target)}`,
     );
-  const dialler = new Dialler(config, note, { dialsOnce: true, hooks });
+  const dialler = new Dialler(config, note, { ...options, dialsOnce: true });
   try {
     // The connection reports a socket that has failed in the meantime.
     socket.on('error', () => undefined);
     const earlyData = onHostKey && peekEarlyData(socket, isSshIdentification);
     const dialled = await dialler.dial(target, { onHostKey, sshLogin, earlyData });
     const connection = dialler.carry(dialled, socket);
-    const release = onSignal(connection);
+    const release = onSignal(connection, signals);
     const end = await connection.closed;
     release();
     if (end.kind === 'clean' || (end.reason === 'cancelled' && process.exitCode !== undefined)) return;
     // Throwing exits the process, so first let the socket flush the data received before the reset (at most a second).
     if (!socket.destroyed) await new Promise((resolve) => socket.once('close', resolve));
     const revocation = end.reason === 'denied' ? await dialler.explainDenial(target) : '';
-    if (revocation !== '') for (const hook of hooks) hook.onAccessEnded?.(config.identityDir, target);
+    if (revocation !== '') for (const hook of options.hooks) hook.onAccessEnded?.(config.identityDir, target);
     throw new CommandError(
       STATUS.failed,
       `connection to ${formatTarget(target)} was reset (${end.reason ?? 'unknown reason'}): ${escapeUnprintable(end.detail)}${revocation}`,
@@ -60,13 +65,11 @@ export async function connectTo(
  * Aborts the connection silently on a termination signal, and returns a function that removes the handlers. SIGHUP gets
  * a grace period: ssh sends it right after its disconnect message, and the server then closes the connection.
  */
-function onSignal(connection: Connection): () => void {
-  const listeners = TERMINATION_SIGNALS.map((signal) => {
+function onSignal(connection: Connection, signals: readonly NodeJS.Signals[]): () => void {
+  const listeners = signals.map((signal) => {
     const listener = (): void => {
       process.exitCode = 128 + constants.signals[signal];
       const abort = (): void => connection.abort('cancelled', 'cancelled by the user');
-      // The caller of `xylem ssh` need not wait for the round trips that close the connection.
-      if (signal === 'SIGHUP' && sshWrapperPid() !== undefined) closeStderr();
       if (signal === 'SIGHUP') setTimeout(abort, HANGUP_GRACE_MS).unref();
       else abort();
     };

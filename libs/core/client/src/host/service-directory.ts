@@ -8,7 +8,7 @@ import { ForeignFileError, editForeignFile, makeDirectory, readForeignFile, sync
 import { MAX_CONFIG_BYTES } from '@xylem/service';
 import { stringify } from 'yaml';
 import { CommandError, STATUS } from '../terminal/exit.ts';
-import { TERMINATION_SIGNALS, repeatAfterHangup } from '../terminal/signals.ts';
+import { terminationSignals, repeatAfterHangup } from '../terminal/signals.ts';
 import { readInputFile } from '../terminal/text-file.ts';
 
 const ROOT = 0;
@@ -64,7 +64,7 @@ export async function withDirectoryOwnership<T>(directory: string, work: () => P
   // A running service cannot renew its certificate in a directory that an interrupted command has left to root.
   const interrupt = (signal: NodeJS.Signals): void =>
     void returnDirectory(directory, owner).finally(() => process.kill(process.pid, signal));
-  const fatal = TERMINATION_SIGNALS.filter((signal) => process.listenerCount(signal) === 0);
+  const fatal = terminationSignals().filter((signal) => process.listenerCount(signal) === 0);
   for (const signal of fatal) process.once(signal, interrupt);
   const stopWatchdog = startWatchdog(directory, owner);
   try {

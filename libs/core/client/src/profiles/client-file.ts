@@ -1,4 +1,4 @@
-import { existsSync, realpathSync, statSync } from 'node:fs';
+import { accessSync, existsSync, realpathSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { findStrayCharacter, removeByteOrderMarks } from '@xylem/base/yaml-characters';
 import type { TransportMode } from '@xylem/net';
@@ -127,4 +127,16 @@ function readClientDocument(path: string): Document {
     STATUS.usage,
     `${path} is not valid YAML: ${problem.message.split('\n')[0]}; fix or delete it`,
   );
+}
+
+/** Like `existsSync`, but throws a CommandError if the directory cannot be read, which a new login would not repair. */
+export function loginFileExists(file: string, status: number = STATUS.denied): boolean {
+  try {
+    accessSync(file);
+    return true;
+  } catch (error) {
+    if (!(error instanceof Error && 'code' in error && error.code === 'EACCES')) return false;
+    const remedy = 'run the command as the owner of that directory, or correct its owner and mode';
+    throw new CommandError(status, `cannot read the login in ${dirname(file)}: permission denied; ${remedy}`);
+  }
 }

@@ -13,7 +13,7 @@ import { CommandError, STATUS } from '../terminal/exit.ts';
 import { normalizeAddress, REGISTRY_PORT } from '../terminal/normalize-input.ts';
 import { variable } from '../terminal/config.ts';
 import { warnOnce } from '../terminal/warn-once.ts';
-import { clientFile, peekSettings } from './client-file.ts';
+import { clientFile, loginFileExists, peekSettings } from './client-file.ts';
 import { DEFAULT_PROFILE, listProfiles, missingProfileError, permanentDirectory, selectLogin } from './profiles.ts';
 import type { Profile, ProfileFlags } from './profiles.ts';
 import { addLearnedAddresses } from './learned-addresses.ts';
@@ -122,7 +122,12 @@ function loadSettings(flags: ConnectionFlags, env: NodeJS.ProcessEnv): ClientCon
       };
     }
     case 'invalid':
-      if (file === undefined && flags.root === undefined && (env['XYLEM_ROOT'] ?? '').trim() === '') {
+      if (
+        file === undefined &&
+        flags.root === undefined &&
+        (env['XYLEM_ROOT'] ?? '').trim() === '' &&
+        !loginFileExists(selected.file, STATUS.usage)
+      ) {
         const isFirstUse = profile === undefined || (profile.name === DEFAULT_PROFILE && listProfiles().length === 0);
         throw isFirstUse ? new CommandError(STATUS.usage, NO_LOGIN_YET) : missingProfileError(profile);
       }
@@ -266,8 +271,8 @@ export function sshAgentSocket(): string | undefined {
   return process.env['SSH_AUTH_SOCK'] || undefined;
 }
 
-/** Returns the process ID of the parent `xylem ssh` command, if this process is running as its ProxyCommand. */
-export function sshWrapperPid(): number | undefined {
-  const pid = Number(variable(SSH_WRAPPER_PID));
+/** Returns the process ID of the parent `xylem ssh` command, if this is the environment of its ProxyCommand. */
+export function sshWrapperPid(env: NodeJS.ProcessEnv = process.env): number | undefined {
+  const pid = Number(env[SSH_WRAPPER_PID]);
   return Number.isInteger(pid) && pid > 1 ? pid : undefined;
 }

@@ -12,7 +12,15 @@ export function splitFullName(host: string): { readonly name: string; readonly p
   return name === undefined ? undefined : { name, profile: profileNamed(profile) };
 }
 
+let servesAllProfiles = false;
+
+/** Lets each profile's connections use that profile's transport, for as long as the process runs. */
+export function useTransportsByAddress(delegate: (address: string) => TransportSelector | undefined): void {
+  servesAllProfiles = true;
+  setClientTransport(new TransportSelector({ mode: 'auto', delegate }));
+}
+
 /** Makes the next connections use the transport of a profile that the command's options did not select. */
 export function useTransportOf({ name }: Profile): void {
-  setClientTransport(() => new TransportSelector(loadTransportSettings({ profile: name })));
+  if (!servesAllProfiles) setClientTransport(() => new TransportSelector(loadTransportSettings({ profile: name })));
 }

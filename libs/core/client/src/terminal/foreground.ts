@@ -3,12 +3,11 @@ import { constants } from 'node:os';
 import { describeSystemError } from '@xylem/net';
 import { forwardSignal } from '@xylem/platform';
 import { CommandError, STATUS } from './exit.ts';
+import { inheritNohup } from './signals.ts';
 
 /** Runs a program on this terminal and resolves with its exit status. */
-export async function runInForeground(
-  [command = '', ...args]: readonly string[],
-  env?: NodeJS.ProcessEnv,
-): Promise<number> {
+export async function runInForeground(words: readonly string[], env?: NodeJS.ProcessEnv): Promise<number> {
+  const [command = '', ...args] = inheritNohup(words);
   const child = spawn(command, args, { stdio: 'inherit', env });
   const { promise, resolve, reject } = Promise.withResolvers<number>();
   child.once('error', (error: NodeJS.ErrnoException) => {

@@ -1,5 +1,39 @@
-/** The signals that terminate a command. */
-export const TERMINATION_SIGNALS = ['SIGHUP', 'SIGINT', 'SIGTERM'] as const;
+import { constants, readFileSync } from 'node:fs';
+import { basename } from 'node:path';
+import { isatty } from 'node:tty';
+import { variable } from './config.ts';
+
+let isUnderNohup = false;
+
+/** Returns the signals that terminate this command. */
+export function terminationSignals(): readonly NodeJS.Signals[] {
+  return isUnderNohup ? ['SIGINT', 'SIGTERM'] : ['SIGHUP', 'SIGINT', 'SIGTERM'];
+}
+
+/** Ignores SIGHUP under `nohup`. Node.js resets ignored signals when it starts, so only nohup's side effects remain. */
+export function honourNohup(): void {
+  if (process.platform === 'win32' || isatty(1)) return;
+  // Most shells set `_` to the program that they start.
+  isUnderNohup = basename(variable('_') ?? '') === 'nohup' || hasNohupSideEffects();
+  if (isUnderNohup) ignoreHangup();
+}
+
+function hasNohupSideEffects(): boolean {
+  try {
+    // GNU nohup replaces a terminal as standard input with a file that cannot be read.
+    const [, flags = ''] = /^flags:\s*(\d+)/m.exec(readFileSync('/proc/self/fdinfo/0', 'utf8')) ?? [];
+    if ((Number.parseInt(flags, 8) & constants.O_WRONLY) !== 0) return true;
+    // A script under nohup ignores SIGHUP, which is the lowest bit of the mask.
+    return /^SigIgn:.*[13579bdf]$/m.test(readFileSync(`/proc/${process.ppid}/status`, 'utf8'));
+  } catch {
+    return false;
+  }
+}
+
+/** Returns the command line that passes nohup on to a child process, for which Node.js resets the signals again. */
+export function inheritNohup(command: readonly string[]): readonly string[] {
+  return isUnderNohup ? ['/bin/sh', '-c', 'trap "" HUP; exec "$@"', 'xylem', ...command] : command;
+}
 
 /**
  * Resolves with the next termination signal. The default signal handling is restored after that signal, or when
@@ -7,12 +41,12 @@ export const TERMINATION_SIGNALS = ['SIGHUP', 'SIGINT', 'SIGTERM'] as const;
  */
 export function nextSignal(cancel?: AbortSignal): Promise<NodeJS.Signals> {
   return new Promise((resolve) => {
-    const stopListening = (): void => TERMINATION_SIGNALS.forEach((each) => process.off(each, onSignal));
+    const stopListening = (): void => terminationSignals().forEach((each) => process.off(each, onSignal));
     const onSignal = (signal: NodeJS.Signals): void => {
       stopListening();
       resolve(signal);
     };
-    for (const each of TERMINATION_SIGNALS) process.on(each, onSignal);
+    for (const each of terminationSignals()) process.on(each, onSignal);
     cancel?.addEventListener('abort', stopListening);
   });
 }

@@ -62,6 +62,11 @@ export class StdioDuplex extends Duplex {
     return !signal.aborted;
   }
 
+  /** Writes to the output even if this stream has been destroyed; see `keepOpenOnError`. */
+  writeAfterError(bytes: Buffer): void {
+    this.#output.write(bytes);
+  }
+
   closeStreams(): void {
     this.#input.destroy();
     this.#output.destroy();
@@ -108,7 +113,7 @@ function statStdout(): Stats | undefined {
 }
 
 /** Reopens descriptor 1 on /dev/null, so that later output cannot reach a file or socket that reuses the number. */
-function closeStdout(): void {
+export function closeStdout(): void {
   closeSync(STDOUT);
   openSync('/dev/null', 'w');
 }

@@ -55,7 +55,7 @@ export type ConfigResult<Config> =
 
 const CONFIG_VARIABLE = 'XYLEM_CONFIG';
 /** Variables of the CLI that are not configuration keys. A service may be started from a shell that exports them. */
-const CLI_VARIABLES = ['XYLEM_PROFILE', 'XYLEM_EXPORT_PARTIAL'];
+const CLI_VARIABLES = ['XYLEM_PROFILE', 'XYLEM_EXPORT_PARTIAL', 'XYLEM_NO_RESIDENT'];
 const CONFIG_FLAG = '--config';
 const QUOTED_LENGTH_MAX = 80;
 /** Maximum size of a configuration file: several times the longest node list that an agent can offer. */

@@ -20,8 +20,8 @@ const COMMANDS = [
 
 export const FEATURE: CliFeature = {
   ...CONNECT,
-  addCommands(program, terminal, hooks) {
-    for (const add of COMMANDS) add(program, terminal, hooks);
+  addCommands(program, terminal) {
+    for (const add of COMMANDS) add(program, terminal);
   },
   listedAfter: { ls: ['ssh', 'scp', 'exec'], access: ['ssh-config', 'ssh-authority'] },
   diagnoseClient() {

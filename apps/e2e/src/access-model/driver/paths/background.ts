@@ -1,16 +1,17 @@
 /** The paths through `xylem up`. Each login has a background client of its own, in which it is the default profile. */
-import { mkdirSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { startStandInNameHelper } from '@xylem/e2e-kit/stand-in-names';
 import type { StandInNameHelper } from '@xylem/e2e-kit/stand-in-names';
 import type { Attempt } from '../../oracle/steps.ts';
 import { PATHS } from '../../oracle/world.ts';
-import { awaitGreeting, greetOn } from '../channel.ts';
+import { greetOn } from '../channel.ts';
 import type { Observation } from '../channel.ts';
 import type { ModelDeployment } from '../deployment.ts';
 import type { Session } from '../people.ts';
-import { runSsh } from './cli.ts';
+import { forgetCertificates, runSsh } from './cli.ts';
+import { greetOnSshChannel } from './ssh-channels.ts';
 
 interface Background {
   readonly home: string;
@@ -57,10 +58,20 @@ export async function useSavedForward(deployment: ModelDeployment, attempt: Atte
   return greetOn(connect({ path: join((await backgroundOf(deployment, attempt)).home, attempt.target) }));
 }
 
-export async function connectThroughBackground(deployment: ModelDeployment, attempt: Attempt): Promise<Observation> {
-  const [{ programs, nodes }, { home }] = [deployment, await backgroundOf(deployment, attempt)];
-  const args = ['connect', nodes.locate(attempt.target, attempt.isRespelled).text];
-  return awaitGreeting(programs.start(programs.xylem, args, { XDG_CONFIG_HOME: home }));
+export async function plainSshThroughResident(
+  deployment: ModelDeployment,
+  attempt: Attempt,
+  userId: number,
+): Promise<Observation> {
+  const [{ programs, people, nodes }, { home }] = [deployment, await backgroundOf(deployment, attempt)];
+  const config = join(home, 'xylem', 'ssh-client', 'config');
+  const env = { XDG_CONFIG_HOME: home };
+  if (!existsSync(config))
+    await programs.start(programs.xylem, ['ssh-config', '--install'], { ...env, HOME: home }).exited;
+  const { name, port } = nodes.locate(attempt.target);
+  forgetCertificates(people.session(attempt.as ?? ''));
+  const args = ['-F', config, '-T', '-oBatchMode=yes', '-p', String(port), `${attempt.account}@${name}.xylem.internal`];
+  return greetOnSshChannel(programs.start('ssh', args, env), 'command', userId);
 }
 
 export async function sshThroughBackground(

@@ -1,6 +1,8 @@
 /** `xylem connect --ssh`, the ProxyCommand of ssh. */
-import { userInfo } from 'node:os';
+import { fstatSync, statSync } from 'node:fs';
+import { constants, devNull, userInfo } from 'node:os';
 import type { Duplex } from 'node:stream';
+import { isatty } from 'node:tty';
 import { errorMessage, formatTarget } from '@xylem/base';
 import { Option } from 'commander';
 import type { Command } from 'commander';
@@ -11,20 +13,29 @@ import type { HostKeyAttestation, HostKeyListener } from '@xylem/client/dial/dia
 import { proxyTo } from '@xylem/client/cluster/root-proxy-client';
 import { savedConnectionFlags } from '@xylem/client/options/common';
 import { readTarget } from '@xylem/client/terminal/parse-target';
-import { StdioDuplex } from '@xylem/client/terminal/stdio';
+import { closeStderr, StdioDuplex } from '@xylem/client/terminal/stdio';
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { connectTo } from '@xylem/client/dial/single-connection';
 import type { DialHooks } from '@xylem/client/dial/dial-hooks';
+import type { ConnectOptions } from '@xylem/client/dial/single-connection';
+import { DialFactorPrompt } from '@xylem/client/access/second-factor';
+import { terminationSignals } from '@xylem/client/terminal/signals';
+import { flushClientTraces } from '@xylem/client/dial/tracing';
 import { startSshSigner } from '../openssh/signer.ts';
 import { readCachedSshLogin } from '../openssh/certificate-file.ts';
 import { readSshLoginAnnouncement } from '../openssh/login-announcement.ts';
 import { runAsProxyCommand } from '../openssh/proxy-command.ts';
 import { explainUncertifiedLogin } from '../openssh/certificates.ts';
 import { saveHostKey } from '../openssh/node-files.ts';
+import { isBatchMode } from '../openssh/processes.ts';
+import { isGeneratedConfigOff } from '../openssh/program.ts';
+
+/** Time for the server to close the connection after ssh has exited. */
+const CLOSE_MS = 1_000;
 
 export interface ConnectFlags {
-  readonly login?: string;
-  readonly checkLogin?: boolean;
+  readonly login?: string | undefined;
+  readonly checkLogin?: boolean | undefined;
   /** Where `xylem ssh` expects the agent that signs a port-bound login, and the user's own agent behind it. */
   readonly signer?: string | undefined;
   readonly ownAgent?: string | undefined;
@@ -37,7 +48,7 @@ export async function connectForSsh(
   socket: Duplex,
   note: (text: string) => void,
   { login, checkLogin, signer: path, ownAgent }: ConnectFlags,
-  hooks: readonly DialHooks[],
+  options: ConnectOptions,
 ): Promise<void> {
   const target = readTarget(address);
   // `xylem ssh-prepare` cannot tell whether the user typed the local account's name, and sees no account on Windows.
@@ -67,7 +78,7 @@ export async function connectForSsh(
     path === undefined || sshLogin === undefined
       ? undefined
       : await startSshSigner({ path, ownAgent, certificate: sshLogin.certificate, sign });
-  await connectTo(config, target, socket, note, { hooks, onHostKey, sshLogin }).finally(stop);
+  await connectTo(config, target, socket, note, { ...options, onHostKey, sshLogin }).finally(stop);
 }
 
 export function addSshConnectOptions(command: Command): void {
@@ -88,16 +99,55 @@ export function runSshConnect(
   terminal: Terminal,
   hooks: readonly DialHooks[],
 ): Promise<void> {
-  const note = (text: string): void => terminal.note(text);
-  const connect = async (openSocket: () => Duplex): Promise<void> => {
+  const socket = new StdioDuplex();
+  const isDiscarded = process.platform !== 'win32' && fstatSync(2).rdev === statSync(devNull).rdev;
+  const stderr = isatty(2) ? 'terminal' : isDiscarded ? 'discarded' : 'other';
+  // A person who tries the command in a terminal must be able to interrupt it.
+  const signals = isatty(0) ? terminationSignals() : leaveSignalsToSsh(socket, isDiscarded);
+  const command = {
+    pid: process.pid,
+    wrapperPid: sshWrapperPid(),
+    stderr,
+    socket,
+    note: (text: string) => terminal.note(text),
+  } as const;
+  return runAsProxyCommand(command, async (note) => {
     const flags = savedConnectionFlags(self);
     // An invalid target is reported before an invalid configuration.
     readTarget(address);
-    await connectForSsh(loadClientConfig(flags), address, openSocket(), note, self.opts<ConnectFlags>(), hooks);
-  };
-  const wrapperPid = sshWrapperPid();
-  if (wrapperPid !== undefined) return runAsProxyCommand(wrapperPid, note, (socket) => connect(() => socket));
-  // ssh exits when its input closes, so keep that open until the cause of a reset is known.
-  let socket: StdioDuplex | undefined;
-  return connect(() => (socket = new StdioDuplex().forSsh().keepOpenOnError())).finally(() => socket?.closeStreams());
+    const config = loadClientConfig(flags);
+    const prompt = new DialFactorPrompt(config, note, true);
+    const renew: DialFactorPrompt['renew'] = async (...refusal) => !isSshUnattended() && prompt.renew(...refusal);
+    const options = { hooks, signals, factorPrompt: { renew } };
+    await connectForSsh(config, address, socket, note, self.opts<ConnectFlags>(), options);
+  });
+}
+
+/** `xylem exec` sets BatchMode only against the prompts of ssh itself, and waits for a login or a second factor. */
+export function isSshUnattended(): boolean {
+  const isExec = isGeneratedConfigOff() && sshWrapperPid() === undefined;
+  return !isExec && isBatchMode();
+}
+
+/**
+ * The signals of ssh's terminal reach this process too, but ssh may ignore them, as under nohup or sftp, or may have moved
+ * the connection to the background. They therefore take effect only once ssh has closed the connection. Returns the
+ * signals that must still reset it at once.
+ */
+function leaveSignalsToSsh(socket: StdioDuplex, isShared: boolean): readonly NodeJS.Signals[] {
+  const deferred = ['SIGHUP', 'SIGINT', 'SIGQUIT', ...(isShared ? (['SIGTERM'] as const) : [])] as const;
+  const signalled = new Promise<NodeJS.Signals>((resolve) => deferred.forEach((each) => process.on(each, resolve)));
+  const closed = new Promise((resolve) => process.stdin.once('end', resolve));
+  if (isShared) process.on('SIGTSTP', () => undefined);
+  // The end of the input shows only while the stream reads.
+  socket.read(0);
+  void Promise.all([signalled, closed]).then(([signal]) => {
+    process.exitCode ??= 128 + constants.signals[signal];
+    // The caller of ssh need not wait for the round trips that close the connection.
+    if (socket.hasWritten && sshWrapperPid() !== undefined) closeStderr();
+    // Before the connection is open, this process may be prompting at the terminal.
+    const isWaiting = !socket.hasWritten && signal !== 'SIGHUP';
+    setTimeout(() => void flushClientTraces().then(() => process.exit()), isWaiting ? 0 : CLOSE_MS).unref();
+  });
+  return isShared ? [] : ['SIGTERM'];
 }

@@ -20,17 +20,19 @@ import {
   sshInstallationPath,
   writeSshInstallation,
   withFinalDots,
-  installLauncher,
+  installPrepareLauncher,
 } from '../openssh/installation.ts';
 import { refreshProfiles, releaseShortNames } from '../openssh/host-names.ts';
 import { findOpenSshProblem } from '../openssh/program.ts';
 import { formatExistenceCheck, hostFilesDirectory } from '../openssh/host-files.ts';
 import type { SshSetup } from '../openssh/options.ts';
 import { loadSshSetup, withConfigHome } from '../openssh/setup.ts';
+import { setResidentEnabled } from '../openssh/launcher.ts';
 
 interface SshConfigFlags {
   readonly install?: boolean;
   readonly uninstall?: boolean;
+  readonly resident?: boolean;
 }
 
 /** Registers `xylem ssh-config`. */
@@ -38,9 +40,16 @@ export function addSshConfigCommand(program: Command, terminal: Terminal): void 
   addClientCommand(program, 'ssh-config [site...]', 'let ssh, scp, rsync, git and Ansible reach nodes')
     .option('--install', 'add one Include to ~/.ssh/config that covers all profiles, instead of printing entries')
     .addOption(new Option('--uninstall', 'remove that Include').conflicts('install'))
+    .option('--resident', 'on Linux, let one background process carry all SSH connections (the default)')
+    .option('--no-resident', 'start a process for each SSH connection from now on')
     .action(async (leaves: readonly string[], flags: SshConfigFlags, self: Command) => {
       if ((flags.install ?? flags.uninstall) === true && leaves.length > 0)
         throw new CommandError(STATUS.usage, `the installed configuration covers all sites; omit ${leaves.join(' ')}`);
+      if (flags.resident !== undefined) {
+        setResidentEnabled(flags.resident);
+        terminal.note(`the resident process is turned ${flags.resident ? 'on' : 'off'} for new SSH connections\n`);
+        if ((flags.install ?? flags.uninstall) !== true && leaves.length === 0) return;
+      }
       if (flags.uninstall === true) return uninstall(terminal);
       const problem = findOpenSshProblem();
       if (problem !== undefined) throw new CommandError(STATUS.failed, problem);
@@ -57,7 +66,7 @@ async function install(self: Command, terminal: Terminal): Promise<void> {
     throw new CommandError(STATUS.usage, `--install covers profiles, and this login is not in one; ${remedy}`);
   }
   const xylem = installedCommand();
-  const command = sshMatchCommand([...installLauncher(), ...withConfigHome(xylem)]);
+  const command = sshMatchCommand([...installPrepareLauncher(), ...withConfigHome(xylem)]);
   writeSshInstallation(`${formatExistenceCheck(xylem)}${command} ssh-prepare --installed`);
   for (const { directory } of listProfiles()) {
     const names = readCachedNames(directory);

@@ -2,9 +2,7 @@ import { spawn } from 'node:child_process';
 import { renameSync, writeFileSync } from 'node:fs';
 import { constants, userInfo } from 'node:os';
 import { basename, dirname, isAbsolute, join } from 'node:path';
-import type { Duplex } from 'node:stream';
 import { escapeUnprintable } from '@xylem/base';
-import { withDeadline } from '@xylem/net';
 import { forwardSignal, windowsSshCommand } from '@xylem/platform';
 import { makePrivateDirectory } from '@xylem/pki';
 import type { Command } from 'commander';
@@ -20,7 +18,8 @@ import { shellCommand, sshConfigPath, sshProxyArguments } from '@xylem/client/te
 import type { Terminal } from '@xylem/client/terminal/terminal';
 import { installedCommand } from '@xylem/client/host/self-command';
 import { splitFullName, useTransportOf } from '@xylem/client/profiles/full-names';
-import type { DialHooks } from '@xylem/client/dial/dial-hooks';
+import { readCachedNames } from '@xylem/client/cluster/name-cache';
+import { inheritNohup } from '@xylem/client/terminal/signals';
 import { findPortBound } from '../openssh/certificate-file.ts';
 import type { CachedSshLogin } from '../openssh/certificate-file.ts';
 import { createSignerPath } from '../openssh/signer.ts';
@@ -45,15 +44,10 @@ import {
   userOption,
 } from '../openssh/options.ts';
 import type { SshOption, SshSetup } from '../openssh/options.ts';
-import { openSshPipes } from '../openssh/pipes.ts';
-import { runAsProxyCommand } from '../openssh/proxy-command.ts';
 import { loadSshSetup } from '../openssh/setup.ts';
-import { connectForSsh } from './connect.ts';
-import type { ConnectFlags } from './connect.ts';
-
-/** Time allowed after ssh has exited for the connection to close, and then for traces to be sent. */
-const CLOSE_MS = 1_000;
-const EXIT_MS = 1_000;
+import { withoutJumpOption } from '../openssh/jump.ts';
+import { findLauncher, preconnectResident } from '../openssh/launcher.ts';
+import { readProcessFile } from '../openssh/processes.ts';
 
 /** Overrides the settings in the user's ssh configuration that do not suit a run on many nodes. */
 const UNATTENDED_OPTIONS = [
@@ -81,25 +75,21 @@ function selectSetup(self: Command, host: string): { readonly setup: SshSetup; r
  * Runs the system's ssh and resolves with its exit status. Rejects with a CommandError if the policy does not allow the
  * login name.
  */
-async function runSsh(
-  self: Command,
-  args: readonly string[],
-  note: (text: string) => void,
-  hooks: readonly DialHooks[],
-): Promise<number> {
+async function runSsh(self: Command, args: readonly string[], note: (text: string) => void): Promise<number> {
   const asked = resolveDestination(args);
   if (typeof asked === 'number') return asked;
   const { port, hasLocalCommand } = asked;
   const { setup, name: typed } = selectSetup(self, asked.host);
-  const host = await completeNodeName(setup.config, typed, 'reachable-first', Number(port));
+  preconnectResident(setup.xylem);
+  const [host] = await Promise.all([
+    completeNodeName(setup.config, typed, 'reachable-first', Number(port)),
+    prefetchCertificate(setup, typed, Number(port)),
+  ]);
   const target = normalizeTarget(`${host}:${port}`);
-  const { login, as, loginOptions, connectFlags } = await resolveLoginOrRequest(setup, target, asked, note);
-  const pipes = openSshPipes(args, asked.settings);
+  const { login, as, loginOptions } = await resolveLoginOrRequest(setup, target, asked, note);
   // Another program may expect the socket at a path that it gave literally.
   const hasLiteralControlPath = args.some((arg) => /^(?:-o *)?ControlPath[ =][^%]*$/i.test(arg));
   const options = [
-    // ssh uses the first value of an option.
-    ...(pipes === undefined ? [] : [['ProxyCommand', pipes.proxyCommand]]),
     ...loginOptions,
     ...hostKeyOptions(asked.settings),
     ...(login === undefined || login.portBound !== undefined
@@ -118,14 +108,8 @@ async function runSsh(
   const isLoggedIn = watchSshNotification('logged-in');
   const isFailureReported = watchSshNotification('connect-failed');
   const before = hostKeyModifiedAt(setup.config, target);
-  const exited = runProgram('ssh', [...options.flatMap(([name, value]) => ['-o', `${name}=${value}`]), ...args]);
-  const connect = (socket: Duplex): Promise<void> =>
-    connectForSsh(setup.config, target, socket, note, connectFlags, hooks);
-  // A failure is printed there, and ends ssh.
-  const carried = pipes && runAsProxyCommand(process.pid, note, connect, pipes.socket).catch(() => undefined);
-  const status = await exited;
-  // Without a clean close, the agent would wait for the connection to resume.
-  if (carried !== undefined) await withDeadline(carried, CLOSE_MS, () => void pipes?.socket.destroy());
+  const flags = options.flatMap(([name, value]) => ['-o', `${name}=${value}`]);
+  const status = await runProgram('ssh', [...flags, ...withoutJumpOption(args, asked.settings)]);
   // The node was reached but authentication failed, or the user cancelled the password prompt.
   if (
     status !== 0 &&
@@ -137,9 +121,18 @@ async function runSsh(
   ) {
     note(formatLoginRejected(target, as, login));
   }
-  // A dial that ssh did not wait for would keep the process alive.
-  setTimeout(() => process.exit(status), EXIT_MS).unref();
   return status;
+}
+
+/** Obtains the certificate for the node that a name without a site meant last time, while that name is looked up. */
+async function prefetchCertificate({ config }: SshSetup, name: string, port: number): Promise<void> {
+  if (name.includes('.')) return;
+  const isMatch = (node: string): boolean => node.split('.').includes(name);
+  const offered = [...readCachedNames(config.identityDir).ports].filter(([, ports]) => ports.includes(port));
+  const [only, second] = offered.map(([node]) => node).filter(isMatch);
+  // If the guess is right and the request fails, it is repeated and reports the cause then.
+  if (only !== undefined && second === undefined)
+    await sshLogin(config, `${only}:${port}`, () => undefined).catch(() => undefined);
 }
 
 interface ResolvedLogin {
@@ -147,8 +140,6 @@ interface ResolvedLogin {
   /** The account to log in as. */
   readonly as: string;
   readonly loginOptions: readonly SshOption[];
-  /** The flags of the ProxyCommand in `loginOptions`. */
-  readonly connectFlags: ConnectFlags;
 }
 
 /** Like `resolveLogin`, but in a terminal it offers to request a login that needs an approval, and waits for that. */
@@ -196,9 +187,14 @@ async function resolveLogin(
           // The login must name the plain host key, which is what the agent attests.
           ['HostKeyAlgorithms', '-*-cert-v01@openssh.com'],
         ] as const)),
-    ...routeOptions(setup, target, login && sshProxyArguments(['--login', as, ...signerFlags])),
+    ...routeOptions(
+      setup,
+      target,
+      login && sshProxyArguments(['--login', as, ...signerFlags]),
+      findLauncher(setup.xylem),
+    ),
   ];
-  return { login, as, loginOptions, connectFlags: login ? { login: as, signer, ownAgent: agent } : {} };
+  return { login, as, loginOptions };
 }
 
 /**
@@ -268,18 +264,26 @@ async function runScp(self: Command, args: readonly string[]): Promise<number> {
 
 /** Runs a program and resolves with its exit status, or with 128 plus the signal number if it was killed. */
 async function runProgram(program: 'ssh' | 'scp', args: readonly string[]): Promise<number> {
-  const child = spawn(findSshProgram(program), args, {
+  const [command = '', ...words] = inheritNohup([findSshProgram(program), ...args]);
+  const child = spawn(command, words, {
     stdio: 'inherit',
     env: withoutGeneratedConfig(sshEnvironment()),
   });
   // On SIGTERM, ssh restores the terminal settings and exits without a message.
   const hasConnectFailed = watchSshNotification('connect-failed', () => child.kill('SIGTERM'));
-  // The terminal also sends these signals to the child, which handles them.
-  for (const signal of ['SIGINT', 'SIGQUIT'] as const) process.on(signal, () => undefined);
-  for (const signal of ['SIGTERM', 'SIGHUP'] as const) process.on(signal, () => forwardSignal(child, signal));
+  // A Windows console sends Ctrl-C to the child as well, and passing it on would terminate the child.
+  process.on('SIGINT', () => process.platform === 'win32' || child.kill('SIGINT'));
+  for (const signal of ['SIGTERM', 'SIGHUP', 'SIGQUIT'] as const)
+    process.on(signal, () => forwardSignal(child, signal));
+  // The escape `~^Z` stops only ssh, but the shell waits for this process.
+  process.on('SIGCHLD', () => {
+    if (/^State:\s*T/m.test(readProcessFile(child.pid ?? 0, 'status'))) process.kill(process.pid, 'SIGTSTP');
+  });
   return new Promise<number>((resolve, reject) => {
     child.once('error', reject);
     child.once('exit', (code, signal) => {
+      // A shell ends a loop after Ctrl-C only if the signal has killed the command.
+      if (signal === 'SIGINT') process.removeAllListeners(signal).kill(process.pid, signal);
       resolve(hasConnectFailed() ? SSH_FAILED : (code ?? 128 + (signal === null ? 0 : constants.signals[signal])));
     });
   });
@@ -325,7 +329,7 @@ function resolveDestination(args: readonly string[]): Destination | number {
 }
 
 /** Registers `xylem ssh` and `xylem scp`. */
-export function addSshCommands(program: Command, terminal: Terminal, hooks: readonly DialHooks[]): void {
+export function addSshCommands(program: Command, terminal: Terminal): void {
   const note = (text: string): void => terminal.note(text);
   program
     .command('ssh')
@@ -336,7 +340,7 @@ export function addSshCommands(program: Command, terminal: Terminal, hooks: read
     .allowUnknownOption()
     .passThroughOptions()
     .action(async (args: readonly string[], _: unknown, self: Command) => {
-      process.exitCode = await runSsh(self, args, note, hooks);
+      process.exitCode = await runSsh(self, args, note);
     });
   program
     .command('scp')

@@ -11,6 +11,7 @@ import type { Terminal } from '@xylem/client/terminal/terminal';
 import { addClientCommand } from '@xylem/client/options/common';
 import { readSelection, withSelectionOptions } from '@xylem/client/options/selection';
 import type { SelectionFlags } from '@xylem/client/options/selection';
+import { terminationSignals } from '@xylem/client/terminal/signals';
 import { withoutGeneratedConfig } from '../openssh/program.ts';
 import { forEachConcurrently, runExecJob } from './parallel-exec.ts';
 import type { ExecJob } from './parallel-exec.ts';
@@ -32,7 +33,6 @@ interface ExecFlags extends SelectionFlags {
 
 const MAX_PARALLEL = 256;
 const MAX_TIMEOUT_MS = 24 * 3_600_000;
-const STOP_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
 const EXEC_EXAMPLES = `
 Runs the command through the system's ssh, without a terminal or standard input. As with ssh, the words are joined and
@@ -111,7 +111,7 @@ async function runExec(words: readonly string[], command: Command, terminal: Ter
   const report = new ExecReport(names, flags.json === true, terminal);
   const cancel = new AbortController();
   let signalStatus: number | undefined;
-  for (const signal of STOP_SIGNALS) {
+  for (const signal of terminationSignals()) {
     process.on(signal, () => {
       signalStatus ??= 128 + constants.signals[signal];
       cancel.abort();

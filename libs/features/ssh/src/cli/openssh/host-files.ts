@@ -11,6 +11,7 @@ import { sshInstallationPath } from './installation.ts';
 import type { SshOption } from './options.ts';
 import { findDelegatedLogin } from '@xylem/client/profiles/delegated-login';
 import { variable } from '@xylem/client/terminal/config';
+import { readForeignFile } from '@xylem/platform';
 
 const IS_WINDOWS = process.platform === 'win32';
 /** ssh parses every file for every connection, and needs each only just after it was written. */
@@ -40,7 +41,10 @@ function write(directory: string, host: string, name: string, criteria: string, 
   makePrivateDirectory(directory);
   const lines = options.map(([keyword, value]) => `  ${keyword} ${value}\n`);
   const file = join(directory, `${name}-${hash('sha256', host).slice(0, 24)}.conf`);
-  writeKeyFile(file, `Match host ${host}${criteria}\n${lines.join('')}`);
+  const text = `Match host ${host}${criteria}\n${lines.join('')}`;
+  const modifiedAtMs = statSync(file, { throwIfNoEntry: false })?.mtimeMs ?? 0;
+  // A write waits for the disk, which takes longer than a command on a shared connection.
+  if (Date.now() - modifiedAtMs > KEPT_MS / 2 || readForeignFile(file) !== text) writeKeyFile(file, text);
 }
 
 /** Sets the port that applies without `-p`. Its file sorts before those of `writeHostOptions`. */

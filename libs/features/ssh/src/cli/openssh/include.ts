@@ -1,4 +1,5 @@
 /** The one line that `xylem ssh-config --install` keeps in ~/.ssh/config. */
+import { userInfo } from 'node:os';
 import { join } from 'node:path';
 import { editForeignFile, readForeignFile } from '@xylem/platform';
 import { removeEarlierEntries } from '../compat/printed-entries.ts';
@@ -18,7 +19,10 @@ export function userSshConfig(home: string): string {
  * earlier releases printed for the default profile, which capture every name that ends in a site's name.
  */
 export function addSshInclude(home: string): ReturnType<typeof editForeignFile> {
-  const line = formatInclude(sshInstallationPath(), 'config');
+  const directory = sshInstallationPath();
+  // ssh rejects an included file of another account. Under `sudo ssh -F`, a path with `~` matches no file instead.
+  const isAtHome = process.platform !== 'win32' && home === userInfo().homedir && directory.startsWith(`${home}/`);
+  const line = formatInclude(isAtHome ? `~${directory.slice(home.length)}` : directory, 'config');
   return editForeignFile(
     userSshConfig(home),
     (text = '') => line + removeEarlierEntries(text.replaceAll(TOP_LEVEL_INCLUDE, '')),

@@ -5,7 +5,7 @@ import { sshFileName } from '@xylem/platform';
 import { writeKeyFile } from '@xylem/pki';
 import type { carry } from '@xylem/wire';
 import { findPortBound, readCachedSshLogin } from './certificate-file.ts';
-import { callingSshPid } from './handover.ts';
+import { possibleSshPids } from './processes.ts';
 
 /**
  * Saves the SSH login name for the ProxyCommand of the same ssh process. The `Match exec` command receives the name
@@ -14,22 +14,10 @@ import { callingSshPid } from './handover.ts';
  * @param target Such as `web.berlin:22`.
  */
 export function saveSshLoginName(identityDir: string, target: string, login: string): void {
-  writeKeyFile(join(identityDir, 'ssh', `${sshFileName(target)}.login`), `${possibleSshPids().join(' ')}\n${login}`);
-}
-
-/**
- * Returns the candidate process IDs of ssh. ssh starts this process through a shell. Most shells replace themselves
- * with the command, but dash stays running as an intermediate parent.
- */
-function possibleSshPids(): readonly number[] {
-  const known = callingSshPid();
-  if (known !== undefined) return [known];
-  try {
-    const [, grandparent] = /^PPid:\s*(\d+)/m.exec(readFileSync(`/proc/${process.ppid}/status`, 'utf8')) ?? [];
-    return [process.ppid, Number(grandparent)];
-  } catch {
-    return [process.ppid];
-  }
+  writeKeyFile(
+    join(identityDir, 'ssh', `${sshFileName(target)}.login`),
+    `${possibleSshPids(process.pid).join(' ')}\n${login}`,
+  );
 }
 
 /** Returns the login and the cached certificate, or undefined if either is unknown. */

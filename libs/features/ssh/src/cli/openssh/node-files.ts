@@ -1,5 +1,5 @@
 /** The files in the identity directory that ssh reads for one node: the user's key and the node's host keys. */
-import { existsSync, readFileSync, statSync, symlinkSync } from 'node:fs';
+import { existsSync, readFileSync, statSync, symlinkSync, utimesSync } from 'node:fs';
 import { join } from 'node:path';
 import { canUseSymlinks, sshFileName } from '@xylem/platform';
 import { makePrivateDirectory, readIdentityDirectory, sshKeyLine, writeKeyFile } from '@xylem/pki';
@@ -48,10 +48,12 @@ export function saveHostKey(config: ClientConfig, target: string, key: Buffer): 
   const name = knownHostName(target);
   const file = sshFilePath(config, `${node}.${leaf}:${port}`, '.known_hosts');
   makePrivateDirectory(join(config.identityDir, 'ssh'));
-  const others = readKnownHosts(file).filter((line) => {
-    const ageMs = Date.now() - Number(/ xylem-(\d+)$/.exec(line)?.[1]);
-    return Math.abs(ageMs) < HOST_KEY_KEPT_MS && !line.includes(key.toString('base64'));
-  });
+  const ageOf = (line: string): number => Math.abs(Date.now() - Number(/ xylem-(\d+)$/.exec(line)?.[1]));
+  const lines = readKnownHosts(file).filter((line) => line !== '');
+  const others = lines.filter((line) => ageOf(line) < HOST_KEY_KEPT_MS && !line.includes(key.toString('base64')));
+  // The file needs no write, which waits for the disk, if it holds only this key and keeps it for long enough.
+  if (others.length === 0 && lines.length === 1 && ageOf(lines[0] ?? '') < HOST_KEY_KEPT_MS / 2)
+    return utimesSync(file, new Date(), new Date());
   writeKeyFile(file, [`${name} ${sshKeyLine(key, `xylem-${Date.now()}`)}`, ...others, ''].join('\n'));
 }
 

@@ -34,11 +34,17 @@ const SYSTEM_KNOWN_HOSTS =
 /**
  * @param target Such as `web.berlin:22`.
  * @param loginFlag The `--login` flag of the ProxyCommand, formatted for ssh_config.
+ * @param launcher From `findLauncher`.
  */
-export function routeOptions({ config, xylem }: SshSetup, target: string, loginFlag?: string): readonly SshOption[] {
+export function routeOptions(
+  { config, xylem }: SshSetup,
+  target: string,
+  loginFlag: string | undefined,
+  launcher: readonly string[],
+): readonly SshOption[] {
   const own = OWN_KEYS.filter((path) => existsSync(join(homedir(), path)));
   const knownHosts = sshConfigPath(resolve(config.identityDir, 'ssh'), `${sshFileName(target)}.known_hosts`);
-  const command = [sshProxyCommand([...xylem, 'connect', '--ssh']), loginFlag, target];
+  const command = [sshProxyCommand([...launcher, ...xylem, 'connect', '--ssh']), loginFlag, target];
   return [
     ['ProxyCommand', command.filter((part) => part !== undefined).join(' ')],
     ['ProxyUseFdpass', 'no'],

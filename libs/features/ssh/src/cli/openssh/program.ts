@@ -18,6 +18,8 @@ const QUERY_TIMEOUT_MS = 300_000;
 /** A placeholder user name, which lets `ssh -G` reveal whether the arguments or the configuration specify a user. */
 const NOBODY = 'xylem-names-no-user';
 const USER_CONFIGURATION = `Include ~/.ssh/config\nInclude "${systemSshConfig()}"\nMatch all\n  User ${NOBODY}\n`;
+/** A name to which only the settings for all hosts apply. */
+export const ANY_HOST = 'any.xylem.invalid';
 export const STARTED_BY_XYLEM = '_XYLEM_SSH';
 
 /** Returns the value of a lower-case ssh_config keyword. `user` is undefined unless set; `identityfile` has one line per file. */
@@ -55,7 +57,7 @@ export function findOpenSshProblem(): string | undefined {
 }
 
 /** Returns the path of a new file. A full or missing temporary directory must not prevent a login. */
-function writeQueryConfiguration(): string {
+export function writeQueryConfiguration(): string {
   let cause: unknown;
   for (const directory of [tmpdir, configDirectory]) {
     const file = join(directory(), `xylem-ssh-${randomUUID()}`);
@@ -100,9 +102,14 @@ export function querySshSettings(args: readonly string[], stderr: 'inherit' | 'i
     if (problem !== undefined) throw new CommandError(STATUS.failed, problem);
     return asked.status ?? SSH_FAILED;
   }
+  return parseSshSettings(asked.stdout);
+}
+
+/** Parses the output of `ssh -G`. */
+export function parseSshSettings(text: string): SshSettings {
   return (keyword) => {
-    if (keyword === 'identityfile') return asked.stdout.match(/(?<=^identityfile ).*$/gm)?.join('\n');
-    const value = new RegExp(`^${keyword} (.*)$`, 'm').exec(asked.stdout)?.[1];
+    if (keyword === 'identityfile') return text.match(/(?<=^identityfile ).*$/gm)?.join('\n');
+    const value = new RegExp(`^${keyword} (.*)$`, 'm').exec(text)?.[1];
     return value === NOBODY ? undefined : value;
   };
 }
@@ -113,7 +120,7 @@ const userSettings = new Map<string, SshSettings>();
  * Returns what the user's configuration sets for a valid host name, or by default for all hosts. Nothing is set if the
  * query fails, because the ssh that connects reports a faulty configuration itself.
  */
-export function readUserSshSettings(host = 'any.xylem.invalid'): SshSettings {
+export function readUserSshSettings(host = ANY_HOST): SshSettings {
   try {
     const settings = userSettings.get(host) ?? querySshSettings(['-o', 'CanonicalizeHostname=no', host], 'ignore');
     if (typeof settings !== 'number') userSettings.set(host, settings);

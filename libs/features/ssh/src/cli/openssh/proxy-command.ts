@@ -1,39 +1,85 @@
-import { isatty } from 'node:tty';
+/** How a ProxyCommand talks to the user of the ssh that has started it. */
 import { errorMessage } from '@xylem/base';
+import { sshString } from '@xylem/pki';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
-import { StdioDuplex } from '@xylem/client/terminal/stdio';
+import type { StdioDuplex } from '@xylem/client/terminal/stdio';
+import type { Note } from '@xylem/client/terminal/terminal';
 import { notifyConnectFailed } from './notifications.ts';
+import { parentOf } from './processes.ts';
 
 /** Time for ssh to process the data that arrived before a reset, which may include the command's exit status. */
 const FLUSH_MS = 250;
 const SSH_EXIT_TIMEOUT_MS = 2_000;
+const WRAPPER_CHECK_MS = 500;
+const SSH_MSG_DISCONNECT = 1;
+const SSH_DISCONNECT_SERVICE_NOT_AVAILABLE = 7;
+
+export interface ProxyCommand {
+  /** The process that ssh has started. */
+  readonly pid: number;
+  /** The process of `xylem ssh`, if that has started ssh. */
+  readonly wrapperPid: number | undefined;
+  /** With ControlPersist, ssh discards the standard error of its ProxyCommand. */
+  readonly stderr: 'terminal' | 'discarded' | 'other';
+  readonly socket: StdioDuplex;
+  readonly note: Note;
+}
 
 /**
- * Runs `connect` as the ProxyCommand of an ssh process started by `xylem ssh`. On failure, prints one message and
- * signals `xylem ssh` to stop ssh. Standard output stays open until ssh exits, because ssh would otherwise print its
- * own errors about the closed connection.
- *
- * @param wrapperPid Process ID of `xylem ssh`, which may be this process.
+ * Runs `connect`. If that fails, tells the user why, and rejects with a CommandError that has no message. The socket stays
+ * open until then, because ssh exits when it closes.
  */
-export async function runAsProxyCommand(
-  wrapperPid: number,
-  note: (text: string) => void,
-  connect: (socket: StdioDuplex) => Promise<void>,
-  socket = new StdioDuplex(),
-): Promise<void> {
-  const sshPid = process.ppid;
+export async function runAsProxyCommand(command: ProxyCommand, connect: (note: Note) => Promise<void>): Promise<void> {
+  const { pid, wrapperPid, stderr, socket } = command;
+  const sshPid = parentOf(pid);
+  // The parent changes when ssh moves to the background (-f, ControlPersist). `xylem ssh` has exited by then.
+  const findWrapper = (): number | undefined => (parentOf(pid) === sshPid ? wrapperPid : undefined);
+  // During a session, ssh has put the terminal in raw mode, in which a line feed alone does not start a new line.
+  const note: Note = (text) =>
+    command.note(socket.hasWritten && stderr === 'terminal' ? `\n${text}`.replaceAll('\n', '\r\n') : text);
+  const timer = parentOf(sshPid) === wrapperPid ? stopWithWrapper(sshPid, findWrapper) : undefined;
   socket.forSsh().keepOpenOnError();
   try {
-    await connect(socket);
+    await connect(note);
   } catch (error) {
-    // The parent changes when ssh moves to the background (-f, ControlPersist). `xylem ssh` has exited by then.
-    if (process.ppid !== sshPid) throw error;
-    const hasSshExited = socket.hasWritten && (await socket.waitForEndOfInput(FLUSH_MS));
-    // During a session, ssh has put the terminal in raw mode, in which a line feed alone does not start a new line.
-    if (!hasSshExited) note(`xylem: ${errorMessage(error)}${socket.hasWritten && isatty(2) ? '\r\n' : '\n'}`);
-    if (!hasSshExited && notifyConnectFailed(wrapperPid)) await socket.waitForEndOfInput(SSH_EXIT_TIMEOUT_MS);
+    const message = `xylem: ${errorMessage(error)}`;
+    if (stderr === 'discarded' && !socket.hasWritten) {
+      socket.writeAfterError(encodeRefusal(message));
+      await socket.waitForEndOfInput(SSH_EXIT_TIMEOUT_MS);
+    } else if (!socket.hasWritten || !(await socket.waitForEndOfInput(FLUSH_MS))) {
+      note(`${message}\n`);
+      // `xylem ssh` stops ssh, which would otherwise add its own errors about the closed connection.
+      const wrapper = findWrapper();
+      if (wrapper !== undefined && notifyConnectFailed(wrapper)) await socket.waitForEndOfInput(SSH_EXIT_TIMEOUT_MS);
+    }
     throw new CommandError(error instanceof CommandError ? error.status : STATUS.failed, '', { cause: error });
   } finally {
+    clearInterval(timer);
     socket.closeStreams();
   }
+}
+
+/** Stops ssh if `xylem ssh` is killed with SIGKILL, which it cannot pass on. */
+function stopWithWrapper(sshPid: number, findWrapper: () => number | undefined): NodeJS.Timeout {
+  const timer = setInterval(() => {
+    const [parent, wrapper] = [parentOf(sshPid), findWrapper()];
+    if (parent === wrapper) return;
+    clearInterval(timer);
+    try {
+      if (wrapper !== undefined && parent !== 0) process.kill(sshPid);
+    } catch {
+      // ssh has just exited.
+    }
+  }, WRAPPER_CHECK_MS);
+  return timer.unref();
+}
+
+/** Encodes what a server sends to refuse a connection (RFC 4253, 4.2, 6 and 11.1), so that ssh prints the message. */
+function encodeRefusal(message: string): Buffer {
+  const reason = Buffer.of(SSH_MSG_DISCONNECT, 0, 0, 0, SSH_DISCONNECT_SERVICE_NOT_AVAILABLE);
+  const payload = Buffer.concat([reason, sshString(message), sshString('')]);
+  // With its two length fields of 5 bytes, a packet fills blocks of 8 bytes, and has at least 4 bytes of padding.
+  const padding = Buffer.alloc(16 - ((5 + payload.length) % 8));
+  const packet = sshString(Buffer.concat([Buffer.of(padding.length), payload, padding]));
+  return Buffer.concat([Buffer.from('SSH-2.0-Xylem\r\n'), packet]);
 }

@@ -1,0 +1,86 @@
+/** The lanes on which the background client carries the connections of other programs, such as ssh. */
+import { resolve } from 'node:path';
+import type { FileTlsSource } from '@xylem/pki';
+import { readForeignFile } from '@xylem/platform';
+import { describeSettings } from '../background/control.ts';
+import { assertLoggedIn, identityFiles, openIdentity } from '../cluster/root-proxy-client.ts';
+import type { ClientConfig } from '../profiles/config.ts';
+import { ClientLanes } from './client-lanes.ts';
+
+/** The lanes of one login and its settings. */
+export interface SharedLanes {
+  readonly tls: FileTlsSource;
+  readonly lanes: ClientLanes;
+}
+
+interface Entry extends SharedLanes {
+  readonly config: ClientConfig;
+  connections: number;
+  /** Set while a lane is being opened ahead of its dial. */
+  opening?: Promise<void> | undefined;
+}
+
+export class SharedLanePools {
+  readonly #entries = new Map<string, Entry>();
+
+  countConnections(identityDir: string): number {
+    const entries = [...this.#entries.values()].filter(({ config }) => config.identityDir === identityDir);
+    return entries.reduce((sum, { connections }) => sum + connections, 0);
+  }
+
+  /** Starts opening a lane to a site, unless one is idle. Throws a CommandError if the login is missing or has expired. */
+  preconnect(config: ClientConfig, leaf: string): void {
+    const entry = this.#open(config);
+    if (entry.opening !== undefined) return;
+    entry.opening = entry.lanes
+      .take(leaf)
+      .then((lane) => entry.lanes.put(lane))
+      .finally(() => (entry.opening = undefined));
+    // Only a dial that waits for the lane reports the failure.
+    entry.opening.catch(() => undefined);
+  }
+
+  /** Keeps the login's lanes open until `connect` has settled. Rejects with a CommandError if there are none. */
+  async use(config: ClientConfig, connect: (shared: SharedLanes) => Promise<void>): Promise<void> {
+    const entry = this.#open(config);
+    entry.connections += 1;
+    try {
+      await entry.opening;
+      await connect(entry);
+    } finally {
+      entry.connections -= 1;
+    }
+  }
+
+  reconnect(cause: string): void {
+    for (const { lanes } of this.#entries.values()) lanes.failAll(cause);
+  }
+
+  /** Forgets the keys and unused lanes of the logins that have been replaced or removed. */
+  closeOutdated(): void {
+    for (const [key, { config, connections, lanes, tls }] of this.#entries) {
+      if (connections > 0 || key === describeLogin(config)) continue;
+      lanes.close();
+      tls.close();
+      this.#entries.delete(key);
+    }
+  }
+
+  #open(config: ClientConfig): Entry {
+    const key = describeLogin(config);
+    let entry = this.#entries.get(key);
+    if (entry === undefined) {
+      const tls = openIdentity(config);
+      entry = { config, tls, lanes: new ClientLanes(config, tls), connections: 0 };
+      this.#entries.set(key, entry);
+    }
+    assertLoggedIn(entry.tls, config.identityDir);
+    return entry;
+  }
+}
+
+/** The certificate is read for every connection, so that a logout or another user's login takes effect at once. */
+function describeLogin(config: ClientConfig): string {
+  const certificate = readForeignFile(identityFiles(config.identityDir).cert);
+  return JSON.stringify([resolve(config.identityDir), describeSettings(config), config.timeoutMs, certificate]);
+}

@@ -1,0 +1,105 @@
+/** The resident process: what it serves, what it declines, and how it ends. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { eventually, LONG_WAIT } from '@xylem/testkit/eventually';
+import { checkHabits, HABITS } from './habits.ts';
+import { createWorkstation } from './workstation.ts';
+
+const LIMIT = { timeout: 180_000 };
+const SHARED = '-o ControlMaster=auto -o ControlPersist=60 -o ControlPath=~/master';
+/** Opens a session that prints `finished` once the file `go` exists. */
+const OPEN = `rm -f began go; ssh web.berlin "cd $PWD; touch began; timeout 90 sh -c 'until [ -e go ]; do sleep 0.1; done'; echo finished" & await began`;
+/** Prints the command lines of the processes that ssh has started, as seen from inside its session. */
+const showCarrier = (prefix = '') => `${prefix} sh -c 'exec ssh web.berlin ps -o args= --ppid $$'`;
+const [RESIDENT, OWN_PROCESS] = [/^\/bin\/sh \S+\/ssh\.sh .* web\.berlin:22$/, /^(?!\/bin\/sh).* connect --ssh .*$/];
+
+test('the resident process', { timeout: 600_000 }, async (suite) => {
+  const workstation = await createWorkstation();
+  const { run, deployment, close } = workstation;
+  suite.after(close);
+
+  await suite.test('starts once for concurrent connections, and serves git, rsync and scp', LIMIT, async () => {
+    const script = `: >calls; for i in 1 2 3; do ssh web.berlin echo reached & done; wait
+      git init -q --bare repository 2>/dev/null; git ls-remote web.berlin:$PWD/repository
+      rsync key web.berlin:$PWD/synced; scp key db.berlin:$PWD/copied; cmp synced copied
+      grep -c 'running on demand' .config/xylem/background/log`;
+    assert.equal(await run(script), 'reached\nreached\nreached\n1');
+    // On an overloaded machine, any single request may time out and start a process.
+    await eventually(() => run(`: >calls; ${showCarrier()}; cat calls`), RESIDENT, LONG_WAIT);
+    assert.equal(JSON.parse(await run('xylem status --json')).background, undefined);
+  });
+
+  await suite.test('keeps the main habits of ssh', { ...LIMIT, concurrency: true }, (t) =>
+    checkHabits(t, workstation, 'ssh', HABITS.slice(0, 4)),
+  );
+
+  await suite.test("follows a change to the user's configuration", LIMIT, async () => {
+    const script = `cp .ssh/config saved; printf 'Host web.berlin\\nPort 2200\\n' >>.ssh/config
+      ssh -TG web.berlin | grep '^port '; cp saved .ssh/config; ssh -TG web.berlin | grep '^port '`;
+    assert.equal(await run(script), 'port 2200\nport 22');
+  });
+
+  await suite.test('shows a refusal, also where ssh discards the errors of its ProxyCommand', LIMIT, async () => {
+    for (const command of ['ssh', `ssh ${SHARED}`, `XYLEM_NO_RESIDENT=1 xylem ssh ${SHARED}`])
+      assert.match(
+        await run(`${command} broken.berlin true; echo $?`),
+        /xylem: broken\.berlin:22 refused the conn.*\n255$/s,
+      );
+    assert.match(
+      await run('xylem ssh broken.berlin true; echo $?'),
+      /^xylem: broken\.berlin:22 refused the conn.*\n255$/,
+    );
+  });
+
+  await suite.test('is passed over if it is stopped, or has other proxy settings', LIMIT, async () => {
+    assert.match(await run(showCarrier('NO_PROXY=example.test')), OWN_PROCESS);
+    assert.match(await run(`kill -STOP $(residentPid); ${showCarrier()}; kill -CONT $(residentPid)`), OWN_PROCESS);
+  });
+
+  await suite.test('lets sessions finish after xylem up and xylem down, and reports its own death', LIMIT, async () => {
+    const exits = 'timeout 60 sh -c "while [ -e /proc/$pid/fd/0 ]; do sleep 0.1; done"; echo $?';
+    for (const command of ['up', 'down'])
+      assert.equal(
+        await run(`${OPEN}; pid=$(residentPid); xylem ${command} >/dev/null; touch go; wait $!; ${exits}`),
+        'finished\n0',
+      );
+    const killed = await run(
+      `${OPEN}; kill -KILL $(residentPid); wait $!; echo $?; touch go; ssh web.berlin echo again`,
+    );
+    assert.match(killed, /which carried this connection, has ended.*255\nagain$/s);
+  });
+
+  await suite.test('A254: another account cannot send it a request', LIMIT, async () => {
+    const script = `read pid file pipe <.config/xylem/background/ssh; test -p /proc/$pid/fd/$pipe &&
+      setpriv --reuid other --regid 4242 --clear-groups sh -c "echo 1 1 >/proc/$pid/fd/$pipe"`;
+    assert.match(await run(script), /Permission denied$/);
+  });
+
+  await suite.test('A255: it does not give a delegate the full login', LIMIT, async () => {
+    // The copy of the script lacks its own check of the environment.
+    const script = `grep -v _XYLEM_DELEGATED .config/xylem/background/ssh.sh >ssh.sh
+      xylem delegate root@db.berlin -- sh -c 'ssh web.berlin echo reached
+        ssh -o "ProxyCommand=/bin/sh $PWD/ssh.sh xylem --profile=default connect --ssh web.berlin:22" direct echo reached'`;
+    const output = await run(script);
+    assert.doesNotMatch(output, /^reached/m);
+    assert.equal(output.match(/web\.berlin:22 is not accessible/g)?.length, 2, output);
+  });
+
+  await suite.test(
+    'A256: its open lanes outlast no logout or revocation, and replace no second factor',
+    LIMIT,
+    async () => {
+      // With BatchMode, ssh must not wait for the notification of xylem up to be answered.
+      const guarded = await run('xylem up --wait 10m >/dev/null; ssh -o BatchMode=yes vault.berlin; echo $?');
+      assert.match(guarded, /second factor.*255$/s);
+      const loggedOut = await run('ssh web.berlin true; xylem logout >/dev/null; ssh web.berlin true; echo $?; log-in');
+      assert.match(loggedOut, /not logged in.*255$/s);
+      await run('rm -f began');
+      const session = run(`${OPEN}; wait $!; echo $?; touch go`);
+      await run('await began');
+      await deployment.administer('users', 'disable', 'tester');
+      assert.match(await session, /was reset \(denied\).*255$/s);
+      assert.match(await run('ssh web.berlin true; echo $?'), /disabled.*255$/s);
+    },
+  );
+});

@@ -1,0 +1,28 @@
+import { dirname } from 'node:path';
+import { test } from 'node:test';
+import { installDebianPackages, installOpenSsh10 } from '@xylem/testkit';
+import { checkHabits, HABITS } from './habits.ts';
+import { createWorkstation } from './workstation.ts';
+
+const OPTIONS = { timeout: 900_000, concurrency: 3 };
+const STATES = {
+  'with xylem up': 'xylem up',
+  'on demand, after the resident process was killed': 'kill -KILL $(residentPid)',
+  'with a process for each connection': 'xylem ssh-config --no-resident',
+};
+
+await installDebianPackages('zsh', 'fish');
+for (const [version, bin] of [
+  ["the system's OpenSSH", undefined],
+  ['OpenSSH 10', dirname((await installOpenSsh10()).ssh)],
+])
+  test(`Unix habits with ${version}`, { timeout: 1_800_000 }, async (suite) => {
+    const workstation = await createWorkstation(bin);
+    suite.after(workstation.close);
+    await suite.test('without Xylem', OPTIONS, (t) => checkHabits(t, workstation, 'direct', HABITS));
+    for (const [name, setUp] of Object.entries(STATES))
+      await suite.test(name, OPTIONS, async (t) => {
+        await workstation.run(setUp);
+        for (const ssh of ['ssh', 'xylem ssh']) await checkHabits(t, workstation, ssh, HABITS);
+      });
+  });

@@ -1,0 +1,58 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { RELEASES, releaseCommand } from '@xylem/e2e-kit/releases';
+import { xylemCommand } from '@xylem/harness';
+import { createWorkstation } from './workstation.ts';
+
+const LIMIT = { timeout: 300_000 };
+const CARRIER = `sh -c 'exec ssh web.berlin ps -o args= --ppid $$'`;
+
+test('ssh on a workstation', { timeout: 900_000 }, async (suite) => {
+  const { run, close } = await createWorkstation();
+  suite.after(close);
+
+  await suite.test('Ansible shows a refusal', LIMIT, async () => {
+    const script = 'LC_ALL=C.UTF-8 ansible all -T 60 -i broken.berlin, -m raw -a true >out 2>&1; cat out';
+    assert.match(await run(script), /xylem: broken\.berlin:22 refused the connection/);
+  });
+
+  await suite.test('xylem forward survives a hangup under nohup', LIMIT, async () => {
+    const script = `nohup xylem forward $PWD/socket:web.berlin:22 >/dev/null 2>&1 & await socket; sleep 1
+      kill -HUP $!; sleep 1; test -S socket && echo listening; kill $!`;
+    assert.equal(await run(script), 'listening');
+  });
+
+  await suite.test(
+    "root can use another account's configuration, and that account cannot read root's login",
+    LIMIT,
+    async () => {
+      const asRoot = `chown other .config/xylem/ssh-client/config; HOME=/missing ssh -F .ssh/config direct echo reached
+      chown root .config/xylem/ssh-client/config`;
+      assert.equal(await run(asRoot), 'reached');
+      const unreadable = `mkdir -p closed/xylem; chmod 0 closed/xylem
+      XDG_CONFIG_HOME=$PWD/closed setpriv --bounding-set -dac_override,-dac_read_search xylem ls`;
+      assert.match(await run(unreadable), /cannot read the login in \S+: permission denied/);
+    },
+  );
+
+  await suite.test('an upgrade replaces the resident process, and a logout ends it', LIMIT, async () => {
+    const exits = 'timeout 60 sh -c "while [ -e /proc/$pid/fd/0 ]; do sleep 0.1; done"; echo $?';
+    const script = `xylem down >/dev/null; cp bin/xylem current; cp ${xylemCommand()[0]} bin/xylem; xylem ssh-config --install >/dev/null
+      ssh web.berlin "touch $PWD/began; until [ -e $PWD/go ]; do sleep 0.1; done; echo finished" & await began; pid=$(residentPid)
+      cp bin/xylem next; mv next bin/xylem; ssh web.berlin echo upgraded; touch go; wait; ${exits}
+      ssh web.berlin true; pid=$(residentPid); xylem logout >/dev/null 2>&1; ${exits}; mv current bin/xylem; log-in`;
+    assert.equal(await run(script), 'upgraded\nfinished\n0\n0');
+  });
+
+  for (const release of RELEASES.filter(({ name }) => ['0.4', '0.5'].includes(name)))
+    await suite.test(`the entries of ${release.name} work after an upgrade and after a rollback`, LIMIT, async () => {
+      const old = `printf '#!/bin/sh\\nexec ${(await releaseCommand(release)).join(' ')} "$@"\\n' >bin/xylem`;
+      await run(`xylem down; xylem ssh-config --uninstall; cp bin/xylem current; ${old}
+        xylem ssh-config --install; xylem ssh-config >printed; cp current bin/xylem`);
+      assert.match(await run(CARRIER), /^\/bin\/sh \S+\/ssh\.sh /);
+      const both = 'ssh web.berlin echo installed; ssh -F printed web.berlin echo printed';
+      assert.equal(await run(both), 'installed\nprinted');
+      assert.equal(await run(`xylem ssh-config --no-resident 2>/dev/null; ${old}; ${both}`), 'installed\nprinted');
+      await run('cp current bin/xylem; xylem ssh-config --resident');
+    });
+});

@@ -1,0 +1,48 @@
+/**
+ * `ssh -J web.berlin db.berlin`. The jump host cannot resolve a node's name, and only a dial gives the client the node's
+ * host key, so Xylem dials the destination itself. No configuration overrides `-J`. For plain ssh, the ProxyCommand
+ * therefore takes the place of the `ssh -W` that would connect to the jump host.
+ */
+import { splitFullName } from '@xylem/client/profiles/full-names';
+import { selfCommand } from '@xylem/client/host/self-command';
+import { serviceEnvironment } from '@xylem/client/profiles/config';
+import { findLauncher } from './launcher.ts';
+import { findCallingSsh } from './processes.ts';
+import { querySshSettings } from './program.ts';
+import type { SshSettings } from './program.ts';
+import type { SshProcess } from './processes.ts';
+
+interface Jump {
+  /** The process of `ssh -W`. */
+  readonly pid: number;
+  readonly profile: string;
+  readonly target: string;
+}
+
+/** Runs a command on the standard input and output of the process `$0`, and then stops that process. */
+const REPLACE_PROCESS = `trap '' HUP INT QUIT; "$@" </proc/$0/fd/0 >/proc/$0/fd/1; kill $0 2>/dev/null`;
+
+/** Finds out whether this is the ssh with which another ssh jumps to a node. */
+export function findJump(ssh: SshProcess | undefined): Jump | undefined {
+  const [, host = '', port] = /(?:^| )-W ?\[?([\w.-]+)\]?:(\d+)/.exec(ssh?.args.join(' ') ?? '') ?? [];
+  const full = splitFullName(host);
+  if (ssh === undefined || full === undefined || findCallingSsh(ssh.pid) === undefined) return undefined;
+  return { pid: ssh.pid, profile: full.profile.name, target: `${full.name}:${port}` };
+}
+
+/** Replaces this process with the ProxyCommand of the jump's destination. */
+export function skipJumpHost({ pid, profile, target }: Jump): void {
+  const xylem = [...selfCommand(), `--profile=${profile}`];
+  const command = [...findLauncher(xylem), ...xylem, 'connect', '--ssh', target];
+  process.execve?.('/bin/sh', ['sh', '-c', REPLACE_PROCESS, String(pid), ...command], serviceEnvironment());
+}
+
+/** Removes `-J` from the arguments of `xylem ssh`, because ssh rejects it beside a ProxyCommand. */
+export function withoutJumpOption(args: readonly string[], settings: SshSettings): readonly string[] {
+  const at = args.findIndex((arg) => arg.startsWith('-J'));
+  if (at === -1 || settings('proxyjump') === undefined) return args;
+  const rest = args.toSpliced(at, args[at] === '-J' ? 2 : 1);
+  // The word may belong to the remote command, beside a ProxyJump in the user's configuration.
+  const isOption = typeof querySshSettings(['-o', 'ProxyCommand=false', ...args], 'ignore') === 'number';
+  return isOption ? rest : args;
+}

@@ -1,0 +1,47 @@
+/** What Linux tells about other processes. Other systems tell nothing, as if the process had exited. */
+import { readFileSync } from 'node:fs';
+import { basename } from 'node:path';
+import { querySshSettings, readUserSshSettings } from './program.ts';
+
+export interface SshProcess {
+  readonly pid: number;
+  readonly args: readonly string[];
+}
+
+export function readProcessFile(pid: number, name: string): string {
+  try {
+    return readFileSync(`/proc/${pid}/${name}`, 'utf8');
+  } catch {
+    return '';
+  }
+}
+
+export function readCommandLine(pid: number): readonly string[] {
+  return readProcessFile(pid, 'cmdline').split('\0').slice(0, -1);
+}
+
+/** Returns 0 if the parent is unknown. */
+export function parentOf(pid: number): number {
+  return pid === process.pid ? process.ppid : Number(/^PPid:\s*(\d+)/m.exec(readProcessFile(pid, 'status'))?.[1] ?? 0);
+}
+
+/** ssh starts a command through a shell. Most shells replace themselves with the command, but dash stays as its parent. */
+export function possibleSshPids(pid: number): readonly number[] {
+  const parent = parentOf(pid);
+  return [parent, parentOf(parent)];
+}
+
+/** Returns the ssh that has started a process. */
+export function findCallingSsh(commandPid: number): SshProcess | undefined {
+  for (const pid of possibleSshPids(commandPid)) {
+    const [program = '', ...args] = readCommandLine(pid);
+    if (basename(program) === 'ssh') return { pid, args };
+  }
+  return undefined;
+}
+
+/** Reports whether ssh must not wait for a person. By default, that is the ssh that has started this process. */
+export function isBatchMode(args = findCallingSsh(process.pid)?.args): boolean {
+  const settings = args === undefined ? readUserSshSettings() : querySshSettings(args, 'ignore');
+  return typeof settings !== 'number' && settings('batchmode') === 'yes';
+}

@@ -1,0 +1,91 @@
+/** The resident process's end of the protocol in ../openssh/launcher.ts, for one run of that script. */
+import { constants, openSync, readlinkSync, statSync } from 'node:fs';
+import { Socket } from 'node:net';
+import type { BackgroundMode } from '@xylem/client/background/control';
+import { serviceEnvironment } from '@xylem/client/profiles/config';
+import { parentOf, readCommandLine, readProcessFile } from '../openssh/processes.ts';
+
+/** The variables that change a connection's login, route or trace. A request names its profile itself. */
+const SIGNIFICANT_VARIABLE =
+  /^(?:XYLEM_(?!PROFILE$).*|_XYLEM_DELEGATED|\w+_PROXY|OTEL_.*|NODE_EXTRA_CA_CERTS|SSL_CERT_.*|HOME)$/i;
+
+export class Caller {
+  readonly pid: number;
+  /** The command that the script runs if the request is declined. */
+  readonly command: readonly string[];
+  readonly env: NodeJS.ProcessEnv;
+  readonly #reply: Socket;
+
+  /** Takes a line of the request pipe. Throws if the script is no longer waiting. */
+  constructor(request: string) {
+    const [pid = 0, timer = 0] = request.split(' ').map(Number);
+    const [, script = '', ...command] = readCommandLine(pid);
+    // The process IDs of an old request may have been reused.
+    if (!/\/(?:prepare|ssh)\.sh$/.test(script) || parentOf(parentOf(timer)) !== pid) throw new Error('nobody waits');
+    this.pid = pid;
+    this.command = command;
+    const entries = readProcessFile(pid, 'environ').matchAll(/([^=\0]+)=([^\0]*)/g);
+    this.env = Object.fromEntries([...entries].map(([, name = '', value]) => [name, value]));
+    this.#reply = openPipe(timer, 1, 'write');
+    try {
+      process.kill(timer, 'SIGKILL');
+    } catch {
+      // The timer has just expired.
+    }
+  }
+
+  /** Reports whether a process that the script started would connect exactly as this process does. */
+  matches(mode: BackgroundMode): boolean {
+    const own = serviceEnvironment();
+    const names = Object.keys({ ...own, ...this.env }).filter((name) => SIGNIFICANT_VARIABLE.test(name));
+    // systemd kills all processes of a service when that stops, which would end the sessions of other callers.
+    const cgroup = readProcessFile(process.pid, 'cgroup');
+    const endsWithService = mode === 'on-demand' && /^0::.*\.service$/m.test(cgroup);
+    return (
+      names.every((name) => (own[name] ?? '') === (this.env[name] ?? '')) &&
+      ['net', 'mnt'].every(
+        (kind) => readlinkSync(`/proc/${this.pid}/ns/${kind}`) === readlinkSync(`/proc/self/ns/${kind}`),
+      ) &&
+      (!endsWithService || cgroup === readProcessFile(this.pid, 'cgroup'))
+    );
+  }
+
+  /** Opens the script's standard input and output. Throws if they are not pipes. */
+  openStdio(): readonly [input: Socket, output: Socket] {
+    const output = openPipe(this.pid, 1, 'write');
+    try {
+      return [openPipe(this.pid, 0, 'read'), output];
+    } catch (error) {
+      output.destroy();
+      throw error;
+    }
+  }
+
+  /** Prints whole lines to the script's standard error. */
+  note(text: string): void {
+    this.#send(text.replaceAll(/[^\n]*\n/g, 'note $&'));
+  }
+
+  /** Sets the status that applies if this process dies. */
+  setStatus(status: number): void {
+    this.#send(`status ${status}\n`);
+  }
+
+  /** Lets the script continue. Only the first call counts. */
+  finish(status: number): void {
+    this.setStatus(status);
+    this.#reply.end();
+  }
+
+  #send(text: string): void {
+    if (this.#reply.writable) this.#reply.write(text);
+  }
+}
+
+/** Opens either end of another process's pipe. Throws if the descriptor is not a pipe. */
+function openPipe(pid: number, descriptor: number, end: 'read' | 'write'): Socket {
+  const path = `/proc/${pid}/fd/${descriptor}`;
+  if (!statSync(path).isFIFO()) throw new Error(`${path} is not a pipe`);
+  const fd = openSync(path, constants.O_NONBLOCK | (end === 'read' ? constants.O_RDONLY : constants.O_WRONLY));
+  return new Socket({ fd, readable: end === 'read', writable: end === 'write' }).on('error', () => undefined);
+}

@@ -1,0 +1,99 @@
+/** Makes the background client the resident process, which prepares and carries the connections of ssh. */
+import { execFileSync } from 'node:child_process';
+import { closeSync, constants, fstatSync, openSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { Socket } from 'node:net';
+import { createInterface } from 'node:readline';
+import { errorMessage } from '@xylem/base';
+import { checkDescriptorReserve } from '@xylem/net';
+import { backgroundFile } from '@xylem/client/background/control';
+import type { ResidentService, ResidentServiceOptions } from '@xylem/client/feature';
+import { selfCommand } from '@xylem/client/host/self-command';
+import { installPrepareLauncher, isSshConfigInstalled } from '../openssh/installation.ts';
+import { LAUNCHER_STATUS, RESIDENT_FILE } from '../openssh/launcher.ts';
+import { DeclinedError } from '../openssh/preparation.ts';
+import { Caller } from './caller.ts';
+import { serveRequest } from './requests.ts';
+import { describeVersions } from './user-settings.ts';
+
+const MKFIFO_TIMEOUT_MS = 10_000;
+
+export function startResidentService(options: ResidentServiceOptions): ResidentService | undefined {
+  if (process.platform !== 'linux') return undefined;
+  try {
+    // This also replaces the script of an earlier release.
+    if (isSshConfigInstalled()) installPrepareLauncher();
+    return new SshResidentService(options);
+  } catch (error) {
+    options.log(`each SSH connection needs a process of its own: ${errorMessage(error)}`);
+    return undefined;
+  }
+}
+
+class SshResidentService implements ResidentService {
+  readonly #options: ResidentServiceOptions;
+  readonly #program = describeVersions(selfCommand());
+  readonly #requests = new Set<Promise<void>>();
+  /** Scripts find this process for as long as it keeps the file open, and no other process has replaced the file. */
+  #file: number | undefined;
+  #servedAt = performance.now();
+
+  constructor(options: ResidentServiceOptions) {
+    this.#options = options;
+    const temporary = backgroundFile(`${RESIDENT_FILE}.${process.pid}`);
+    try {
+      execFileSync('mkfifo', ['-m', '600', '--', temporary], { stdio: 'ignore', timeout: MKFIFO_TIMEOUT_MS });
+      const pipe = openSync(temporary, constants.O_RDWR);
+      rmSync(temporary);
+      this.#file = openSync(temporary, 'wx', 0o600);
+      writeFileSync(this.#file, `${process.pid} ${this.#file} ${pipe}\n`);
+      renameSync(temporary, backgroundFile(RESIDENT_FILE));
+      createInterface(new Socket({ fd: pipe, writable: false })).on('line', (line) => this.#accept(line));
+    } finally {
+      rmSync(temporary, { force: true });
+    }
+  }
+
+  idleMs(): number {
+    if (this.#file === undefined || fstatSync(this.#file).nlink === 0) return Infinity;
+    return this.#requests.size > 0 ? 0 : performance.now() - this.#servedAt;
+  }
+
+  async drain(): Promise<void> {
+    if (this.#file !== undefined) closeSync(this.#file);
+    this.#file = undefined;
+    if (this.#requests.size > 0)
+      this.#options.log(`waiting for the open SSH connections (${this.#requests.size}) to close`);
+    await Promise.all(this.#requests);
+  }
+
+  #accept(line: string): void {
+    let caller: Caller;
+    try {
+      caller = new Caller(line);
+    } catch {
+      // Without a reply, the script runs the command itself.
+      return;
+    }
+    const request = this.#serve(caller)
+      .catch((error: unknown) => {
+        if (!(error instanceof DeclinedError)) this.#options.log(`declined an SSH connection: ${errorMessage(error)}`);
+        return LAUNCHER_STATUS.declined;
+      })
+      .then((status) => {
+        caller.finish(status);
+        this.#requests.delete(request);
+        if (status !== LAUNCHER_STATUS.declined) this.#servedAt = performance.now();
+      });
+    this.#requests.add(request);
+  }
+
+  async #serve(caller: Caller): Promise<number> {
+    const { mode, onUpgraded, reload } = this.#options;
+    const isUpgraded = this.#program !== describeVersions(selfCommand());
+    if (isUpgraded) onUpgraded();
+    if (isUpgraded || this.#file === undefined || !caller.matches(mode) || checkDescriptorReserve('dial') !== undefined)
+      return LAUNCHER_STATUS.declined;
+    await reload();
+    return serveRequest(caller, this.#options);
+  }
+}

@@ -1,0 +1,51 @@
+/** Like `readUserSshSettings`, for a process that must not block and that outlives changes to ~/.ssh/config. */
+import { execFile } from 'node:child_process';
+import { readFileSync, rmSync, statSync } from 'node:fs';
+import { homedir } from 'node:os';
+import { dirname } from 'node:path';
+import { promisify } from 'node:util';
+import { standardDirectory } from '@xylem/client/profiles/profiles';
+import { parseSshSettings, withoutGeneratedConfig, writeQueryConfiguration } from '../openssh/program.ts';
+import type { SshSettings } from '../openssh/program.ts';
+
+/** A `Match exec` command that takes longer may be prompting, which only the caller's own process can do. */
+const QUERY_TIMEOUT_MS = 5_000;
+const MAX_HOSTS = 1_000;
+/** With these, a configuration can change its meaning although its files stay the same. */
+const DYNAMIC = /^[ \t]*Match\b.*\b(?:exec|localnetwork)\b|^[^#\n]*\$\{/im;
+const READ_FILE =
+  /^debug1: (?:Reading configuration data (.+?)(?: \(parse only\))?|.*: include (.+) matched no files)$/gm;
+
+const cache = new Map<string, { settings: SshSettings; paths: readonly string[]; versions: string }>();
+
+/** Rejects if ssh fails. */
+export async function queryUserSshSettings(host: string, env: NodeJS.ProcessEnv): Promise<SshSettings> {
+  const key = `${host} ${env['PATH']}`;
+  const cached = cache.get(key);
+  if (cached !== undefined && cached.versions === describeVersions(cached.paths)) return cached.settings;
+  const query = writeQueryConfiguration();
+  const args = ['-G', '-v', '-F', query, '-o', 'CanonicalizeHostname=no', host];
+  const options = { env: withoutGeneratedConfig(env), timeout: QUERY_TIMEOUT_MS };
+  const { stdout, stderr } = await promisify(execFile)('ssh', args, options).finally(() =>
+    rmSync(query, { force: true }),
+  );
+  const settings = parseSshSettings(stdout);
+  const files = [...stderr.matchAll(READ_FILE)]
+    .map(([, read, missing = '']) => read ?? missing.replace(/^~/, () => homedir()))
+    .filter((file) => file !== query && !file.startsWith(`${standardDirectory()}/`));
+  if (cache.size >= MAX_HOSTS) cache.clear();
+  // A directory changes when it gains a file that an Include may match.
+  const paths = [...new Set(files.flatMap((file) => [file, dirname(file)]))];
+  if (files.length > 0 && !files.some(isDynamic))
+    cache.set(key, { settings, paths, versions: describeVersions(paths) });
+  return settings;
+}
+
+function isDynamic(file: string): boolean {
+  return statSync(file, { throwIfNoEntry: false })?.isFile() === true && DYNAMIC.test(readFileSync(file, 'utf8'));
+}
+
+/** Returns a text that changes whenever one of the files does. */
+export function describeVersions(paths: readonly string[]): string {
+  return paths.map((path) => statSync(path, { throwIfNoEntry: false })?.ctimeMs).join();
+}
