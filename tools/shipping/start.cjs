@@ -23,7 +23,7 @@ const compileWithUserCache = isSea() && !('main.js.compiled' in index) ? openUse
  * frequent command then keeps its own in the user's cache directory. Root does not, because sudo may keep the user's HOME.
  */
 function openUserCache() {
-  const command = process.argv.slice(2).find((word) => !word.startsWith('-')) ?? '';
+  const command = process.argv.slice(2).find((word, at, words) => !word.startsWith('-') && !/^--[^=]*$/.test(words[at - 1] ?? '')) ?? '';
   const isFrequent = /^(?:ssh|scp|ssh-prepare|connect|ls|kubernetes-credential)$/.test(command);
   const base = process.env[process.platform === 'win32' ? 'LOCALAPPDATA' : 'HOME'];
   if (!isFrequent || !base || process.getuid?.() === 0) return undefined;

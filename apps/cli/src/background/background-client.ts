@@ -103,7 +103,7 @@ export class BackgroundClient {
         hooks: this.#features,
         mode,
         reload: () => this.#update(),
-        onUpgraded: () => (mode === 'up' ? void this.#resident?.drain() : this.#stopped.resolve('xylem was upgraded')),
+        retire: (cause) => (mode === 'up' ? void this.#resident?.drain() : this.#stopped.resolve(cause)),
         log: (text) => this.#messages.log(text),
       });
     }
@@ -113,7 +113,12 @@ export class BackgroundClient {
 
   #isInDemand(): boolean {
     const isLoggedIn = this.#profiles.sessions.some(({ logins }) => logins.login !== undefined);
-    return isLoggedIn && (this.#resident?.idleMs() ?? Infinity) < ON_DEMAND_IDLE_MS;
+    try {
+      return isLoggedIn && (this.#resident?.idleMs() ?? Infinity) < ON_DEMAND_IDLE_MS;
+    } catch {
+      // Programs cannot read the files by which they find this process either.
+      return false;
+    }
   }
 
   #update(): Promise<void> {

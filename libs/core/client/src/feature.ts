@@ -24,8 +24,8 @@ export interface ResidentServiceOptions {
   readonly mode: BackgroundMode;
   /** Applies the changes to the profiles on disk. */
   readonly reload: () => Promise<void>;
-  /** Called if the service must end because `xylem` has been upgraded. */
-  readonly onUpgraded: () => void;
+  /** Called if the service must make way for that of a new process. */
+  readonly retire: (cause: string) => void;
   readonly log: (text: string) => void;
 }
 

@@ -52,8 +52,13 @@ test('the resident process', { timeout: 600_000 }, async (suite) => {
   });
 
   await suite.test('is passed over if it is stopped, or has other proxy settings', LIMIT, async () => {
-    assert.match(await run(showCarrier('NO_PROXY=example.test')), OWN_PROCESS);
-    assert.match(await run(`kill -STOP $(residentPid); ${showCarrier()}; kill -CONT $(residentPid)`), OWN_PROCESS);
+    // An idle process that was started on demand would make way for one with the new settings.
+    const script = `xylem up >/dev/null; ${showCarrier('NO_PROXY=example.test')}; xylem down >/dev/null`;
+    assert.match(await run(script), OWN_PROCESS);
+    assert.match(
+      await run(`ssh web.berlin true; kill -STOP $(residentPid); ${showCarrier()}; kill -CONT $(residentPid)`),
+      OWN_PROCESS,
+    );
   });
 
   await suite.test('lets sessions finish after xylem up and xylem down, and reports its own death', LIMIT, async () => {

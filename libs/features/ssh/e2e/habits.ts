@@ -65,6 +65,17 @@ export const HABITS: readonly Habit[] = [
     '$SSH -f $HOST "$HOLD" & finish $!; kill -HUP -$! 2>/dev/null; release',
     /^status 0\nfinished$/,
   ],
+  [
+    "a caller's lock ends with the command",
+    '(flock 200; $SSH $HOST true) 200>lock; flock -w 20 lock echo free',
+    /^free$/,
+  ],
+  [
+    'a stalled upload ends with ssh',
+    `{ $SSH $HOST "echo \\$PPID >$PWD/server; exec cat >/dev/null" </dev/zero & await server; sleep 0.2; kill -STOP $(cat server)
+      sleep 2; kill -TERM $!; } 2>&1 | timeout 30 cat >/dev/null; echo $?; kill -KILL $(cat server)`,
+    /^0$/,
+  ],
   ['closed descriptors', '$SSH $HOST echo reached <&- 2>&-', /^reached$/],
   ['the environment of cron', 'env -i HOME=$HOME PATH=$PATH setsid -w $SSH $HOST echo reached', /^reached$/],
   ['a strict umask and no temporary directory', 'umask 077; TMPDIR=/missing $SSH $HOST echo reached', /^reached$/],

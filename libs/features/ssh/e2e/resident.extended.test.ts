@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { RELEASES, releaseCommand } from '@xylem/e2e-kit/releases';
+import { findRelease, releaseCommand } from '@xylem/testkit';
 import { xylemCommand } from '@xylem/harness';
 import { createWorkstation } from './workstation.ts';
 
@@ -10,6 +10,17 @@ const CARRIER = `sh -c 'exec ssh web.berlin ps -o args= --ppid $$'`;
 test('ssh on a workstation', { timeout: 900_000 }, async (suite) => {
   const { run, close } = await createWorkstation();
   suite.after(close);
+
+  await suite.test("the resident process keeps none of its first caller's descriptors", LIMIT, async () => {
+    assert.equal(await run('(flock 200; xylem ssh web.berlin true) 200>lock; flock -n lock echo free'), 'free');
+  });
+
+  await suite.test('another configuration directory does not get the login', LIMIT, async () => {
+    assert.match(
+      await run('XDG_CONFIG_HOME=$PWD/bot ssh web.berlin.xylem.internal true; echo $?'),
+      /not logged in.*255$/s,
+    );
+  });
 
   await suite.test('Ansible shows a refusal', LIMIT, async () => {
     const script = 'LC_ALL=C.UTF-8 ansible all -T 60 -i broken.berlin, -m raw -a true >out 2>&1; cat out';
@@ -44,7 +55,7 @@ test('ssh on a workstation', { timeout: 900_000 }, async (suite) => {
     assert.equal(await run(script), 'upgraded\nfinished\n0\n0');
   });
 
-  for (const release of RELEASES.filter(({ name }) => ['0.4', '0.5'].includes(name)))
+  for (const release of ['0.4', '0.5'].map((name) => findRelease(name)))
     await suite.test(`the entries of ${release.name} work after an upgrade and after a rollback`, LIMIT, async () => {
       const old = `printf '#!/bin/sh\\nexec ${(await releaseCommand(release)).join(' ')} "$@"\\n' >bin/xylem`;
       await run(`xylem down; xylem ssh-config --uninstall; cp bin/xylem current; ${old}

@@ -46,7 +46,7 @@ export const controlRequestSchema = z.discriminatedUnion('kind', [
 ]);
 export type ControlRequest = z.output<typeof controlRequestSchema>;
 
-/** `xylem up` has all duties. A client that ssh has started on demand only serves SSH and lists nodes. */
+/** `xylem up` runs every service. A client that ssh has started on demand only serves SSH and lists nodes. */
 export type BackgroundMode = 'up' | 'on-demand';
 
 /** Returns the path of one of the background client's own files. */

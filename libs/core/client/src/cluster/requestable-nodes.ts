@@ -40,7 +40,7 @@ function askForNodes(config: ClientConfig, leaf: string): Promise<access.ListNod
 
 /** Has the background client ask, because it has loaded TLS and gRPC already. Returns undefined after any failure. */
 async function borrowNodes(config: ClientConfig, leaf: string): Promise<access.ListNodesResponse | undefined> {
-  const endpoint = readControlEndpoint() ?? readControlEndpoint('on-demand');
+  const endpoint = readControlEndpoint('on-demand') ?? readControlEndpoint();
   const socket = endpoint?.pid === process.pid ? 'absent' : await connectToBackground(undefined, endpoint);
   if (typeof socket === 'string') return undefined;
   const request = {

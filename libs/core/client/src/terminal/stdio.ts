@@ -15,6 +15,7 @@ export class StdioDuplex extends Duplex {
   readonly #output: Writable;
   #keepsOpenOnError = false;
   #hasWritten = false;
+  #minBufferedBytes = 0;
 
   constructor(input: Readable = process.stdin, output: Writable = openStdout()) {
     super({ allowHalfOpen: true, emitClose: true });
@@ -22,7 +23,7 @@ export class StdioDuplex extends Duplex {
     this.#output = output;
     input.pause();
     input.on('data', (chunk: Buffer) => {
-      if (!this.push(chunk)) input.pause();
+      if (!this.push(chunk) && this.readableLength >= this.#minBufferedBytes) input.pause();
     });
     input.on('end', () => this.push(null));
     for (const stream of [input, output]) stream.on('error', (error) => this.destroy(error));
@@ -52,6 +53,12 @@ export class StdioDuplex extends Duplex {
       this.#input.removeAllListeners('data');
       this.push(null);
     });
+  }
+
+  /** Buffers as much more as a pipe can hold, so that the end of the input shows although nothing reads this stream. */
+  readAhead(): void {
+    this.#minBufferedBytes = this.readableLength + MAX_PIPE_BYTES;
+    this.#input.resume();
   }
 
   /** Discards further input. Resolves with true when the input ends, or with false after `timeoutMs`. */
@@ -91,6 +98,8 @@ export class StdioDuplex extends Duplex {
   }
 }
 
+/** A pipe's 16 pages of up to 64 KiB, and the buffer of the stream that reads it. */
+const MAX_PIPE_BYTES = 1_310_720;
 const STDOUT = 1;
 const STDERR = 2;
 

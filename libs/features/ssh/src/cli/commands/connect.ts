@@ -1,5 +1,5 @@
 /** `xylem connect --ssh`, the ProxyCommand of ssh. */
-import { fstatSync, statSync } from 'node:fs';
+import { appendFileSync, fstatSync, statSync } from 'node:fs';
 import { constants, devNull, userInfo } from 'node:os';
 import type { Duplex } from 'node:stream';
 import { isatty } from 'node:tty';
@@ -27,7 +27,7 @@ import { readSshLoginAnnouncement } from '../openssh/login-announcement.ts';
 import { runAsProxyCommand } from '../openssh/proxy-command.ts';
 import { explainUncertifiedLogin } from '../openssh/certificates.ts';
 import { saveHostKey } from '../openssh/node-files.ts';
-import { isBatchMode } from '../openssh/processes.ts';
+import { findCallingSsh, isBatchMode } from '../openssh/processes.ts';
 import { isGeneratedConfigOff } from '../openssh/program.ts';
 
 /** Time for the server to close the connection after ssh has exited. */
@@ -116,11 +116,21 @@ export function runSshConnect(
     // An invalid target is reported before an invalid configuration.
     readTarget(address);
     const config = loadClientConfig(flags);
-    const prompt = new DialFactorPrompt(config, note, true);
+    const prompt = new DialFactorPrompt(config, isDiscarded ? noteThroughSsh : note, true);
     const renew: DialFactorPrompt['renew'] = async (...refusal) => !isSshUnattended() && prompt.renew(...refusal);
     const options = { hooks, signals, factorPrompt: { renew } };
     await connectForSsh(config, address, socket, note, self.opts<ConnectFlags>(), options);
   });
+}
+
+/** Writes to the standard error of ssh itself, where Linux allows that. */
+function noteThroughSsh(text: string): void {
+  try {
+    const ssh = findCallingSsh(process.pid);
+    if (ssh !== undefined) appendFileSync(`/proc/${ssh.pid}/fd/2`, text);
+  } catch {
+    // The notification of `xylem up` says the same.
+  }
 }
 
 /** `xylem exec` sets BatchMode only against the prompts of ssh itself, and waits for a login or a second factor. */

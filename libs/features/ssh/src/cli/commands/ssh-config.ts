@@ -20,7 +20,7 @@ import {
   sshInstallationPath,
   writeSshInstallation,
   withFinalDots,
-  installPrepareLauncher,
+  installMatchLauncher,
 } from '../openssh/installation.ts';
 import { refreshProfiles, releaseShortNames } from '../openssh/host-names.ts';
 import { findOpenSshProblem } from '../openssh/program.ts';
@@ -66,7 +66,7 @@ async function install(self: Command, terminal: Terminal): Promise<void> {
     throw new CommandError(STATUS.usage, `--install covers profiles, and this login is not in one; ${remedy}`);
   }
   const xylem = installedCommand();
-  const command = sshMatchCommand([...installPrepareLauncher(), ...withConfigHome(xylem)]);
+  const command = sshMatchCommand([...installMatchLauncher(), ...withConfigHome(xylem)]);
   writeSshInstallation(`${formatExistenceCheck(xylem)}${command} ssh-prepare --installed`);
   for (const { directory } of listProfiles()) {
     const names = readCachedNames(directory);

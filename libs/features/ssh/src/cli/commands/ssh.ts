@@ -46,7 +46,7 @@ import {
 import type { SshOption, SshSetup } from '../openssh/options.ts';
 import { loadSshSetup } from '../openssh/setup.ts';
 import { withoutJumpOption } from '../openssh/jump.ts';
-import { findLauncher, preconnectResident } from '../openssh/launcher.ts';
+import { prepareLauncher, preconnectResident } from '../openssh/launcher.ts';
 import { readProcessFile } from '../openssh/processes.ts';
 
 /** Overrides the settings in the user's ssh configuration that do not suit a run on many nodes. */
@@ -81,12 +81,11 @@ async function runSsh(self: Command, args: readonly string[], note: (text: strin
   const { port, hasLocalCommand } = asked;
   const { setup, name: typed } = selectSetup(self, asked.host);
   preconnectResident(setup.xylem);
-  const [host] = await Promise.all([
-    completeNodeName(setup.config, typed, 'reachable-first', Number(port)),
-    prefetchCertificate(setup, typed, Number(port)),
-  ]);
+  const guess = prefetchCertificate(setup, typed, asked, note);
+  const host = await completeNodeName(setup.config, typed, 'reachable-first', Number(port));
   const target = normalizeTarget(`${host}:${port}`);
-  const { login, as, loginOptions } = await resolveLoginOrRequest(setup, target, asked, note);
+  const prefetched = guess?.target === target ? guess.login : undefined;
+  const { login, as, loginOptions } = await resolveLoginOrRequest(setup, target, asked, note, prefetched);
   // Another program may expect the socket at a path that it gave literally.
   const hasLiteralControlPath = args.some((arg) => /^(?:-o *)?ControlPath[ =][^%]*$/i.test(arg));
   const options = [
@@ -125,14 +124,22 @@ async function runSsh(self: Command, args: readonly string[], note: (text: strin
 }
 
 /** Obtains the certificate for the node that a name without a site meant last time, while that name is looked up. */
-async function prefetchCertificate({ config }: SshSetup, name: string, port: number): Promise<void> {
-  if (name.includes('.')) return;
+function prefetchCertificate(
+  { config }: SshSetup,
+  name: string,
+  { port, user }: Destination,
+  note: (text: string) => void,
+): { readonly target: string; readonly login: Promise<CachedSshLogin | undefined> } | undefined {
+  if (name.includes('.')) return undefined;
   const isMatch = (node: string): boolean => node.split('.').includes(name);
-  const offered = [...readCachedNames(config.identityDir).ports].filter(([, ports]) => ports.includes(port));
+  const offered = [...readCachedNames(config.identityDir).ports].filter(([, ports]) => ports.includes(Number(port)));
   const [only, second] = offered.map(([node]) => node).filter(isMatch);
-  // If the guess is right and the request fails, it is repeated and reports the cause then.
-  if (only !== undefined && second === undefined)
-    await sshLogin(config, `${only}:${port}`, () => undefined).catch(() => undefined);
+  if (only === undefined || second !== undefined) return undefined;
+  const target = `${only}:${port}`;
+  const login = sshLogin(config, target, note, user);
+  // Nothing awaits a wrong guess.
+  login.catch(() => undefined);
+  return { target, login };
 }
 
 interface ResolvedLogin {
@@ -148,9 +155,10 @@ async function resolveLoginOrRequest(
   target: string,
   destination: Destination,
   note: (text: string) => void,
+  prefetched?: Promise<CachedSshLogin | undefined>,
 ): Promise<ResolvedLogin> {
   try {
-    return await resolveLogin(setup, target, destination, note);
+    return await resolveLogin(setup, target, destination, note, prefetched);
   } catch (error) {
     if (!(error instanceof ApprovalRequiredError) || destination.isBatchMode || !canPrompt()) throw error;
     await offerRequest(setup.config, error, note);
@@ -164,9 +172,10 @@ async function resolveLogin(
   target: string,
   { user, agent, settings }: Pick<Destination, 'user' | 'agent' | 'settings'>,
   note: (text: string) => void,
+  prefetched?: Promise<CachedSshLogin | undefined>,
 ): Promise<ResolvedLogin> {
   openIdentity(setup.config).close();
-  const login = await sshLogin(setup.config, target, note, user);
+  const login = await (prefetched ?? sshLogin(setup.config, target, note, user));
   const as = user ?? login?.logins[0] ?? userInfo().username;
   if (login !== undefined) await assertLoginAllowed(setup.config, login, target, as);
   // A server that trusts only the node's CA accepts a port-bound account through the ProxyCommand's signer.
@@ -191,7 +200,7 @@ async function resolveLogin(
       setup,
       target,
       login && sshProxyArguments(['--login', as, ...signerFlags]),
-      findLauncher(setup.xylem),
+      prepareLauncher(setup.xylem),
     ),
   ];
   return { login, as, loginOptions };
@@ -283,7 +292,7 @@ async function runProgram(program: 'ssh' | 'scp', args: readonly string[]): Prom
     child.once('error', reject);
     child.once('exit', (code, signal) => {
       // A shell ends a loop after Ctrl-C only if the signal has killed the command.
-      if (signal === 'SIGINT') process.removeAllListeners(signal).kill(process.pid, signal);
+      if (signal === 'SIGINT') process.once('exit', () => process.removeAllListeners(signal).kill(process.pid, signal));
       resolve(hasConnectFailed() ? SSH_FAILED : (code ?? 128 + (signal === null ? 0 : constants.signals[signal])));
     });
   });

@@ -113,7 +113,7 @@ function merge(newer: readonly string[], older: readonly string[]): string[] {
 }
 
 /** Returns the words that go before the command `xylem ssh-prepare`. */
-export function installPrepareLauncher(): readonly string[] {
+export function installMatchLauncher(): readonly string[] {
   return installLauncher(sshInstallationPath(LAUNCHER));
 }
 

@@ -3,12 +3,13 @@
  * host key, so Xylem dials the destination itself. No configuration overrides `-J`. For plain ssh, the ProxyCommand
  * therefore takes the place of the `ssh -W` that would connect to the jump host.
  */
+import { spawnSync } from 'node:child_process';
 import { splitFullName } from '@xylem/client/profiles/full-names';
 import { selfCommand } from '@xylem/client/host/self-command';
 import { serviceEnvironment } from '@xylem/client/profiles/config';
-import { findLauncher } from './launcher.ts';
+import { prepareLauncher } from './launcher.ts';
 import { findCallingSsh } from './processes.ts';
-import { querySshSettings } from './program.ts';
+import { parseSshSettings, QUERY_TIMEOUT_MS, querySshSettings } from './program.ts';
 import type { SshSettings } from './program.ts';
 import type { SshProcess } from './processes.ts';
 
@@ -20,7 +21,7 @@ interface Jump {
 }
 
 /** Runs a command on the standard input and output of the process `$0`, and then stops that process. */
-const REPLACE_PROCESS = `trap '' HUP INT QUIT; "$@" </proc/$0/fd/0 >/proc/$0/fd/1; kill $0 2>/dev/null`;
+const REPLACE_PROCESS = `trap '' HUP INT QUIT; exec </proc/$0/fd/0; "$@" >/proc/$0/fd/1; [ /proc/$0/fd/0 -ef /proc/$$/fd/0 ] && kill $0`;
 
 /** Finds out whether this is the ssh with which another ssh jumps to a node. */
 export function findJump(ssh: SshProcess | undefined): Jump | undefined {
@@ -33,15 +34,22 @@ export function findJump(ssh: SshProcess | undefined): Jump | undefined {
 /** Replaces this process with the ProxyCommand of the jump's destination. */
 export function skipJumpHost({ pid, profile, target }: Jump): void {
   const xylem = [...selfCommand(), `--profile=${profile}`];
-  const command = [...findLauncher(xylem), ...xylem, 'connect', '--ssh', target];
+  const outer = spawnSync('ssh', ['-G', ...(findCallingSsh(pid)?.args ?? [])], {
+    encoding: 'utf8',
+    timeout: QUERY_TIMEOUT_MS,
+  });
+  const account = parseSshSettings(outer.stdout)('user');
+  const login = account === undefined ? [] : ['--check-login', '--login', account];
+  const command = [...prepareLauncher(xylem), ...xylem, 'connect', '--ssh', ...login, target];
   process.execve?.('/bin/sh', ['sh', '-c', REPLACE_PROCESS, String(pid), ...command], serviceEnvironment());
 }
 
 /** Removes `-J` from the arguments of `xylem ssh`, because ssh rejects it beside a ProxyCommand. */
 export function withoutJumpOption(args: readonly string[], settings: SshSettings): readonly string[] {
-  const at = args.findIndex((arg) => arg.startsWith('-J'));
+  const at = args.findIndex((arg) => /^-[46AaCfgKkMNnqsTtvXxYy]*J/.test(arg));
   if (at === -1 || settings('proxyjump') === undefined) return args;
-  const rest = args.toSpliced(at, args[at] === '-J' ? 2 : 1);
+  const [others = '-', host] = args[at]?.split(/J(.*)/) ?? [];
+  const rest = args.toSpliced(at, host === '' ? 2 : 1, ...(others === '-' ? [] : [others]));
   // The word may belong to the remote command, beside a ProxyJump in the user's configuration.
   const isOption = typeof querySshSettings(['-o', 'ProxyCommand=false', ...args], 'ignore') === 'number';
   return isOption ? rest : args;

@@ -1,7 +1,7 @@
 /**
  * The shell script through which ssh runs `xylem ssh-prepare` and `xylem connect --ssh` on Linux. It asks the resident
  * process, which is the background client, to do the command's work. If that process declines, the script runs the
- * command itself.
+ * command itself. The command `true --profile=NAME` asks it to open a lane.
  *
  *     resident process   writes `PID FILE PIPE` to background/ssh: its descriptors of that file and of its request pipe
  *     script             writes `PID TIMER` to the request pipe; TIMER is a `sleep` whose output is the reply pipe
@@ -21,8 +21,9 @@ import { backgroundFile } from '@xylem/client/background/control';
 import { selfCommand } from '@xylem/client/host/self-command';
 import { DELEGATED_VARIABLE, findDelegatedLogin } from '@xylem/client/profiles/delegated-login';
 import { shellCommand } from '@xylem/client/terminal/quoting';
+import { standardDirectory } from '@xylem/client/profiles/profiles';
 import { STARTED_BY_XYLEM } from './program.ts';
-import { withConfigHome } from './setup.ts';
+import { hasInheritableDescriptors } from './processes.ts';
 
 /** The statuses that the script handles itself. `lost` is sent first, and remains if the resident process dies. */
 export const LAUNCHER_STATUS = { declined: 100, lost: 101 } as const;
@@ -39,8 +40,8 @@ is_running() {
 }
 start() (
   exec </dev/null >/dev/null 9>"$_directory/ssh.lock"
-  timeout ${START_SECONDS} flock 9 && ! is_running && cd / || exit
-  { setsid ${shellCommand(withConfigHome(selfCommand()))} up --on-demand 9>&- & } | timeout ${START_SECONDS} cat
+  timeout -s KILL ${START_SECONDS} flock 9 && ! is_running && cd / || exit
+  { setsid ${shellCommand(['env', `XDG_CONFIG_HOME=${dirname(standardDirectory())}`, ...selfCommand()])} up --on-demand 9>&- & } | timeout -s KILL ${START_SECONDS} cat
 )
 ask() {
   sleep ${ANSWER_SECONDS} & _timer=$!
@@ -83,7 +84,7 @@ export function installLauncher(file: string): readonly string[] {
 }
 
 /** Like `installLauncher`, but returns no words unless the only flag of `xylem` selects a profile. */
-export function findLauncher(xylem: readonly string[]): readonly string[] {
+export function prepareLauncher(xylem: readonly string[]): readonly string[] {
   const [flag] = xylem.filter((word) => word.startsWith('--'));
   if (flag?.startsWith('--profile=') !== true || findDelegatedLogin() !== undefined || isResidentOff()) return [];
   try {
@@ -97,8 +98,9 @@ export function findLauncher(xylem: readonly string[]): readonly string[] {
 
 /** Has the resident process start and open a lane, while the caller looks the node up and obtains a certificate. */
 export function preconnectResident(xylem: readonly string[]): void {
-  const [shell, script = ''] = findLauncher(xylem);
-  if (shell === undefined) return;
+  const [shell, script = ''] = prepareLauncher(xylem);
+  // The resident process must not keep a caller's lock or pipe. ssh closes those before it runs the script.
+  if (shell === undefined || hasInheritableDescriptors()) return;
   // If the resident process declines, the script runs `true`.
   const child = spawn(shell, [script, 'true', ...xylem.slice(-1)], { stdio: 'ignore' });
   child.on('error', () => undefined).unref();

@@ -34,7 +34,7 @@ const SYSTEM_KNOWN_HOSTS =
 /**
  * @param target Such as `web.berlin:22`.
  * @param loginFlag The `--login` flag of the ProxyCommand, formatted for ssh_config.
- * @param launcher From `findLauncher`.
+ * @param launcher From `prepareLauncher`.
  */
 export function routeOptions(
   { config, xylem }: SshSetup,

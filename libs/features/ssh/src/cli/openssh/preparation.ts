@@ -43,7 +43,7 @@ import {
 } from './options.ts';
 import type { SshOption, SshSetup } from './options.ts';
 import { withConfigHome } from './setup.ts';
-import { findLauncher } from './launcher.ts';
+import { prepareLauncher } from './launcher.ts';
 import { ANY_HOST } from './program.ts';
 import type { SshProcess } from './processes.ts';
 
@@ -58,7 +58,7 @@ const REQUIRED_OPTIONS: readonly SshOption[] = [
 
 /** What differs between `xylem ssh-prepare` and the resident process. */
 export interface PreparationContext {
-  /** The ssh that is about to connect, if this system tells. */
+  /** The ssh that is about to connect. Known only on Linux. */
   readonly ssh: SshProcess | undefined;
   readonly note: (text: string) => void;
   /** Returns what the user's own configuration sets for a host. */
@@ -217,7 +217,7 @@ async function listOptions(
   const login = isWanted || (await hasLogin(config, target)) ? await prepareLogin(config, target, request) : [];
   const loginFlags = formatLoginFlags(login);
   // Only a process that ssh has started finds a saved account.
-  const launcher = login.length > 0 && loginFlags === undefined ? [] : findLauncher(setup.xylem);
+  const launcher = login.length > 0 && loginFlags === undefined ? [] : prepareLauncher(setup.xylem);
   const methods = request.settings('preferredauthentications');
   return [
     // A ControlPath on the command line then tells the deployments apart by %h or %C.

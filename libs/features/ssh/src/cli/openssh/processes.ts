@@ -1,7 +1,9 @@
-/** What Linux tells about other processes. Other systems tell nothing, as if the process had exited. */
-import { readFileSync } from 'node:fs';
+/** Reads processes from /proc. On other systems than Linux, the results are those for a process that has exited. */
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { basename } from 'node:path';
 import { querySshSettings, readUserSshSettings } from './program.ts';
+
+const O_CLOEXEC = 0o2_000_000;
 
 export interface SshProcess {
   readonly pid: number;
@@ -18,6 +20,17 @@ export function readProcessFile(pid: number, name: string): string {
 
 export function readCommandLine(pid: number): readonly string[] {
   return readProcessFile(pid, 'cmdline').split('\0').slice(0, -1);
+}
+
+/** Reports whether a child process would inherit more than the standard streams. */
+export function hasInheritableDescriptors(): boolean {
+  return (
+    !existsSync('/proc/self/fd') ||
+    readdirSync('/proc/self/fd').some((name) => {
+      const flags = /^flags:\s*(\d+)/m.exec(readProcessFile(process.pid, `fdinfo/${name}`))?.[1];
+      return Number(name) > 2 && flags !== undefined && (Number.parseInt(flags, 8) & O_CLOEXEC) === 0;
+    })
+  );
 }
 
 /** Returns 0 if the parent is unknown. */

@@ -14,7 +14,7 @@ import { configDirectory } from '@xylem/client/profiles/profiles';
 
 export const SSH_FAILED = 255;
 /** The user's own `Match exec` commands run during a query, and may prompt. */
-const QUERY_TIMEOUT_MS = 300_000;
+export const QUERY_TIMEOUT_MS = 300_000;
 /** A placeholder user name, which lets `ssh -G` reveal whether the arguments or the configuration specify a user. */
 const NOBODY = 'xylem-names-no-user';
 const USER_CONFIGURATION = `Include ~/.ssh/config\nInclude "${systemSshConfig()}"\nMatch all\n  User ${NOBODY}\n`;

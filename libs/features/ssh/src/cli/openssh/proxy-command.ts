@@ -10,7 +10,7 @@ import { parentOf } from './processes.ts';
 /** Time for ssh to process the data that arrived before a reset, which may include the command's exit status. */
 const FLUSH_MS = 250;
 const SSH_EXIT_TIMEOUT_MS = 2_000;
-const WRAPPER_CHECK_MS = 500;
+const CHECK_MS = 500;
 const SSH_MSG_DISCONNECT = 1;
 const SSH_DISCONNECT_SERVICE_NOT_AVAILABLE = 7;
 
@@ -37,7 +37,7 @@ export async function runAsProxyCommand(command: ProxyCommand, connect: (note: N
   // During a session, ssh has put the terminal in raw mode, in which a line feed alone does not start a new line.
   const note: Note = (text) =>
     command.note(socket.hasWritten && stderr === 'terminal' ? `\n${text}`.replaceAll('\n', '\r\n') : text);
-  const timer = parentOf(sshPid) === wrapperPid ? stopWithWrapper(sshPid, findWrapper) : undefined;
+  const timer = watchSsh(command, sshPid);
   socket.forSsh().keepOpenOnError();
   try {
     await connect(note);
@@ -59,18 +59,21 @@ export async function runAsProxyCommand(command: ProxyCommand, connect: (note: N
   }
 }
 
-/** Stops ssh if `xylem ssh` is killed with SIGKILL, which it cannot pass on. */
-function stopWithWrapper(sshPid: number, findWrapper: () => number | undefined): NodeJS.Timeout {
+/** Notices the exit of ssh during a stalled upload, and stops ssh after a SIGKILL, which `xylem ssh` cannot pass on. */
+function watchSsh({ pid, wrapperPid, socket }: ProxyCommand, sshPid: number): NodeJS.Timeout {
+  const isWrapped = parentOf(sshPid) === wrapperPid;
   const timer = setInterval(() => {
-    const [parent, wrapper] = [parentOf(sshPid), findWrapper()];
-    if (parent === wrapper) return;
-    clearInterval(timer);
+    const isOrphaned = isWrapped && parentOf(sshPid) !== wrapperPid;
+    if (parentOf(pid) !== sshPid) {
+      clearInterval(timer);
+      return socket.readAhead();
+    }
     try {
-      if (wrapper !== undefined && parent !== 0) process.kill(sshPid);
+      if (isOrphaned) process.kill(sshPid);
     } catch {
       // ssh has just exited.
     }
-  }, WRAPPER_CHECK_MS);
+  }, CHECK_MS);
   return timer.unref();
 }
 

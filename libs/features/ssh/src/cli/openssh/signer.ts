@@ -63,7 +63,7 @@ export async function startSshSigner(options: SshSignerOptions): Promise<() => v
     rmSync(dirname(options.path), { recursive: true, force: true });
   };
   process.once('exit', stop);
-  await once(server.listen(options.path), 'listening');
+  await once(server.on('error', () => undefined).listen(options.path), 'listening');
   return stop;
 }
 

@@ -1,13 +1,16 @@
 /** The resident process's end of the protocol in ../openssh/launcher.ts, for one run of that script. */
 import { constants, openSync, readlinkSync, statSync } from 'node:fs';
 import { Socket } from 'node:net';
+import { getPriority } from 'node:os';
+import { resolve } from 'node:path';
 import type { BackgroundMode } from '@xylem/client/background/control';
 import { serviceEnvironment } from '@xylem/client/profiles/config';
+import { standardDirectory } from '@xylem/client/profiles/profiles';
 import { parentOf, readCommandLine, readProcessFile } from '../openssh/processes.ts';
 
 /** The variables that change a connection's login, route or trace. A request names its profile itself. */
 const SIGNIFICANT_VARIABLE =
-  /^(?:XYLEM_(?!PROFILE$).*|_XYLEM_DELEGATED|\w+_PROXY|OTEL_.*|NODE_EXTRA_CA_CERTS|SSL_CERT_.*|HOME)$/i;
+  /^(?:XYLEM_(?!PROFILE$).*|_XYLEM_DELEGATED|\w+_PROXY|OTEL_.*|NODE_(?:OPTIONS|.*_CA.*)|LD_PRELOAD|SSL_CERT_.*|HOME)$/i;
 
 export class Caller {
   readonly pid: number;
@@ -21,7 +24,8 @@ export class Caller {
     const [pid = 0, timer = 0] = request.split(' ').map(Number);
     const [, script = '', ...command] = readCommandLine(pid);
     // The process IDs of an old request may have been reused.
-    if (!/\/(?:prepare|ssh)\.sh$/.test(script) || parentOf(parentOf(timer)) !== pid) throw new Error('nobody waits');
+    if (!/\/(?:prepare|ssh)\.sh$/.test(script) || parentOf(parentOf(timer)) !== pid)
+      throw new Error('the script has exited');
     this.pid = pid;
     this.command = command;
     const entries = readProcessFile(pid, 'environ').matchAll(/([^=\0]+)=([^\0]*)/g);
@@ -41,7 +45,12 @@ export class Caller {
     // systemd kills all processes of a service when that stops, which would end the sessions of other callers.
     const cgroup = readProcessFile(process.pid, 'cgroup');
     const endsWithService = mode === 'on-demand' && /^0::.*\.service$/m.test(cgroup);
+    const given = this.command[1]?.match(/^XDG_CONFIG_HOME=(.*)/)?.[1] ?? this.env['XDG_CONFIG_HOME'];
+    const hasRelativePath = names.some((name) => name.includes('_CERT') && /^[^/]/.test(this.env[name] ?? ''));
     return (
+      resolve(given || `${this.env['HOME']}/.config`, 'xylem') === standardDirectory() &&
+      !hasRelativePath &&
+      (mode === 'up' || getPriority() <= getPriority(this.pid)) &&
       names.every((name) => (own[name] ?? '') === (this.env[name] ?? '')) &&
       ['net', 'mnt'].every(
         (kind) => readlinkSync(`/proc/${this.pid}/ns/${kind}`) === readlinkSync(`/proc/self/ns/${kind}`),

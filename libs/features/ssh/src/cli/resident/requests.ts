@@ -16,8 +16,11 @@ import { LAUNCHER_STATUS } from '../openssh/launcher.ts';
 import { DeclinedError, prepareConnection } from '../openssh/preparation.ts';
 import { runAsProxyCommand } from '../openssh/proxy-command.ts';
 import type { Caller } from './caller.ts';
-import { queryUserSshSettings } from './user-settings.ts';
+import { queryCallerSshSettings } from './user-settings.ts';
 import { findCallingSsh } from '../openssh/processes.ts';
+
+/** Time for the server to close the connection after ssh has exited. */
+const CLOSE_MS = 5_000;
 
 const FLAGS = {
   profile: { type: 'string' },
@@ -54,7 +57,7 @@ async function prepare(caller: Caller, text: string, { pools }: ResidentServiceO
   const isNode = await prepareConnection(text, undefined, {
     ssh,
     note: (note) => notes.push(note),
-    readSettings: (host) => queryUserSshSettings(host, caller.env),
+    readSettings: (host) => queryCallerSshSettings(host, caller),
     requireLogin(config, target) {
       try {
         pools.preconnect(config, readTarget(target).leaf);
@@ -83,7 +86,10 @@ async function connect(
   caller.setStatus(LAUNCHER_STATUS.lost);
   const socket = new StdioDuplex(input, output);
   // The script holds the same pipes and ssh's standard error, so it must exit as soon as either side has closed.
-  input.once('end', () => caller.finish(STATUS.ok));
+  input.once('end', () => {
+    caller.finish(STATUS.ok);
+    setTimeout(() => socket.destroy(new Error('ssh has exited')), CLOSE_MS).unref();
+  });
   socket.once('finish', () => caller.finish(STATUS.ok)).read(0);
   let status: number = STATUS.ok;
   const carry = (note: Note): Promise<void> =>

@@ -1,27 +1,29 @@
 /** Makes the background client the resident process, which prepares and carries the connections of ssh. */
 import { execFileSync } from 'node:child_process';
-import { closeSync, constants, fstatSync, openSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { closeSync, constants, openSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { createInterface } from 'node:readline';
 import { errorMessage } from '@xylem/base';
-import { checkDescriptorReserve } from '@xylem/net';
+import { withDeadline, checkDescriptorReserve } from '@xylem/net';
 import { backgroundFile } from '@xylem/client/background/control';
 import type { ResidentService, ResidentServiceOptions } from '@xylem/client/feature';
 import { selfCommand } from '@xylem/client/host/self-command';
-import { installPrepareLauncher, isSshConfigInstalled } from '../openssh/installation.ts';
+import { readForeignFile } from '@xylem/platform';
+import { installMatchLauncher, isSshConfigInstalled } from '../openssh/installation.ts';
 import { LAUNCHER_STATUS, RESIDENT_FILE } from '../openssh/launcher.ts';
 import { DeclinedError } from '../openssh/preparation.ts';
 import { Caller } from './caller.ts';
 import { serveRequest } from './requests.ts';
 import { describeVersions } from './user-settings.ts';
 
+const RELOAD_MS = 2_000;
 const MKFIFO_TIMEOUT_MS = 10_000;
 
 export function startResidentService(options: ResidentServiceOptions): ResidentService | undefined {
   if (process.platform !== 'linux') return undefined;
   try {
     // This also replaces the script of an earlier release.
-    if (isSshConfigInstalled()) installPrepareLauncher();
+    if (isSshConfigInstalled()) installMatchLauncher();
     return new SshResidentService(options);
   } catch (error) {
     options.log(`each SSH connection needs a process of its own: ${errorMessage(error)}`);
@@ -31,7 +33,8 @@ export function startResidentService(options: ResidentServiceOptions): ResidentS
 
 class SshResidentService implements ResidentService {
   readonly #options: ResidentServiceOptions;
-  readonly #program = describeVersions(selfCommand());
+  /** The versions of this program and of those that callers name, which may be links to it. */
+  readonly #programs = new Map(selfCommand().map((file) => [file, describeVersions([file])]));
   readonly #requests = new Set<Promise<void>>();
   /** Scripts find this process for as long as it keeps the file open, and no other process has replaced the file. */
   #file: number | undefined;
@@ -47,14 +50,20 @@ class SshResidentService implements ResidentService {
       this.#file = openSync(temporary, 'wx', 0o600);
       writeFileSync(this.#file, `${process.pid} ${this.#file} ${pipe}\n`);
       renameSync(temporary, backgroundFile(RESIDENT_FILE));
-      createInterface(new Socket({ fd: pipe, writable: false })).on('line', (line) => this.#accept(line));
+      createInterface(new Socket({ fd: pipe, writable: false }))
+        .on('line', (line) => this.#accept(line))
+        .on('error', () => void this.drain());
     } finally {
       rmSync(temporary, { force: true });
     }
   }
 
   idleMs(): number {
-    if (this.#file === undefined || fstatSync(this.#file).nlink === 0) return Infinity;
+    if (
+      this.#file === undefined ||
+      readForeignFile(backgroundFile(RESIDENT_FILE))?.split(' ')[0] !== String(process.pid)
+    )
+      return Infinity;
     return this.#requests.size > 0 ? 0 : performance.now() - this.#servedAt;
   }
 
@@ -88,12 +97,23 @@ class SshResidentService implements ResidentService {
   }
 
   async #serve(caller: Caller): Promise<number> {
-    const { mode, onUpgraded, reload } = this.#options;
-    const isUpgraded = this.#program !== describeVersions(selfCommand());
-    if (isUpgraded) onUpgraded();
-    if (isUpgraded || this.#file === undefined || !caller.matches(mode) || checkDescriptorReserve('dial') !== undefined)
+    const { mode, retire, reload } = this.#options;
+    const program = caller.command.find((word) => word.startsWith('/'));
+    if (program !== undefined && !this.#programs.has(program)) this.#programs.set(program, describeVersions([program]));
+    const isUpgraded = [...this.#programs].some(([file, version]) => version !== describeVersions([file]));
+    const matches = caller.matches(mode);
+    if (isUpgraded) retire('xylem was upgraded');
+    // Otherwise a frequent job with settings of its own would keep the user from ever getting a resident process.
+    else if (!matches && mode === 'on-demand' && this.#requests.size === 0) retire('ssh runs in another environment');
+    if (isUpgraded || !matches || this.#file === undefined || checkDescriptorReserve('dial') !== undefined)
       return LAUNCHER_STATUS.declined;
-    await reload();
+    if (
+      (await withDeadline(
+        reload().then(() => true),
+        RELOAD_MS,
+      )) === undefined
+    )
+      return LAUNCHER_STATUS.declined;
     return serveRequest(caller, this.#options);
   }
 }

@@ -7,25 +7,29 @@ import { promisify } from 'node:util';
 import { standardDirectory } from '@xylem/client/profiles/profiles';
 import { parseSshSettings, withoutGeneratedConfig, writeQueryConfiguration } from '../openssh/program.ts';
 import type { SshSettings } from '../openssh/program.ts';
+import type { Caller } from './caller.ts';
 
 /** A `Match exec` command that takes longer may be prompting, which only the caller's own process can do. */
 const QUERY_TIMEOUT_MS = 5_000;
+/** The kernel dates files by a coarse clock. */
+const TIMESTAMP_LAG_MS = 10;
 const MAX_HOSTS = 1_000;
-/** With these, a configuration can change its meaning although its files stay the same. */
-const DYNAMIC = /^[ \t]*Match\b.*\b(?:exec|localnetwork)\b|^[^#\n]*\$\{/im;
+/** With these, a configuration can change its meaning although its files and their directories stay the same. */
+const DYNAMIC = /^[ \t]*Match\b.*\b(?:exec|localnetwork)\b|^[^#\n]*\$\{|^[ \t]*Include\b.*[*?[]\S*\//im;
 const READ_FILE =
   /^debug1: (?:Reading configuration data (.+?)(?: \(parse only\))?|.*: include (.+) matched no files)$/gm;
 
 const cache = new Map<string, { settings: SshSettings; paths: readonly string[]; versions: string }>();
 
 /** Rejects if ssh fails. */
-export async function queryUserSshSettings(host: string, env: NodeJS.ProcessEnv): Promise<SshSettings> {
+export async function queryCallerSshSettings(host: string, { pid, env }: Caller): Promise<SshSettings> {
   const key = `${host} ${env['PATH']}`;
   const cached = cache.get(key);
   if (cached !== undefined && cached.versions === describeVersions(cached.paths)) return cached.settings;
+  const startedAtMs = Date.now();
   const query = writeQueryConfiguration();
   const args = ['-G', '-v', '-F', query, '-o', 'CanonicalizeHostname=no', host];
-  const options = { env: withoutGeneratedConfig(env), timeout: QUERY_TIMEOUT_MS };
+  const options = { cwd: `/proc/${pid}/cwd`, env: withoutGeneratedConfig(env), timeout: QUERY_TIMEOUT_MS };
   const { stdout, stderr } = await promisify(execFile)('ssh', args, options).finally(() =>
     rmSync(query, { force: true }),
   );
@@ -36,7 +40,10 @@ export async function queryUserSshSettings(host: string, env: NodeJS.ProcessEnv)
   if (cache.size >= MAX_HOSTS) cache.clear();
   // A directory changes when it gains a file that an Include may match.
   const paths = [...new Set(files.flatMap((file) => [file, dirname(file)]))];
-  if (files.length > 0 && !files.some(isDynamic))
+  // ssh escapes unusual characters in the paths that it logs, and a file may have changed since ssh read it.
+  const isUncertain = (path: string): boolean =>
+    path.includes('\\') || Number(describeVersions([path])) >= startedAtMs - TIMESTAMP_LAG_MS;
+  if (files.length > 0 && !files.some(isDynamic) && !paths.some(isUncertain))
     cache.set(key, { settings, paths, versions: describeVersions(paths) });
   return settings;
 }
