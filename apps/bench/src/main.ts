@@ -7,6 +7,7 @@ import { parseArgs } from 'node:util';
 import { errorMessage } from '@xylem/base';
 import { Rig, REPOSITORY } from '@xylem/harness';
 import type { RigOptions } from '@xylem/harness';
+import { installOpenSsh10 } from '@xylem/testkit';
 import { benchAccessReport } from './access-report.ts';
 import { DEFAULT_TUNNELS, TUNNEL_CATALOG } from './catalog.ts';
 import { benchConsole } from './console.ts';
@@ -28,6 +29,7 @@ import { benchRecordings } from './recordings.ts';
 import { Report } from './report.ts';
 import { benchRoundTrips } from './round-trips.ts';
 import type { BenchOptions, BenchRun } from './run.ts';
+import { benchSsh } from './ssh.ts';
 import { benchStartup } from './start.ts';
 import { MAX_STEAL_PERCENT, watchStealTime } from './steal.ts';
 import { benchStorm } from './storm.ts';
@@ -51,6 +53,7 @@ const BENCHES: Readonly<Record<string, (run: BenchRun) => Promise<void>>> = {
   pgbench: benchPostgres,
   database: benchDatabase,
   start: benchStartup,
+  ssh: benchSsh,
   survive: benchSurvival,
   storm: benchStorm,
   console: benchConsole,
@@ -87,9 +90,11 @@ const USAGE = `Usage: npm run bench -- <name> [options]
               [--rounds 3] [--seconds 20]
   database    pgbench and logins through a database node, with and without recording, and through a plain node
               [--rounds 3] [--seconds 3]
-  start       time of everyday commands and of one SSH command, beside plain ssh and Tailscale (needs sshd, unshare,
-              nsenter and ip, and for Tailscale's rows the same as tailscale)
+  start       time of everyday commands (needs unshare, nsenter and ip, and for Tailscale's row the same as tailscale)
               [--rounds 3]
+  ssh         SSH commands and Ansible at 0, 40 and 150 ms, beside direct ssh and Tailscale (needs micromamba, ansible,
+              nft, and the same as distance and tailscale)
+              [--rounds 3] [--rest 15]
   survive     pauses in scp, pg_dump, a WebSocket and shells while root proxies, the load balancer and the network fail,
               followed by storm [--mib 1024]
   storm       recovery of 2,000 connections of one client, with every process on one core (needs taskset)
@@ -170,8 +175,9 @@ function closeRigs(): Promise<unknown> {
 }
 
 async function bench(name: string, extras: Pick<BenchRun, 'whileIdle'> = {}): Promise<void> {
-  if (name === 'start' || name === 'tailscale') buildTailscale();
-  if (['distance', 'idle', 'trips', 'names', 'start', 'tailscale'].includes(name)) {
+  if (['ssh', 'start', 'tailscale'].includes(name)) buildTailscale();
+  if (name === 'ssh') await installOpenSsh10();
+  if (['distance', 'idle', 'trips', 'names', 'ssh', 'start', 'tailscale'].includes(name)) {
     if (!isInEmptyNetwork()) return runInEmptyNetwork([name, ...flags, '--results', values.results]);
     enableLoopback();
   }

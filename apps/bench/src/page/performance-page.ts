@@ -19,6 +19,7 @@ const SHOWN = new Set([
   'latency',
   'distance',
   'tailscale',
+  'ssh',
   'start',
   'fleet',
   'outage',
@@ -26,7 +27,6 @@ const SHOWN = new Set([
   'memory',
   'survive',
   'database',
-  'recorded',
 ]);
 /** The rows that are shown for every tunnel. */
 const SHOWN_TUNNEL_ROWS = new Set<string>([
@@ -113,14 +113,13 @@ export function renderSummary(results: readonly BenchResult[]): string {
   const cell = (table: string, row: string, column: string): string =>
     formatCell(new Map(collectRows(results, table)).get(row)?.[column]);
   const paths = ['direct', 'relayed'];
-  const ssh = [
-    cell('Startup time', 'ms, xylem ssh node true', 'xylem'),
-    ...paths.map((path) => cell('Startup time', `ms, ssh node true, Tailscale ${path}`, 'other')),
-  ];
+  const routes = ['Xylem', ...paths.map((path) => `Tailscale ${path}`)];
+  const ssh = (column: string): string[] => routes.map((route) => cell('SSH, in ms', `ssh, warm, ${route}`, column));
   const columns = ['xylem-forward', ...paths.map((path) => `tailscale-${path}`)];
   return drawTable([
     ['', 'Xylem, relayed and sealed', ...paths.map((path) => `Tailscale, ${path}`)],
-    ['One SSH command (ms)', ...ssh],
+    ['One SSH command (ms)', ...ssh('0 ms')],
+    ['The same, 150 ms away', ...ssh('150 ms')],
     ...Object.entries(SUMMARY_ROWS).map(([title, row]) => [
       title,
       ...columns.map((column) => cell('Beside Tailscale', row, column)),

@@ -12,6 +12,7 @@ const PUBLISHED = [
   'latency',
   'distance',
   'tailscale',
+  'ssh',
   'trips',
   'names',
   'memory',

@@ -3,7 +3,7 @@
  * the delay with its source and destination addresses swapped, so it reaches the host that sent it. The swap does not
  * change any checksum. With `report`, it logs each TCP segment that has data or a SYN.
  *
- * The line `<ms> <kbit/s> <port>` on standard input changes the delay, and limits the rate to and from that TCP port.
+ * The line `<ms> [<kbit/s> <port>]` on standard input changes the delay, and limits the rate to and from that TCP port.
  * Packets to the port are then logged with their size.
  */
 import { read, writeSync } from 'node:fs';
@@ -76,6 +76,6 @@ process.on('SIGTERM', exitSoon);
 process.stdin.on('end', exitSoon).on('data', (line) => {
   const [ms = 0, kbits = 0, port = 0] = String(line).split(' ').map(Number);
   delayMs = ms;
-  limit = { kbits, port, up: 0, down: 0 };
+  limit = kbits === 0 ? undefined : { kbits, port, up: 0, down: 0 };
 });
 process.stdout.write('{"event":"link.ready"}\n');

@@ -71,7 +71,7 @@ export async function startTailnet({ rig, report }: BenchRun): Promise<Tailnet |
   }
   report.about(
     "Tailscale uses TUN devices, `cmd/derper` with TLS and its test coordination server, without netfilter rules or DNS. One client reaches two sites, each in a network namespace behind a veth pair. UDP is disabled at the relayed site. Xylem and the client's link to the relay use loopback. Every link has an MTU of 1,500, and there is no route out.",
-    `Each site's counters confirmed that at least ${MIN_PATH_PERCENT} % of its bytes took the stated path.`,
+    `A run with traffic fails unless each site's counters show that at least ${MIN_PATH_PERCENT} % of its bytes took the stated path.`,
   );
   return { user, relay, sites };
 }
