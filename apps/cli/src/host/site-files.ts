@@ -14,7 +14,7 @@ import { agentConfigFile, assertConfigEditable } from '@xylem/client/host/instal
 import { editConfig } from '@xylem/client/host/service-directory';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { readInputFile } from '@xylem/client/terminal/text-file';
-import { YamlText } from '@xylem/client/yaml/yaml-text';
+import { YamlText } from '@xylem/service/yaml-text';
 
 export interface AgentLocation {
   readonly ops: { readonly listen: string };

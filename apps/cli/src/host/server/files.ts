@@ -8,7 +8,7 @@ import { reachableHost } from '@xylem/service';
 import { parseDocument } from 'yaml';
 import { checkAddressPath } from '@xylem/client/terminal/address-paths';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
-import { YamlText } from '@xylem/client/yaml/yaml-text';
+import { YamlText } from '@xylem/service/yaml-text';
 import {
   editConfig,
   loopbackAddress,

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { stateDirectory } from '@xylem/client/profiles/config';
 import { shellCommand } from '@xylem/client/terminal/quoting';
 import { readInputFile } from '@xylem/client/terminal/text-file';
-import { YamlText } from '@xylem/client/yaml/yaml-text';
+import { YamlText } from '@xylem/service/yaml-text';
 
 /** Listen addresses. `http` is empty if there is no such listener. */
 export interface Listeners {

@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { parseJson } from '@xylem/base';
 import { editForeignFile, readForeignFile, writeFileDurably } from '@xylem/platform';
 import * as z from 'zod';
-import { YamlText } from '../yaml/yaml-text.ts';
+import { YamlText } from '@xylem/service/yaml-text';
 
 const lastGoodSchema = z.object({
   /** Distinguishes the directory from a later one of the same name. */

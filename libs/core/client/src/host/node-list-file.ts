@@ -10,7 +10,7 @@ import { offersMoreThanNodes } from './network-flags.ts';
 import type { NetworkSettings } from './network-flags.ts';
 import type { NodeEntry } from './nodes.ts';
 import { editConfig } from './service-directory.ts';
-import { YamlText } from '../yaml/yaml-text.ts';
+import { YamlText } from '@xylem/service/yaml-text';
 
 /** The text of a configuration file, and the nodes that it lists. */
 export interface NodeListText {

@@ -3,7 +3,7 @@ import { readForeignFile } from '@xylem/platform';
 import * as z from 'zod';
 import { DEFAULT_PROFILE, findRequestedLogin } from '@xylem/client/profiles/profiles';
 import type { Profile } from '@xylem/client/profiles/profiles';
-import { YamlText } from '@xylem/client/yaml/yaml-text';
+import { YamlText } from '@xylem/service/yaml-text';
 import { CREDENTIAL_COMMAND } from './kubeconfig-file.ts';
 
 const pluginUser = z.object({ name: z.string(), user: z.object({ exec: z.object({ args: z.array(z.string()) }) }) });

@@ -6,7 +6,7 @@ import { errorMessage } from '@xylem/base';
 import { ForeignFileError, editForeignFile, readForeignFile } from '@xylem/platform';
 import * as z from 'zod';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
-import { YamlText } from '@xylem/client/yaml/yaml-text';
+import { YamlText } from '@xylem/service/yaml-text';
 
 /** The hidden command that kubectl runs. It also identifies the entries that Xylem wrote. */
 export const CREDENTIAL_COMMAND = 'kubernetes-credential';

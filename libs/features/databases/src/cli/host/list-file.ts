@@ -3,7 +3,7 @@ import { rmSync } from 'node:fs';
 import { errorMessage, foldCase } from '@xylem/base';
 import type { AgentConfig } from '@xylem/agent/config';
 import { formatSuggestion } from '@xylem/client/cluster/name-cache';
-import { YamlText } from '@xylem/client/yaml/yaml-text';
+import { YamlText } from '@xylem/service/yaml-text';
 import { CommandError, STATUS } from '@xylem/client/terminal/exit';
 import { agentConfigFile } from '@xylem/client/host/installations';
 import { findServiceInput } from '@xylem/client/host/container';
