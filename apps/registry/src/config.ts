@@ -1,3 +1,4 @@
+import { isIP } from 'node:net';
 import { parseHostPort } from '@xylem/net';
 import {
   address,
@@ -113,6 +114,14 @@ const acme = z
       .describe(
         'how the CA validates names: tls-alpn-01 on port 443, or http-01 on port 80 if a CDN or load balancer terminates TLS',
       ),
+    profile: z
+      .string()
+      .min(1)
+      .max(64)
+      .optional()
+      .describe(
+        "certificate profile to order (default: the CA's own, or shortlived for an IP address if the CA offers it)",
+      ),
     externalAccount: externalAccount.optional(),
   })
   .describe('Automatic web UI certificate through ACME; the CA must reach the root proxies at each host name');
@@ -213,10 +222,13 @@ const keys = z.strictObject({
     .describe('number of root proxies to which each agent connects (default: all)'),
 });
 
-const schema = keys.refine(({ acme: wanted, root }) => wanted === undefined || HOST_NAME.test(parseHost(root)), {
-  path: ['acme'],
-  error: 'requires a public host name: set root, for example root.example.com:443',
-});
+const schema = keys.refine(
+  ({ acme: wanted, root }) => wanted === undefined || HOST_NAME.test(parseHost(root)) || isIP(parseHost(root)) !== 0,
+  {
+    path: ['acme'],
+    error: 'requires a public host name or IP address: set root, for example root.example.com:443',
+  },
+);
 
 export type RegistrySettings = z.output<typeof schema>;
 

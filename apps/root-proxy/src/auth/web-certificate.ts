@@ -17,6 +17,8 @@ export interface WebCertificateSourceOptions {
 export class WebCertificateSource {
   /** The answers to the pending http-01 challenges of the registries. */
   keyAuthorizations: readonly string[] = [];
+  /** The ACME certificate, if it covers an IP address. A browser sends no server name to an address. */
+  forAddress: { readonly cert: string; readonly key: string } | undefined;
   readonly #domain: string;
   readonly #files: FileTlsSource | undefined;
   #context: SecureContext | undefined;
@@ -38,6 +40,8 @@ export class WebCertificateSource {
     const { chain: cert, key } = certificate;
     this.#context = createSecureContext({ cert, key });
     this.#currentPem = cert;
+    this.forAddress =
+      new X509Certificate(cert).subjectAltName?.includes('IP Address:') === true ? { cert, key } : undefined;
   }
 
   /** Returns the TLS context for a server name, or undefined to use the root proxy's own certificate. */

@@ -21,6 +21,8 @@ export interface PebbleOptions {
   readonly externalAccounts?: Readonly<Record<string, string>>;
   /** Builds and runs a Pebble with renewal information, which Debian's lacks. Needs `go`. */
   readonly hasRenewalInfo?: boolean;
+  /** The lifetime in seconds for each certificate profile. Debian's Pebble lacks these too. */
+  readonly profiles?: Readonly<Record<string, { readonly validityPeriod: number }>>;
 }
 
 /**
@@ -57,6 +59,7 @@ export async function startPebble(options: PebbleOptions): Promise<Pebble> {
     privateKey: path('key.pem'),
     httpPort: checkedPort,
     tlsPort: checkedPort,
+    profiles: options.profiles,
     domainBlocklist: ['refused.test'],
     externalAccountBindingRequired: externalAccounts !== undefined,
     externalAccountMACKeys: externalAccounts,

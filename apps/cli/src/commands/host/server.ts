@@ -17,8 +17,10 @@ export function addServerCommand(program: Command, terminal: Terminal): void {
     .option('--force', 'with --close-port, close the port even if machines need it')
     .option(
       '--acme <email>',
-      "get a TLS certificate from Let's Encrypt and accept its terms of service; requires --address NAME and --port 443",
+      "get a TLS certificate from Let's Encrypt and accept its terms of service; requires --port 443, and a public name or IP address",
     )
+    .option('--acme-directory <url>', "directory URL of another ACME CA than Let's Encrypt")
+    .option('--acme-profile <name>', "certificate profile (default: the CA's own, or shortlived for an IP address)")
     .option(
       '--http-listen <host:port>',
       'also accept plain HTTP from a load balancer or CDN that terminates TLS; --address then names that balancer (port 443)',

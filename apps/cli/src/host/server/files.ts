@@ -46,6 +46,8 @@ export interface ServerAddresses {
   readonly private?: string;
   /** Contact email address for the ACME account. */
   readonly acme?: string;
+  readonly acmeDirectory?: string;
+  readonly acmeProfile?: string;
   /** Address of the plain HTTP listener for a load balancer that terminates TLS. */
   readonly httpListen?: string;
   /** Addresses or networks of the balancers whose X-Forwarded-For header is trusted. */
@@ -78,7 +80,8 @@ export async function prepareFiles(files: ServerFiles, flags: ServerAddresses): 
   const isLocal = !hasHttpListener && LOOPBACK_HOST.test(parseHostPort(http.listen ?? '')?.host ?? '');
   const keys = { ...(isLocal && { balancers: ['127.0.0.0/8', '::1/128'] }), ...http };
   if (Object.keys(keys).length > 0) change(files.proxy, { http: keys });
-  if (flags.acme !== undefined) change(files.registry, { acme: { contact: flags.acme } });
+  const acme = { contact: flags.acme, directory: flags.acmeDirectory, profile: flags.acmeProfile };
+  if (Object.values(acme).some((value) => value !== undefined)) change(files.registry, { acme });
   if (flags.private !== undefined) exposeToPeers(files, readPrivateHost(flags.private));
   applyEarlierPorts(files.proxy, flags);
 }

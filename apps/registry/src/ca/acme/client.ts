@@ -9,6 +9,7 @@ import * as z from 'zod';
 import { signAccountBinding } from './external-account.ts';
 import type { ExternalAccount } from './external-account.ts';
 import { parseAcmeJson } from './records.ts';
+import { toIdentifier } from './identifiers.ts';
 
 export interface AcmeClientOptions {
   /** ACME directory URL. */
@@ -17,6 +18,7 @@ export interface AcmeClientOptions {
   readonly contact: string;
   /** The account's P-256 private key, in PEM format. */
   readonly accountKey: string;
+  readonly profile?: string | undefined;
   readonly externalAccount?: ExternalAccount | undefined;
   /** Aborts all requests. */
   readonly signal: AbortSignal;
@@ -51,6 +53,10 @@ const directorySchema = z.object({
   newAccount: z.url(),
   newOrder: z.url(),
   renewalInfo: z.url().optional().catch(undefined),
+  meta: z
+    .object({ profiles: z.record(z.string(), z.unknown()) })
+    .optional()
+    .catch(undefined),
 });
 const accountSchema = z.object({ contact: z.array(z.string()).nullish() });
 const problemFields = { type: z.string().default('about:blank'), detail: z.string().default('') };
@@ -144,13 +150,26 @@ export class AcmeClient {
   /** @param replaces The ID of the certificate that the order replaces (RFC 9773, section 5). */
   async newOrder(names: readonly string[], replaces?: string): Promise<AcmeResponse> {
     const { newOrder, renewalInfo } = this.#endpoints;
-    const identifiers = names.map((value) => ({ type: 'dns', value }));
+    const identifiers = names.map(toIdentifier);
+    const profile = this.#selectProfile(identifiers.some(({ type }) => type === 'ip'));
     if (replaces !== undefined && renewalInfo !== undefined) {
       // The CA refuses if an interrupted order already replaces the certificate, or if another account obtained it.
-      const order = await this.post(newOrder, { identifiers, replaces }).catch(ignoreRefusal);
+      const order = await this.post(newOrder, { identifiers, profile, replaces }).catch(ignoreRefusal);
       if (order !== undefined) return order;
     }
-    return this.post(newOrder, { identifiers });
+    return this.post(newOrder, { identifiers, profile });
+  }
+
+  /** A client must not order a profile that the directory does not list (draft-ietf-acme-profiles, section 4). */
+  #selectProfile(hasAddress: boolean): string | undefined {
+    const { profile } = this.#options;
+    const offered = Object.keys(this.#endpoints.meta?.profiles ?? {});
+    // Let's Encrypt certifies IP addresses only under this profile.
+    if (profile === undefined) return hasAddress && offered.includes('shortlived') ? 'shortlived' : undefined;
+    if (offered.includes(profile)) return profile;
+    throw new Error(
+      `the CA has no profile ${JSON.stringify(profile)}; ${offered.length === 0 ? 'remove acme.profile' : `set acme.profile to one of ${offered.join(', ')}`}`,
+    );
   }
 
   /** Returns the key authorization for a challenge token (RFC 8555, section 8.1). */

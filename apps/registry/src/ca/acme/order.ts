@@ -1,5 +1,6 @@
 /** One ACME order, from its creation to the certificate (RFC 8555, section 7.4). */
 import { X509Certificate, createPrivateKey } from 'node:crypto';
+import { isIP } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as z from 'zod';
 import { nextBackoffMs } from '@xylem/base';
@@ -177,7 +178,9 @@ export class AcmeIssuer {
     if (!order.certificate) throw new Error(`the CA issued no certificate; the status of ${url} is ${order.status}`);
     const { text: cert } = await this.#client.post(order.certificate);
     const leaf = new X509Certificate(cert);
-    if (!leaf.checkPrivateKey(createPrivateKey(key)) || names.some((name) => leaf.checkHost(name) === undefined)) {
+    const isMissing = (name: string): boolean =>
+      (isIP(name) === 0 ? leaf.checkHost(name) : leaf.checkIP(name)) === undefined;
+    if (!leaf.checkPrivateKey(createPrivateKey(key)) || names.some(isMissing)) {
       throw new Error(`the certificate at ${order.certificate} does not match the requested key and names`);
     }
     const validity = { notBeforeMs: leaf.validFromDate.getTime(), notAfterMs: leaf.validToDate.getTime() };

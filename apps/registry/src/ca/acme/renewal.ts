@@ -30,6 +30,7 @@ import {
   weeklyLimitDelayMs,
 } from './schedule.ts';
 import type { AcmeState } from './schedule.ts';
+import { toChallengeServerName, toIdentifier } from './identifiers.ts';
 
 export interface AcmeManagerOptions {
   readonly store: RegistryStore;
@@ -38,6 +39,7 @@ export interface AcmeManagerOptions {
   readonly contact: string;
   /** Defaults to `tls-alpn-01`. */
   readonly challenge?: AcmeSettings['challenge'];
+  readonly profile?: AcmeSettings['profile'];
   readonly externalAccount?: AcmeSettings['externalAccount'];
   /** Host names of the web UI, starting with its main name. */
   readonly names: readonly string[];
@@ -66,6 +68,10 @@ const LOCK_TTL_MS = 15 * 60_000;
 const ORDER_TIMEOUT_MS = 10 * 60_000;
 /** Let's Encrypt's limit on names per certificate. */
 const MAX_NAMES = 100;
+/** The same limit under its profiles `shortlived` and `tlsserver`. */
+const MAX_PROFILE_NAMES = 25;
+/** Names that are added together share one order. */
+const NEW_NAME_DELAY_MS = 2_000;
 const POLL_INTERVAL_MS = 60_000;
 const PROXY_POLL_INTERVAL_MS = 1_000;
 /** Time for a load balancer to discover a new root proxy. */
@@ -93,6 +99,8 @@ export class AcmeManager {
   readonly #options: AcmeManagerOptions;
   readonly #closing = new AbortController();
   #timer: NodeJS.Timeout | undefined;
+  /** The names at the start of the last scheduled check, or undefined while the next check is due anyway. */
+  #checkedNames: string | undefined;
   #running: Promise<void> | undefined;
   readonly #stopWatchingClock: () => void;
 
@@ -116,6 +124,19 @@ export class AcmeManager {
     else this.#timer = setTimeout(() => this.start(), PROXY_POLL_INTERVAL_MS);
   }
 
+  /** Brings the next check forward if the names have changed, so that a new app need not wait for it. */
+  checkNames(): void {
+    if (
+      this.#timer === undefined ||
+      this.#checkedNames === undefined ||
+      this.#checkedNames === this.#wantedNames().join()
+    )
+      return;
+    this.#checkedNames = undefined;
+    clearTimeout(this.#timer);
+    this.#schedule(NEW_NAME_DELAY_MS);
+  }
+
   /** Aborts an order in progress and releases its lock. Safe to call more than once. */
   async close(): Promise<void> {
     this.#closing.abort();
@@ -124,9 +145,10 @@ export class AcmeManager {
     await this.#running;
   }
 
-  /** Returns the TLS context for a pending challenge for `name`, if any. Rejects with a StoreDownError. */
-  async challengeFor(name: string): Promise<SecureContext | undefined> {
-    if (!this.#wantedNames().includes(name)) return undefined;
+  /** Returns the TLS context for a pending challenge with this server name, if any. Rejects with a StoreDownError. */
+  async challengeFor(serverName: string): Promise<SecureContext | undefined> {
+    const name = this.#wantedNames().find((each) => toChallengeServerName(each) === serverName.replace(/\.$/, ''));
+    if (name === undefined) return undefined;
     const { record } = await this.#options.store.read(ACME_KEYS.challenge(name), decodeAcmeChallenge);
     return record && createSecureContext(record);
   }
@@ -175,14 +197,20 @@ export class AcmeManager {
     if (this.#closing.signal.aborted) return;
     this.#timer = setTimeout(() => {
       this.#timer = undefined;
-      if (this.#options.hasRootProxy()) this.#running = this.reconcile().then(() => this.#schedule(POLL_INTERVAL_MS));
-      else this.start();
+      this.#checkedNames = undefined;
+      if (!this.#options.hasRootProxy()) return this.start();
+      this.#checkedNames = this.#wantedNames().join();
+      this.#running = this.reconcile().then(() => {
+        this.#schedule(POLL_INTERVAL_MS);
+        this.checkNames();
+      });
     }, delayMs);
   }
 
   #wantedNames(): readonly string[] {
-    const { names, apps } = this.#options;
-    return [...new Set([...names, ...apps()])].slice(0, MAX_NAMES);
+    const { names, apps, profile = toIdentifier(names[0] ?? '').type === 'ip' ? 'shortlived' : '' } = this.#options;
+    const limit = ['shortlived', 'tlsserver'].includes(profile) ? MAX_PROFILE_NAMES : MAX_NAMES;
+    return [...new Set([...names, ...apps()])].slice(0, limit);
   }
 
   async #readState(wanted = this.#wantedNames()): Promise<AcmeState> {
@@ -257,13 +285,14 @@ export class AcmeManager {
   }
 
   async #openIssuer(signal: AbortSignal): Promise<AcmeIssuer> {
-    const { directory, contact, externalAccount, challenge = 'tls-alpn-01' } = this.#options;
+    const { directory, contact, profile, externalAccount, challenge = 'tls-alpn-01' } = this.#options;
     const keyFor = challenge === 'http-01' ? ACME_KEYS.httpChallenge : ACME_KEYS.challenge;
     // Loaded lazily, because the X.509 library is large and most registries do not use ACME.
     const order = await import('./order.ts');
     return order.AcmeIssuer.open({
       directory,
       contact,
+      profile,
       externalAccount,
       challenge,
       signal,

@@ -11,6 +11,7 @@ import {
   X509CertificateGenerator,
 } from '@peculiar/x509';
 import type { AcmeChallengeCertificate } from './records.ts';
+import { toIdentifier } from './identifiers.ts';
 
 const ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' } as const;
 /** The id-pe-acmeIdentifier extension of RFC 8737. */
@@ -22,7 +23,7 @@ const DIGEST_HEADER = Buffer.of(0x04, 0x20);
 export async function createAcmeCsr(names: readonly string[]): Promise<{ readonly key: string; readonly csr: Buffer }> {
   const { keys, key } = await generateKeys();
   // The subject stays empty, because a common name is limited to 64 characters and a host name is not.
-  const parameters = { keys, signingAlgorithm: ALGORITHM, extensions: [dnsNames(names)] };
+  const parameters = { keys, signingAlgorithm: ALGORITHM, extensions: [alternativeNames(names)] };
   const request = await Pkcs10CertificateRequestGenerator.create(parameters, webcrypto);
   return { key, csr: Buffer.from(request.rawData) };
 }
@@ -35,7 +36,12 @@ export async function createChallengeCertificate(
   const { keys, key } = await generateKeys();
   const digest = createHash('sha256').update(keyAuthorization).digest();
   const proof = new Extension(ACME_IDENTIFIER, true, Uint8Array.from([...DIGEST_HEADER, ...digest]));
-  const parameters = { name: 'CN=xylem', keys, signingAlgorithm: ALGORITHM, extensions: [dnsNames([name]), proof] };
+  const parameters = {
+    name: 'CN=xylem',
+    keys,
+    signingAlgorithm: ALGORITHM,
+    extensions: [alternativeNames([name]), proof],
+  };
   const certificate = await X509CertificateGenerator.createSelfSigned(parameters, webcrypto);
   return { cert: certificate.toString('pem'), key };
 }
@@ -50,8 +56,8 @@ export function acmeCertificateId(chain: string): string {
   return [keyId, serial].map((hex) => Buffer.from(hex, 'hex').toString('base64url')).join('.');
 }
 
-function dnsNames(names: readonly string[]): Extension {
-  return new SubjectAlternativeNameExtension(names.map((value) => ({ type: 'dns', value })));
+function alternativeNames(names: readonly string[]): Extension {
+  return new SubjectAlternativeNameExtension(names.map(toIdentifier));
 }
 
 async function generateKeys(): Promise<{ readonly keys: webcrypto.CryptoKeyPair; readonly key: string }> {
